@@ -1,5 +1,5 @@
-//! `cargo run --release -p redlock-claims-bench`: how many items a second a queue takes and hands out, beside `apalis`
-//! with Redis in the same run.
+//! `cargo run --release -p redlock-bench --bin redlock-bench-claims`: how many items a second a queue takes and hands
+//! out, beside `apalis` with Redis in the same run.
 //!
 //! Both have 32 workers in one process, whose work does nothing, and the same server. They run in turn. The argument is
 //! the number of items, 5,000 if there is none. With more than about 8,000 waiting tasks, the worker of apalis-redis

@@ -125,10 +125,10 @@ fn is_published(package: &Value) -> bool {
     package["publish"].is_null()
 }
 
-/// Returns the root of the workspace, which is two folders above this package.
+/// Returns the root of the workspace, which is three folders above this package.
 pub(crate) fn workspace_root() -> PathBuf {
     let package = env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
-    PathBuf::from(package).ancestors().nth(2).map(PathBuf::from).unwrap_or_default()
+    PathBuf::from(package).ancestors().nth(3).map(PathBuf::from).unwrap_or_default()
 }
 
 /// Formats a command as it is typed in a shell.

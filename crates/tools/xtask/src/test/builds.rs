@@ -22,8 +22,6 @@ pub(super) const COMMON: Build = Build(&[
     "--exclude",
     "redlock-bench",
     "--exclude",
-    "redlock-claims-bench",
-    "--exclude",
     "redlock-mixed-tests",
     "--exclude",
     "redlock-tls-tests",
@@ -34,16 +32,7 @@ pub(super) const COMMON: Build = Build(&[
 
 /// Packages that turn on features which the others are tested without: TLS, which the `redis` crate has for all
 /// runtimes or for none, and the tokio runtime of async-std.
-const APART: Build = Build(&[
-    "-p",
-    "redlock-bench",
-    "-p",
-    "redlock-claims-bench",
-    "-p",
-    "redlock-mixed-tests",
-    "-p",
-    "redlock-tls-tests",
-]);
+const APART: Build = Build(&["-p", "redlock-bench", "-p", "redlock-mixed-tests", "-p", "redlock-tls-tests"]);
 
 /// The packages that change most often. They have few dependencies, so this is the fastest build.
 pub(super) const CENTRAL: Build =
