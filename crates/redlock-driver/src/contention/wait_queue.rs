@@ -1,6 +1,6 @@
 //! Callers of one manager queue for a resource, first in, first out.
 
-#![expect(clippy::disallowed_types, reason = "each lease uses the map twice, and nothing iterates over it")]
+#![expect(clippy::disallowed_types, reason = "each lease uses the map twice, and `close` sorts it")]
 
 use std::collections::{HashMap, VecDeque};
 use std::pin::pin;
@@ -179,7 +179,9 @@ impl WaitQueue {
 
     /// Cancels all callers that wait.
     pub(crate) fn close(&self) {
-        let resources = std::mem::take(&mut *lock(&self.resources));
+        let mut resources: Vec<_> = lock(&self.resources).drain().collect();
+        // The order of the map differs from run to run, and a simulation must be repeatable.
+        resources.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
         // Outside the lock, because this wakes the callers.
         drop(resources);
     }

@@ -9,6 +9,8 @@ use futures_util::FutureExt as _;
 use redlock_core::Instant;
 use thiserror::Error;
 
+use super::clock;
+
 /// An async runtime: a clock, a timer, and a way to spawn tasks.
 ///
 /// A value of this type is a cheap handle. It is cloned often, and all clones must share one epoch.
@@ -41,6 +43,26 @@ pub trait Runtime: Clone + Send + Sync + 'static {
     fn here(&self) -> Option<impl Eq + Send + Sync + 'static> {
         None::<()>
     }
+
+    /// Fills `bytes` with random bytes of the operating system. Not part of the API: only a simulation replaces it,
+    /// so that a seed decides its run. Two leases with the same bytes can both be held.
+    #[doc(hidden)]
+    fn fill_with_random(&self, bytes: &mut [u8]) -> Result<(), redlock_core::Error> {
+        getrandom::fill(bytes).map_err(|_| redlock_core::Error::NoRandomness)
+    }
+
+    /// Returns a number from [`fill_with_random`](Self::fill_with_random). Not part of the API.
+    #[doc(hidden)]
+    fn random_seed(&self) -> Result<u64, redlock_core::Error> {
+        let mut bytes = [0; size_of::<u64>()];
+        self.fill_with_random(&mut bytes).map(|()| u64::from_le_bytes(bytes))
+    }
+
+    /// Returns the wall clock in microseconds since 1970. Not part of the API: only a simulation replaces it.
+    #[doc(hidden)]
+    fn wall_clock_micros(&self) -> u64 {
+        clock::wall_clock_micros()
+    }
 }
 
 /// No async runtime is running here, so a task could not be spawned.
@@ -70,6 +92,10 @@ impl Runtime for AnyRuntime {
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> Result<(), NotRunning> {
         self.0.spawn(Box::pin(task))
     }
+
+    fn fill_with_random(&self, bytes: &mut [u8]) -> Result<(), redlock_core::Error> {
+        self.0.random(bytes)
+    }
 }
 
 type BoxFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -79,6 +105,7 @@ trait Erased: Send + Sync {
     fn now(&self) -> Instant;
     fn sleep_until(&self, deadline: Instant) -> BoxFuture;
     fn spawn(&self, task: BoxFuture) -> Result<(), NotRunning>;
+    fn random(&self, bytes: &mut [u8]) -> Result<(), redlock_core::Error>;
 }
 
 impl<R: Runtime> Erased for R {
@@ -92,6 +119,10 @@ impl<R: Runtime> Erased for R {
 
     fn spawn(&self, task: BoxFuture) -> Result<(), NotRunning> {
         Runtime::spawn(self, task)
+    }
+
+    fn random(&self, bytes: &mut [u8]) -> Result<(), redlock_core::Error> {
+        self.fill_with_random(bytes)
     }
 }
 
