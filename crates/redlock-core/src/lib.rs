@@ -62,7 +62,8 @@ mod time;
 mod token;
 
 pub use command::{
-    Cause, CauseKind, Command, CommandExtras, Fault, Intent, Reply, ServerError, Vote, interpret, script,
+    Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, Intent, Reply, ServerError, Vote,
+    interpret, script,
 };
 pub use config::{Config, ConfigBuilder, ConfigError, DriftFactor, Renewal, Ttl};
 pub use error::{

@@ -46,6 +46,15 @@ impl Token {
         self
     }
 
+    /// Returns the value that a delayed release leaves in place of this token.
+    ///
+    /// Attempts differ only in the last four bytes, so none has this value. The first eight bytes stay, because a driver
+    /// may name the client in them.
+    pub(crate) const fn replacement(mut self) -> Self {
+        self.0[Self::LEN - 5] ^= 0xff;
+        self
+    }
+
     /// Returns the text that is stored in Redis.
     #[must_use]
     pub fn to_hex(&self) -> TokenHex {
@@ -163,6 +172,14 @@ mod tests {
         assert_eq!(first.as_bytes()[16..], [0, 0, 0, 0]);
         assert_ne!(first, base.for_attempt(2));
         assert_eq!(base.for_attempt(0), base);
+    }
+
+    #[test]
+    fn replacement_names_the_client_and_is_no_attempt() {
+        let token = Token::from_bytes([7; Token::LEN]);
+        assert_eq!(token.replacement().as_bytes()[..8], token.as_bytes()[..8]);
+        assert_ne!(token.replacement().as_bytes()[..16], token.as_bytes()[..16]);
+        assert_ne!(token.replacement(), token.for_attempt(1).replacement());
     }
 
     #[test]

@@ -1,11 +1,13 @@
 //! Describes the commands to nodes, and interprets their replies.
 
+mod delayed_release;
 mod extras;
 mod fault;
 mod intent;
 mod reply;
 pub mod script;
 
+pub use delayed_release::DelayedRelease;
 pub use extras::CommandExtras;
 pub use fault::{Cause, CauseKind, Fault};
 pub use intent::{Command, Intent};

@@ -130,3 +130,23 @@ end
 for _, key in ipairs(KEYS) do redis.call('PEXPIRE', key, ARGV[2]) end
 return 1
 ";
+
+/// Gives each key that holds the token another value and a new ttl: see [`DelayedRelease`](crate::DelayedRelease). `KEYS`
+/// one or more locks, `ARGV[1]` token, `ARGV[2]` ttl in milliseconds, `ARGV[3]` replacement.
+///
+/// The reply is 1 if all keys hold the replacement afterwards, otherwise 0. A key that held it before keeps its ttl, so
+/// the script can be repeated. `PEXPIRE` comes first because a server that is out of memory refuses `SET` as the first
+/// write of a script.
+pub const DELAYED_RELEASE: &str = "\
+local all = 1
+for _, key in ipairs(KEYS) do
+  local value = redis.pcall('GET', key)
+  if value == ARGV[1] then
+    redis.call('PEXPIRE', key, ARGV[2])
+    redis.call('SET', key, ARGV[3], 'PX', ARGV[2])
+  elseif value ~= ARGV[3] then
+    all = 0
+  end
+end
+return all
+";

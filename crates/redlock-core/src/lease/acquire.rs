@@ -74,7 +74,6 @@ impl LeaseMachine {
         let Phase::Acquiring(acquiring) = &mut self.phase else { return };
         acquiring.stage = Stage::Attempting(attempt);
         acquiring.repetitions = 0;
-        self.keep_until = None;
         let end = match (attempt, acquiring.patience) {
             // It must end before the next scheduled attempt is due.
             (Attempt::Hinted { retry_at, .. }, _) => Some(retry_at),

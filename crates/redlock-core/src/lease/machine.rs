@@ -7,6 +7,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cleanup::CleanupLog;
+use super::early_end::EarlyEnd;
 use super::nodes::{Extensions, NodeState, PendingWrite, Round};
 use super::outbox::{Broadcast, Outbox};
 use super::output::IgnoredByEq;
@@ -14,8 +15,7 @@ use super::phase::{MIN_PAUSE, Phase};
 use super::proposer::Proposer;
 use crate::command::{Kind, interpret_kind};
 use crate::{
-    CommandId, Fault, FencingToken, Instant, LeaseSpec, LossReason, MachineStats, Output, Reply, Token, Ttl,
-    Vote,
+    CommandId, Fault, FencingToken, Instant, LeaseSpec, LossReason, MachineStats, Output, Reply, Token, Vote,
 };
 
 /// Decides when a lease is held, as a pure state machine without clock, socket, thread or Redis client. It returns the
@@ -81,6 +81,7 @@ pub struct LeaseMachine {
     pub(super) fencing: Option<FencingToken>,
     /// Until when the resource stays locked, also if the lease ends before.
     pub(super) keep_until: Option<Instant>,
+    pub(super) early_end: Option<Box<EarlyEnd>>,
     pub(super) proposer: Proposer,
     pub(super) phase: Phase,
     pub(super) round: Round,
@@ -124,6 +125,7 @@ impl LeaseMachine {
             attempt: 0,
             fencing: None,
             keep_until: None,
+            early_end: None,
             proposer: Proposer::for_lease(&spec),
             phase: Phase::Idle,
             round: Round::new(),
@@ -213,15 +215,6 @@ impl LeaseMachine {
     }
 }
 
-/// Settings that end early.
-impl LeaseMachine {
-    /// Ends [`hold_at_least`](crate::ConfigBuilder::hold_at_least), so that the keys are deleted with the lease. This is
-    /// for a lease that its caller has not used.
-    pub const fn cancel_hold_at_least(&mut self) {
-        self.keep_until = None;
-    }
-}
-
 /// Getters.
 impl LeaseMachine {
     /// Returns the state of the machine, as of the last input.
@@ -305,20 +298,6 @@ impl LeaseMachine {
 
     pub(super) fn acquire_kind(&self) -> Kind {
         if self.spec.fencing_key().is_some() { Kind::FencedAcquire } else { Kind::SetNxPx }
-    }
-
-    /// Returns the command that ends a key, with its ttl: a delete, or, while the resource stays locked, one that sets
-    /// the time that is left.
-    pub(super) fn end_of_key(&self) -> (Kind, Ttl) {
-        let left = self.keep_until.and_then(|end| {
-            // Rounded up, because the key must not expire before.
-            let left = end.saturating_since(self.now).saturating_add(Duration::from_nanos(999_999));
-            Ttl::new(left.min(Ttl::MAX)).ok()
-        });
-        match left {
-            Some(ttl) => (Kind::CompareAndPexpire, ttl),
-            None => (Kind::CompareAndDelete, self.spec.config().ttl()),
-        }
     }
 
     /// Returns a delete of the current token at every node. Other commands to all nodes start from it too.

@@ -2,9 +2,11 @@
 
 mod acquire;
 mod cleanup;
+mod early_end;
 mod fencing;
 mod held;
 mod hint;
+mod hold_at_least;
 mod machine;
 mod nodes;
 mod outbox;

@@ -1,6 +1,7 @@
 //! Deletes our keys: releases the lease, and cleans up after failed attempts.
 
 use super::cleanup::{AcquireState, AnsweredCommand, CleanupEntry, CleanupReply, DeleteState};
+use super::early_end::delay;
 use super::nodes::{KeyBefore, KeyState, NodeState, PendingWrite, ReleaseView, VoteState};
 use super::outbox::Broadcast;
 use super::phase::Phase;
@@ -57,8 +58,8 @@ impl LeaseMachine {
     /// Sends a delete of the current token to every node, also to those that refused or were silent: a command whose
     /// reply was lost may have been executed. With `count_replies`, the replies are votes in the current round.
     pub(super) fn start_cleanup(&mut self, count_replies: bool) {
-        let (kind, ttl) = self.end_of_key();
-        let broadcast = Broadcast { kind, ttl, ..self.broadcast() };
+        self.record_early_end();
+        let broadcast = delay(self.broadcast(), self.early_end.as_deref(), self.now);
         // By then a key that was set before the deadline has expired, on any clock within the drift.
         let forget_at = broadcast.deadline.saturating_add(self.spec.longest_life());
         let first = self.outbox.push_commands(broadcast);
@@ -94,14 +95,12 @@ impl LeaseMachine {
         };
         let vote = interpret_kind(kind, reply);
         self.proposer.observe(&vote);
-        let end_of_key = self.end_of_key();
-        let (outbox, spec, now, current) = (&mut self.outbox, &self.spec, self.now, self.attempt);
         let answered = self.cleanup.on_reply(position, id, &vote, |node, attempt| {
-            let deadline = now.saturating_add(spec.operation_timeout());
-            let delete = (Kind::CompareAndDelete, spec.config().ttl());
-            let (kind, ttl) = if attempt == current { end_of_key } else { delete };
+            let deadline = self.now.saturating_add(self.spec.operation_timeout());
+            let (kind, ttl) = (Kind::CompareAndDelete, self.spec.config().ttl());
             let (next, end) = (node.number(), node.number().saturating_add(1));
-            outbox.push_commands(Broadcast { deadline, ttl, attempt, kind, next, end })
+            let delete = Broadcast { deadline, ttl, attempt, kind, next, end };
+            self.outbox.push_commands(delay(delete, self.early_end.as_deref(), self.now))
         });
         match (answered, &self.phase) {
             // Late replies to earlier attempts say nothing about this lease.

@@ -14,8 +14,14 @@ pub(super) fn execute(
     key: &str,
     intent: &Intent,
     extras: &CommandExtras,
+    replacement: Option<Token>,
 ) -> Reply {
     let mut server = Server { keys, now, read_only };
+    if let (Some(replacement), Intent::CompareAndPexpire { token, ttl }) = (replacement, intent) {
+        let one = [Arc::from(key)];
+        let keys = extras.resources.as_deref().unwrap_or(&one);
+        return server.delayed_release(keys, *token, *ttl, replacement).unwrap_or_else(Reply::Error);
+    }
     if let Some(resources) = &extras.resources {
         return server.execute_on_all(resources, intent, extras.proposal).unwrap_or_else(Reply::Error);
     }
@@ -68,6 +74,24 @@ impl Server<'_> {
         Ok(Reply::Int(1))
     }
 
+    /// Runs [`DELAYED_RELEASE`](crate::script::DELAYED_RELEASE).
+    fn delayed_release(
+        &mut self,
+        keys: &[Arc<str>],
+        token: Token,
+        ttl: Ttl,
+        replacement: Token,
+    ) -> Result<Reply, ServerError> {
+        let mut all = true;
+        for key in keys {
+            if self.value(key) == Some(token.to_hex().as_str()) {
+                self.psetex(key, replacement, ttl)?;
+            }
+            all &= self.value(key) == Some(replacement.to_hex().as_str());
+        }
+        Ok(Reply::Int(i64::from(all)))
+    }
+
     pub(super) fn psetex(&mut self, key: &str, token: Token, ttl: Ttl) -> Result<(), ServerError> {
         self.check_writable()?;
         let value = Arc::from(token.to_hex().as_str());
@@ -91,7 +115,7 @@ impl Server<'_> {
 mod tests {
     use super::*;
     use crate::MemoryNode;
-    use crate::{Instant, Pttl};
+    use crate::{Command, CommandId, DelayedRelease, Instant, NodeId, Pttl};
     use core::time::Duration;
 
     const OURS: Token = Token::from_bytes([1; Token::LEN]);
@@ -185,6 +209,23 @@ mod tests {
         let shorter = Intent::CompareAndPexpire { token: OURS, ttl: ttl(5) };
         assert_eq!(node.execute(at(0), "lock", &shorter), Reply::Int(1));
         assert_eq!(node.get(at(5), "lock"), None);
+    }
+
+    #[test]
+    fn later_commands_do_not_change_a_delayed_release() {
+        let (id, node, key) = (CommandId::new(0), NodeId::new(0), "lock".into());
+        let command = Command { id, node, deadline: at(9), key, intent: pexpire(OURS) };
+        let (extras, release) = (CommandExtras::default(), DelayedRelease::new(OURS.replacement(), at(500)));
+        let mut node = MemoryNode::new();
+        assert_eq!(node.execute_delayed_release(at(0), &command, &extras, release), Reply::Int(0));
+        node.execute(at(0), "lock", &set(OURS));
+        node.submit_delayed_release(at(0), 1, &command, &extras, release).unwrap();
+        assert_eq!(node.poll(at(0)), Some((1, Ok(Reply::Int(1)))));
+        assert_eq!(node.execute_delayed_release(at(100), &command, &extras, release), Reply::Int(1));
+        for late in [pexpire(OURS), delete(OURS)] {
+            assert_eq!(node.execute(at(100), "lock", &late), Reply::Int(0));
+        }
+        assert_eq!(node.pttl(at(100), "lock"), Pttl::Expires(Duration::from_millis(400)));
     }
 
     // Measured on a replica, Redis 7.0.15: a script fails at its first write, not before.

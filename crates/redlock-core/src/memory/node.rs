@@ -8,7 +8,7 @@ use super::clock::NodeClock;
 use super::commands;
 use super::keyspace::Keyspace;
 use super::run::Run;
-use crate::{Cause, CauseKind, Command, CommandExtras, Fault, Instant, Intent, Reply};
+use crate::{Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, Instant, Intent, Reply, Token};
 
 /// Models one Redis server. It executes the four intents as Redis 7 does, on keys in memory, and can simulate the
 /// faults of a server and of the network.
@@ -66,6 +66,8 @@ pub(super) struct Request {
     pub(super) key: Arc<str>,
     pub(super) intent: Intent,
     pub(super) extras: CommandExtras,
+    /// The value that a delayed release leaves in the keys.
+    pub(super) replacement: Option<Token>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -117,7 +119,20 @@ impl MemoryNode {
         extras: &CommandExtras,
     ) -> Reply {
         self.run_until(now);
-        self.execute_now(now, key, intent, extras)
+        self.execute_now(now, key, intent, extras, None)
+    }
+
+    /// Does what [`execute`](Self::execute) does, for a [delayed release](crate::LeaseMachine::delayed_release). The keys
+    /// get the ttl of the intent.
+    pub fn execute_delayed_release(
+        &mut self,
+        now: Instant,
+        command: &Command,
+        extras: &CommandExtras,
+        release: DelayedRelease,
+    ) -> Reply {
+        self.run_until(now);
+        self.execute_now(now, &command.key, &command.intent, extras, Some(release.replacement))
     }
 
     /// Sends a command to the node. [`poll`](Self::poll) returns its reply together with `ticket`. The reply may come
@@ -144,6 +159,33 @@ impl MemoryNode {
         command: &Command,
         extras: &CommandExtras,
     ) -> Result<(), Fault> {
+        self.queue_request(now, ticket, command, extras, None)
+    }
+
+    /// Does what [`submit`](Self::submit) does, for a [delayed release](crate::LeaseMachine::delayed_release). The keys
+    /// get the ttl of the intent.
+    ///
+    /// # Errors
+    /// As for [`submit`](Self::submit).
+    pub fn submit_delayed_release(
+        &mut self,
+        now: Instant,
+        ticket: u64,
+        command: &Command,
+        extras: &CommandExtras,
+        release: DelayedRelease,
+    ) -> Result<(), Fault> {
+        self.queue_request(now, ticket, command, extras, Some(release.replacement))
+    }
+
+    fn queue_request(
+        &mut self,
+        now: Instant,
+        ticket: u64,
+        command: &Command,
+        extras: &CommandExtras,
+        replacement: Option<Token>,
+    ) -> Result<(), Fault> {
         self.run_until(now);
         if self.faults.refusing {
             let cause = Cause::with_detail(CauseKind::Unreachable, "connection refused");
@@ -158,7 +200,8 @@ impl MemoryNode {
         let due = now.saturating_add(self.faults.request_delay);
         let position = self.requests.partition_point(|request| request.due <= due);
         let (key, intent) = (Arc::clone(&command.key), command.intent.clone());
-        self.requests.insert(position, Request { due, ticket, key, intent, extras: extras.clone() });
+        self.requests
+            .insert(position, Request { due, ticket, key, intent, extras: extras.clone(), replacement });
         Ok(())
     }
 
@@ -188,7 +231,8 @@ impl MemoryNode {
             self.resume(now);
         }
         while let Some(request) = self.next_request(now) {
-            let reply = self.execute_now(request.due, &request.key, &request.intent, &request.extras);
+            let Request { due, key, intent, extras, replacement, .. } = &request;
+            let reply = self.execute_now(*due, key, intent, extras, *replacement);
             if !self.faults.loses_replies {
                 self.queue_reply(request, reply);
             }
@@ -210,8 +254,15 @@ impl MemoryNode {
         self.replies.insert(position, PendingReply { due, ticket: request.ticket, result: Ok(reply) });
     }
 
-    fn execute_now(&mut self, now: Instant, key: &str, intent: &Intent, extras: &CommandExtras) -> Reply {
+    fn execute_now(
+        &mut self,
+        now: Instant,
+        key: &str,
+        intent: &Intent,
+        extras: &CommandExtras,
+        replacement: Option<Token>,
+    ) -> Reply {
         let reading = self.clock.read(now);
-        commands::execute(&mut self.keys, reading, self.faults.read_only, key, intent, extras)
+        commands::execute(&mut self.keys, reading, self.faults.read_only, key, intent, extras, replacement)
     }
 }

@@ -1,0 +1,70 @@
+//! Keeps the resource locked after the lease has ended, for the rest of `hold_at_least`.
+
+use alloc::boxed::Box;
+
+use super::early_end::EarlyEnd;
+use super::machine::LeaseMachine;
+use crate::command::{Command, DelayedRelease, Intent};
+
+impl LeaseMachine {
+    /// Returns `Some` if this command is a release before the end of
+    /// [`hold_at_least`](crate::ConfigBuilder::hold_at_least). Call it when the command is taken from the machine.
+    ///
+    /// The intent of such a command is [`Intent::CompareAndPexpire`]. Send it with
+    /// [`script::DELAYED_RELEASE`](crate::script::DELAYED_RELEASE). If it is sent as an extension, a renewal that
+    /// arrives after it replaces the rest of the span by its own ttl.
+    #[must_use]
+    pub fn delayed_release(&self, command: &Command) -> Option<DelayedRelease> {
+        let end = self.early_end.as_deref()?;
+        let Intent::CompareAndPexpire { token, .. } = command.intent else { return None };
+        (command.id.get() >= end.first_id && token == self.base.for_attempt(end.attempt))
+            .then_some(end.release)
+    }
+
+    /// Ends [`hold_at_least`](crate::ConfigBuilder::hold_at_least), so that the keys are deleted with the lease. This is
+    /// for a lease that its caller has not used.
+    pub const fn cancel_hold_at_least(&mut self) {
+        self.keep_until = None;
+    }
+
+    /// Records that the lease ends, if its span lasts longer. The release must be the next command.
+    pub(super) fn record_early_end(&mut self) {
+        if let Some(until) = self.keep_until.take().filter(|until| self.now < *until) {
+            let release = DelayedRelease::new(self.token().replacement(), until);
+            let end = EarlyEnd { attempt: self.attempt, first_id: self.outbox.next_id(), release };
+            self.early_end = Some(Box::new(end));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec::Vec;
+    use core::time::Duration;
+
+    use super::*;
+    use crate::{CommandId, Config, Instant, LeaseSpec, Output, Patience, Reply, Token};
+
+    #[test]
+    fn only_the_release_among_queued_commands_is_delayed() {
+        let (now, span) = (Instant::EPOCH, Duration::from_secs(60));
+        let config = Config::builder().hold_at_least(span).build().unwrap();
+        let spec = LeaseSpec::new("lock", ["node".into()], config).unwrap();
+        let mut machine = LeaseMachine::new(spec, Token::from_bytes([7; Token::LEN]), 1);
+        machine.acquire(now, Patience::Attempts(1)).unwrap();
+        machine.handle_reply(now, CommandId::new(0), Ok(Reply::Ok));
+        let release = DelayedRelease::new(machine.token().replacement(), now.saturating_add(span));
+        machine.extend(now, span).unwrap();
+        machine.abandon(now);
+        machine.acquire(now, Patience::Attempts(1)).unwrap();
+        machine.handle_reply(now, CommandId::new(3), Ok(Reply::Ok));
+        machine.extend(now, span).unwrap();
+        let mut delayed = Vec::new();
+        while machine.has_output() {
+            if let Output::Send(command) = machine.poll_output() {
+                delayed.push(machine.delayed_release(&command));
+            }
+        }
+        assert_eq!(delayed, [None, None, Some(release), None, None]);
+    }
+}
