@@ -58,7 +58,7 @@ pub use redis::io::{
     AdapterConnection, StreamConnection, dial, dial_settings, handshake, happy_eyeballs, set_tcp_options,
 };
 pub use redis::{Connect, Connection, MAX_UNANSWERED, PackedPipeline, PushSender};
-pub use redlock_core::{Command, CommandExtras, CommandId, Intent, Reply, ServerError};
+pub use redlock_core::{Command, CommandExtras, CommandId, DelayedRelease, Intent, Reply, ServerError};
 pub use renamed::*;
 pub use runtime::{NotRunning, Runtime, SuspendAwareClock, catch_panic};
 #[doc(hidden)]

@@ -77,7 +77,11 @@ impl<R: Runtime> LeaseInner<R> {
         more_follows: &mut Option<bool>,
     ) -> MutexGuard<'a, State<R>> {
         let now = state.now;
-        let command = NodeCommand { extras: state.machine.extras(&command), command };
+        let command = NodeCommand {
+            extras: state.machine.extras(&command),
+            delayed: state.machine.delayed_release(&command),
+            command,
+        };
         state.in_flight.add(&command, now, trace::logs_replies());
         // A delete must not overtake its acquire.
         if state.unsent.iter().any(|unsent| unsent.node == command.node) {
@@ -186,7 +190,7 @@ impl<R: Runtime> LeaseInner<R> {
     }
 
     fn node_command(&self, command: Command) -> NodeCommand {
-        NodeCommand { extras: self.machine(|machine| machine.extras(&command)), command }
+        NodeCommand { extras: self.machine(|machine| machine.extras(&command)), delayed: None, command }
     }
 
     /// Sends the next of the commands that had to wait for a task of the runtime.

@@ -288,7 +288,7 @@ impl Transport for Arc<[Node]> {
         command: &Command,
         extras: &CommandExtras,
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
-        send_to_one(self, NodeCommand { command: command.clone(), extras: extras.clone() })
+        send_to_one(self, NodeCommand { command: command.clone(), extras: extras.clone(), delayed: None })
     }
 }
 

@@ -24,7 +24,11 @@ impl<T> UserTransport<T> {
 
 impl<T: Transport> FutureNode for UserTransport<T> {
     fn send(&self, command: &NodeCommand) -> BoxFuture<'static, Result<Reply, Fault>> {
-        if command.extras == CommandExtras::default() {
+        let delayed =
+            command.delayed.and_then(|it| self.0.send_delayed_release(command, &command.extras, it));
+        if let Some(reply) = delayed {
+            Box::pin(reply)
+        } else if command.extras == CommandExtras::default() {
             Box::pin(self.0.send(command))
         } else {
             Box::pin(self.0.send_with_extras(command, &command.extras))

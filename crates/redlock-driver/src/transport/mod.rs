@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{Empty, Stream};
-use redlock_core::{Cause, Command, CommandExtras, Fault, Reply};
+use redlock_core::{Cause, Command, CommandExtras, DelayedRelease, Fault, Reply};
 
 pub(crate) use self::key_watch::{KeyState, KeyWatch, MANAGER_LEN, ManagerDigest, ValueDigest};
 pub(crate) use self::node_command::NodeCommand;
@@ -68,6 +68,23 @@ pub trait Transport: Send + Sync + 'static {
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
         let _ = extras;
         self.send(command)
+    }
+
+    /// Sends a release that leaves the resource locked, for
+    /// [`hold_at_least`](redlock_core::ConfigBuilder::hold_at_least). Returns `None` if the node has no such step.
+    /// The command then goes as the extension that its intent describes.
+    ///
+    /// In one step, each key whose value is the token gets [`DelayedRelease::replacement`] as its value, and the ttl of
+    /// the intent. A key that has the replacement already stays as it is. The reply is `Reply::Int(1)` if all keys have
+    /// the replacement afterwards, and otherwise 0.
+    fn send_delayed_release(
+        &self,
+        command: &Command,
+        extras: &CommandExtras,
+        release: DelayedRelease,
+    ) -> Option<impl Future<Output = Result<Reply, Fault>> + Send + 'static> {
+        let _ = (command, extras, release);
+        None::<future::Pending<_>>
     }
 
     /// Watches a key for a caller that waits for it. Returns `None` if the node cannot report changes. The caller then asks

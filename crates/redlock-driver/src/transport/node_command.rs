@@ -3,13 +3,14 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use redlock_core::{Command, CommandExtras, Intent};
+use redlock_core::{Command, CommandExtras, DelayedRelease, Intent};
 
 /// A command, with what a node needs besides.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NodeCommand {
     pub(crate) command: Command,
     pub(crate) extras: CommandExtras,
+    pub(crate) delayed: Option<DelayedRelease>,
 }
 
 impl NodeCommand {
@@ -40,6 +41,6 @@ impl Deref for NodeCommand {
 impl From<Command> for NodeCommand {
     /// A command without extras.
     fn from(command: Command) -> Self {
-        Self { command, extras: CommandExtras::default() }
+        Self { command, extras: CommandExtras::default(), delayed: None }
     }
 }
