@@ -42,7 +42,6 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::Effect;
 
     #[test]
     fn each_problem_is_described() {
@@ -53,7 +52,7 @@ mod tests {
         assert_eq!(problem(Ok(status("3.5.3", &[]))), None);
         assert!(problem(Ok(status("3.5.2", &[]))).is_some_and(|text| text.contains("3.5.3")));
         assert_eq!(problem(Ok(status("3.4.23", &["alarm:NOSPACE"]))).as_deref(), Some("alarm:NOSPACE"));
-        let silent = CallError::new(Cause::new(CauseKind::Timeout), Effect::Unknown);
+        let silent = CallError::passing(Cause::new(CauseKind::Timeout));
         assert_eq!(problem(Err(silent)).as_deref(), Some("no answer in time"));
     }
 }

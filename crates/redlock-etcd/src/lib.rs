@@ -34,7 +34,6 @@ mod node;
 mod reader;
 #[cfg(feature = "tls")]
 mod tls;
-mod transaction;
 mod transport;
 mod watch;
 

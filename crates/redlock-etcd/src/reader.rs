@@ -35,13 +35,13 @@ impl KeyReader {
     pub async fn read(&self, resource: &str, limit: Duration) -> Result<Option<HeldKey>, Cause> {
         let end = self.cluster.runtime().now().saturating_add(limit);
         let range = RangeRequest { key: resource.as_bytes().to_vec() };
-        let reply = self.cluster.call(&range, end).await.map_err(|error| error.cause)?.reply;
+        let reply = self.cluster.call(&range, end).await.map_err(|error| error.cause)?;
         let Some(key) = reply.kvs.into_iter().next() else { return Ok(None) };
         if key.lease == 0 {
             return Ok(Some(HeldKey { value: key.value, expires_in: None }));
         }
         let time = LeaseTimeToLiveRequest { id: key.lease };
-        let left = self.cluster.call(&time, end).await.map_err(|error| error.cause)?.reply.ttl;
+        let left = self.cluster.call(&time, end).await.map_err(|error| error.cause)?.ttl;
         // Negative if the lease has ended since.
         let left = u64::try_from(left).ok().map(Duration::from_secs);
         Ok(left.map(|left| HeldKey { value: key.value, expires_in: Some(left) }))

@@ -4,42 +4,92 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use redlock_driver::{
-    Cause, CauseKind, Command, Fault, Instant, Intent, Reply, Runtime as _, Stream, Transport,
+    Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, Instant, Intent, Reply, Runtime as _,
+    Stream, Transport, Ttl,
 };
-use redlock_tokio::Tokio;
 use tokio::runtime::Handle;
 
 use crate::check::check;
-use crate::cluster::Cluster;
-use crate::keys::Keys;
+use crate::cluster::{Cluster, Tries};
+use crate::keys::{Extensions, Keys, Release, Releases};
 use crate::watch::watch;
 
 /// The connection of a manager to a cluster.
 pub(crate) struct EtcdTransport {
     cluster: Arc<Cluster>,
     keys: Arc<Keys>,
+    extensions: Extensions,
+    releases: Arc<Releases>,
 }
 
 impl EtcdTransport {
     pub(crate) fn new(cluster: Cluster) -> Self {
         let cluster = Arc::new(cluster);
-        Self { keys: Arc::new(Keys::new(Arc::clone(&cluster))), cluster }
+        let keys = Arc::new(Keys::new(Arc::clone(&cluster)));
+        let releases = Arc::new(Releases::new(cluster.runtime().clone(), Arc::clone(&keys)));
+        Self { cluster, keys, extensions: Extensions::default(), releases }
+    }
+
+    /// `reply` gets the revision at which the key was created, or `None` if it is taken.
+    fn acquire(&self, command: &Command, ttl: Ttl, reply: fn(Option<i64>) -> Reply) -> Execution {
+        let (keys, end) = (Arc::clone(&self.keys), self.end_of(command));
+        let (key, value) = (Arc::clone(&command.key), command.intent.token().to_hex());
+        Box::pin(async move {
+            let mut tries = Tries::default();
+            let created = keys.acquire(key.as_bytes(), value.as_bytes(), ttl, &mut tries, end).await;
+            created.map(reply).map_err(|error| tries.into_fault(error.cause))
+        })
+    }
+
+    fn extend(&self, command: &Command, ttl: Ttl) -> Execution {
+        let (keys, end) = (Arc::clone(&self.keys), self.end_of(command));
+        let (key, token) = (Arc::clone(&command.key), command.intent.token());
+        // Not in the task, because tasks may start in any order.
+        let extension = self.extensions.begin(&key, token, ttl);
+        Box::pin(async move {
+            let (mut tries, value) = (Tries::default(), token.to_hex());
+            let extended = keys.extend(key.as_bytes(), value.as_bytes(), &extension, &mut tries, end).await;
+            extended.map(yes_or_no).map_err(|error| tries.into_fault(error.cause))
+        })
+    }
+
+    fn release(&self, command: &Command, delayed: Option<DelayedRelease>) -> Execution {
+        let (releases, end) = (Arc::clone(&self.releases), self.end_of(command));
+        let release = Release { key: Arc::clone(&command.key), token: command.intent.token(), delayed };
+        Box::pin(async move { releases.send(release, end).await.map(yes_or_no) })
+    }
+
+    /// Returns a time shortly before the deadline, so that the lease learns why there is no reply.
+    fn end_of(&self, command: &Command) -> Instant {
+        let now = self.cluster.runtime().now();
+        now.saturating_add(command.deadline.saturating_since(now) * 19 / 20)
     }
 }
 
 impl Transport for EtcdTransport {
     fn send(&self, command: &Command) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
-        let (keys, command) = (Arc::clone(&self.keys), command.clone());
-        let end = end_of(self.cluster.runtime(), command.deadline);
-        async move {
-            // In a task, because dropping the future gives up the reply and not the command.
-            let Ok(runtime) = Handle::try_current() else {
-                return Err(Fault::NotExecuted(Cause::new(CauseKind::Closed)));
-            };
-            let task = runtime.spawn(async move { execute(&keys, &command, end).await });
-            task.await.unwrap_or_else(|_| Err(Fault::Unknown(Cause::new(CauseKind::Closed))))
-        }
+        in_task(match command.intent {
+            Intent::SetNxPx { ttl, .. } => {
+                self.acquire(command, ttl, |created| created.map_or(Reply::Nil, |_| Reply::Ok))
+            }
+            // The revision grows with each change of the database, so it needs no counter.
+            Intent::FencedAcquire { ttl, .. } => {
+                self.acquire(command, ttl, |created| Reply::Int(created.unwrap_or(0)))
+            }
+            Intent::CompareAndPexpire { ttl, .. } => self.extend(command, ttl),
+            Intent::CompareAndDelete { .. } => self.release(command, None),
+        })
+    }
+
+    fn send_delayed_release(
+        &self,
+        command: &Command,
+        _: &CommandExtras,
+        release: DelayedRelease,
+    ) -> Option<impl Future<Output = Result<Reply, Fault>> + Send + 'static> {
+        Some(in_task(self.release(command, Some(release))))
     }
 
     fn watch(&self, key: &Arc<str>) -> Option<impl Stream<Item = Option<Vec<u8>>> + Send + 'static> {
@@ -68,27 +118,15 @@ impl Transport for EtcdTransport {
     }
 }
 
-async fn execute(keys: &Keys, command: &Command, end: Instant) -> Result<Reply, Fault> {
-    let key = command.key.as_bytes();
-    let value = command.intent.token().to_hex();
-    let value = value.as_bytes();
-    let yes_or_no = |yes| Reply::Int(i64::from(yes));
-    match command.intent {
-        Intent::SetNxPx { ttl, .. } => {
-            let created = keys.acquire(key, value, ttl, end).await?;
-            Ok(if created.is_some() { Reply::Ok } else { Reply::Nil })
-        }
-        // The revision grows with each change of the database, so it needs no counter.
-        Intent::FencedAcquire { ttl, .. } => {
-            Ok(Reply::Int(keys.acquire(key, value, ttl, end).await?.unwrap_or(0)))
-        }
-        Intent::CompareAndDelete { .. } => keys.delete(key, value, end).await.map(yes_or_no),
-        Intent::CompareAndPexpire { ttl, .. } => keys.extend(key, value, ttl, end).await.map(yes_or_no),
-    }
+type Execution = BoxFuture<'static, Result<Reply, Fault>>;
+
+/// Runs a command in a task, because dropping its future gives up the reply and not the command.
+async fn in_task(execution: Execution) -> Result<Reply, Fault> {
+    let closed = || Cause::new(CauseKind::Closed);
+    let runtime = Handle::try_current().map_err(|_| Fault::NotExecuted(closed()))?;
+    runtime.spawn(execution).await.unwrap_or_else(|_| Err(Fault::Unknown(closed())))
 }
 
-/// Returns a time shortly before the deadline, so that the lease learns why there is no reply.
-fn end_of(runtime: &Tokio, deadline: Instant) -> Instant {
-    let now = runtime.now();
-    now.saturating_add(deadline.saturating_since(now) * 19 / 20)
+fn yes_or_no(yes: bool) -> Reply {
+    Reply::Int(yes.into())
 }

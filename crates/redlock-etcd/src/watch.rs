@@ -21,7 +21,7 @@ pub(crate) fn watch(
 ) -> impl Stream<Item = Option<Vec<u8>>> + Send + 'static {
     let values = async move {
         let end = cluster.runtime().now().saturating_add(TIMEOUT);
-        let reply = cluster.call(&RangeRequest { key: key.clone() }, end).await.ok()?.reply;
+        let reply = cluster.call(&RangeRequest { key: key.clone() }, end).await.ok()?;
         let value = reply.kvs.into_iter().next().map(|found| found.value);
         let responses = cluster.watch(key, reply.header?.revision + 1, end).await.ok()?;
         let events = responses

@@ -3,13 +3,15 @@
 #[allow(dead_code, unnameable_types, unreachable_pub, clippy::all, reason = "generated code")]
 mod etcd;
 
+use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, stream};
 use http::uri::PathAndQuery;
 use prost::Message;
+use tokio::sync::oneshot;
 use tonic::client::Grpc;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
-use tonic::{Request, Status, Streaming};
+use tonic::{Request, Status};
 use tonic_prost::ProstCodec;
 
 pub(crate) use self::etcd::*;
@@ -22,7 +24,22 @@ pub(crate) type AuthToken = Option<MetadataValue<Ascii>>;
 pub(crate) trait Call: Message + Clone + 'static {
     type Reply: Message + Default + 'static;
     const PATH: &'static str;
+    /// Whether a member passes the request on to the leader at once, and does not notice if it is lost there.
+    const IS_WRITE: bool = false;
+
+    /// Whether this reply says that the condition of the request does not hold, so that nothing was changed.
+    fn is_no(_: &Self::Reply) -> bool {
+        false
+    }
 }
+
+/// A request that changes no key, so that it does not matter whether a failed one was executed.
+pub(crate) trait KeepsKeys: Call {}
+
+impl KeepsKeys for RangeRequest {}
+impl KeepsKeys for LeaseGrantRequest {}
+impl KeepsKeys for LeaseTimeToLiveRequest {}
+impl KeepsKeys for StatusRequest {}
 
 impl Call for RangeRequest {
     type Reply = RangeResponse;
@@ -32,16 +49,23 @@ impl Call for RangeRequest {
 impl Call for TxnRequest {
     type Reply = TxnResponse;
     const PATH: &'static str = "/etcdserverpb.KV/Txn";
+    const IS_WRITE: bool = true;
+
+    fn is_no(reply: &TxnResponse) -> bool {
+        !reply.succeeded
+    }
 }
 
 impl Call for LeaseGrantRequest {
     type Reply = LeaseGrantResponse;
     const PATH: &'static str = "/etcdserverpb.Lease/LeaseGrant";
+    const IS_WRITE: bool = true;
 }
 
 impl Call for LeaseRevokeRequest {
     type Reply = LeaseRevokeResponse;
     const PATH: &'static str = "/etcdserverpb.Lease/LeaseRevoke";
+    const IS_WRITE: bool = true;
 }
 
 impl Call for LeaseTimeToLiveRequest {
@@ -73,21 +97,29 @@ pub(crate) async fn call<C: Call>(
     Ok(reply.into_inner())
 }
 
+/// The responses of a watch, which ends when this is dropped.
+pub(crate) type Watch = BoxStream<'static, Result<WatchResponse, Status>>;
+
 /// Watches a key at one member, from this revision on.
 pub(crate) async fn watch(
     channel: Channel,
     key: Vec<u8>,
     start_revision: i64,
     token: AuthToken,
-) -> Result<Streaming<WatchResponse>, Status> {
+) -> Result<Watch, Status> {
     let mut client = Grpc::new(channel);
     ready(&mut client).await?;
     let create = RequestUnion::CreateRequest(WatchCreateRequest { key, start_revision });
-    // The watch lasts for as long as the requests do not end.
+    // etcd's proxy ends a watch when the requests end. But hyper keeps a stream open while they go on.
+    let (open, dropped) = oneshot::channel::<()>();
     let requests = stream::iter([WatchRequest { request_union: Some(create) }]).chain(stream::pending());
+    let requests = requests.take_until(dropped);
     let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
     let codec = ProstCodec::<WatchRequest, WatchResponse>::default();
-    Ok(client.streaming(with_metadata(requests, token), path, codec).await?.into_inner())
+    let responses = client.streaming(with_metadata(requests, token), path, codec).await?.into_inner();
+    Ok(Box::pin(responses.inspect(move |_| {
+        let _owned_by_the_stream = &open;
+    })))
 }
 
 async fn ready(client: &mut Grpc<Channel>) -> Result<(), Status> {

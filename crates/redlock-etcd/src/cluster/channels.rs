@@ -7,7 +7,8 @@ use redlock_driver::{Cause, CauseKind};
 use tokio::runtime::{Handle, Id};
 use tonic::transport::{Channel, Endpoint};
 
-use super::error::{CallError, Effect};
+use super::error::CallError;
+use super::executor::Executor;
 
 /// One channel for each member. A channel connects when it is first used, and again after a failure.
 ///
@@ -37,16 +38,17 @@ impl Channels {
 
     /// Returns the channels, which are as many as the members.
     pub(crate) fn get(&self) -> Result<Arc<[Channel]>, CallError> {
-        let closed = || CallError::new(Cause::new(CauseKind::Closed), Effect::Refused);
-        let runtime = Handle::try_current().map_err(|_| closed())?.id();
+        let closed = || CallError::last(Cause::new(CauseKind::Closed));
+        let runtime = Handle::try_current().map_err(|_| closed())?;
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         match &*state {
             State::Closed => return Err(closed()),
-            State::Open(id, channels) if *id == runtime => return Ok(Arc::clone(channels)),
+            State::Open(id, channels) if *id == runtime.id() => return Ok(Arc::clone(channels)),
             State::Open(..) | State::Unused => {}
         }
-        let channels: Arc<[_]> = self.endpoints.iter().map(Endpoint::connect_lazy).collect();
-        *state = State::Open(runtime, Arc::clone(&channels));
+        let open = |endpoint: &Endpoint| endpoint.clone().executor(Executor(runtime.clone())).connect_lazy();
+        let channels: Arc<[_]> = self.endpoints.iter().map(open).collect();
+        *state = State::Open(runtime.id(), Arc::clone(&channels));
         Ok(channels)
     }
 

@@ -2,19 +2,26 @@
 
 use std::error::Error;
 
-use redlock_driver::{Cause, CauseKind, Fault};
+use redlock_driver::{Cause, CauseKind};
 use tonic::{Code, ConnectError, Status};
 
-/// Why a request has no usable reply.
+/// Why a call has no usable reply. Whether it may have been executed is known only to its [`Tries`](super::Tries).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CallError {
     pub(crate) cause: Cause,
-    pub(crate) effect: Effect,
+    /// Whether it is useless to make the call again.
+    pub(crate) is_final: bool,
+}
+
+/// The error of one request to one member.
+pub(super) struct TryError {
+    cause: Cause,
+    effect: Effect,
 }
 
 /// What a request has done that ended with an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Effect {
+enum Effect {
     /// Nothing. The cluster refuses the request, so another member would refuse it too.
     Refused,
     /// Nothing. Another member may execute it.
@@ -26,13 +33,14 @@ pub(crate) enum Effect {
 }
 
 impl CallError {
-    pub(crate) fn new(cause: impl Into<Cause>, effect: Effect) -> Self {
-        Self { cause: cause.into(), effect }
+    /// Makes an error after which the call is not made again.
+    pub(crate) const fn last(cause: Cause) -> Self {
+        Self { cause, is_final: true }
     }
 
-    /// Whether the request may have been executed.
-    pub(crate) const fn may_be_executed(&self) -> bool {
-        matches!(self.effect, Effect::Unknown | Effect::UnknownAndFinal)
+    /// Makes an error after which the same call may succeed.
+    pub(crate) const fn passing(cause: Cause) -> Self {
+        Self { cause, is_final: false }
     }
 
     /// Whether the text of the server contains these words.
@@ -48,13 +56,24 @@ impl CallError {
     }
 }
 
-impl From<CallError> for Fault {
-    fn from(error: CallError) -> Self {
-        if error.may_be_executed() { Self::Unknown(error.cause) } else { Self::NotExecuted(error.cause) }
+impl TryError {
+    const fn new(cause: Cause, effect: Effect) -> Self {
+        Self { cause, effect }
+    }
+
+    /// Whether this one request may have been executed.
+    pub(super) const fn may_be_executed(&self) -> bool {
+        matches!(self.effect, Effect::Unknown | Effect::UnknownAndFinal)
     }
 }
 
-impl From<Status> for CallError {
+impl From<TryError> for CallError {
+    fn from(TryError { cause, effect }: TryError) -> Self {
+        Self { cause, is_final: matches!(effect, Effect::Refused | Effect::UnknownAndFinal) }
+    }
+}
+
+impl From<Status> for TryError {
     fn from(status: Status) -> Self {
         let (message, code) = (status.message(), status.code());
         if let Some(error) = connect_error(&status) {
@@ -127,9 +146,8 @@ mod tests {
             (Code::Unavailable, "etcdserver: leader changed", Effect::Unknown),
             (Code::Unknown, "anything else", Effect::Unknown),
         ] {
-            let error = CallError::from(Status::new(code, message));
+            let error = TryError::from(Status::new(code, message));
             assert_eq!((error.effect, error.cause.kind()), (effect, CauseKind::Server), "{message}");
-            assert_eq!(matches!(Fault::from(error.clone()), Fault::Unknown(_)), error.may_be_executed());
         }
     }
 
@@ -137,14 +155,14 @@ mod tests {
     fn broken_connection_leaves_the_effect_unknown() {
         let mut status = Status::new(Code::Unavailable, "broken pipe");
         status.set_source(std::sync::Arc::new(std::io::Error::from(std::io::ErrorKind::BrokenPipe)));
-        let error = CallError::from(status);
+        let error = TryError::from(status);
         assert_eq!((error.effect, error.cause.kind()), (Effect::Unknown, CauseKind::Disconnected));
     }
 
     #[test]
     fn request_without_a_connection_was_not_sent() {
         let refused = std::io::Error::from(std::io::ErrorKind::ConnectionRefused);
-        let error = CallError::from(Status::from_error(ConnectError(refused.into()).into()));
+        let error = TryError::from(Status::from_error(ConnectError(refused.into()).into()));
         assert_eq!((error.effect, error.cause.kind()), (Effect::None, CauseKind::Unreachable));
     }
 }

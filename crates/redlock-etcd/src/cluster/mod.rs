@@ -3,23 +3,26 @@
 mod auth;
 mod channels;
 mod error;
+mod executor;
+mod schedule;
+mod tries;
 
-use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use redlock_driver::{Cause, CauseKind, Instant, Runtime as _};
 use redlock_tokio::Tokio;
-use tonic::Streaming;
 use tonic::transport::Endpoint;
 
 pub(crate) use self::auth::Auth;
 use self::channels::Channels;
-pub(crate) use self::error::{CallError, Effect};
-use crate::api::{self, AuthToken, Call, WatchResponse};
+pub(crate) use self::error::CallError;
+use self::error::TryError;
+use self::schedule::Schedule;
+pub(crate) use self::tries::Tries;
+use crate::api::{self, AuthToken, Call, KeepsKeys, Watch};
 
 /// The members of one cluster. Each of them can execute every request.
 pub(crate) struct Cluster {
@@ -28,14 +31,6 @@ pub(crate) struct Cluster {
     auth: Option<Auth>,
     /// The member that has replied last.
     current: AtomicUsize,
-}
-
-/// The reply to a request.
-#[derive(Debug)]
-pub(crate) struct Replied<T> {
-    pub(crate) reply: T,
-    /// The request was sent several times, and another one than this may have been executed before.
-    pub(crate) repeated: bool,
 }
 
 impl Cluster {
@@ -63,14 +58,14 @@ impl Cluster {
         key: Vec<u8>,
         start_revision: i64,
         end: Instant,
-    ) -> Result<Streaming<WatchResponse>, CallError> {
+    ) -> Result<Watch, CallError> {
         let (channels, token) = (self.channels.get()?, self.token(end).await?);
         let member = self.current.load(Ordering::Relaxed);
-        Ok(api::watch(channels[member].clone(), key, start_revision, token).await?)
+        Ok(api::watch(channels[member].clone(), key, start_revision, token).await.map_err(TryError::from)?)
     }
 
     /// Sends a request to each member, and returns the replies with the names of the members.
-    pub(crate) async fn call_each<C: Call>(
+    pub(crate) async fn call_each<C: KeepsKeys>(
         &self,
         request: &C,
         end: Instant,
@@ -79,9 +74,9 @@ impl Cluster {
         let calls = channels.iter().zip(self.channels.names()).map(|(channel, name)| {
             let call = api::call(channel.clone(), request.clone(), token.clone());
             async move {
-                let silent = || CallError::new(Cause::new(CauseKind::Timeout), Effect::Unknown);
+                let silent = || CallError::passing(Cause::new(CauseKind::Timeout));
                 let reply = tokio::select! {
-                    reply = call => reply.map_err(CallError::from),
+                    reply = call => reply.map_err(|status| TryError::from(status).into()),
                     () = self.runtime.sleep_until(end) => Err(silent()),
                 };
                 (name, reply)
@@ -90,99 +85,98 @@ impl Cluster {
         Ok(join_all(calls).await)
     }
 
+    /// Does what [`change`](Self::change) does, for a request that changes no key.
+    pub(crate) async fn call<C: KeepsKeys>(&self, request: &C, end: Instant) -> Result<C::Reply, CallError> {
+        self.change(request, &mut Tries::default(), end).await
+    }
+
     /// Sends a request, and returns the reply. Fails at `end`.
     ///
     /// The request goes to one member after the other until one replies. So it must be a request that may be executed several
     /// times, and also after `end`.
-    pub(crate) async fn call<C: Call>(
+    pub(crate) async fn change<C: Call>(
         &self,
         request: &C,
+        tries: &mut Tries,
         end: Instant,
-    ) -> Result<Replied<C::Reply>, CallError> {
-        let token = self.token(end).await?;
-        let error = match self.call_with(request, &token, end).await {
-            Err(error) if error.is_about_token() => error,
-            result => return result,
-        };
-        let Some(auth) = &self.auth else { return Err(error) };
-        auth.forget(&token);
-        let token = self.token(end).await?;
-        let mut replied = self.call_with(request, &token, end).await?;
-        replied.repeated |= error.may_be_executed();
-        Ok(replied)
+    ) -> Result<C::Reply, CallError> {
+        let mut is_repeated = false;
+        loop {
+            let token = self.token(end).await?;
+            match (self.ask_members(request, &token, tries, end).await, &self.auth) {
+                (Err(error), Some(auth)) if error.is_about_token() => {
+                    auth.forget(&token);
+                    if is_repeated {
+                        return Err(CallError::passing(error.cause));
+                    }
+                    is_repeated = true;
+                }
+                (result, _) => return result,
+            }
+        }
     }
 
     async fn token(&self, end: Instant) -> Result<AuthToken, CallError> {
         let Some(auth) = &self.auth else { return Ok(None) };
-        auth.token(async |credentials| Ok(self.call_with(credentials, &None, end).await?.reply)).await
+        auth.token(async |credentials| self.ask_members(credentials, &None, &mut Tries::default(), end).await)
+            .await
     }
 
-    async fn call_with<C: Call>(
+    async fn ask_members<C: Call>(
         &self,
         request: &C,
         token: &AuthToken,
-        end: Instant,
-    ) -> Result<Replied<C::Reply>, CallError> {
+        tries: &mut Tries,
+        mut end: Instant,
+    ) -> Result<C::Reply, CallError> {
         let channels = self.channels.get()?;
-        let now = self.runtime.now();
-        if now >= end {
-            return Err(CallError::new(Cause::new(CauseKind::Timeout), Effect::None));
-        }
-        let patience = (end.saturating_since(now) / 3).clamp(SHORTEST_PATIENCE, LONGEST_PATIENCE);
         let first = self.current.load(Ordering::Relaxed);
-        let mut next = first;
-        let mut send_at = now;
-        let mut waiting = BTreeSet::new();
+        let mut schedule = Schedule::new(channels.len(), first, self.runtime.now(), end);
         let mut replies = FuturesUnordered::new();
-        // How many requests were sent that may have been executed or may still be.
-        let mut possible = 0_usize;
-        let mut cause = Cause::new(CauseKind::Timeout);
-        loop {
-            tokio::select! {
-                biased;
-                Some((member, reply)) = replies.next() => {
-                    waiting.remove(&member);
-                    let error = match reply {
-                        Ok(reply) => {
-                            self.current.store(member, Ordering::Relaxed);
-                            return Ok(Replied { reply, repeated: possible > 1 });
-                        }
-                        Err(status) => CallError::from(status),
-                    };
-                    if !error.may_be_executed() {
-                        possible -= 1;
-                    }
-                    if matches!(error.effect, Effect::Refused | Effect::UnknownAndFinal) {
-                        let effect = if possible > 0 { Effect::UnknownAndFinal } else { Effect::Refused };
-                        return Err(CallError { effect, ..error });
-                    }
-                    cause = error.cause;
-                    // Each member is asked at once, and then again after a pause.
-                    let pause = if next == first { PAUSE } else { Duration::ZERO };
-                    send_at = self.runtime.now().saturating_add(pause);
-                }
-                () = self.runtime.sleep_until(end) => {
-                    let effect = if possible > 0 { Effect::Unknown } else { Effect::None };
-                    return Err(CallError::new(cause, effect));
-                }
-                () = self.runtime.sleep_until(send_at), if waiting.len() < channels.len() => {
-                    let free = (next..).map(|member| member % channels.len()).find(|member| !waiting.contains(member));
-                    let Some(member) = free else { continue };
-                    waiting.insert(member);
-                    possible += 1;
+        // The reason for a no may be that another copy was executed first. So the others get a little time to say yes.
+        let mut no = None;
+        while no.is_none() || !replies.is_empty() {
+            let now = self.runtime.now();
+            let next = schedule.next().filter(|_| no.is_none());
+            let wake_at = match next {
+                _ if now >= end => break,
+                Some((member, at)) if at <= now => {
+                    let sent = tries.begin();
                     let call = api::call(channels[member].clone(), request.clone(), token.clone());
-                    replies.push(async move { (member, call.await) });
-                    next = (member + 1) % channels.len();
-                    send_at = self.runtime.now().saturating_add(patience);
+                    replies.push(async move { (member, sent, call.await) });
+                    schedule.on_sent(member, C::IS_WRITE, now);
+                    continue;
+                }
+                Some((_, at)) => at.min(end),
+                None => end,
+            };
+            let (member, sent, reply) = tokio::select! {
+                biased;
+                Some(replied) = replies.next() => replied,
+                () = self.runtime.sleep_until(wake_at) => continue,
+            };
+            match reply.map_err(TryError::from) {
+                Ok(reply) => {
+                    self.current.store(member, Ordering::Relaxed);
+                    if !C::is_no(&reply) {
+                        return Ok(reply);
+                    }
+                    tries.rule_out(sent);
+                    no = Some(reply);
+                    end = end.min(self.runtime.now().saturating_add(schedule.patience()));
+                }
+                Err(error) => {
+                    if !error.may_be_executed() {
+                        tries.rule_out(sent);
+                    }
+                    let error = CallError::from(error);
+                    if error.is_final {
+                        return no.ok_or(error);
+                    }
+                    schedule.on_error(member, error.cause, self.runtime.now());
                 }
             }
         }
+        no.ok_or_else(|| CallError::passing(schedule.into_cause()))
     }
 }
-
-/// How long a member may take to reply before another one is asked too. At most a third of the time that is left.
-const LONGEST_PATIENCE: Duration = Duration::from_millis(500);
-const SHORTEST_PATIENCE: Duration = Duration::from_millis(1);
-
-/// The time until members are asked again that have all failed.
-const PAUSE: Duration = Duration::from_millis(50);

@@ -6,7 +6,7 @@ use redlock_conformance::check_transport;
 use redlock_tests::harness::{EtcdCluster, HANG_LIMIT, Stopwatch, wait_until};
 use redlock_tokio::{Config, LossReason, Tokio};
 
-use crate::{manager, node, patient};
+use crate::{eventually, manager, node, patient};
 
 #[tokio::test]
 async fn transport_conforms() {
@@ -40,17 +40,20 @@ async fn lease_has_a_growing_token_and_leaves_nothing_behind() {
 
 /// The retry delay is much longer than the test.
 #[tokio::test]
-async fn waiting_manager_is_woken() {
+async fn waiting_manager_is_woken_and_leaves_no_watch() {
     let servers = EtcdCluster::start(1);
     let config = || patient().retry_delay(10 * HANG_LIMIT);
     let (holder, waiter) = (manager(&servers, config()), manager(&servers, config()));
     let lease = holder.lock("r").acquire().await.unwrap();
-    let waits = tokio::spawn(async move { waiter.lock("r").acquire_within(5 * HANG_LIMIT).await });
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    let lock = waiter.lock("r");
+    let waits = tokio::spawn(async move { lock.acquire_within(5 * HANG_LIMIT).await });
+    let watches = || servers.metric("etcd_debugging_mvcc_watcher_total");
+    eventually("the key is watched", async || watches() > 0).await;
     let watch = Stopwatch::start();
     lease.release().await.unwrap();
     waits.await.unwrap().unwrap().release().await.unwrap();
     assert!(watch.elapsed() < HANG_LIMIT, "{:?}", watch.elapsed());
+    eventually("the watch ends", async || watches() == 0).await;
 }
 
 #[tokio::test]

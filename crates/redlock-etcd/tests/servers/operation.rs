@@ -6,7 +6,7 @@ use redlock_driver::topology::{FindingKind, Severity, TopologyReport};
 use redlock_tests::harness::{EtcdCluster, HANG_LIMIT, wait_until};
 use redlock_tokio::{Config, Error, Manager};
 
-use crate::{manager, node, patient};
+use crate::{manager, node, patient, require_password};
 
 #[tokio::test]
 async fn full_database_refuses_leases_and_releases_them() {
@@ -27,17 +27,7 @@ async fn full_database_refuses_leases_and_releases_them() {
 #[tokio::test]
 async fn token_of_authentication_is_renewed() {
     let servers = EtcdCluster::builder().arg("--auth-token-ttl", "1").start(1);
-    for arguments in [
-        &["user", "add", "root:root"][..],
-        &["user", "grant-role", "root", "root"],
-        &["role", "add", "locker"],
-        &["role", "grant-permission", "locker", "readwrite", "locks/", "--prefix=true"],
-        &["user", "add", "locker:secret"],
-        &["user", "grant-role", "locker", "locker"],
-        &["auth", "enable"],
-    ] {
-        servers.ctl(arguments);
-    }
+    require_password(&servers);
     let manager = |user: Option<&str>| {
         let node = node(&servers);
         let node = user.map_or_else(|| node.clone(), |password| node.clone().user("locker", password));

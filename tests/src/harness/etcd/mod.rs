@@ -2,9 +2,11 @@
 
 mod program;
 
+use std::io::{self, Write as _};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::{env, fs, thread};
 
 use super::server::{Supervisor, tail};
@@ -20,6 +22,8 @@ use super::util::unique::unique;
 pub struct EtcdCluster {
     members: Vec<Member>,
     options: EtcdBuilder,
+    /// `name:password` for `etcdctl`, once authentication is on.
+    root: OnceLock<String>,
 }
 
 #[derive(Debug)]
@@ -127,7 +131,7 @@ impl EtcdCluster {
             }
             Member { port: *port, peer_url: peer_url.clone(), dir, supervisor: Mutex::new(supervisor) }
         });
-        Self { members: members.collect(), options }
+        Self { members: members.collect(), options, root: OnceLock::new() }
     }
 
     /// The URLs of all members.
@@ -186,6 +190,22 @@ impl EtcdCluster {
         }
     }
 
+    /// Turns authentication on. From then on [`ctl`](Self::ctl) logs in with `root`, which is `name:password`.
+    pub fn enable_authentication(&self, root: &str) {
+        let output = self.ctl(&["auth", "enable"]);
+        assert!(output.contains("Authentication Enabled"), "{output}");
+        self.root.get_or_init(|| root.to_owned());
+    }
+
+    /// Reads a metric of the first member, which must not use TLS.
+    pub fn metric(&self, name: &str) -> u64 {
+        let mut member = TcpStream::connect(("127.0.0.1", self.members[0].port)).expect("the member runs");
+        member.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").expect("the member reads");
+        let metrics = io::read_to_string(member).expect("the member replies");
+        let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
+        value.unwrap_or_else(|| panic!("etcd has no metric {name}"))
+    }
+
     /// Saves a backup of the first member.
     pub fn save(&self) -> PathBuf {
         let file = self.members[0].dir.join("backup");
@@ -222,6 +242,9 @@ impl EtcdCluster {
         let mut command = Command::new(program::client());
         command.env("ETCDCTL_API", "3").args(["--endpoints", urls]);
         command.args(["--dial-timeout", "2s", "--command-timeout", "5s"]);
+        if let Some(root) = self.root.get() {
+            command.args(["--user", root]);
+        }
         if self.options.tls.is_some() {
             for (name, file) in [("--cacert", CA), ("--cert", CERT), ("--key", KEY)] {
                 command.arg(name).arg(self.members[0].dir.join(file));

@@ -1,10 +1,12 @@
 //! Tests of the steps of a lease on a real etcd, with requests that are delayed.
 
+use redlock_driver::Token;
 use redlock_tests::harness::{EtcdCluster, HANG_LIMIT};
 use redlock_tokio::Tokio;
 use tonic::transport::Endpoint;
 
 use super::*;
+use crate::keys::extensions::Extensions;
 
 const OURS: &[u8] = b"ours";
 
@@ -17,13 +19,17 @@ fn ttl() -> Ttl {
     Ttl::from_millis(30_000).unwrap()
 }
 
+fn extension() -> Extension {
+    Extensions::default().begin(&"key".into(), Token::from_bytes([0; Token::LEN]), ttl())
+}
+
 impl Keys {
     fn end(&self) -> Instant {
         self.cluster.runtime().now().saturating_add(HANG_LIMIT)
     }
 
     async fn ours(&self, key: &[u8]) -> Option<KeyValue> {
-        self.read(key, OURS, self.end()).await.unwrap()
+        self.read(key, self.end()).await.unwrap().filter(|found| found.value == OURS)
     }
 }
 
@@ -33,16 +39,16 @@ async fn late_extension_does_not_give_the_key_back_to_an_older_lease() {
     let servers = EtcdCluster::start(1);
     let keys = keys(&servers);
     for (key, by_revision) in [(b"revision", true), (b"value...", false)] {
-        keys.acquire(key, OURS, ttl(), keys.end()).await.unwrap().unwrap();
+        keys.acquire(key, OURS, ttl(), &mut Tries::default(), keys.end()).await.unwrap().unwrap();
         let first = keys.ours(key).await.unwrap();
         let older = keys.grant(ttl(), keys.end()).await.unwrap();
-        assert!(keys.extend(key, OURS, ttl(), keys.end()).await.unwrap());
+        assert!(keys.extend(key, OURS, &extension(), &mut Tries::default(), keys.end()).await.unwrap());
         let extended = keys.ours(key).await.unwrap();
 
         let condition =
             if by_revision { Condition::ChangedAt(first.mod_revision) } else { Condition::Value(OURS) };
         let late = transaction::put(&condition, key, OURS, older);
-        let reply = keys.change(&late, keys.end()).await.unwrap();
+        let reply = keys.change(&late, &mut Tries::default(), keys.end()).await.unwrap();
         assert_eq!(reply.succeeded, !by_revision);
         let lease = keys.ours(key).await.unwrap().lease;
         assert_eq!(lease, if by_revision { extended.lease } else { older });
@@ -54,9 +60,10 @@ async fn late_acquire_finds_no_lease() {
     let servers = EtcdCluster::start(1);
     let keys = keys(&servers);
     let lease = keys.grant(ttl(), keys.end()).await.unwrap();
-    keys.cluster.call(&LeaseRevokeRequest { id: lease }, keys.end()).await.unwrap();
+    keys.cluster.change(&LeaseRevokeRequest { id: lease }, &mut Tries::default(), keys.end()).await.unwrap();
     let late = transaction::put(&Condition::Free, b"key", OURS, lease);
-    assert!(matches!(keys.change(&late, keys.end()).await, Err(Fault::NotExecuted(_))));
+    let (mut tries, end) = (Tries::default(), keys.end());
+    assert!(keys.change(&late, &mut tries, end).await.is_err() && !tries.may_be_executed());
     assert_eq!(keys.ours(b"key").await, None);
 }
 
@@ -69,13 +76,13 @@ async fn requests_may_be_executed_twice() {
     keys.cluster.prefer(frozen);
     servers.freeze(frozen);
     let key = b"key";
-    let created = keys.acquire(key, OURS, ttl(), keys.end()).await.unwrap();
+    let created = keys.acquire(key, OURS, ttl(), &mut Tries::default(), keys.end()).await.unwrap();
     keys.cluster.prefer(frozen);
-    assert!(keys.extend(key, OURS, ttl(), keys.end()).await.unwrap());
+    assert!(keys.extend(key, OURS, &extension(), &mut Tries::default(), keys.end()).await.unwrap());
     servers.thaw(frozen);
     servers.wait_until_ready();
     let found = keys.ours(key).await.unwrap();
     assert_eq!(Some(found.create_revision), created);
-    assert!(keys.delete(key, OURS, keys.end()).await.unwrap());
+    assert!(keys.delete(key, OURS, &mut Tries::default(), keys.end()).await.unwrap());
     assert_eq!(keys.ours(key).await, None);
 }

@@ -1,0 +1,123 @@
+//! Chooses which member gets a request next, and when.
+
+use std::time::Duration;
+
+use redlock_driver::{Cause, CauseKind, Instant};
+
+/// The order and the times in which the members are asked for one request.
+pub(super) struct Schedule {
+    members: Vec<Member>,
+    start: Instant,
+    patience: Duration,
+    next: usize,
+    send_at: Instant,
+}
+
+#[derive(Clone)]
+struct Member {
+    /// When it may be asked. `None` until it has replied.
+    free_at: Option<Instant>,
+    cause: Cause,
+}
+
+impl Schedule {
+    pub(super) fn new(members: usize, first: usize, now: Instant, end: Instant) -> Self {
+        let members = vec![Member { free_at: Some(now), cause: Cause::new(CauseKind::Timeout) }; members];
+        let patience = (end.saturating_since(now) / 3).clamp(SHORTEST_PATIENCE, LONGEST_PATIENCE);
+        Self { members, start: now, patience, next: first, send_at: now }
+    }
+
+    /// Returns how long a member may take to reply before another one is asked too.
+    pub(super) const fn patience(&self) -> Duration {
+        self.patience
+    }
+
+    /// Returns the member to ask next, and when. `None` if all of them have the request.
+    pub(super) fn next(&self) -> Option<(usize, Instant)> {
+        (self.next..self.members.len())
+            .chain(0..self.next)
+            .filter_map(|member| Some((member, self.members[member].free_at?.max(self.send_at))))
+            .min_by_key(|(_, at)| *at)
+    }
+
+    /// Notes that a member was asked.
+    ///
+    /// A member that has passed a write on to a dead leader says so only after 7 s. So a write is sent to it again. The
+    /// pauses grow, so that a slow cluster gets few copies.
+    pub(super) fn on_sent(&mut self, member: usize, is_write: bool, now: Instant) {
+        let silence = ELECTION_TIMEOUT.max(now.saturating_since(self.start) / 2);
+        self.members[member].free_at = is_write.then(|| now.saturating_add(silence));
+        self.next = (member + 1) % self.members.len();
+        self.send_at = now.saturating_add(self.patience);
+    }
+
+    /// Notes that a member has failed. The next one is asked at once, and this one again after a pause.
+    pub(super) fn on_error(&mut self, member: usize, cause: Cause, now: Instant) {
+        self.members[member] = Member { free_at: Some(now.saturating_add(PAUSE)), cause };
+        self.send_at = now;
+    }
+
+    /// Returns why there is no reply. A member that is down is the reason only if all are.
+    pub(super) fn into_cause(self) -> Cause {
+        let causes = self.members.into_iter().map(|member| member.cause);
+        let best = causes.min_by_key(|cause| match cause.kind() {
+            CauseKind::Unreachable | CauseKind::Disconnected => 2,
+            CauseKind::Timeout => 1,
+            _ => 0,
+        });
+        best.unwrap_or_else(|| Cause::new(CauseKind::Timeout))
+    }
+}
+
+/// The bounds of the patience, which is a third of the time that the request has.
+const LONGEST_PATIENCE: Duration = Duration::from_millis(500);
+const SHORTEST_PATIENCE: Duration = Duration::from_millis(1);
+
+/// The time until a member that has failed is asked again.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// The default of etcd.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(millis: u64) -> Instant {
+        Instant::from_epoch(Duration::from_millis(millis))
+    }
+
+    #[test]
+    fn silent_members_get_a_read_once_and_a_write_ever_more_rarely() {
+        let sent = |is_write| {
+            let mut schedule = Schedule::new(2, 1, at(0), at(60_000));
+            let mut sent = Vec::new();
+            while let Some((member, now)) = schedule.next().filter(|(_, now)| *now < at(60_000)) {
+                schedule.on_sent(member, is_write, now);
+                sent.push((member, now));
+            }
+            sent
+        };
+        assert_eq!(sent(false), [(1, at(0)), (0, at(500))]);
+        assert_eq!(sent(true)[2..4], [(1, at(1_000)), (0, at(1_500))]);
+        assert!(sent(true).len() < 25);
+    }
+
+    #[test]
+    fn cluster_is_unreachable_only_if_all_members_are() {
+        use CauseKind::{Server, Timeout, Unreachable};
+        for (errors, expected) in [
+            (&[Unreachable][..], Timeout),
+            (&[Server, Unreachable], Server),
+            (&[Unreachable; 3], Unreachable),
+        ] {
+            let mut schedule = Schedule::new(3, 0, at(0), at(900));
+            for (member, kind) in errors.iter().enumerate() {
+                assert_eq!(schedule.next(), Some((member, at(0))));
+                schedule.on_sent(member, true, at(0));
+                schedule.on_error(member, Cause::new(*kind), at(0));
+            }
+            assert_eq!(schedule.into_cause().kind(), expected);
+        }
+    }
+}

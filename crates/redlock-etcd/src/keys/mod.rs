@@ -1,0 +1,10 @@
+//! Carries out the commands of leases on their keys.
+
+mod extensions;
+mod releases;
+mod steps;
+mod transaction;
+
+pub(crate) use self::extensions::Extensions;
+pub(crate) use self::releases::{Release, Releases};
+pub(crate) use self::steps::Keys;

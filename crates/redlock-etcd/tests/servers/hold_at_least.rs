@@ -1,0 +1,60 @@
+//! Releases that keep the resource locked.
+
+use std::time::Duration;
+
+use redlock_tests::harness::{EtcdCluster, HANG_LIMIT, Stopwatch};
+use redlock_tokio::Manager;
+
+use crate::relay::{GrpcRelay, LEADER_CHANGED};
+use crate::{HOUR, manager, patient, time_left};
+
+#[tokio::test]
+async fn late_extension_does_not_change_the_span() {
+    let servers = EtcdCluster::start(1);
+    let relay = GrpcRelay::start(&servers).await;
+    let manager = Manager::single(relay.node(), patient().hold_at_least(HOUR).build().unwrap()).unwrap();
+    for step in ["Range", "LeaseGrant", "Txn"] {
+        for ttl in [HOUR / 10, HOUR * 10] {
+            let key = format!("{ttl:?}, delayed at {step}");
+            let lease = manager.lock(key.as_str()).acquire().await.unwrap();
+            let held = tokio::select! {
+                held = relay.hold_request(step) => held,
+                extended = lease.extend(ttl) => panic!("{key}: {extended:?}"),
+            };
+            lease.release().await.unwrap();
+            drop(held);
+            // Takes longer than what the extension has left to do.
+            manager.lock(format!("after {key}")).acquire().await.unwrap().release().await.unwrap();
+            let left = time_left(&servers, &key).await.unwrap();
+            assert!(HOUR / 2 < left && left < HOUR * 2, "{key}: {left:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn release_whose_reply_is_lost_succeeds() {
+    let servers = EtcdCluster::start(1);
+    let relay = GrpcRelay::start(&servers).await;
+    let manager = Manager::single(relay.node(), patient().hold_at_least(HOUR).build().unwrap()).unwrap();
+    let lease = manager.lock("r").acquire().await.unwrap();
+    relay.replace_reply("Txn", LEADER_CHANGED);
+    lease.release().await.unwrap();
+    assert!(time_left(&servers, "r").await > Some(HOUR / 2));
+}
+
+#[tokio::test]
+async fn resource_is_free_after_the_span() {
+    let servers = EtcdCluster::start(1);
+    let (span, watch) = (Duration::from_secs(3), Stopwatch::start());
+    let lock = manager(&servers, patient().hold_at_least(span)).lock("r");
+    let lease = lock.acquire().await.unwrap();
+    let token = lease.fencing_token();
+    lease.release().await.unwrap();
+    let next = lock.acquire_within(HANG_LIMIT).await.unwrap();
+    assert!(watch.elapsed() >= span && next.fencing_token() > token);
+
+    // The key of another holder stays as it is.
+    servers.ctl(&["put", "r", "another holder"]);
+    assert!(next.release().await.is_err());
+    assert!(servers.ctl(&["get", "r"]).contains("another holder"));
+}

@@ -1,0 +1,169 @@
+//! A relay in front of a real member that refuses or delays single requests, or loses their replies.
+
+use std::error::Error;
+use std::sync::{Arc, Mutex};
+
+use h2::RecvStream;
+use h2::server::SendResponse;
+use http::{Request, Response};
+use prost::bytes::Bytes;
+use redlock_etcd::EtcdNode;
+use redlock_tests::harness::{EtcdCluster, HANG_LIMIT};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::oneshot;
+use tonic::{Code, Status};
+
+/// Passes on requests that have one reply, unless something else is planned for them.
+pub(crate) struct GrpcRelay {
+    address: String,
+    plan: Arc<Plan>,
+}
+
+/// The names of methods, and what happens to their next requests.
+type Plan = Mutex<Vec<(&'static str, Action)>>;
+
+enum Action {
+    Refuse(Status),
+    ReplaceReply(Status),
+    HoldRequest(oneshot::Sender<Held>),
+    HoldReply(oneshot::Sender<Held>),
+}
+
+/// A request or a reply that goes on when this is dropped.
+pub(crate) type Held = oneshot::Sender<()>;
+
+impl GrpcRelay {
+    /// Starts a relay to the first member. It ends with the runtime.
+    pub(crate) async fn start(servers: &EtcdCluster) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let relay = Self { address: listener.local_addr().unwrap().to_string(), plan: Arc::default() };
+        let (member, plan) = (servers.urls()[0].replace("http://", ""), Arc::clone(&relay.plan));
+        tokio::spawn(async move {
+            while let Ok((client, _)) = listener.accept().await {
+                tokio::spawn(serve(client, member.clone(), Arc::clone(&plan)));
+            }
+        });
+        relay
+    }
+
+    /// A node with a user, so that it logs in. A member without authentication accepts that.
+    pub(crate) fn node(&self) -> EtcdNode {
+        EtcdNode::new([&self.address]).user("locker", "secret")
+    }
+
+    /// Replies this error to the next request of `method`, which is not executed.
+    pub(crate) fn refuse(&self, method: &'static str, (code, text): (Code, &str)) {
+        self.push(method, Action::Refuse(Status::new(code, text)));
+    }
+
+    /// Replies this error to the next request of `method`, after it was executed.
+    pub(crate) fn replace_reply(&self, method: &'static str, (code, text): (Code, &str)) {
+        self.push(method, Action::ReplaceReply(Status::new(code, text)));
+    }
+
+    /// Holds the next request of `method` back. The future is ready when it has come.
+    pub(crate) fn hold_request(&self, method: &'static str) -> impl Future<Output = Held> + use<> {
+        self.hold(method, Action::HoldRequest)
+    }
+
+    /// Does the same with its reply.
+    pub(crate) fn hold_reply(&self, method: &'static str) -> impl Future<Output = Held> + use<> {
+        self.hold(method, Action::HoldReply)
+    }
+
+    /// Forgets what is still planned, and returns for how many requests that was.
+    pub(crate) fn clear(&self) -> usize {
+        self.plan.lock().unwrap().drain(..).count()
+    }
+
+    fn hold(
+        &self,
+        method: &'static str,
+        action: fn(oneshot::Sender<Held>) -> Action,
+    ) -> impl Future<Output = Held> + use<> {
+        let (sender, held) = oneshot::channel();
+        self.push(method, action(sender));
+        async move { tokio::time::timeout(HANG_LIMIT, held).await.expect(method).unwrap() }
+    }
+
+    fn push(&self, method: &'static str, action: Action) {
+        self.plan.lock().unwrap().push((method, action));
+    }
+}
+
+/// An error means that the client or the member has gone away.
+type Relayed<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
+
+async fn serve(client: TcpStream, member: String, plan: Arc<Plan>) -> Relayed {
+    let member = TcpStream::connect(member).await?;
+    client.set_nodelay(true)?;
+    member.set_nodelay(true)?;
+    let (member, connection) = h2::client::handshake(member).await?;
+    tokio::spawn(connection);
+    let mut client = h2::server::handshake(client).await?;
+    while let Some((request, respond)) = client.accept().await.transpose()? {
+        let mut plan = plan.lock().unwrap();
+        let planned = plan.iter().position(|(method, _)| request.uri().path().ends_with(method));
+        tokio::spawn(relay(request, respond, member.clone(), planned.map(|at| plan.remove(at).1)));
+    }
+    Ok(())
+}
+
+async fn relay(
+    request: Request<RecvStream>,
+    mut respond: SendResponse<Bytes>,
+    member: h2::client::SendRequest<Bytes>,
+    action: Option<Action>,
+) -> Relayed {
+    let (head, mut body) = request.into_parts();
+    let message = read(&mut body).await?;
+    let execute = async {
+        let (reply, mut body) = member.ready().await?.send_request(Request::from_parts(head, ()), false)?;
+        body.send_data(message, true)?;
+        let (head, mut body) = reply.await?.into_parts();
+        Relayed::Ok((Response::from_parts(head, ()), read(&mut body).await?, body.trailers().await?))
+    };
+    let error = |status: Status| (status.into_http(), Bytes::new(), None);
+    let (head, message, trailers) = match action {
+        None => execute.await?,
+        Some(Action::Refuse(status)) => error(status),
+        Some(Action::ReplaceReply(status)) => execute.await.map(|_| error(status))?,
+        Some(Action::HoldRequest(test)) => {
+            wait_for(test).await;
+            execute.await?
+        }
+        Some(Action::HoldReply(test)) => {
+            let reply = execute.await?;
+            wait_for(test).await;
+            reply
+        }
+    };
+    let mut body = respond.send_response(head, trailers.is_none())?;
+    if let Some(trailers) = trailers {
+        body.send_data(message, false)?;
+        body.send_trailers(trailers)?;
+    }
+    Ok(())
+}
+
+async fn wait_for(test: oneshot::Sender<Held>) {
+    let (held, dropped) = oneshot::channel();
+    drop(test.send(held));
+    let _ = dropped.await;
+}
+
+async fn read(body: &mut RecvStream) -> Relayed<Bytes> {
+    let mut message = Vec::new();
+    while let Some(bytes) = body.data().await.transpose()? {
+        body.flow_control().release_capacity(bytes.len())?;
+        message.extend(bytes);
+    }
+    Ok(message.into())
+}
+
+/// Errors of etcd.
+pub(crate) const LEADER_CHANGED: (Code, &str) = (Code::Unavailable, "etcdserver: leader changed");
+pub(crate) const NO_LEADER: (Code, &str) = (Code::Unavailable, "etcdserver: no leader");
+pub(crate) const OLD_TOKEN: (Code, &str) = (Code::Unauthenticated, "etcdserver: invalid auth token");
+pub(crate) const DENIED: (Code, &str) = (Code::PermissionDenied, "etcdserver: permission denied");
+pub(crate) const FULL: (Code, &str) = (Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded");
