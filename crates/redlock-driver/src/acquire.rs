@@ -71,7 +71,8 @@ impl<R: Runtime> Acquirer<R> {
         let config = spec.config();
         let (permit, waited) = self.queue.acquire_permit(runtime, spec.resources(), mode, config).await?;
         let now = begun.saturating_add(waited);
-        let (token, jitter_seed) = self.token(self.random.next(now)?)?;
+        let (token, jitter_seed) =
+            self.token(self.random.next(now, |bytes| runtime.fill_with_random(bytes))?)?;
         // A caller without a permit has no time to let others go first.
         let queued = permit.as_ref().map(|_| !waited.is_zero());
         let (watch, yielded) = self.yield_to_others(queued, [begun, now], mode, &spec, token).await?;
@@ -137,7 +138,7 @@ impl<R: Runtime> Acquirer<R> {
             Some(id) => *id,
             None => {
                 let mut id = [0; MANAGER_LEN];
-                getrandom::fill(&mut id).map_err(|_| Error::NoRandomness)?;
+                self.runtime().fill_with_random(&mut id)?;
                 *self.id.get_or_init(|| id)
             }
         };

@@ -29,7 +29,7 @@ pub(super) async fn acquire_all<R: Runtime>(
     let failed = |part: usize, error| PartError::new(part, locks.get(part).map_or("", Lock::resource), error);
     let Some(clock) = locks.first().map(Lock::runtime) else { return Err(failed(0, Error::NoRuntime)) };
     let begun = clock.now();
-    let seed = getrandom::u64().map_err(|_| failed(0, Error::NoRandomness))?;
+    let seed = clock.random_seed().map_err(|error| failed(0, error))?;
     let end = begun.saturating_add(patience);
     let mut settlement = Settlement::new(locks.len(), longest_pause(locks), end, seed);
     let mut leases = Parts(locks.iter().map(|_| None).collect());

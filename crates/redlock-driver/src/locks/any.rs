@@ -198,7 +198,8 @@ impl<R: Runtime> AnyLock<R> {
 
     /// The locks in random order, so that callers do not all ask for the same resource first.
     fn shuffled(&self) -> Result<Vec<Lock<R>>, Error> {
-        let random = FixedState::with_seed(getrandom::u64().map_err(|_| Error::NoRandomness)?);
+        let runtime = self.locks.first().ok_or_else(no_resource)?.runtime();
+        let random = FixedState::with_seed(runtime.random_seed()?);
         let mut locks = self.locks.clone();
         locks.sort_by_cached_key(|lock| random.hash_one(lock.resource()));
         Ok(locks)

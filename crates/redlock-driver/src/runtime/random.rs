@@ -29,12 +29,16 @@ struct State {
 }
 
 impl RandomPool {
-    /// Returns bytes that no other lease gets.
-    pub(crate) fn next(&self, now: Instant) -> Result<LeaseSeed, Error> {
+    /// Returns bytes that no other lease gets. `fill` reads new ones.
+    pub(crate) fn next(
+        &self,
+        now: Instant,
+        fill: impl FnOnce(&mut [u8]) -> Result<(), Error>,
+    ) -> Result<LeaseSeed, Error> {
         let mut state = lock(&self.state);
         if state.fork_guard.detected_fork() || state.left == 0 || now >= state.use_before {
             state.left = 0;
-            getrandom::fill(state.seeds.as_flattened_mut()).map_err(|_| Error::NoRandomness)?;
+            fill(state.seeds.as_flattened_mut())?;
             state.left = SEEDS;
             state.use_before = now.saturating_add(FRESH);
         }
@@ -53,12 +57,16 @@ mod tests {
 
     use super::*;
 
+    fn fill(bytes: &mut [u8]) -> Result<(), Error> {
+        getrandom::fill(bytes).map_err(|_| Error::NoRandomness)
+    }
+
     #[test]
     fn no_seed_is_used_twice() {
         let pool = RandomPool::default();
         let seeds = (0..1_000).map(|at| {
             let now = Instant::from_epoch(Duration::from_micros(at * 50));
-            pool.next(now).unwrap()
+            pool.next(now, fill).unwrap()
         });
         let different: BTreeSet<_> = seeds.collect();
         assert!(different.len() == 1_000 && !different.contains(&LeaseSeed::default()));
@@ -67,9 +75,9 @@ mod tests {
     #[test]
     fn old_seeds_are_not_used() {
         let pool = RandomPool::default();
-        pool.next(Instant::EPOCH).unwrap();
+        pool.next(Instant::EPOCH, fill).unwrap();
         let old = pool.state.lock().unwrap().seeds;
-        let seed = pool.next(Instant::EPOCH.saturating_add(FRESH)).unwrap();
+        let seed = pool.next(Instant::EPOCH.saturating_add(FRESH), fill).unwrap();
         assert!(!old.contains(&seed));
     }
 
@@ -79,15 +87,15 @@ mod tests {
         use fork::{Fork, fork, waitpid};
 
         let pool = RandomPool::default();
-        pool.next(Instant::EPOCH).unwrap();
+        pool.next(Instant::EPOCH, fill).unwrap();
         let old = pool.state.lock().unwrap().seeds;
         match fork().unwrap() {
             Fork::Child => {
-                let is_new = pool.next(Instant::EPOCH).is_ok_and(|seed| !old.contains(&seed));
+                let is_new = pool.next(Instant::EPOCH, fill).is_ok_and(|seed| !old.contains(&seed));
                 std::process::exit(i32::from(!is_new));
             }
             Fork::Parent(child) => assert_eq!(waitpid(child).unwrap(), 0),
         }
-        assert!(old.contains(&pool.next(Instant::EPOCH).unwrap()));
+        assert!(old.contains(&pool.next(Instant::EPOCH, fill).unwrap()));
     }
 }
