@@ -22,8 +22,8 @@ mod workers;
 
 use blocking::Blocking;
 use contention::Contention;
+use cycles::figures;
 use cycles::workload::Workload;
-use cycles::{figures, plot};
 use failure::Failure;
 use fencing::Fencing;
 use hand_over::HandOver;
@@ -74,19 +74,15 @@ fn run(options: &Options) -> Result<(), Failure> {
 fn cycles(options: &Options) -> Result<(), Failure> {
     let wanted = |workload: &Workload| options.wants(Group::Cycles, workload.name, false);
     let rounds = options.rounds();
-    let mut all = Vec::new();
     let mut head = Head::new(format!(
         "medians of {rounds} interleaved rounds; in brackets the ratio to the floor\n{}",
         figures::HEAD
     ));
     for workload in Workload::ALL.iter().filter(|workload| wanted(workload)) {
         head.print();
-        all.extend(cycles::compare(workload, &servers(workload.nodes)?, rounds)?);
+        cycles::compare(workload, &servers(workload.nodes)?, rounds)?;
     }
-    match &options.plot {
-        Some(directory) if !all.is_empty() => plot::write(directory, &all),
-        _ => Ok(()),
-    }
+    Ok(())
 }
 
 fn hand_overs(options: &Options) -> Result<(), Failure> {

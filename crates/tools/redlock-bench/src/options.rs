@@ -1,7 +1,5 @@
 //! Parses the command line.
 
-use std::path::PathBuf;
-
 use crate::failure::Failure;
 
 /// The groups of workloads, in the order in which they run.
@@ -51,8 +49,6 @@ pub(crate) struct Options {
     pub(crate) instructions: bool,
     /// Fails if the core takes more instructions than are on record.
     pub(crate) check: bool,
-    /// The folder to draw the cycles into.
-    pub(crate) plot: Option<PathBuf>,
 }
 
 impl Options {
@@ -63,7 +59,6 @@ impl Options {
             let mut value = || words.next().cloned().ok_or_else(|| format!("{word} needs a value"));
             match word.as_str() {
                 "--only" => options.only = Some(value()?),
-                "--plot" => options.plot = Some(value()?.into()),
                 "--long" => options.long = true,
                 "--instructions" => options.instructions = true,
                 "--check" => options.check = true,
@@ -108,9 +103,8 @@ mod tests {
     #[test]
     fn options_are_parsed() {
         assert_eq!(parse("").unwrap().rounds(), 7);
-        let options = parse("3 --only hand --long --plot docs").unwrap();
+        let options = parse("3 --only hand --long").unwrap();
         assert_eq!((options.rounds(), options.long), (3, true));
-        assert_eq!(options.plot, Some("docs".into()));
         assert!(parse("--instructions --check").unwrap().check);
     }
 

@@ -25,10 +25,10 @@ Usage: cargo xtask TASK
 Tasks:
   api             compares the public API with the released one, and fails if a program that was written against
                   that may no longer compile. Needs the history of git, and builds cargo-semver-checks once
-  bench [ROUNDS] [--only SUBSTRING] [--long] [--plot DIR]
+  bench [ROUNDS] [--only SUBSTRING] [--long]
                   measures what leases cost, as ratios to the bare commands or to a round trip in the same run,
                   beside another library: groups cycles, blocking, hand-over, contention, core, and with --long held.
-                  --only takes a part of the name of a group or a workload. --plot draws the cycles as SVG.
+                  --only takes a part of the name of a group or a workload.
                   Takes three minutes, and means something only on a machine that does nothing else
   bench --instructions [--check]
                   counts instructions instead, with valgrind. --check fails when the core takes more than 5 %

@@ -34,23 +34,12 @@ impl Figures {
 pub(crate) const HEAD: &str = "\
 workload                 | subject | acquire p50, us | acquire p99, us | release p50, us |     cycles/s     |  cpu/cycle, us";
 
-/// The figures of a subject, divided by those of the baseline.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Ratios {
-    pub(crate) workload: &'static str,
-    pub(crate) kind: Kind,
-    pub(crate) acquire: f64,
-    pub(crate) rate: f64,
-    pub(crate) cpu: f64,
-}
-
 /// Prints a line for each subject.
-pub(super) fn print(workload: &'static str, measured: &[Vec<Figures>]) -> Vec<Ratios> {
+pub(super) fn print(workload: &str, measured: &[Vec<Figures>]) {
     let columns: [fn(&Figures) -> f64; 5] =
         [|it| it.acquire, |it| it.acquire_p99, |it| it.release, |it| it.rate, |it| it.cpu];
     let baseline = Kind::ALL.iter().zip(measured).find(|(kind, _)| **kind == Kind::Baseline);
     let baseline = baseline.map_or(&[][..], |(_, rounds)| rounds);
-    let mut all = Vec::with_capacity(measured.len());
     for (kind, rounds) in Kind::ALL.into_iter().zip(measured) {
         let medians = columns.map(|column| median(rounds.iter().map(column)));
         // Divided round by round, because what slows a subject down slows the baseline of the same round down too.
@@ -60,10 +49,7 @@ pub(super) fn print(workload: &'static str, measured: &[Vec<Figures>]) -> Vec<Ra
         let cells = medians.iter().zip(ratios).map(|(figure, ratio)| format!("{figure:>8.0} ({ratio:>5.2})"));
         let cells: Vec<String> = cells.collect();
         println!("{workload:<24} | {:<7} | {}", kind.name(), cells.join(" | "));
-        let [acquire, _, _, rate, cpu] = ratios;
-        all.push(Ratios { workload, kind, acquire, rate, cpu });
     }
-    all
 }
 
 /// Returns the median, or NaN if there is no value.

@@ -1,7 +1,6 @@
 //! Measures acquiring and releasing without contention.
 
 pub(crate) mod figures;
-pub(crate) mod plot;
 pub(crate) mod workload;
 
 use std::ops::Range;
@@ -11,7 +10,7 @@ use redlock_tests::harness::Server;
 use crate::failure::Failure;
 use crate::measure::servers::urls;
 use crate::subject::{Kind, Subject};
-use figures::{Figures, Ratios};
+use figures::Figures;
 use workload::{Outage, Workload};
 
 /// Runs one workload with every subject in turn, and prints a line for each.
@@ -19,11 +18,7 @@ use workload::{Outage, Workload};
 /// The thread and the core that a connection ends up on are a matter of luck, and stay the same for as long as the
 /// connection. So each subject has new connections and threads in each round, as in a program that uses no other
 /// library. Before an outage connections must exist, so they are made once and used in all rounds.
-pub(crate) fn compare(
-    workload: &Workload,
-    servers: &[Server],
-    rounds: usize,
-) -> Result<Vec<Ratios>, Failure> {
+pub(crate) fn compare(workload: &Workload, servers: &[Server], rounds: usize) -> Result<(), Failure> {
     let mut measured = Kind::ALL.map(|_| Vec::new());
     if workload.outage == Outage::None {
         for round in 0..rounds {
@@ -36,7 +31,8 @@ pub(crate) fn compare(
         let runtime = workload.threads.runtime()?;
         runtime.block_on(run_rounds(workload, servers, &Kind::ALL, 0..rounds, &mut measured))?;
     }
-    Ok(figures::print(workload.name, &measured))
+    figures::print(workload.name, &measured);
+    Ok(())
 }
 
 /// Returns all kinds, beginning with another one in each round.
