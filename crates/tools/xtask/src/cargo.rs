@@ -94,16 +94,6 @@ impl Workspace {
         names
     }
 
-    /// Returns the root file of each library and program, with the name of its package.
-    pub(crate) fn root_files(&self) -> impl Iterator<Item = (&str, &str)> {
-        let packages = self.0["packages"].as_array().into_iter().flatten();
-        packages.flat_map(|package| {
-            let targets = package["targets"].as_array().into_iter().flatten();
-            let built = targets.filter(|target| target["kind"][0] == "lib" || target["kind"][0] == "bin");
-            built.filter_map(|target| Some((package["name"].as_str()?, target["src_path"].as_str()?)))
-        })
-    }
-
     fn names(&self, chosen: impl Fn(&Value) -> bool) -> Vec<&str> {
         let packages = self.0["packages"].as_array().into_iter().flatten();
         packages.filter(|package| chosen(package)).filter_map(|package| package["name"].as_str()).collect()

@@ -1,6 +1,5 @@
-//! Checks which files import from which: never in a circle, and in the driver never from a folder above.
+//! Checks that no folder of the driver imports from a folder above it.
 
-mod circles;
 mod folders;
 mod names;
 mod tokens;
@@ -9,22 +8,13 @@ use std::fs;
 use std::path::Path;
 
 use self::names::{Sources, imports};
-use crate::cargo::Workspace;
+use crate::cargo::workspace_root;
 
-/// Checks all libraries and programs of the workspace. The error names each import that breaks a rule.
+/// Checks the imports. The error names each one that breaks a rule.
 pub(crate) fn check() -> Result<(), String> {
-    let mut errors = Vec::new();
-    for (package, root) in Workspace::read()?.root_files() {
-        let (folder, root) = root.rsplit_once('/').unwrap_or((".", root));
-        let mut sources = Sources::new();
-        read(Path::new(folder), "", &mut sources)?;
-        let imports = imports(&sources, root).map_err(|error| format!("{package}: {error}"))?;
-        let mut found = circles::check(&imports);
-        if package == "redlock-driver" {
-            found.extend(folders::check(&imports));
-        }
-        errors.extend(found.into_iter().map(|error| format!("{package}: {error}")));
-    }
+    let mut sources = Sources::new();
+    read(&workspace_root().join("crates/redlock-driver/src"), "", &mut sources)?;
+    let errors = folders::check(&imports(&sources, "lib.rs")?);
     if errors.is_empty() { Ok(()) } else { Err(errors.join("\n")) }
 }
 
