@@ -9,7 +9,7 @@ use std::process::Command;
 use serde_json::Value;
 
 use super::environment::TestEnvironment;
-use super::side_by_side::Job;
+use super::side_by_side::{Job, Kind};
 use crate::cargo::{cargo, execute, output_alone, show, workspace_root};
 
 /// Packages that are built together, as arguments for cargo.
@@ -107,7 +107,7 @@ impl TestProgram {
         let mut command = Command::new(&self.program);
         command.current_dir(&self.package).env("CARGO_MANIFEST_DIR", &self.package);
         environment.set_variables(&mut command);
-        Job { name: self.source.clone(), command, builds: false }
+        Job { name: self.source.clone(), command, kind: Kind::Tests }
     }
 }
 

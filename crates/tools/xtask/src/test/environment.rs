@@ -33,6 +33,11 @@ impl TestEnvironment {
         }
     }
 
+    /// Returns the time after which a program counts as hung. The suite reports a test by itself after ten minutes.
+    pub(super) const fn time_limit(&self) -> Duration {
+        Duration::from_secs(60 * if self.long { 180 } else { 15 })
+    }
+
     /// Returns the temporary folder.
     pub(super) fn folder(&self) -> &Path {
         &self.folder

@@ -2,6 +2,7 @@
 
 use super::builds::{COMMON, TestProgram};
 use super::environment::TestEnvironment;
+use super::quiet;
 use super::side_by_side::{self, Job};
 use crate::servers::{self, Entry, Program};
 use crate::steps::Steps;
@@ -115,8 +116,9 @@ fn run_on(entry: &Entry, program: &Program, tests: &[TestProgram], long: bool) -
     run_jobs(jobs, &environment)
 }
 
-fn run_jobs(jobs: Vec<Job>, environment: &TestEnvironment) -> Result<(), String> {
-    let outcome = side_by_side::run(jobs, environment.folder());
+fn run_jobs(mut jobs: Vec<Job>, environment: &TestEnvironment) -> Result<(), String> {
+    quiet::set_apart(&mut jobs)?;
+    let outcome = side_by_side::run(jobs, environment);
     outcome.and_then(|_| environment.finish()).map(drop)
 }
 

@@ -4,8 +4,9 @@ mod builds;
 mod environment;
 mod matrix;
 mod options;
+mod output;
 mod quick;
-mod repeat;
+mod quiet;
 mod side_by_side;
 mod upgrade;
 mod valkey;
@@ -13,7 +14,8 @@ mod valkey;
 use self::builds::{BUILDS, Build};
 use self::environment::TestEnvironment;
 pub(crate) use self::options::Options;
-use self::side_by_side::{Count, Job};
+use self::output::Count;
+use self::side_by_side::Job;
 pub(crate) use self::upgrade::run as upgrade;
 use self::valkey::Valkey;
 use crate::cargo::{Workspace, cargo, execute, output};
@@ -116,10 +118,12 @@ fn run_tests(steps: &mut Steps, servers: &Servers, valkey: &Valkey, long: bool) 
             jobs.extend(matrix::jobs(&programs, program, &second)?);
         }
         jobs.sort_by_key(|job| !LONGEST.iter().any(|name| job.name.contains(name)));
+        quiet::set_apart(&mut jobs)?;
+        quiet::check_names(&jobs)?;
         jobs.extend(lint_alone()?);
         jobs.extend(BUILDS.into_iter().map(Build::document));
         jobs.extend(BUILDS.into_iter().map(|build| build.doc_tests(&environment)));
-        let count = side_by_side::run(jobs, environment.folder())?;
+        let count = side_by_side::run(jobs, &environment)?;
         second.finish()?;
         Ok(Tested { count, not_run: environment.finish()? })
     })

@@ -19,7 +19,7 @@ pub(super) fn run() -> Result<(), String> {
     let count = steps.run("tests", || {
         let environment = TestEnvironment::new(None, false)?;
         let jobs = programs.iter().map(|program| program.job(&environment)).collect();
-        side_by_side::run(jobs, environment.folder())
+        side_by_side::run(jobs, &environment)
     })?;
 
     println!("\n==== summary");

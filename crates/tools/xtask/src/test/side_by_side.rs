@@ -2,7 +2,6 @@
 //! time. Builds that the tests do not need run beside them.
 
 use std::collections::VecDeque;
-use std::fmt::{self, Display, Formatter};
 use std::fs::{self, File};
 use std::num::NonZero;
 use std::path::{Path, PathBuf};
@@ -10,7 +9,8 @@ use std::process::{Child, Command, ExitStatus};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::repeat;
+use super::environment::TestEnvironment;
+use super::output::{Count, failed_tests, unfinished_tests};
 use crate::cargo::show;
 use crate::cleanup::KillOnExit;
 use crate::steps::{now, seconds};
@@ -20,62 +20,60 @@ use crate::steps::{now, seconds};
 pub(super) struct Job {
     pub(super) name: String,
     pub(super) command: Command,
-    /// Whether cargo builds something. Builds run one after the other, because cargo locks its folder.
-    pub(super) builds: bool,
+    pub(super) kind: Kind,
+}
+
+/// What may run at the same time as a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    /// Nothing. These jobs run first.
+    Alone,
+    /// Tests, but no other build, because cargo locks its folder.
+    Build,
+    /// Other tests, and a build.
+    Tests,
 }
 
 impl Job {
     /// A job for cargo.
     pub(super) fn build(command: Command) -> Self {
-        Self { name: show(&command), command, builds: true }
+        Self { name: show(&command), command, kind: Kind::Build }
     }
 }
 
-/// The numbers of tests that passed and failed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Count {
-    pub(super) passed: u64,
-    pub(super) failed: u64,
-}
-
-/// Runs all jobs, also after a failure, and then repeats the failed tests by themselves. Prints the output of each job
-/// when it ends. Until then the output is in `folder`.
-pub(super) fn run(jobs: Vec<Job>, folder: &Path) -> Result<Count, String> {
+/// Runs each job once, and prints its output when it ends. After a failure the other jobs still run, but a job that hangs
+/// ends them all. The error names the tests.
+pub(super) fn run(jobs: Vec<Job>, environment: &TestEnvironment) -> Result<Count, String> {
     let processors = thread::available_parallelism().map_or(1, NonZero::get);
-    run_at_once(jobs, 2 * processors, folder)
+    run_at_once(jobs, 2 * processors, environment.time_limit(), environment.folder())
 }
 
-fn run_at_once(jobs: Vec<Job>, at_once: usize, folder: &Path) -> Result<Count, String> {
-    let (mut builds, mut tests): (VecDeque<_>, VecDeque<_>) = jobs.into_iter().partition(|job| job.builds);
+fn run_at_once(mut jobs: Vec<Job>, at_once: usize, limit: Duration, folder: &Path) -> Result<Count, String> {
+    jobs.sort_by_key(|job| job.kind);
+    let mut waiting = VecDeque::from(jobs);
     let mut running: Vec<Running> = Vec::new();
-    let (mut count, mut failed) = (Count::default(), Vec::new());
-    let (mut last_output, mut started) = (now(), 0);
-    loop {
-        let running_tests = running.iter().filter(|job| !job.builds).count();
-        let next_tests = tests.len().min(at_once.saturating_sub(running_tests));
-        let next_build = if running_tests < running.len() { None } else { builds.pop_front() };
-        for job in next_build.into_iter().chain(tests.drain(..next_tests)) {
-            running.push(Running::start(job, folder.join(format!("output-{started}")))?);
-            started += 1;
-        }
-        if running.is_empty() {
-            break;
+    let (mut count, mut failures) = (Count::default(), Vec::new());
+    let (mut last_output, mut hangs) = (now(), false);
+    while !hangs && waiting.len() + running.len() > 0 {
+        while let Some(job) = next(&mut waiting, &running, at_once) {
+            running.push(Running::start(job, folder.join(format!("output-{}", waiting.len())))?);
         }
         thread::sleep(Duration::from_millis(20));
         let mut still_running = Vec::new();
         for mut program in running {
-            let Some(status) = program.ended()? else {
+            let (status, taken) = (program.ended()?, program.started.elapsed());
+            if status.is_none() && taken < limit {
                 still_running.push(program);
                 continue;
-            };
-            let output = program.output();
-            println!("\n---- {}, {}\n{}", program.name, seconds(program.started.elapsed()), output.trim());
-            count.add(&output);
-            if !status.success() {
-                println!("---- {}: {status}", program.name);
-                let tests = if program.builds { Vec::new() } else { repeat::failed_tests(&output) };
-                failed.push((program.name.clone(), repeat::only(&tests, &program.command), tests));
             }
+            let output = program.output();
+            println!("\n---- {}, {}\n{}", program.name, seconds(taken), output.trim());
+            count.add(&output);
+            if let Some(failure) = failure(status, limit, &output) {
+                println!("---- {}: {failure}", program.name);
+                failures.push(format!("{}: {failure}", program.name));
+            }
+            hangs |= status.is_none();
             last_output = now();
         }
         running = still_running;
@@ -86,31 +84,31 @@ fn run_at_once(jobs: Vec<Job>, at_once: usize, folder: &Path) -> Result<Count, S
             last_output = now();
         }
     }
-    let mut still_failed = Vec::new();
-    for (name, command, tests) in failed {
-        let output = folder.join(format!("output-{started}"));
-        started += 1;
-        if !tests.is_empty() && passes(&name, command, output)? {
-            println!("---- {name}: failed beside others, and passed alone: {}", tests.join(", "));
-            count.failed = count.failed.saturating_sub(tests.len() as u64);
-            count.passed += tests.len() as u64;
-        } else {
-            still_failed.push(name);
-        }
-    }
-    if still_failed.is_empty() {
-        Ok(count)
-    } else {
-        Err(format!("tests failed: {}", still_failed.join(", ")))
-    }
+    if failures.is_empty() { Ok(count) } else { Err(format!("\n  {}", failures.join("\n  "))) }
 }
 
-/// Runs a command by itself, and prints its output.
-fn passes(name: &str, command: Command, output: PathBuf) -> Result<bool, String> {
-    let mut program = Running::start(Job { name: format!("{name}, again"), command, builds: false }, output)?;
-    let status = program.process.wait().map_err(|error| format!("{name}: {error}"))?;
-    println!("\n---- {}, {}\n{}", program.name, seconds(program.started.elapsed()), program.output().trim());
-    Ok(status.success())
+/// Takes the first job that may start beside those that are running.
+fn next(waiting: &mut VecDeque<Job>, running: &[Running], at_once: usize) -> Option<Job> {
+    let count = |kind| running.iter().filter(|job| job.kind == kind).count();
+    let place = waiting.iter().position(|job| match job.kind {
+        Kind::Alone => running.is_empty(),
+        _ if count(Kind::Alone) > 0 => false,
+        Kind::Build => count(Kind::Build) == 0,
+        Kind::Tests => count(Kind::Tests) < at_once,
+    })?;
+    waiting.remove(place)
+}
+
+/// Describes how a job has failed, with a line for each test. A job without a status has not ended within the limit.
+fn failure(status: Option<ExitStatus>, limit: Duration, output: &str) -> Option<String> {
+    let head = match status {
+        Some(status) if status.success() => return None,
+        Some(status) => status.to_string(),
+        None => format!("has not ended after {}", seconds(limit)),
+    };
+    let failed = failed_tests(output).into_iter().map(|test| format!("\n    failed: {test}"));
+    let unfinished = unfinished_tests(output).into_iter().map(|test| format!("\n    not ended: {test}"));
+    Some([head].into_iter().chain(failed).chain(unfinished).collect())
 }
 
 /// After this time without output, the running jobs are printed.
@@ -119,8 +117,7 @@ const MAX_SILENCE: Duration = Duration::from_secs(30);
 /// A job that was started. It is killed when this is dropped.
 struct Running {
     name: String,
-    builds: bool,
-    command: Command,
+    kind: Kind,
     process: Child,
     _guard: KillOnExit,
     output: PathBuf,
@@ -128,13 +125,13 @@ struct Running {
 }
 
 impl Running {
-    fn start(Job { name, mut command, builds }: Job, output: PathBuf) -> Result<Self, String> {
+    fn start(Job { name, mut command, kind }: Job, output: PathBuf) -> Result<Self, String> {
         let file = File::create(&output).and_then(|file| Ok((file.try_clone()?, file)));
         let (stdout, stderr) = file.map_err(|error| format!("{}: {error}", output.display()))?;
         let process = command.stdout(stdout).stderr(stderr).spawn();
         let watched = process.and_then(|process| Ok((KillOnExit::new(&process)?, process)));
         let (_guard, process) = watched.map_err(|error| format!("{name} cannot be run: {error}"))?;
-        Ok(Self { name, builds, command, process, _guard, output, started: now() })
+        Ok(Self { name, kind, process, _guard, output, started: now() })
     }
 
     fn ended(&mut self) -> Result<Option<ExitStatus>, String> {
@@ -150,13 +147,6 @@ impl Running {
     }
 }
 
-/// Services for continuous integration search the output for this text.
-impl Display for Count {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{} passed, {} failed", self.passed, self.failed)
-    }
-}
-
 impl Drop for Running {
     fn drop(&mut self) {
         // Fails if the process has ended.
@@ -165,38 +155,24 @@ impl Drop for Running {
     }
 }
 
-impl Count {
-    /// Adds the numbers in lines such as `test result: ok. 12 passed; 0 failed; 1 ignored; ...`.
-    fn add(&mut self, output: &str) {
-        for line in output.lines().filter(|line| line.starts_with("test result: ")) {
-            let words: Vec<&str> = line.split([' ', ';']).collect();
-            let number = |name: &str| {
-                let place = words.iter().position(|word| *word == name)?;
-                words.get(place.checked_sub(1)?)?.parse::<u64>().ok()
-            };
-            self.passed += number("passed").unwrap_or_default();
-            self.failed += number("failed").unwrap_or_default();
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::env;
 
     use super::*;
+    use crate::cleanup::temporary_folder;
 
     fn shell(name: &str, script: &str) -> Job {
         let mut command = Command::new("sh");
         command.args(["-c", script]);
-        Job { name: name.to_owned(), command, builds: false }
+        Job { name: name.to_owned(), command, kind: Kind::Tests }
     }
 
     /// Runs jobs two at a time, in a new folder.
     fn run_two_at_a_time(name: &str, jobs: Vec<Job>) -> Result<Count, String> {
         let folder = env::temp_dir().join(format!("redlock-jobs-{name}-{}", std::process::id()));
         fs::create_dir_all(&folder).unwrap();
-        let outcome = run_at_once(jobs, 2, &folder);
+        let outcome = run_at_once(jobs, 2, Duration::MAX, &folder);
         fs::remove_dir_all(&folder).unwrap();
         outcome
     }
@@ -224,21 +200,43 @@ mod tests {
     }
 
     #[test]
-    fn failed_tests_are_repeated_alone() {
-        let fails =
-            "printf 'x\\nfailures:\\n    a::b\\n\\ntest result: FAILED. 2 passed; 1 failed\\n'; exit 101";
-        let alone = r#"[ "$0 $1" = "--exact a::b" ]"#;
-        let flaky = shell("flaky", &format!("if {alone}; then exit; fi; {fails}"));
-        assert_eq!(run_two_at_a_time("flaky", vec![flaky]), Ok(Count { passed: 3, failed: 0 }));
-        let broken = run_two_at_a_time("broken", vec![shell("broken", fails)]);
-        assert_eq!(broken, Err("tests failed: broken".to_owned()));
+    fn test_that_would_pass_the_second_time_fails_the_run() {
+        let ran = temporary_folder().unwrap().join("ran");
+        let script = format!(
+            "mkdir {} || exit 0; printf 'test a::b ... FAILED\\n\\nfailures:\\n    a::b\\n'; exit 101",
+            ran.display()
+        );
+        let outcome = run_two_at_a_time("flaky", vec![shell("flaky", &script)]);
+        assert_eq!(outcome.unwrap_err(), "\n  flaky: exit status: 101\n    failed: a::b");
+    }
+
+    #[test]
+    fn job_that_hangs_ends_the_run() {
+        let jobs = vec![shell("hangs", "exec sleep 600"), shell("later", "exit 1")];
+        let outcome = run_at_once(jobs, 1, Duration::from_millis(100), &temporary_folder().unwrap());
+        assert_eq!(outcome.unwrap_err(), "\n  hangs: has not ended after 0.1 s");
+        let named = failure(None, Duration::from_secs(1), "test a::b ... ");
+        assert_eq!(named.unwrap(), "has not ended after 1.0 s\n    not ended: a::b");
+    }
+
+    #[test]
+    fn nothing_runs_beside_a_job_that_must_be_alone() {
+        let log = temporary_folder().unwrap().join("log");
+        let job = |kind| {
+            let script = format!("exec >>{}; echo {kind:?}; sleep 0.05; echo ends", log.display());
+            Job { kind, ..shell("", &script) }
+        };
+        let jobs = [Kind::Tests, Kind::Alone, Kind::Build, Kind::Alone].map(job);
+        run_two_at_a_time("alone", jobs.into()).unwrap();
+        let log = fs::read_to_string(log).unwrap();
+        assert!(log.starts_with("Alone\nends\nAlone\nends\n") && log.lines().count() == 8, "{log}");
     }
 
     #[test]
     fn builds_run_one_after_the_other() {
         let folder = env::temp_dir().join(format!("redlock-lock-{}", std::process::id()));
         let script = format!("mkdir {0} && sleep 0.05 && rmdir {0}", folder.display());
-        let jobs = (0..3).map(|_| Job { builds: true, ..shell("build", &script) }).collect();
+        let jobs = (0..3).map(|_| Job { kind: Kind::Build, ..shell("build", &script) }).collect();
         assert_eq!(run_two_at_a_time("builds", jobs), Ok(Count::default()));
     }
 
