@@ -39,14 +39,15 @@
 //! No sleep may end more than [`EARLY`] before its deadline, and nothing may be later than [`LATE`]. A busy machine can
 //! be late through no fault of the runtime. So a check that fails only because of that is repeated, and fails after ten
 //! tries in a row. [`Report::repeated`] names the repeated checks.
+//!
+//! [`MemoryServer`]: redlock_driver::MemoryServer
+//! [`Runtime`]: redlock_driver::Runtime
+//! [`Transport`]: redlock_driver::Transport
 
 #![forbid(unsafe_code)]
 
-mod suite;
-#[cfg(test)]
-mod tests;
-
-// The checks name these items as `crate::...`.
-use redlock_driver::*;
-
-pub use self::suite::*;
+#[doc(inline)]
+pub use redlock_driver::conformance::{
+    Check, EARLY, LATE, Report, Violation, check, check_connect, check_transport, checks, connect_checks,
+    transport_checks,
+};

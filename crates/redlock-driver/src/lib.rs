@@ -27,7 +27,6 @@
 
 mod acquire;
 #[cfg(feature = "conformance")]
-#[deprecated(since = "0.1.0", note = "moved to the crate `redlock-conformance`")]
 #[doc(hidden)]
 pub mod conformance;
 mod contention;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::wrong::{Kind, Wrong};
-use crate::suite::run::run_all;
-use crate::{Violation, checks};
+use crate::conformance::run::run_all;
+use crate::conformance::{Violation, checks};
 
 /// The real time that a check may take. On one kind of runtime, a check does not end.
 const fn limit(kind: Kind) -> Duration {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::server::Server;
 use super::socket::{Dialler, Flaw};
-use crate::suite::run::run_all;
-use crate::{Check, Violation, check_connect, connect_checks};
+use crate::conformance::run::run_all;
+use crate::conformance::{Check, Violation, check_connect, connect_checks};
 
 #[tokio::test]
 async fn correct_connections_pass() {

@@ -12,9 +12,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use crate::suite::outcome::Failure;
-use crate::suite::{run, watchdog};
-use crate::{Check, Report, check, checks};
+use crate::conformance::outcome::Failure;
+use crate::conformance::{Check, Report, check, checks};
+use crate::conformance::{run, watchdog};
 use wrong::{Kind, Wrong};
 
 #[tokio::test(start_paused = true)]

@@ -10,7 +10,7 @@ use futures_util::stream::{Stream, unfold};
 use redlock_core::{Cause, CauseKind};
 
 use super::wrong::{Kind, Wrong};
-use crate::{Check, check_transport, transport_checks};
+use crate::conformance::{Check, check_transport, transport_checks};
 use crate::{Command, Fault, Intent, IntoNode as _, MemoryServer, Node, Reply, Transport, Ttl};
 
 /// The fault.

@@ -14,7 +14,7 @@ use futures_channel::oneshot::{Receiver, Sender, channel};
 use redis::{Client, Cmd, Parser, RedisError, RedisResult, Value};
 
 use super::wrong::{Kind, Wrong};
-use crate::suite::time::yield_now;
+use crate::conformance::time::yield_now;
 use crate::{Connect, Connection, Instant, NotRunning, PushSender, Runtime};
 
 /// The fault.

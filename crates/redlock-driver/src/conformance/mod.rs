@@ -1,18 +1,17 @@
-//! The checks.
-//!
-//! `redlock-driver` includes this folder as its module `conformance`, under which the checks were released. So it names
-//! only public items of that crate, as `crate::...`.
+//! The checks that `redlock-conformance` exports. They are here because programs also name them by this path.
 
 mod connect;
 mod key;
 mod lease;
-pub(crate) mod outcome;
+mod outcome;
 mod report;
-pub(crate) mod run;
+mod run;
 mod runtime;
-pub(crate) mod time;
+#[cfg(test)]
+mod tests;
+mod time;
 mod transport;
-pub(crate) mod watchdog;
+mod watchdog;
 
 pub use report::{Report, Violation};
 pub use run::Check;
