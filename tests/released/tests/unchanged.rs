@@ -7,22 +7,24 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
-const COMMIT: &str = include_str!("../commit").trim_ascii();
-
 #[test]
 fn released_files_are_not_edited() {
-    if let Err(reason) = git(&["cat-file", "-e", &format!("{COMMIT}^{{commit}}")]) {
+    include_str!("../commits").lines().for_each(compare);
+}
+
+fn compare(commit: &str) {
+    if let Err(reason) = git(&["cat-file", "-e", &format!("{commit}^{{commit}}")]) {
         // The output of `eprintln!` is not shown if a test passes.
         writeln!(stderr(), "released files not compared, git does not have their commit: {reason}").unwrap();
         return;
     }
-    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let files = sources(&package.join("crates"));
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(&commit[..7]);
+    let files = sources(&folder);
     assert!(files.len() >= 7, "{files:?}");
     for file in files {
-        let name = file.strip_prefix(package).unwrap().to_str().unwrap();
-        let released = git(&["show", &format!("{COMMIT}:{name}")]).unwrap();
-        assert!(fs::read(&file).unwrap() == released, "{name} is not as in {COMMIT}");
+        let name = file.strip_prefix(&folder).unwrap().to_str().unwrap();
+        let released = git(&["show", &format!("{commit}:crates/{name}")]).unwrap();
+        assert!(fs::read(&file).unwrap() == released, "{name} is not as in {commit}");
     }
 }
 

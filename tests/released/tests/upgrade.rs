@@ -7,8 +7,8 @@
 mod support;
 mod witness;
 
-use std::env;
 use std::time::Duration;
+use std::{env, mem, thread};
 
 use redlock_tests::harness::{Primary, shared_primaries, unique, wait_until};
 use redlock_tokio::{Config, Error, Manager};
@@ -117,6 +117,71 @@ async fn old_lease_excludes_a_lock_on_several_resources_and_the_other_way_round(
         old.finish();
         nodes.iter().for_each(|node| _ = node.del(&format!("{resource}-fence")));
     }
+}
+
+#[test]
+#[ignore = "needs the released program: cargo xtask upgrade"]
+fn new_program_works_off_a_queue_that_the_old_one_has_filled() {
+    let (old, new) = workers();
+    hand_over_queue(old, new);
+}
+
+#[test]
+#[ignore = "needs the released program: cargo xtask upgrade"]
+fn old_program_works_off_a_queue_that_the_new_one_has_filled() {
+    let (old, new) = workers();
+    hand_over_queue(new, old);
+}
+
+/// The first program leaves an item in each state, and the second one goes on with all of them.
+fn hand_over_queue(mut first: Program, mut second: Program) {
+    let mut last_token = 0_u64;
+    let mut claim = |program: &mut Program, expected: &str| {
+        let line = program.ask("claim");
+        let (item, token) = line.rsplit_once(' ').unwrap();
+        let before = mem::replace(&mut last_token, token.parse().unwrap());
+        assert_eq!(item, expected);
+        assert!(last_token > before, "{line} after {before}");
+    };
+    let new = first.ask("add completed a 0");
+    claim(&mut first, "completed a 1");
+    first.ask("complete");
+    first.ask("add failed b 0");
+    for attempt in ["failed b 1", "failed b 2"] {
+        claim(&mut first, attempt);
+        first.ask("retry");
+    }
+    // A claim sets the item aside when it is due.
+    thread::sleep(Duration::from_millis(10));
+    first.ask("add claimed c 0");
+    claim(&mut first, "claimed c 1");
+    for item in ["ready d 0", "next e 0", "later f 3600000"] {
+        assert_eq!(first.ask(&format!("add {item}")), new);
+    }
+
+    assert_eq!(second.ask("counts"), "2 1 1 1 1");
+    assert_ne!(second.ask("add ready other 0"), new);
+    let mut complete = |program: &mut Program, item| {
+        claim(program, item);
+        program.ask("complete");
+    };
+    complete(&mut second, "ready d 1");
+    complete(&mut second, "next e 1");
+    first.ask("add soon g 50");
+    complete(&mut second, "soon g 1");
+    first.ask("expire");
+    complete(&mut second, "claimed c 2");
+    assert_eq!(second.ask("revive failed"), "true");
+    complete(&mut second, "failed b 1");
+    assert_eq!(first.ask("counts"), "0 1 0 0 6");
+    second.finish();
+}
+
+/// The released client of a new queue, and the current one.
+fn workers() -> (Program, Program) {
+    let released = env::var_os("REDLOCK_RELEASED_WORKER").expect("set by cargo xtask upgrade");
+    let arguments = [shared_primaries(1)[0].url(), unique("upgrade")];
+    (Program::start(released, &arguments), Program::start(env!("CARGO_BIN_EXE_worker"), &arguments))
 }
 
 /// The released program and the current one.

@@ -94,6 +94,13 @@ impl Workspace {
         names
     }
 
+    /// Returns the names of the features of a package.
+    pub(crate) fn features(&self, name: &str) -> impl Iterator<Item = &String> {
+        let package =
+            self.0["packages"].as_array().into_iter().flatten().find(|package| package["name"] == name);
+        package.and_then(|package| package["features"].as_object()).into_iter().flat_map(|all| all.keys())
+    }
+
     fn names(&self, chosen: impl Fn(&Value) -> bool) -> Vec<&str> {
         let packages = self.0["packages"].as_array().into_iter().flatten();
         packages.filter(|package| chosen(package)).filter_map(|package| package["name"].as_str()).collect()

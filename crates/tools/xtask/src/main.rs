@@ -25,6 +25,7 @@ Usage: cargo xtask TASK
 Tasks:
   api             compares the public API with the released one, and fails if a program that was written against
                   that may no longer compile. Needs the history of git, and builds cargo-semver-checks once
+  api --write     writes the listing of the public API again, which each `test` compares with the sources
   bench [ROUNDS] [--only SUBSTRING] [--long]
                   measures what leases cost, as ratios to the bare commands or to a round trip in the same run,
                   beside another library: groups cycles, blocking, hand-over, contention, core, and with --long held.
@@ -54,12 +55,14 @@ Tasks:
                   lead to two holders; `sim --help` lists them
   test [--long] [--servers all|NAME,...]
                   everything that must hold before a change goes in: formatting, lints, dependency rules,
-                  documentation, examples, all tests against real servers, those that depend on the server against
-                  Valkey too, and each fuzz target for a moment. Provides a redis-server if there is none. --long
-                  also runs the tests that take minutes, api, packages and upgrade. With --servers, runs only the
-                  tests that depend on the server, on each of those that are named
-  test --quick    a first look: formatting, dependency rules, and the tests that take seconds and no server
-  upgrade         has a program of the released state and one of today contend for the same leases. Needs the
+                  the listing of the API, the files of the packages, documentation, examples, all tests against real
+                  servers, those that depend on the server against Valkey too, and each fuzz target for a moment.
+                  Provides a redis-server if there is none. --long also runs the tests that take minutes, api,
+                  packages and upgrade. With --servers, runs only the tests that depend on the server, on each of
+                  those that are named
+  test --quick    a first look: formatting, dependency rules, the listing of the API, and the tests that take seconds
+                  and no server
+  upgrade         has programs of each released state and current ones share leases and a queue. Needs the
                   history of git
   help            this text
 
@@ -75,6 +78,7 @@ fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().skip(1).collect();
     let outcome = match Task::parse(&arguments) {
         Ok(Task::Api) => api::run(),
+        Ok(Task::WriteApi) => api::listing::write(),
         Ok(Task::Bench(options)) => bench::run(&options),
         Ok(Task::Demo(options)) => programs::demo(&options),
         Ok(Task::Dist) => dist::run(),
@@ -106,6 +110,7 @@ fn main() -> ExitCode {
 #[derive(Debug, PartialEq, Eq)]
 enum Task {
     Api,
+    WriteApi,
     Bench(Vec<String>),
     Demo(Vec<String>),
     Dist,
@@ -125,6 +130,7 @@ impl Task {
             [] => Err("which task?".to_owned()),
             ["help" | "--help" | "-h", ..] | [_, "--help" | "-h", ..] => Ok(Self::Help),
             ["api"] => Ok(Self::Api),
+            ["api", "--write"] => Ok(Self::WriteApi),
             ["bench", ..] => Ok(Self::Bench(arguments[1..].to_vec())),
             ["demo", ..] => Ok(Self::Demo(arguments[1..].to_vec())),
             ["dist"] => Ok(Self::Dist),
@@ -157,6 +163,7 @@ mod tests {
         assert!(matches!(parse("servers valkey-8.1"), Ok(Task::Servers(entries)) if entries.len() == 1));
         assert_eq!(parse("demo --node a"), Ok(Task::Demo(vec!["--node".to_owned(), "a".to_owned()])));
         assert_eq!(parse("api"), Ok(Task::Api));
+        assert_eq!(parse("api --write"), Ok(Task::WriteApi));
         assert_eq!(parse("dist"), Ok(Task::Dist));
         assert!(matches!(parse("fuzz --seconds 5"), Ok(Task::Fuzz(_))));
         assert_eq!(parse("sim --seed 1"), Ok(Task::Sim(vec!["--seed".to_owned(), "1".to_owned()])));

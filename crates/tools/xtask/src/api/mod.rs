@@ -1,19 +1,24 @@
 //! `cargo xtask api`: checks that programs written against the released API still compile.
 
+mod items;
+pub(crate) mod listing;
 pub(crate) mod released;
 mod semver_checks;
+mod text;
 
 use std::process::Command;
 
 use crate::cargo::{Workspace, execute, workspace_root};
 
-/// Compares the public API of each released library with the current one.
+/// Compares the public API of each library with its listing, and with the last released state.
 pub(crate) fn run() -> Result<(), String> {
-    let released = released::checkout()?;
+    listing::check()?;
+    let released = released::checkout(released::commits()?.last().ok_or("no commit is released")?)?;
     let program = semver_checks::provide()?;
     let workspace = Workspace::at(&released)?;
     let mut breaks = Vec::new();
-    for library in workspace.published_libraries() {
+    // The program takes an item that is exported from another crate for missing, and this library has no others.
+    for library in workspace.published_libraries().into_iter().filter(|name| *name != "redlock-conformance") {
         // An item that was public without a feature must not need one.
         for features in ["--only-explicit-features", "--all-features"] {
             let mut command = Command::new(&program);

@@ -1,4 +1,4 @@
-//! Checks out the released state from git.
+//! Checks out the released states from git.
 
 use std::fs;
 use std::path::PathBuf;
@@ -7,23 +7,22 @@ use std::process::Command;
 use crate::cargo::{Workspace, execute, output, workspace_root};
 use crate::servers::Cache;
 
-/// Returns a folder with the files of the released state, in which cargo can build.
-pub(crate) fn checkout() -> Result<PathBuf, String> {
-    let commit = commit()?;
-    Cache::at(Workspace::read()?.target_directory().join("released")).folder(&commit, |folder| {
-        require_history(&commit)?;
+/// Returns a folder with the files of a released state, in which cargo can build.
+pub(crate) fn checkout(commit: &str) -> Result<PathBuf, String> {
+    Cache::at(Workspace::read()?.target_directory().join("released")).folder(commit, |folder| {
+        require_history(commit)?;
         let archive = folder.join("released.tar");
-        execute(git().args(["archive", "--output"]).arg(&archive).arg(&commit))?;
+        execute(git().args(["archive", "--output"]).arg(&archive).arg(commit))?;
         execute(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(folder))?;
         fs::remove_file(&archive).map_err(|error| format!("{}: {error}", archive.display()))
     })
 }
 
-/// Reads which commit is released.
-fn commit() -> Result<String, String> {
-    let file = workspace_root().join("tests/released/commit");
-    let commit = fs::read_to_string(&file).map_err(|error| format!("{}: {error}", file.display()))?;
-    Ok(commit.trim().to_owned())
+/// Reads which commits are released, the oldest first.
+pub(crate) fn commits() -> Result<Vec<String>, String> {
+    let file = workspace_root().join("tests/released/commits");
+    let commits = fs::read_to_string(&file).map_err(|error| format!("{}: {error}", file.display()))?;
+    Ok(commits.lines().map(str::to_owned).collect())
 }
 
 /// Checks that git has the released commit. The error says how to get it.

@@ -49,6 +49,11 @@ pub(crate) fn run() -> Result<(), String> {
     })
 }
 
+/// Makes the packages and checks their files, without building them.
+pub(crate) fn make() -> Result<(), String> {
+    unpack(&Workspace::read()?, &cleanup::temporary_folder()?)
+}
+
 /// Makes the package of each published crate, checks its files, and unpacks it into `folder`.
 fn unpack(workspace: &Workspace, folder: &Path) -> Result<(), String> {
     fs::create_dir_all(folder).map_err(|error| format!("{}: {error}", folder.display()))?;

@@ -39,12 +39,14 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     steps.run("tools", tools)?;
     steps.run("format", || execute(&mut cargo(&["fmt", "--all", "--check"])))?;
     steps.run("dependency rules", || dependencies::check().and_then(|()| imports::check()))?;
+    steps.run("listing of the API", api::listing::check)?;
+    steps.run("packages made", packages::make)?;
     steps.run("lints", || BUILDS.into_iter().try_for_each(Build::lint))?;
     let Tested { count, not_run } = run_tests(&mut steps, &servers, &valkey, options.long)?;
     let smoke = steps.run("fuzz targets", fuzz::smoke)?;
 
     if options.long {
-        steps.run("packages", packages::run)?;
+        steps.run("packages used", packages::run)?;
         steps.run("API", api::run)?;
         steps.run("upgrade", || upgrade(servers.program.as_deref()))?;
         if let Some(program) = valkey.program() {

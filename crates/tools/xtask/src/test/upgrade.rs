@@ -1,45 +1,63 @@
-//! `cargo xtask upgrade`: lets a program of the released state and a current one contend for the same leases.
+//! `cargo xtask upgrade`: lets programs of each released state and current ones share leases and a queue.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::builds::COMMON;
 use super::environment::TestEnvironment;
+use super::side_by_side;
 use crate::api::released;
 use crate::cargo::{cargo, execute, workspace_root};
 
-/// Runs the test on servers that are started with `server`. Without one, the test finds a program itself.
+/// Runs the tests on servers that are started with `server`. Without one, the tests find a program themselves.
 pub(crate) fn run(server: Option<&Path>) -> Result<(), String> {
-    let contender = build()?;
     let tests = COMMON.test_programs(&["--test", "upgrade"])?;
     let test = tests.iter().find(|test| test.source == TEST).ok_or_else(|| format!("no tests in {TEST}"))?;
-    let environment = TestEnvironment::new(server.map(Path::to_owned), true)?;
-    let mut command = test.job(&environment).command;
-    execute(command.arg("--ignored").env("REDLOCK_RELEASED_CONTENDER", contender))?;
+    let environment = TestEnvironment::new(server.map(Path::to_owned), false)?;
+    let mut jobs = Vec::new();
+    for commit in released::commits()? {
+        let checkout = released::checkout(&commit)?;
+        let mut job = test.job(&environment);
+        job.name = format!("{TEST} with {commit}");
+        job.command.arg("--ignored").env("REDLOCK_RELEASED_CONTENDER", build(&checkout, "contender", "")?);
+        if checkout.join("crates/redlock-claims").exists() {
+            let worker = build(&checkout, "worker", "redlock-claims.workspace = true")?;
+            job.command.env("REDLOCK_RELEASED_WORKER", worker);
+        } else {
+            job.name += ", which has no queues";
+            job.command.args(["--skip", "queue"]);
+        }
+        jobs.push(job);
+    }
+    side_by_side::run(jobs, &environment)?;
     environment.finish().map(drop)
 }
 
-/// Builds `contender.rs` with the released crates, as another package of their workspace.
-fn build() -> Result<PathBuf, String> {
-    let checkout = released::checkout()?;
-    let package = checkout.join("crates/contender");
-    let source = workspace_root().join("tests/released/contender.rs");
+/// Builds a program of `tests/released` with the released crates, as another package of their workspace.
+fn build(checkout: &Path, name: &str, dependency: &str) -> Result<PathBuf, String> {
+    // The list of members has a pattern that matches this folder.
+    let package = checkout.join(format!("crates/redlock-{name}"));
+    let source = workspace_root().join(format!("tests/released/{name}.rs"));
     fs::create_dir_all(package.join("src"))
-        .and_then(|()| fs::write(package.join("Cargo.toml"), MANIFEST))
+        .and_then(|()| fs::write(package.join("Cargo.toml"), manifest(name, dependency)))
         .and_then(|()| fs::copy(source, package.join("src/main.rs")))
         .map_err(|error| format!("{}: {error}", package.display()))?;
-    execute(cargo(&["build", "--package", "contender", "--target-dir", "target"]).current_dir(&checkout))?;
-    Ok(checkout.join("target/debug/contender"))
+    execute(cargo(&["build", "--package", name, "--target-dir", "target"]).current_dir(checkout))?;
+    Ok(checkout.join("target/debug").join(name))
 }
 
-const TEST: &str = "tests/released/tests/upgrade.rs";
-
-const MANIFEST: &str = r#"
-[package]
-name = "contender"
+fn manifest(name: &str, dependency: &str) -> String {
+    format!(
+        r#"[package]
+name = "{name}"
 edition.workspace = true
 
 [dependencies]
+{dependency}
 redlock-tokio.workspace = true
-tokio = { workspace = true, features = ["macros", "rt-multi-thread", "time"] }
-"#;
+tokio = {{ workspace = true, features = ["macros", "rt-multi-thread", "time"] }}
+"#
+    )
+}
+
+const TEST: &str = "tests/released/tests/upgrade.rs";

@@ -1,0 +1,40 @@
+//! Released tests that are modules of larger programs: queues, etcd, and locks on several resources.
+
+#[rustfmt::skip]
+#[path = "../2bf268d/redlock-claims/tests/queue"]
+mod queue {
+    mod claims;
+    mod items;
+    pub(crate) mod support;
+}
+
+#[rustfmt::skip]
+#[path = "../2bf268d/redlock-etcd/tests/servers/one_member.rs"]
+mod etcd;
+
+#[rustfmt::skip]
+#[path = "../2bf268d/redlock-tokio/tests/in_memory"]
+mod several {
+    mod lock_all;
+    mod locks;
+}
+
+use redlock_etcd::EtcdNode;
+use redlock_tests::harness::{EtcdCluster, HANG_LIMIT};
+use redlock_tokio::{Config, ConfigBuilder, Manager};
+
+// The modules import the following from the root of their program.
+use self::queue::support;
+
+fn node(servers: &EtcdCluster) -> EtcdNode {
+    EtcdNode::new(servers.urls())
+}
+
+fn manager(servers: &EtcdCluster, config: ConfigBuilder) -> Manager {
+    Manager::single(node(servers), config.build().expect("valid settings")).expect("valid addresses")
+}
+
+/// Settings for leases that must succeed on a busy machine.
+fn patient() -> ConfigBuilder {
+    Config::builder().ttl(2 * HANG_LIMIT).operation_timeout(HANG_LIMIT)
+}
