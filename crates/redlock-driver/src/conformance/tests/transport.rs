@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{Stream, unfold};
-use redlock_core::{Cause, CauseKind};
+use redlock_core::{Cause, CauseKind, CommandExtras, DelayedRelease};
 
 use super::wrong::{Kind, Wrong};
 use crate::conformance::{Check, check_transport, transport_checks};
@@ -23,6 +23,13 @@ enum Flaw {
     NeverExpires,
     MixesUpMany,
     MixesUpAfterADrop,
+    IgnoresProposals,
+    LocksOneKey,
+    ExtendsOneKey,
+    DeletesOneKey,
+    KeepsTheToken,
+    ReleasesOneKey,
+    RepeatsTheTtl,
     ReportsNoDeletes,
     ForgetsDeletes,
     Panics,
@@ -86,6 +93,52 @@ impl Transport for Wired {
         }
     }
 
+    fn supports_extras(&self) -> bool {
+        // This flaw shows in the last check, so a transport without extras passes the others.
+        self.flaw != Flaw::ForgetsDeletes
+    }
+
+    fn send_with_extras(
+        &self,
+        command: &Command,
+        extras: &CommandExtras,
+    ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
+        assert!(self.supports_extras());
+        let mut extras = extras.clone();
+        match (self.flaw, &command.intent) {
+            (Flaw::IgnoresProposals, _) => extras.proposal = None,
+            (Flaw::LocksOneKey, Intent::FencedAcquire { .. })
+            | (Flaw::ExtendsOneKey, Intent::CompareAndPexpire { .. })
+            | (Flaw::DeletesOneKey, Intent::CompareAndDelete { .. }) => extras.resources = None,
+            _ => {}
+        }
+        let sent: BoxFuture<'static, _> = Box::pin(self.nodes.send_with_extras(command, &extras));
+        sent
+    }
+
+    fn send_delayed_release(
+        &self,
+        command: &Command,
+        extras: &CommandExtras,
+        mut release: DelayedRelease,
+    ) -> Option<impl Future<Output = Result<Reply, Fault>> + Send + 'static> {
+        let Intent::CompareAndPexpire { token, ttl } = command.intent else { unreachable!() };
+        let mut extras = extras.clone();
+        match self.flaw {
+            Flaw::ForgetsDeletes => return None,
+            Flaw::KeepsTheToken => release.replacement = token,
+            Flaw::ReleasesOneKey => extras.resources = None,
+            Flaw::RepeatsTheTtl => {
+                let again = Intent::CompareAndPexpire { token: release.replacement, ttl };
+                self.server.with(|node, now| node.execute(now, &command.key, &again));
+            }
+            _ => {}
+        }
+        let reply =
+            self.server.with(|node, now| node.execute_delayed_release(now, command, &extras, release));
+        Some(std::future::ready(Ok(reply)))
+    }
+
     fn watch(&self, key: &Arc<str>) -> Option<impl Stream<Item = Option<Vec<u8>>> + Send + 'static> {
         let (flaw, server, key) = (self.flaw, self.server.clone(), Arc::clone(key));
         let changes = unfold(None, move |last| {
@@ -125,7 +178,7 @@ async fn correct_transport_passes() {
     let report = report.unwrap_or_else(|violation| panic!("{violation}"));
     let checks = transport_checks::<Wrong, _>(Wired::new(Flaw::None));
     let names: Vec<_> = checks.iter().map(Check::name).collect();
-    assert_eq!((report.passed(), names.len()), (&names[..], 6));
+    assert_eq!((report.passed(), names.len()), (&names[..], 9));
 }
 
 #[tokio::test(start_paused = true)]
@@ -142,6 +195,13 @@ async fn wrong_transports_fail() {
             "transport::forgets_dropped_calls",
             "a command that must be refused got Yes",
         ),
+        (Flaw::IgnoresProposals, "transport::heeds_proposals", "got the number"),
+        (Flaw::LocksOneKey, "transport::locks_several_keys", "fenced-acquire with two keys"),
+        (Flaw::ExtendsOneKey, "transport::locks_several_keys", "compare-and-pexpire with two keys"),
+        (Flaw::DeletesOneKey, "transport::locks_several_keys", "two keys that were deleted together"),
+        (Flaw::KeepsTheToken, "transport::delays_releases", "compare-and-pexpire of key 1 succeeded"),
+        (Flaw::ReleasesOneKey, "transport::delays_releases", "compare-and-pexpire of key 2 succeeded"),
+        (Flaw::RepeatsTheTtl, "transport::delays_releases", "and repeated, an acquire got Yes"),
         (Flaw::ReportsNoDeletes, "transport::reports_changes", "after a delete, watch() reported"),
         (Flaw::ForgetsDeletes, "transport::carries_a_lease", "releasing a lease"),
     ] {

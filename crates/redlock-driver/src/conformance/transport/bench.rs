@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use redlock_core::{Vote, interpret};
+use redlock_core::{CommandExtras, DelayedRelease, Vote, interpret};
 
+use super::super::key::FENCE;
 use super::super::outcome::{During as _, Failure, Outcome};
-use super::super::time::by;
+use super::super::time::{LATE, by, ms};
 use crate::{Command, CommandId, Fault, Intent, NodeId, Reply, Runtime, Token, Transport, Ttl};
 
 pub(super) struct Bench<R, T> {
@@ -20,29 +21,76 @@ pub(super) struct Bench<R, T> {
 impl<R: Runtime, T: Transport> Bench<R, T> {
     /// Sends a command, and interprets the reply.
     pub(super) async fn vote(&self, key: &str, intent: Intent) -> Outcome<Vote> {
-        let sent = self.send(key, &intent);
-        let reply = by(&self.runtime, GENEROUS, sent).await;
-        let name = intent.name();
-        let timed_out = || Failure::likely(format_args!("{name} got no reply within {GENEROUS:?}"));
-        match interpret(&intent, reply.ok_or_else(timed_out)?) {
-            Vote::Fault(fault) => Err(Failure::likely(format_args!("{name} failed: {}", fault.cause()))),
-            vote => Ok(vote),
+        vote(&intent, self.reply(&intent, self.send(key, &intent)).await?)
+    }
+
+    /// Does the same with extras.
+    pub(super) async fn vote_with(&self, key: &str, intent: Intent, extras: &CommandExtras) -> Outcome<Vote> {
+        let sent = self.transport.send_with_extras(&self.command(key, &intent), extras).boxed();
+        match self.reply(&intent, sent).await? {
+            Ok(reply) if extras.resources.is_some() && reply.taken_key().is_some() => Ok(Vote::No),
+            reply => vote(&intent, reply),
         }
     }
 
-    pub(super) fn send(&self, key: &str, intent: &Intent) -> BoxFuture<'static, Result<Reply, Fault>> {
+    /// Does the same for a delayed release. Returns `None` if the transport has no such step.
+    pub(super) async fn release(
+        &self,
+        key: &str,
+        extras: &CommandExtras,
+        [token, replacement]: [Token; 2],
+        ttl: Duration,
+    ) -> Outcome<Option<Vote>> {
+        let command = self.command(key, &extend(token, ttl)?);
+        let release = DelayedRelease::new(replacement, self.runtime.now().saturating_add(ttl));
+        let sent = self.transport.send_delayed_release(&command, extras, release).map(|sent| sent.boxed());
+        let Some(sent) = sent else { return Ok(None) };
+        vote(&command.intent, self.reply(&command.intent, sent).await?).map(Some)
+    }
+
+    pub(super) fn send(&self, key: &str, intent: &Intent) -> Sent {
+        self.transport.send(&self.command(key, intent)).boxed()
+    }
+
+    /// Returns a ttl for which a check can wait, and the time after which such a key must be gone.
+    pub(super) fn short_ttl(&self) -> (Duration, Duration) {
+        let min_ttl = self.transport.min_ttl();
+        let ttl = min_ttl.max(ms(150));
+        // A node with a long shortest ttl also looks for expired keys less often.
+        (ttl, ttl + min_ttl + LATE)
+    }
+
+    async fn reply(&self, intent: &Intent, sent: Sent) -> Outcome<Result<Reply, Fault>> {
+        let reply = by(&self.runtime, GENEROUS, sent).await;
+        reply.ok_or_else(|| {
+            Failure::likely(format_args!("{} got no reply within {GENEROUS:?}", intent.name()))
+        })
+    }
+
+    fn command(&self, key: &str, intent: &Intent) -> Command {
         // These ids are far from those of a lease.
         static COUNT: AtomicU64 = AtomicU64::new(1 << 32);
         let id = CommandId::new(COUNT.fetch_add(1, Ordering::Relaxed));
         let deadline = self.runtime.now().saturating_add(GENEROUS);
         let (node, key, intent) = (NodeId::new(0), key.into(), intent.clone());
-        self.transport.send(&Command { id, node, deadline, key, intent }).boxed()
+        Command { id, node, deadline, key, intent }
     }
 }
 
 impl<R: Clone, T> Clone for Bench<R, T> {
     fn clone(&self) -> Self {
         Self { runtime: self.runtime.clone(), transport: Arc::clone(&self.transport) }
+    }
+}
+
+type Sent = BoxFuture<'static, Result<Reply, Fault>>;
+
+fn vote(intent: &Intent, reply: Result<Reply, Fault>) -> Outcome<Vote> {
+    match interpret(intent, reply) {
+        Vote::Fault(fault) => {
+            Err(Failure::likely(format_args!("{} failed: {}", intent.name(), fault.cause())))
+        }
+        vote => Ok(vote),
     }
 }
 
@@ -55,6 +103,10 @@ pub(super) fn token() -> Outcome<Token> {
 
 pub(super) fn set(token: Token, ttl: Duration) -> Outcome<Intent> {
     Ok(Intent::SetNxPx { token, ttl: Ttl::new(ttl).during("a ttl")? })
+}
+
+pub(super) fn fenced(token: Token) -> Outcome<Intent> {
+    Ok(Intent::FencedAcquire { fence: FENCE.into(), token, ttl: Ttl::new(LONG).during("a ttl")? })
 }
 
 pub(super) fn extend(token: Token, ttl: Duration) -> Outcome<Intent> {

@@ -5,11 +5,11 @@ use std::task::{Context, Waker};
 use futures_channel::oneshot;
 use redlock_core::{Vote, interpret};
 
-use super::super::key::{FENCE, key};
+use super::super::key::key;
 use super::super::outcome::{During as _, Failure, Outcome, must, should};
-use super::super::time::{LATE, by, ms, pause};
-use super::bench::{Bench, GENEROUS, LONG, delete, extend, set, token};
-use crate::{Intent, Runtime, Token, Transport, Ttl};
+use super::super::time::{by, pause};
+use super::bench::{Bench, GENEROUS, LONG, delete, extend, fenced, set, token};
+use crate::{Runtime, Transport};
 
 pub(super) async fn carries_every_command<R: Runtime, T: Transport>(bench: Bench<R, T>) -> Outcome {
     let (key, ours, theirs) = (key()?, token()?, token()?);
@@ -45,15 +45,10 @@ pub(super) async fn carries_every_command<R: Runtime, T: Transport>(bench: Bench
     Ok(())
 }
 
-fn fenced(token: Token) -> Outcome<Intent> {
-    Ok(Intent::FencedAcquire { fence: FENCE.into(), token, ttl: Ttl::new(LONG).during("a ttl")? })
-}
-
 pub(super) async fn lets_keys_expire<R: Runtime, T: Transport>(bench: Bench<R, T>) -> Outcome {
     let (short, extended, shortened) = (key()?, key()?, key()?);
     let token = token()?;
-    let min_ttl = bench.transport.min_ttl();
-    let ttl = min_ttl.max(ms(150));
+    let (ttl, wait) = bench.short_ttl();
     for (key, before, after) in
         [(&short, ttl, None), (&extended, ttl, Some(LONG)), (&shortened, LONG, Some(ttl))]
     {
@@ -64,8 +59,6 @@ pub(super) async fn lets_keys_expire<R: Runtime, T: Transport>(bench: Bench<R, T
     }
     let early = bench.vote(&short, set(token, LONG)?).await?;
     should(early == Vote::No, format_args!("a key of {ttl:?} was gone at once"))?;
-    // A node with a long shortest ttl also looks for expired keys less often.
-    let wait = ttl + min_ttl + LATE;
     pause(&bench.runtime, wait).await;
     for (key, vote, case) in [
         (&short, Vote::No, format!("set for {ttl:?}")),

@@ -2,6 +2,8 @@
 
 mod bench;
 mod call;
+mod delayed_release;
+mod extras;
 mod lease;
 mod watch;
 
@@ -35,6 +37,21 @@ pub(super) fn checks<R: Runtime, T: Transport>(transport: T) -> Vec<Check<R>> {
             "transport::forgets_dropped_calls",
             "dropping a future of send() must not affect the replies to other commands",
             call::forgets_dropped_calls,
+        ),
+        list.check(
+            "transport::heeds_proposals",
+            "with supports_extras(), a fenced acquire must return its proposal, or a larger number than all before",
+            extras::heeds_proposals,
+        ),
+        list.check(
+            "transport::locks_several_keys",
+            "with supports_extras(), a command must act on all of its resources, and acquire all of them or none",
+            extras::locks_several_keys,
+        ),
+        list.check(
+            "transport::delays_releases",
+            "send_delayed_release() must replace the token and set the ttl, and a repetition must change nothing",
+            delayed_release::delays_releases,
         ),
         list.check(
             "transport::reports_changes",
