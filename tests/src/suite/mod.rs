@@ -262,6 +262,7 @@ macro_rules! suite {
                 acquire_of_several_dropped_at_any_poll_leaves_no_key,
                 lock_any_gives_each_resource_to_one_holder,
                 lock_all_excludes_all_locks_with_a_common_resource,
+                lock_all_is_taken_while_a_node_is_down,
             ]
         }
     };

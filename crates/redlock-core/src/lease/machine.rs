@@ -196,11 +196,7 @@ impl LeaseMachine {
     fn dispatch_reply(&mut self, id: CommandId, reply: Result<Reply, Fault>) {
         if let Some(index) = self.nodes.iter().position(|node| node.awaits_acquire(id)) {
             let repair = self.nodes[index].pending_write() == PendingWrite::Repair;
-            let is_taken = |reply: &Reply| self.spec.resources().len() > 1 && reply.taken_key().is_some();
-            let vote = match &reply {
-                Ok(reply) if is_taken(reply) => Vote::No,
-                _ => interpret_kind(if repair { Kind::SetNxPx } else { self.acquire_kind() }, reply),
-            };
+            let vote = self.interpret_acquire(repair, reply);
             self.on_acquire_reply(index, id, vote);
         } else if let Some(position) = self.extensions.find(id) {
             let vote = interpret_kind(Kind::CompareAndPexpire, reply);
@@ -298,6 +294,15 @@ impl LeaseMachine {
 
     pub(super) fn acquire_kind(&self) -> Kind {
         if self.spec.fencing_key().is_some() { Kind::FencedAcquire } else { Kind::SetNxPx }
+    }
+
+    /// Interprets the reply to an acquire or a repair, before or after its attempt was decided.
+    #[inline]
+    pub(super) fn interpret_acquire(&self, repair: bool, reply: Result<Reply, Fault>) -> Vote {
+        match &reply {
+            Ok(reply) if self.spec.resources().len() > 1 && reply.taken_key().is_some() => Vote::No,
+            _ => interpret_kind(if repair { Kind::SetNxPx } else { self.acquire_kind() }, reply),
+        }
     }
 
     /// Returns a delete of the current token at every node. Other commands to all nodes start from it too.

@@ -88,12 +88,11 @@ impl LeaseMachine {
 
     /// Takes in a reply that the log entry at `position` waits for, and passes it on if it concerns this lease.
     pub(super) fn on_cleanup_reply(&mut self, position: usize, id: CommandId, reply: Result<Reply, Fault>) {
-        let kind = match self.cleanup.command(position, id) {
-            AnsweredCommand::Acquire => self.acquire_kind(),
-            AnsweredCommand::Repair => Kind::SetNxPx,
-            AnsweredCommand::Delete => Kind::CompareAndDelete,
+        let vote = match self.cleanup.command(position, id) {
+            AnsweredCommand::Acquire => self.interpret_acquire(false, reply),
+            AnsweredCommand::Repair => self.interpret_acquire(true, reply),
+            AnsweredCommand::Delete => interpret_kind(Kind::CompareAndDelete, reply),
         };
-        let vote = interpret_kind(kind, reply);
         self.proposer.observe(&vote);
         let answered = self.cleanup.on_reply(position, id, &vote, |node, attempt| {
             let deadline = self.now.saturating_add(self.spec.operation_timeout());

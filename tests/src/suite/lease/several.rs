@@ -8,9 +8,9 @@ use std::task::{Context, Waker};
 use futures_util::future::{join_all, pending};
 use redlock_driver::{Config, Error, Leases, Locks, LossReason, Manager, PartError};
 
-use crate::harness::{HANG_LIMIT, Primary, shared_primaries};
+use crate::harness::{HANG_LIMIT, Primary, shared_primaries, unused_address};
 use crate::suite::support::{
-    Adapter, eventually, key, long_timeouts, ms, nodes_with_key, redlock, sleep, urls, wait_until_idle,
+    Adapter, LONG, eventually, key, long_timeouts, ms, nodes_with_key, redlock, sleep, urls, wait_until_idle,
 };
 
 fn manager<R: Adapter>(nodes: &[Primary], config: Config) -> Manager<R> {
@@ -204,5 +204,20 @@ pub async fn lock_all_excludes_all_locks_with_a_common_resource<R: Adapter>() {
         join_all(clients).await;
         assert!(keys.iter().all(|key| nodes_with_key(nodes, key) == 0));
         nodes.iter().for_each(|node| _ = node.del(&fence));
+    }
+}
+
+/// The first refusal decides the attempt, and the second one comes late.
+pub async fn lock_all_is_taken_while_a_node_is_down<R: Adapter>() {
+    let (nodes, keys) = (shared_primaries(2), [key("free"), key("taken")]);
+    let urls = [format!("redis://{}", unused_address()), nodes[0].url(), nodes[1].url()];
+    let manager = redlock::<R, _>(urls, long_timeouts().build().unwrap());
+    for node in &nodes {
+        node.set_px(&keys[1], "another client", LONG);
+    }
+    let both = manager.lock_all(keys);
+    for lock in [both.clone(), both.fencing(key("fence"))].iter().cycle().take(10) {
+        let refused = lock.try_acquire().await.unwrap_err();
+        assert!(matches!(&refused, Error::NotAcquired(failure) if failure.is_taken()), "{refused}");
     }
 }
