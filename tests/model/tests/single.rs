@@ -168,7 +168,7 @@ fn hints_and_patience() {
     let patient = Plan { time_limit: Some(3), ..Plan::once() };
     let coverage = vec![Coverage::Hinted, Coverage::AcquiredLater, Coverage::NotAcquired];
     let setup = Setup::new(1, 4, [patient, Plan { releases: true, ..Plan::once() }]);
-    verify(&Setup { hints: 4, coverage, ..setup }, 295_270);
+    verify(&Setup { hints: 4, coverage, ..setup }, 296_636);
 }
 
 /// Commands and replies of hinted attempts overtake all others.

@@ -60,7 +60,7 @@ pub enum Error {
 pub struct NotAcquired {
     /// Why.
     pub reason: NotAcquiredReason,
-    /// The replies of the nodes to the last attempt.
+    /// The replies of the nodes to the last attempt. If the end of a wait cut that one short, these may be earlier replies.
     pub quorum: QuorumError,
 }
 
@@ -137,7 +137,7 @@ pub enum NotAcquiredReason {
     /// `acquire_within` timed out.
     #[error("waited in vain, {seen}")]
     WaitedInVain {
-        /// The obstacle of the last attempt.
+        /// The obstacle of the last attempt that had the time to find one.
         seen: Obstacle,
     },
     /// The caller cancelled the request, or the manager was closed.

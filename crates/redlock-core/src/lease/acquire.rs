@@ -1,11 +1,14 @@
 //! Acquires the lease: attempts, the pauses between them, and the report when all have failed.
 
+use alloc::boxed::Box;
+
+use super::attempt_report::{AttemptFailure, AttemptReport};
 use super::nodes::{Tally, Verdict, VoteState, common_number};
 use super::outbox::Broadcast;
-use super::phase::{Acquiring, Attempt, AttemptFailure, MIN_PAUSE, Pause, Phase, Stage};
+use super::phase::{Acquiring, Attempt, MIN_PAUSE, Pause, Phase, Stage};
 use crate::{
     AlreadyHeld, CommandId, Event, Instant, LeaseMachine, LossReason, NodeId, NotAcquired, NotAcquiredReason,
-    Obstacle, Operation, Patience, QuorumError, Vote,
+    Obstacle, Operation, Patience, Vote,
 };
 
 /// Requests that start and cancel an acquire.
@@ -34,6 +37,7 @@ impl LeaseMachine {
                 attempts: 0,
                 stage: Stage::Attempting(Attempt::Scheduled),
                 failure: AttemptFailure::NoQuorum,
+                earlier: None,
                 repetitions: 0,
                 final_attempt: false,
             });
@@ -53,7 +57,7 @@ impl LeaseMachine {
                 if matches!(acquiring.stage, Stage::Attempting(_)) {
                     machine.start_cleanup(false);
                 }
-                let quorum = machine.attempt_report();
+                let quorum = machine.attempt_report().quorum;
                 machine.fail_acquire(NotAcquired { reason: NotAcquiredReason::Cancelled, quorum });
             }
             Phase::Held(_) => {
@@ -108,11 +112,14 @@ impl LeaseMachine {
 
     /// Sends an acquire with a new token to every node. The attempt ends by `end` at the latest.
     fn send_acquires(&mut self, end: Option<Instant>) {
-        let Phase::Acquiring(acquiring) = &mut self.phase else { return };
-        acquiring.attempts = acquiring.attempts.saturating_add(1);
         // A reply is useless after the validity would have ended.
         let valid_until = self.spec.valid_until(self.now, self.spec.config().ttl());
         let deadline = self.now.saturating_add(self.spec.operation_timeout()).min(valid_until);
+        let is_cut_short = end.is_some_and(|end| end < deadline) && self.has_time_limit();
+        let earlier = is_cut_short.then(|| Box::new(self.final_report()));
+        let Phase::Acquiring(acquiring) = &mut self.phase else { return };
+        acquiring.attempts = acquiring.attempts.saturating_add(1);
+        acquiring.earlier = earlier;
         let deadline = end.map_or(deadline, |end| end.min(deadline));
         // After an overflow the number belongs to an attempt that was made 2^32 attempts ago.
         self.attempt = self.attempt.wrapping_add(1);
@@ -252,21 +259,20 @@ impl LeaseMachine {
 
     /// Reports a failed attempt that another one follows.
     fn report_attempt(&mut self, attempt: u32, retry_at: Instant) {
-        let quorum = self.attempt_report();
-        let reason = self.obstacle(&quorum).map_or(NotAcquiredReason::FencingDisagreement, Into::into);
-        let cause = NotAcquired { reason, quorum };
+        let report = self.attempt_report();
+        let reason = report.obstacle().map_or(NotAcquiredReason::FencingDisagreement, Into::into);
+        let cause = NotAcquired { reason, quorum: report.quorum };
         self.outbox.push_event(Event::AttemptFailed { attempt, retry_at, cause });
     }
 
     fn report_failure(&mut self) {
-        let quorum = self.attempt_report();
-        let waited = matches!(&self.phase, Phase::Acquiring(Acquiring { patience: Patience::Until(_), .. }));
-        let reason = match self.obstacle(&quorum) {
-            Some(seen) if waited => NotAcquiredReason::WaitedInVain { seen },
+        let report = self.final_report();
+        let reason = match report.obstacle() {
+            Some(seen) if self.has_time_limit() => NotAcquiredReason::WaitedInVain { seen },
             Some(seen) => seen.into(),
             None => NotAcquiredReason::FencingDisagreement,
         };
-        self.fail_acquire(NotAcquired { reason, quorum });
+        self.fail_acquire(NotAcquired { reason, quorum: report.quorum });
     }
 
     fn fail_acquire(&mut self, failure: NotAcquired) {
@@ -276,16 +282,25 @@ impl LeaseMachine {
         self.outbox.push_event(Event::AcquireFailed(failure));
     }
 
-    fn attempt_report(&self) -> QuorumError {
-        self.round.failure(&self.spec, &self.nodes, self.now)
+    const fn has_time_limit(&self) -> bool {
+        matches!(&self.phase, Phase::Acquiring(Acquiring { patience: Patience::Until(_), .. }))
     }
 
-    /// Returns what prevented the last attempt. `None` if the nodes gave different fencing numbers.
-    fn obstacle(&self, quorum: &QuorumError) -> Option<Obstacle> {
+    /// Returns the report of the last attempt alone.
+    fn attempt_report(&self) -> AttemptReport {
+        let failure = match &self.phase {
+            Phase::Acquiring(acquiring) => acquiring.failure,
+            _ => AttemptFailure::NoQuorum,
+        };
+        AttemptReport { failure, quorum: self.round.failure(&self.spec, &self.nodes, self.now) }
+    }
+
+    /// Returns the report of the acquire, if it ends with the last attempt.
+    fn final_report(&self) -> AttemptReport {
+        let report = self.attempt_report();
         match &self.phase {
-            Phase::Acquiring(Acquiring { failure: AttemptFailure::Disagreed, .. }) => None,
-            Phase::Acquiring(Acquiring { failure: AttemptFailure::Expired, .. }) => Some(Obstacle::Expired),
-            _ => Some(quorum.obstacle()),
+            Phase::Acquiring(Acquiring { earlier: Some(earlier), .. }) => report.or_earlier(earlier),
+            _ => report,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Contains the state machine of one lease, from the first attempt to the release.
 
 mod acquire;
+mod attempt_report;
 mod cleanup;
 mod early_end;
 mod fencing;

@@ -1,7 +1,9 @@
 //! Contains the phases of a lease, with the state that each of them keeps.
 
+use alloc::boxed::Box;
 use core::time::Duration;
 
+use super::attempt_report::{AttemptFailure, AttemptReport};
 use crate::{Instant, LossReason, TimerKind, Ttl};
 
 /// The shortest pause between two attempts or two renewals. It keeps a `retry_delay` of zero from making a busy loop.
@@ -31,7 +33,8 @@ pub(super) enum Phase {
 pub enum Patience {
     /// Makes this many attempts, but at least one.
     Attempts(u32),
-    /// Tries until this instant. The first attempt is always made and gets its full operation timeout.
+    /// Tries until this instant. The first attempt is always made and gets its full operation timeout. If a
+    /// later one has less time, the silence of a node does not replace the reason that earlier attempts found.
     Until(Instant),
 }
 
@@ -46,6 +49,8 @@ pub(super) struct Acquiring {
     pub(super) stage: Stage,
     /// Why the last attempt failed.
     pub(super) failure: AttemptFailure,
+    /// What was known before the last attempt, if that one has less than its operation timeout and may end the wait.
+    pub(super) earlier: Option<Box<AttemptReport>>,
     /// How often the last attempt was repeated because the nodes gave different fencing numbers.
     pub(super) repetitions: u8,
     /// The next attempt comes shortly before the patience ends, and none follows it.
@@ -60,17 +65,6 @@ pub(super) enum Stage {
     Pausing(Pause),
     /// The last attempt failed. Until this instant, late replies are added to the report.
     Reporting(Instant),
-}
-
-/// Why an attempt failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum AttemptFailure {
-    /// Too few nodes said yes. Their replies show why.
-    NoQuorum,
-    /// A quorum said yes, but too late.
-    Expired,
-    /// The nodes that said yes gave different fencing numbers.
-    Disagreed,
 }
 
 /// The reason for an attempt.

@@ -4,4 +4,5 @@ mod lease;
 mod lock_all;
 mod locks;
 mod queue;
+mod verdict;
 mod wake_on_release;

@@ -48,6 +48,8 @@ pub(crate) struct Promises {
     repeated_in_a_row: u32,
     /// The next attempt is such a repetition.
     repeating: bool,
+    /// An attempt of this acquire has failed because of different fencing numbers.
+    has_disagreed: bool,
     attempt: Broadcast,
     extension: Broadcast,
     /// The token of every attempt, with one bit for each node that was sent a delete.
@@ -86,6 +88,7 @@ impl Promises {
             repetitions: 0,
             repeated_in_a_row: 0,
             repeating: false,
+            has_disagreed: false,
             attempt: Broadcast::default(),
             extension: Broadcast::default(),
             tokens: Vec::new(),
@@ -97,6 +100,7 @@ impl Promises {
         self.attempts = 0;
         self.hinted_attempts = 0;
         self.hints = 0;
+        self.has_disagreed = false;
         self.repetitions = 0;
         self.repeated_in_a_row = 0;
         self.abandoned = false;
@@ -264,8 +268,10 @@ impl Promises {
             }
             Event::AcquireFailed(failed) => {
                 self.pause_until = None;
-                assert!(self.acquiring.take().is_some(), "failed without a request");
-                if failed.reason == NotAcquiredReason::FencingDisagreement {
+                let patience = self.acquiring.take().expect("failed without a request");
+                // The last attempt of a wait may be cut short. Then the reason is that of an earlier one.
+                let may_be_earlier = self.has_disagreed && matches!(patience, Patience::Until(_));
+                if failed.reason == NotAcquiredReason::FencingDisagreement && !may_be_earlier {
                     self.check_disagreement(sent);
                 }
                 if failed.reason == NotAcquiredReason::Taken {
@@ -278,6 +284,7 @@ impl Promises {
                 assert!(self.acquiring.is_some() && *attempt == self.attempts);
                 let disagreed = cause.reason == NotAcquiredReason::FencingDisagreement;
                 if disagreed {
+                    self.has_disagreed = true;
                     self.check_disagreement(sent);
                 }
                 self.repeating = disagreed

@@ -6,3 +6,4 @@ mod exit_codes;
 mod round_trips;
 mod several_resources;
 mod startup;
+mod wait;

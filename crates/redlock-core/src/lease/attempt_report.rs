@@ -1,0 +1,72 @@
+//! Says why an attempt failed, also if it had too little time to find out.
+
+use crate::command::CauseKind;
+use crate::error::{Obstacle, Outcome, QuorumError};
+
+/// Why an attempt failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum AttemptFailure {
+    /// Too few nodes said yes. Their replies show why.
+    NoQuorum,
+    /// A quorum said yes, but too late.
+    Expired,
+    /// The nodes that said yes gave different fencing numbers.
+    Disagreed,
+}
+
+/// A failed attempt, with the reply of each node.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct AttemptReport {
+    pub(super) failure: AttemptFailure,
+    pub(super) quorum: QuorumError,
+}
+
+impl AttemptReport {
+    /// Returns what prevented the attempt. `None` if the nodes gave different fencing numbers.
+    pub(super) fn obstacle(&self) -> Option<Obstacle> {
+        match self.failure {
+            AttemptFailure::NoQuorum => Some(self.quorum.obstacle()),
+            AttemptFailure::Expired => Some(Obstacle::Expired),
+            AttemptFailure::Disagreed => None,
+        }
+    }
+
+    /// Returns the report for an attempt that had less than its operation timeout, and followed `earlier`.
+    ///
+    /// A healthy node may be silent for such a time. So unless the replies explain the failure, the earlier report
+    /// stands, with the refusals and faults of this attempt. A yes is not added: together with earlier ones, it could
+    /// look like a quorum.
+    pub(super) fn or_earlier(self, earlier: &Self) -> Self {
+        if self.is_explained() {
+            return self;
+        }
+        let Self { failure, mut quorum } = earlier.clone();
+        for (old, new) in quorum.nodes.iter_mut().zip(self.quorum.nodes) {
+            if new.outcome == Outcome::No || has_failed(&new.outcome) {
+                *old = new;
+            }
+        }
+        quorum.succeeded = count(&quorum, |outcome| *outcome == Outcome::Yes);
+        let failure = if quorum.succeeded < quorum.required { AttemptFailure::NoQuorum } else { failure };
+        Self { failure, quorum }
+    }
+
+    /// Whether the replies explain the failure without the nodes that ran out of time.
+    fn is_explained(&self) -> bool {
+        let (nodes, failed) = (self.quorum.nodes.len(), count(&self.quorum, has_failed));
+        let voted = count(&self.quorum, |outcome| matches!(outcome, Outcome::Yes | Outcome::No));
+        self.failure != AttemptFailure::NoQuorum
+            || self.quorum.obstacle() == Obstacle::Taken
+            || voted + failed == nodes
+            || nodes - failed < self.quorum.required
+    }
+}
+
+/// Whether the node has failed in another way than by running out of time.
+fn has_failed(outcome: &Outcome) -> bool {
+    matches!(outcome, Outcome::Fault(fault) if fault.cause().kind() != CauseKind::Timeout)
+}
+
+fn count(quorum: &QuorumError, matches: impl Fn(&Outcome) -> bool) -> usize {
+    quorum.nodes.iter().filter(|report| matches(&report.outcome)).count()
+}
