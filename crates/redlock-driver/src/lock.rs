@@ -308,6 +308,16 @@ impl<R: Runtime> Lock<R> {
             && self.resources().iter().any(|resource| other.resources().contains(resource))
     }
 
+    /// Returns the key of the fencing counter, if it is a resource of one of these locks at the same manager. A counter
+    /// never expires, so that resource would stay locked.
+    pub(crate) fn counter_among(&self, others: &[Self]) -> Option<&str> {
+        // A node that always fences stores no counter.
+        let key = self.fencing.as_ref().filter(|_| !self.acquirer.always_fences())?;
+        let locks_it =
+            |other: &Self| Arc::ptr_eq(&self.acquirer, &other.acquirer) && other.resources().contains(key);
+        others.iter().any(locks_it).then_some(key)
+    }
+
     /// Sorts locks alike in all clients, if they use the same names.
     pub(crate) fn sort_key(&self) -> (&str, &[Arc<str>]) {
         (&self.resource, self.nodes())

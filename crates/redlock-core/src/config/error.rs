@@ -49,7 +49,7 @@ pub enum ConfigError {
         /// The setting.
         field: &'static str,
     },
-    /// The fencing counter and the lock have the same key.
+    /// The fencing counter has the key of its lock, or of a lock that is acquired together with it.
     #[error("the fencing key {key:?} is the resource itself: name another key for the counter")]
     FencingKeyIsResource {
         /// The name given to both.

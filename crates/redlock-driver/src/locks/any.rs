@@ -67,7 +67,8 @@ impl<R: Runtime> AnyLock<R> {
     }
 
     /// Takes a fencing token with each lease, as [`Lock::fencing`] does. All resources share the counter at `key`. An
-    /// ordinary lock on one of them must use the same counter.
+    /// ordinary lock on one of them must use the same counter. The key must not be one of the resources, and on a
+    /// cluster it must be in the slot of each.
     #[must_use]
     pub fn fencing(self, key: impl Into<Arc<str>>) -> Self {
         let key = key.into();
@@ -115,6 +116,7 @@ impl<R: Runtime> AnyLock<R> {
     /// # Errors
     /// As for [`acquire`](Self::acquire).
     pub async fn try_acquire(&self) -> Result<Lease<R>, Error> {
+        self.config()?;
         let mut failures = Failures::default();
         for lock in self.shuffled()? {
             match lock.try_acquire().await {
@@ -168,11 +170,12 @@ impl<R: Runtime> AnyLock<R> {
         self.locks.iter().map(Lock::resource)
     }
 
-    /// The settings, if they are valid.
+    /// The settings, if they are valid for all resources.
     ///
     /// # Errors
     /// Those of an acquire for invalid settings.
     pub fn config(&self) -> Result<&Config, Error> {
+        self.locks.iter().try_for_each(|lock| lock.config().map(|_| ()))?;
         self.locks.first().ok_or_else(no_resource)?.config()
     }
 

@@ -58,6 +58,7 @@ impl<R: Runtime> Locks<R> {
     /// A [`PartError`], which names the lock and has the error of its [`acquire`](Lock::acquire). No lease is held
     /// then. Nothing was sent if it contains
     /// - [`Error::Config`] or [`Error::FencingUnsupported`]: there is no lock, or one has settings that cannot work.
+    ///   The fencing key of one lock must not be a resource of another lock of the same manager.
     /// - [`Error::AlreadyHeld`]: the same resource of one manager is given twice, so the second lock would wait for the
     ///   first.
     pub async fn acquire(&self) -> Result<Leases<R>, PartError> {
@@ -132,6 +133,9 @@ impl<R: Runtime> Locks<R> {
         for (part, lock) in self.parts.iter().enumerate() {
             let refused = |error| PartError::new(part, lock.resource(), error);
             lock.config().map_err(refused)?;
+            if let Some(key) = lock.counter_among(&self.parts) {
+                return Err(refused(ConfigError::FencingKeyIsResource { key: key.into() }.into()));
+            }
             if self.parts.iter().take(part).any(|other| other.excludes(lock)) {
                 return Err(refused(AlreadyHeld.into()));
             }

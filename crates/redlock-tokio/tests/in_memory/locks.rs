@@ -241,3 +241,33 @@ async fn least_span_counts_only_for_leases_that_the_caller_gets() {
     sleep(ms(100)).await;
     assert!(free.get("r").is_some() && taken.get("r").is_some());
 }
+
+#[tokio::test(start_paused = true)]
+async fn lock_any_is_refused_if_one_resource_cannot_work() {
+    let manager = manager(&server());
+    for any in [manager.lock_any(["a", "b", "c"]).fencing("c"), manager.lock_any(["a", "b", ""])] {
+        let refused = any.config().unwrap_err();
+        // The resources are asked in random order.
+        for _ in 0..10 {
+            let all = [any.try_acquire().await, any.acquire().await, any.acquire_within(ms(9)).await];
+            assert!(all.iter().all(|acquired| acquired.as_ref().err() == Some(&refused)), "{all:?}");
+        }
+    }
+    assert_eq!(manager.stats().acquired, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn counter_that_is_the_resource_of_another_part_is_refused() {
+    let (server, elsewhere) = (server(), manager(&server()));
+    let manager = manager(&server);
+    let fenced = || manager.lock("x").fencing("y");
+    for (parts, part) in [([fenced(), manager.lock("y")], 0), ([manager.lock_all(["a", "y"]), fenced()], 1)] {
+        let refused = Locks::new(parts).acquire().await.unwrap_err();
+        let expected = ConfigError::FencingKeyIsResource { key: "y".into() };
+        assert_eq!((refused.part, refused.error), (part, expected.into()));
+    }
+    assert_eq!(server.keys(), [""; 0]);
+    // Parts may share a counter, and another server has other keys.
+    let allowed = Locks::new([fenced(), manager.lock("z").fencing("y"), elsewhere.lock("y")]);
+    allowed.acquire().await.unwrap().release().await.unwrap();
+}

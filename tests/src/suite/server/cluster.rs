@@ -44,6 +44,11 @@ pub async fn leases_work_on_every_shard<R: Adapter, C: Connection>(connect: impl
     }
     let cluster = Cluster::start();
     let manager = manager::<R>(connect(cluster.urls()).await, 1);
+    // The counter fits only one of the resources, which are asked in random order.
+    let any = manager.lock_any(["{a}:gpu", "{b}:gpu"]).fencing("{a}:fence");
+    for _ in 0..20 {
+        assert!(matches!(any.acquire().await, Err(Error::Config(ConfigError::CrossSlot { .. }))));
+    }
     let mut shards = std::collections::BTreeSet::new();
     for tag in TAGS {
         let (key, fence) = (format!("orders:{tag}:lock"), format!("orders:{tag}:fence"));
