@@ -118,7 +118,7 @@ impl Settlement {
     /// Reports that a part was not acquired in the given time.
     pub fn refused(&mut self, now: Instant, part: usize) -> SettlementStep {
         self.set(part, Part::Missing);
-        if self.until >= self.end {
+        if self.is_over(now) {
             return SettlementStep::Failed;
         }
         if self.first {
@@ -135,7 +135,12 @@ impl Settlement {
             return SettlementStep::Acquire { parts: vec![part], until: self.until };
         }
         self.set(part, Part::Missing);
-        if self.until >= self.end { SettlementStep::Failed } else { self.start_over() }
+        if self.is_over(now) { SettlementStep::Failed } else { self.start_over() }
+    }
+
+    /// Whether no further acquire may start. An attempt may take longer than its acquire was to try.
+    fn is_over(&self, now: Instant) -> bool {
+        self.until.max(now) >= self.end
     }
 
     fn set(&mut self, part: usize, state: Part) {
@@ -206,6 +211,18 @@ mod tests {
             SettlementStep::Acquire { until, .. } | SettlementStep::StartOver { until, .. } => until,
             SettlementStep::Wait | SettlementStep::Done | SettlementStep::Failed => panic!("{step:?}"),
         }
+    }
+
+    #[test]
+    fn failure_after_the_end_starts_no_further_acquire() {
+        let end = Instant::from_epoch(Duration::from_millis(100));
+        let mut settlement = Settlement::new(1, Duration::from_millis(200), end, 1);
+        assert!(
+            matches!(settlement.start(Instant::EPOCH), SettlementStep::Acquire { until, .. } if until < end)
+        );
+        assert_eq!(settlement.clone().refused(end, 0), SettlementStep::Failed);
+        assert_eq!(settlement.acquired(end, 0), SettlementStep::Done);
+        assert_eq!(settlement.lost(end, 0), SettlementStep::Failed);
     }
 
     #[test]
