@@ -55,6 +55,7 @@ impl<R: Runtime> Acquirer<R> {
         self.queue.close();
     }
 
+    /// Acquires a lease. `hold_at_least` applies to it from [`Lease::into_use`] on.
     pub(crate) async fn acquire(&self, spec: LeaseSpec, mode: AcquireMode) -> Result<Lease<R>, Error> {
         let acquired = self.try_acquire(spec, mode).await;
         if matches!(acquired, Err(Error::NoRuntime)) && self.context.runtime.spawn(async {}).is_ok() {
@@ -88,7 +89,7 @@ impl<R: Runtime> Acquirer<R> {
         let now = if waited.is_zero() { begun } else { runtime.now() };
         lease.acquire(now, mode.remaining_patience(config, begun, waited))?;
         lease.result_of(Operation::Acquire).await.unwrap_or(Err(Error::NoRuntime))?;
-        Ok(handle.into_use())
+        Ok(handle)
     }
 
     /// Lets other managers go first if a caller of this one has just held the lease. Returns what was seen of them, and

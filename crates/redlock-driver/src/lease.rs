@@ -48,7 +48,8 @@ impl<R: Runtime> Lease<R> {
     }
 
     /// Releases a lease in the background that the caller did not get after all.
-    pub(crate) fn discard(mut self) {
+    #[doc(hidden)]
+    pub fn discard(mut self) {
         self.in_use = false;
     }
 

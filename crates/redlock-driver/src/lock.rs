@@ -73,6 +73,9 @@ impl<R: Runtime> Lock<R> {
     /// Keeps the resource locked for this long, also if the lease is released or dropped before. So a job runs once per
     /// interval on one of several machines, although their clocks differ.
     ///
+    /// If [`Lease::release`] returns `Ok`, a majority of the nodes keeps the span. [`run`](Self::run) only logs a release
+    /// that is not confirmed, because the work is done. [`ConfigBuilder::hold_at_least`] has the limits.
+    ///
     /// ```
     /// # use redlock_driver::{Lock, Runtime};
     /// # async fn example<R: Runtime>(lock: Lock<R>) -> Result<(), Box<dyn std::error::Error>> {
@@ -218,7 +221,7 @@ impl<R: Runtime> Lock<R> {
     /// - [`Error::NoRuntime`] if no async runtime runs here, or it shuts down.
     /// - [`Error::NoRandomness`] if the operating system has no random bytes for the token.
     pub async fn acquire(&self) -> Result<Lease<R>, Error> {
-        self.acquirer.acquire(self.spec.clone()?, AcquireMode::Attempts).await
+        self.acquirer.acquire(self.spec.clone()?, AcquireMode::Attempts).await.map(Lease::into_use)
     }
 
     /// Acquires a lease with one attempt, without waiting in the queue.
@@ -245,7 +248,7 @@ impl<R: Runtime> Lock<R> {
     /// # Errors
     /// As for [`acquire`](Self::acquire).
     pub async fn try_acquire(&self) -> Result<Lease<R>, Error> {
-        self.acquirer.acquire(self.spec.clone()?, AcquireMode::Once).await
+        self.acquirer.acquire(self.spec.clone()?, AcquireMode::Once).await.map(Lease::into_use)
     }
 
     /// Acquires a lease with as many attempts as fit into this time, whatever the failures: nodes that are down may
@@ -257,9 +260,10 @@ impl<R: Runtime> Lock<R> {
     ///
     /// # Errors
     /// As for [`acquire`](Self::acquire). The reason is
-    /// [`WaitedInVain`](redlock_core::NotAcquiredReason::WaitedInVain), with the last obstacle.
+    /// [`WaitedInVain`](redlock_core::NotAcquiredReason::WaitedInVain), with the last obstacle. A node that has no time
+    /// to reply to the last attempt does not count as unreachable.
     pub async fn acquire_within(&self, patience: Duration) -> Result<Lease<R>, Error> {
-        self.acquirer.acquire(self.spec.clone()?, AcquireMode::Within(patience)).await
+        self.acquirer.acquire(self.spec.clone()?, AcquireMode::Within(patience)).await.map(Lease::into_use)
     }
 
     /// Acquires a lease, runs `work` while it is held, and releases the lease, whatever the work returns.
@@ -302,6 +306,13 @@ impl<R: Runtime> Lock<R> {
 
 /// For several locks together.
 impl<R: Runtime> Lock<R> {
+    /// Acquires a lease that the caller does not get yet, so that `hold_at_least` does not apply to it.
+    pub(crate) async fn acquire_part(&self, patience: Duration) -> Result<Lease<R>, Error> {
+        // The same, except that the error does not speak of a wait.
+        let mode = if patience.is_zero() { AcquireMode::Once } else { AcquireMode::Within(patience) };
+        self.acquirer.acquire(self.spec.clone()?, mode).await
+    }
+
     /// Whether a lease of this lock excludes one of the other lock, because both use a key of one manager.
     pub(crate) fn excludes(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.acquirer, &other.acquirer)

@@ -71,7 +71,7 @@ pub(crate) struct RunArgs {
     #[arg(long, value_name = "DURATION", value_parser = wait_limit, default_value = "0")]
     pub(crate) wait: WaitLimit,
     /// Keep the resource locked for this long from the start, also if the command ends before. For jobs that run on one
-    /// of several machines whose clocks differ
+    /// of several machines whose clocks differ. If redlock is killed, the resource is free after --ttl
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) at_least: Option<Duration>,
     /// Time between two renewals of the lease [default: a third of the ttl]

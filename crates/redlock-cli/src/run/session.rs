@@ -9,6 +9,7 @@ use rustix::process::getpid;
 use super::process::child::Child;
 use super::process::exec::{ParentDeathSignal, PreExec};
 use super::process::signals::Signals;
+use super::process::start_report::StartReport;
 use super::process::terminal::{self, Terminal};
 use super::supervise::{End, Supervisor};
 use super::wait::{self, WaitResult};
@@ -70,7 +71,23 @@ impl Session<'_> {
             let fence = fence.unwrap_or_default();
             format!("acquired {}, valid for {:.1?}{fence}", self.names(), lease.valid_for())
         });
-        let result = self.run_command(&lease, terminal, signals).await;
+        let in_foreground =
+            terminal.as_ref().is_some_and(Terminal::is_ours) && terminal::is_stdin_and_stdout();
+        // If nothing has run, the lease is discarded, so that `--at-least` does not keep other machines from the job.
+        let (child, start_report) = match self.start(&lease, in_foreground, signals) {
+            Ok(started) => started,
+            Err(failure) => {
+                lease.discard();
+                return Err(failure);
+            }
+        };
+        let result = self.supervise(child, &lease, terminal, in_foreground, signals).await;
+        if let Ok(end) = result
+            && start_report.is_some_and(StartReport::has_failed)
+        {
+            lease.discard();
+            return Ok(end.code);
+        }
         let released_in_time = self.release(lease).await;
         result.map(|end| match (end.lease_lost || !released_in_time, args.on_lost) {
             (true, OnLost::Term | OnLost::Kill) => Code::LOST,
@@ -101,21 +118,15 @@ impl Session<'_> {
         code
     }
 
-    /// Starts the command and supervises it until it has ended.
-    async fn run_command(
+    /// Supervises the command until it has ended.
+    async fn supervise(
         self,
+        child: Child,
         lease: &Lease,
         terminal: Option<Terminal>,
+        in_foreground: bool,
         signals: &mut Signals,
     ) -> Result<End, Failure> {
-        let in_foreground =
-            terminal.as_ref().is_some_and(Terminal::is_ours) && terminal::is_stdin_and_stdout();
-        signals
-            .listen_for_suspend()
-            .map_err(|error| Failure::internal("cannot listen for signals", error))?;
-        let child = self.start(lease, in_foreground).map_err(|error| {
-            Failure::new(Code::NOT_EXECUTABLE, format!("the command could not be started: {error}"))
-        })?;
         self.reporter.print_verbose(|| format!("running the command as process {}", child.group()));
         let supervisor = Supervisor {
             child,
@@ -130,14 +141,30 @@ impl Session<'_> {
         supervisor.run(signals).await.map_err(|error| Failure::internal("cannot wait for the command", error))
     }
 
-    fn start(self, lease: &Lease, foreground: bool) -> io::Result<Child> {
+    fn start(
+        self,
+        lease: &Lease,
+        foreground: bool,
+        signals: &mut Signals,
+    ) -> Result<(Child, Option<StartReport>), Failure> {
+        signals
+            .listen_for_suspend()
+            .map_err(|error| Failure::internal("cannot listen for signals", error))?;
+        self.spawn(lease, foreground).map_err(|error| {
+            Failure::new(Code::NOT_EXECUTABLE, format!("the command could not be started: {error}"))
+        })
+    }
+
+    fn spawn(self, lease: &Lease, foreground: bool) -> io::Result<(Child, Option<StartReport>)> {
         // If redlock dies, the command gets the signal that a lost lease would send.
         let parent_death_signal = match self.args.on_lost {
             OnLost::Term => Some(ParentDeathSignal::Term),
             OnLost::Kill => Some(ParentDeathSignal::Kill),
             OnLost::Warn => None,
         };
-        let pre_exec = PreExec { parent: getpid(), parent_death_signal, foreground };
+        let report = self.args.at_least.map(|_| StartReport::open()).transpose()?;
+        let start_report = report.as_ref().map(StartReport::descriptor);
+        let pre_exec = PreExec { parent: getpid(), parent_death_signal, foreground, start_report };
         let mut command = pre_exec.command(&self.args.command)?;
         command.env("REDLOCK_RESOURCE", lease.resources().join("\n"));
         parent_leases::set_environment(lease.token().to_hex().as_str(), &mut command);
@@ -150,7 +177,7 @@ impl Session<'_> {
         if nodes::environment_has_passwords() {
             command.env_remove(nodes::NODES);
         }
-        Child::start(&mut command)
+        Ok((Child::start(&mut command)?, report))
     }
 
     /// Releases the lease. Returns false if only the release shows that the lease was lost before.
@@ -165,6 +192,9 @@ impl Session<'_> {
                 reporter.print(format!("{resource} was lost before the command had ended: {}", lost.reason));
                 return false;
             }
+            Err(error) if self.args.at_least.is_some() => reporter.print(format!(
+                "{resource}: {error}; keys that are left expire with their ttl, so it may be free before --at-least is over"
+            )),
             Err(error) => {
                 reporter.print(format!("{resource}: {error}; keys that are left expire with their ttl"));
             }

@@ -32,7 +32,7 @@ pub(super) async fn acquire_all<R: Runtime>(
     let seed = clock.random_seed().map_err(|error| failed(0, error))?;
     let end = begun.saturating_add(patience);
     let mut settlement = Settlement::new(locks.len(), longest_pause(locks), end, seed);
-    let mut leases = Parts(locks.iter().map(|_| None).collect());
+    let mut leases: Vec<_> = locks.iter().map(|_| None).collect();
     let mut acquires = FuturesUnordered::new();
     // Why the last part was not acquired.
     let mut obstacle = (0, Error::NoRuntime);
@@ -43,12 +43,12 @@ pub(super) async fn acquire_all<R: Runtime>(
             SettlementStep::Wait => (Vec::new(), end),
             SettlementStep::Acquire { parts, until } => (parts, until),
             SettlementStep::StartOver { part, until } => {
-                leases.discard();
+                leases.fill_with(|| None);
                 acquires.clear();
                 (vec![part], until)
             }
-            SettlementStep::Done => match hold_together(&mut leases.0) {
-                Ok(leases) => return Ok(leases),
+            SettlementStep::Done => match hold_together(&mut leases) {
+                Ok(leases) => return Ok(Leases::new(leases.into_iter().map(Lease::into_use).collect())),
                 Err(part) => {
                     obstacle = (part, expired(&locks[part]));
                     let place = order.iter().position(|other| *other == part).unwrap_or_default();
@@ -60,14 +60,14 @@ pub(super) async fn acquire_all<R: Runtime>(
         };
         for place in places {
             let (lock, patience) = (locks[order[place]].clone(), until.saturating_since(clock.now()));
-            acquires.push(async move { (place, acquire_one(&lock, patience).await) });
+            acquires.push(async move { (place, lock.acquire_part(patience).await) });
         }
         // There is an acquire in progress, because the settlement waits for its result.
         let Some((place, acquired)) = acquires.next().await else { return Err(failed(0, Error::NoRuntime)) };
         let part = order[place];
         step = match acquired {
             Ok(lease) => {
-                leases.0[part] = Some(lease);
+                leases[part] = Some(lease);
                 settlement.acquired(clock.now(), place)
             }
             Err(error @ Error::NotAcquired(_)) => {
@@ -78,27 +78,6 @@ pub(super) async fn acquire_all<R: Runtime>(
             Err(error) => return Err(failed(part, error)),
         };
     }
-}
-
-/// The leases that were acquired so far. The caller gets all of them or none, so `hold_at_least` applies to none of
-/// them before.
-struct Parts<R: Runtime>(Vec<Option<Lease<R>>>);
-
-impl<R: Runtime> Parts<R> {
-    fn discard(&mut self) {
-        self.0.iter_mut().filter_map(Option::take).for_each(Lease::discard);
-    }
-}
-
-impl<R: Runtime> Drop for Parts<R> {
-    fn drop(&mut self) {
-        self.discard();
-    }
-}
-
-async fn acquire_one<R: Runtime>(lock: &Lock<R>, patience: Duration) -> Result<Lease<R>, Error> {
-    // The same, except that the error does not speak of a wait.
-    if patience.is_zero() { lock.try_acquire().await } else { lock.acquire_within(patience).await }
 }
 
 /// How long to hold some leases while others are missing: a `retry_delay`, but no longer than a tenth of the shortest

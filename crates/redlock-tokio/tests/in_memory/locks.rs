@@ -243,6 +243,40 @@ async fn least_span_counts_only_for_leases_that_the_caller_gets() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn part_that_ends_before_the_others_are_held_keeps_no_span() {
+    let (near, far) = (server(), server());
+    far.set_reply_delay(ms(50));
+    let short = manager(&near).lock("r").configure(|settings| settings.max_hold(ms(10)));
+    let all = Locks::new([short, manager(&far).lock("r")].map(|lock| lock.hold_at_least(ms(3_600_000))));
+    all.try_acquire().await.unwrap_err();
+    settle().await;
+    assert_eq!((near.get("r"), far.get("r")), (None, None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn leases_that_are_won_but_not_returned_keep_no_span() {
+    let server = server();
+    server.set_reply_delay(ms(10));
+    let manager =
+        Manager::single(&server, Config::builder().hold_at_least(ms(3_600_000)).build().unwrap()).unwrap();
+    let lock = manager.lock("cancelled");
+    let mut acquire = Box::pin(lock.acquire());
+    tokio::time::timeout(ms(1), &mut acquire).await.unwrap_err();
+    settle().await;
+    drop(acquire);
+
+    // All are free at the same moment.
+    let names = ["a", "b", "c"];
+    for name in names {
+        server.set(name, "another client", Some(ms(100)));
+    }
+    let lease = manager.lock_any(names).acquire_within(ms(1_000)).await.unwrap();
+    settle().await;
+    assert_eq!(manager.stats().acquired, 4);
+    assert_eq!(server.keys(), [lease.resource()]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn lock_any_is_refused_if_one_resource_cannot_work() {
     let manager = manager(&server());
     for any in [manager.lock_any(["a", "b", "c"]).fencing("c"), manager.lock_any(["a", "b", ""])] {

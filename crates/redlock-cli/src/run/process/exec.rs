@@ -7,12 +7,14 @@
 use std::env;
 use std::ffi::OsString;
 use std::io;
+use std::os::fd::RawFd;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::Command;
 
 use rustix::process::{Pid, getpid, getppid};
 
+use super::start_report::StartReporter;
 use super::terminal::Terminal;
 use crate::exit::{Code, Failure};
 
@@ -28,6 +30,8 @@ pub(crate) struct PreExec {
     pub(crate) parent_death_signal: Option<ParentDeathSignal>,
     /// Whether to move the command into the foreground of the terminal.
     pub(crate) foreground: bool,
+    /// The pipe on which to report that exec has failed.
+    pub(crate) start_report: Option<RawFd>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +54,8 @@ impl PreExec {
             .arg0("redlock")
             .arg(SUBCOMMAND)
             .arg(self.parent.to_string())
-            .args([parent_death_signal, foreground]);
+            .args([parent_death_signal, foreground])
+            .arg(self.start_report.map_or_else(|| "none".to_owned(), |pipe| pipe.to_string()));
         second.args(command);
         Ok(second)
     }
@@ -65,7 +70,11 @@ impl PreExec {
             _ => return None,
         };
         let foreground = args.next()? == "foreground";
-        Some(Self { parent, parent_death_signal, foreground })
+        let start_report = match args.next()?.to_str()? {
+            "none" => None,
+            pipe => Some(pipe.parse().ok()?),
+        };
+        Some(Self { parent, parent_death_signal, foreground, start_report })
     }
 
     /// Prepares this process.
@@ -116,10 +125,14 @@ pub(crate) fn exec(mut args: impl Iterator<Item = OsString>) -> Code {
     let Some(program) = args.next() else { return Code::USAGE };
     let mut command = Command::new(&program);
     command.args(args).envs(pre_exec.systemd_variables());
+    let reporter = pre_exec.start_report.and_then(StartReporter::inherit);
     let error = match pre_exec.apply() {
         Ok(()) => command.exec(),
         Err(error) => error,
     };
+    if let Some(reporter) = reporter {
+        reporter.report_failure();
+    }
     let (code, reason) = describe(&error);
     Failure::new(code, format!("{}: {reason}", program.display())).report()
 }
@@ -148,9 +161,9 @@ mod tests {
     #[test]
     fn parse_reads_what_command_writes() {
         for parent_death_signal in [None, Some(ParentDeathSignal::Term), Some(ParentDeathSignal::Kill)] {
-            for foreground in [false, true] {
+            for (foreground, start_report) in [(false, None), (true, Some(7))] {
                 let parent = Pid::from_raw(42).unwrap();
-                let pre_exec = PreExec { parent, parent_death_signal, foreground };
+                let pre_exec = PreExec { parent, parent_death_signal, foreground, start_report };
                 let command = pre_exec.command(&["make".into(), "-j".into()]).unwrap();
                 let mut args = command.get_args().map(OsStr::to_owned).skip(1);
                 assert_eq!(PreExec::parse(args.by_ref()), Some(pre_exec));

@@ -3,4 +3,5 @@
 pub(super) mod child;
 pub(crate) mod exec;
 pub(super) mod signals;
+pub(super) mod start_report;
 pub(super) mod terminal;

@@ -85,14 +85,3 @@ fn one_of_ten_programs_without_wait_runs() {
     assert_eq!(codes.iter().filter(|code| **code == 75).count(), 9, "{codes:?}");
     assert_eq!(files.read("ran"), "ran\n");
 }
-
-#[test]
-fn at_least_keeps_the_resource_locked_after_the_command() {
-    let (nodes, urls) = shared(1);
-    let resource = unique("cli:at-least");
-    let run = || Finished::of(&mut run_script(&urls, &resource, &["--at-least", "10m"], "echo ran"));
-    let (first, second) = (run(), run());
-    assert_eq!((first.code, first.stdout.as_str()), (0, "ran\n"));
-    assert_eq!((second.code, second.stdout.as_str()), (75, ""));
-    nodes[0].del(&resource);
-}

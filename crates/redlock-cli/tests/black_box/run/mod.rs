@@ -1,5 +1,6 @@
 //! Tests of `redlock run`: exit codes, what the command gets, and how long it takes.
 
+mod at_least;
 mod contention;
 mod environment;
 mod exit_codes;
