@@ -62,6 +62,13 @@ macro_rules! suite {
             ]
         }
         $crate::suite! { @module $adapter, $block_on,
+            lease::hold_at_least: [
+                span_at_a_minority_is_not_reported_as_released,
+                span_is_kept_at_the_memory_limit,
+                job_runs_once_among_many_clients,
+            ]
+        }
+        $crate::suite! { @module $adapter, $block_on,
             lease::renewal: [
                 renewal_ends_with_the_release,
                 renewals_keep_their_interval,

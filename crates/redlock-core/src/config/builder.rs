@@ -113,8 +113,11 @@ impl ConfigBuilder {
     /// This is for a job that runs once per interval on one of several machines. Without it, a machine whose clock is
     /// late can run the job again after a short run.
     ///
-    /// A release then sets the remaining time as the ttl of the key instead of deleting it. If the holder crashes, or no
-    /// node replies to the release, the resource is free when the ttl of the lease is over.
+    /// The span must also cover the time for which the other machines keep trying.
+    ///
+    /// A release then gives the key the remaining time as its ttl instead of deleting it. If the release succeeds, a
+    /// majority of the nodes keeps the resource locked for that time, by their clocks. If it fails, the holder crashes,
+    /// or the lease is lost before, the resource may be free sooner. A lease that no caller got is deleted.
     pub const fn hold_at_least(mut self, span: Duration) -> Self {
         self.hold_at_least = Some(span);
         self
@@ -133,6 +136,9 @@ impl ConfigBuilder {
     /// The guard must be at least the ttl plus its drift, for the longest ttl that *any* client of the nodes uses. Only
     /// the ttl of this configuration can be checked. All clients must set the guard. It costs availability: after each
     /// restart, planned ones included, the node is missing for this time.
+    ///
+    /// The guard is not checked against [`hold_at_least`](Self::hold_at_least). A restart without data can end a span
+    /// that is longer than the guard.
     ///
     /// This is a setting of the manager, not of one lock. The Redis user needs the right to `INFO`. The library must
     /// have opened the node's connections itself. Otherwise it cannot notice a restart, and creating the manager fails.

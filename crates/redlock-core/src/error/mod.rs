@@ -35,7 +35,7 @@ pub enum Error {
     #[error("an extension of this lease is already under way")]
     ExtensionPending,
     /// Too few nodes confirmed a release. The handle does not count as held any more. The keys at the other nodes
-    /// expire with their ttl.
+    /// expire with their ttl, which may be before the end of `hold_at_least`.
     #[error("not known to be released: {0}")]
     NotReleased(QuorumError),
     /// Fencing was requested on several independent nodes, and their transport does not support it.
@@ -238,7 +238,8 @@ impl From<ExtendError> for Error {
 /// How a release ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ReleaseOutcome {
-    /// A quorum of nodes is free of our token, and no reply shows that the lease had ended before.
+    /// A quorum of nodes is free of our token, and no reply shows that the lease had ended before. With
+    /// `hold_at_least`, a quorum keeps the resource locked for the rest of the span.
     Released,
     /// The lease had ended before it was released. Another client may have held it in between.
     AlreadyExpired,

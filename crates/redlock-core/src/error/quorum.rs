@@ -18,7 +18,8 @@ use crate::{CauseKind, Fault, NodeId, printable};
 pub struct QuorumError {
     /// The operation that failed.
     pub operation: Operation,
-    /// How many nodes did it. For a release: how many are known to be free of our token.
+    /// How many nodes did it. For a release: how many are known to be free of our token, or, before the end of
+    /// `hold_at_least`, to keep the resource locked.
     pub succeeded: usize,
     /// How many nodes were needed.
     pub required: usize,

@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 
 use super::early_end::EarlyEnd;
 use super::machine::LeaseMachine;
+use super::nodes::{KeyState, NodeState, PendingWrite};
 use crate::command::{Command, DelayedRelease, Intent};
 
 impl LeaseMachine {
@@ -31,7 +32,18 @@ impl LeaseMachine {
     pub(super) fn record_early_end(&mut self) {
         if let Some(until) = self.keep_until.take().filter(|until| self.now < *until) {
             let release = DelayedRelease::new(self.token().replacement(), until);
-            let end = EarlyEnd { attempt: self.attempt, first_id: self.outbox.next_id(), release };
+            let holds = |node: &NodeState| {
+                node.key() == KeyState::Granted
+                    && node.may_hold()
+                    && node.pending_write() == PendingWrite::Nothing
+            };
+            let end = EarlyEnd {
+                attempt: self.attempt,
+                first_id: self.outbox.next_id(),
+                release,
+                valid_until: self.valid_until().unwrap_or(self.now),
+                holders: self.nodes.iter().map(holds).collect(),
+            };
             self.early_end = Some(Box::new(end));
         }
     }

@@ -1,7 +1,7 @@
 //! Deletes our keys: releases the lease, and cleans up after failed attempts.
 
 use super::cleanup::{AcquireState, AnsweredCommand, CleanupEntry, CleanupReply, DeleteState};
-use super::early_end::delay;
+use super::early_end::{EarlyEnd, delay};
 use super::nodes::{KeyBefore, KeyState, NodeState, PendingWrite, ReleaseView, VoteState};
 use super::outbox::Broadcast;
 use super::phase::Phase;
@@ -30,7 +30,8 @@ impl LeaseMachine {
     /// "Not there" from a node that never granted the key does not count as a loss.
     ///
     /// Before the end of [`hold_at_least`](crate::ConfigBuilder::hold_at_least), the keys get the remaining time as
-    /// their ttl instead of being deleted. A node that has done that counts as free of our token.
+    /// their ttl instead of being deleted. See [`delayed_release`](Self::delayed_release). Then
+    /// [`ReleaseOutcome::Released`] needs a yes from a quorum: a node without our key keeps nothing locked.
     ///
     /// # Errors
     /// [`NotHeld`] when there is no lease to release.
@@ -136,16 +137,20 @@ impl LeaseMachine {
         if !matches!(self.phase, Phase::Releasing) {
             return;
         }
-        let tally = ReleaseTally::of(&self.nodes, self.now < self.round.deadline);
+        let in_time = self.now < self.round.deadline;
+        let mut tally = ReleaseTally::of(&self.nodes, in_time);
+        if let Some(end) = self.early_end.as_deref().filter(|end| end.attempt == self.attempt) {
+            tally.count_only_confirmed(&self.nodes, in_time, end, self.now);
+        }
         let required = self.spec.quorum();
         // If one node has lost the key, others may have too. Wait for their replies unless a quorum deleted the key.
         let no_loss_expected = !tally.lost_some || tally.deleted >= required || tally.pending == 0;
         let event = if tally.possible_holders < required {
             Event::Released(ReleaseOutcome::AlreadyExpired)
-        } else if tally.free >= required && no_loss_expected {
+        } else if tally.done >= required && no_loss_expected {
             Event::Released(ReleaseOutcome::Released)
-        } else if tally.free + tally.pending < required {
-            Event::ReleaseFailed(self.round.report(&self.spec, &self.nodes, tally.free, self.now))
+        } else if tally.done + tally.pending < required {
+            Event::ReleaseFailed(self.round.report(&self.spec, &self.nodes, tally.done, self.now))
         } else {
             return;
         };
@@ -176,8 +181,8 @@ impl From<&NodeState> for ReleaseView {
 struct ReleaseTally {
     /// Nodes that deleted our key.
     deleted: usize,
-    /// Nodes that are free of our token for good.
-    free: usize,
+    /// Nodes that are free of our token for good. In a delayed release: nodes that keep the resource locked.
+    done: usize,
     /// Nodes that may have held our key until the release.
     possible_holders: usize,
     /// Nodes whose next reply may show that they are free, or that they lost the key.
@@ -188,17 +193,29 @@ struct ReleaseTally {
 
 impl ReleaseTally {
     fn of(nodes: &[NodeState], in_time: bool) -> Self {
-        let mut tally = Self { deleted: 0, free: 0, possible_holders: 0, pending: 0, lost_some: false };
+        let mut tally = Self { deleted: 0, done: 0, possible_holders: 0, pending: 0, lost_some: false };
         for NodeState { vote, release_view, .. } in nodes {
             let (free, missing) = (release_view.is_free(vote), matches!(vote, VoteState::No));
             let before = release_view.before();
             let may_have_held = matches!(before, KeyBefore::Unknown | KeyBefore::Granted);
             tally.deleted += usize::from(vote.is_yes());
-            tally.free += usize::from(free);
+            tally.done += usize::from(free);
             tally.possible_holders += usize::from(may_have_held && !missing);
             tally.pending += usize::from(in_time && !free && release_view.awaits_reply(vote));
             tally.lost_some |= before == KeyBefore::Granted && missing;
         }
         tally
+    }
+
+    /// Counts again for a delayed release, to which only a yes contributes.
+    fn count_only_confirmed(&mut self, nodes: &[NodeState], in_time: bool, end: &EarlyEnd, now: Instant) {
+        (self.done, self.pending) = (0, 0);
+        for (index, NodeState { vote, release_view, .. }) in nodes.iter().enumerate() {
+            let confirmed = vote.is_yes() && end.counts_yes_of(index, now);
+            self.done += usize::from(confirmed);
+            // A node that never had our key cannot confirm, so its reply is not awaited.
+            let may_confirm = *release_view != ReleaseView::NONE && release_view.awaits_reply(vote);
+            self.pending += usize::from(in_time && !confirmed && may_confirm);
+        }
     }
 }

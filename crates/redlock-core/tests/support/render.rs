@@ -73,12 +73,12 @@ impl Renderer {
                 let proposal = machine.extras(&command).proposal;
                 let sent = (command, proposal);
                 if group.first().is_some_and(|first| !same_except_target(first, &sent)) {
-                    self.commands(&mut group, text);
+                    self.commands(machine, &mut group, text);
                 }
                 group.push(sent);
                 continue;
             }
-            self.commands(&mut group, text);
+            self.commands(machine, &mut group, text);
             match output {
                 Output::Event(event) => line(text, &event_text(&event)),
                 Output::Wait(until) => {
@@ -92,7 +92,7 @@ impl Renderer {
         }
     }
 
-    fn commands(&self, group: &mut Vec<(Command, Option<u64>)>, text: &mut String) {
+    fn commands(&self, machine: &LeaseMachine, group: &mut Vec<(Command, Option<u64>)>, text: &mut String) {
         let Some((first, proposal)) = group.first() else { return };
         let token = self.attempt(first.intent.token());
         let what = match &first.intent {
@@ -102,6 +102,9 @@ impl Renderer {
                 format!("fenced set {token} for {:?}{proposal}", ttl.as_duration())
             }
             Intent::CompareAndDelete { .. } => format!("delete {token}"),
+            Intent::CompareAndPexpire { ttl, .. } if machine.delayed_release(first).is_some() => {
+                format!("replace {token} for {:?}", ttl.as_duration())
+            }
             Intent::CompareAndPexpire { ttl, .. } => format!("extend {token} to {:?}", ttl.as_duration()),
         };
         let to: Vec<_> =

@@ -57,6 +57,10 @@ async fn use_lease<R: Adapter>(server: &Server, protocol: &str) -> Result<(), Er
         assert!(matches!(lock.acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken()));
         lease.release().await?;
     }
+    for lock in [manager.lock("lock:span"), manager.lock_all(["lock:a", "lock:b"])] {
+        lock.clone().hold_at_least(2 * LONG).acquire().await?.release().await?;
+        assert!(lock.resources().iter().all(|key| server.pttl(key) > 600_000 && server.del(key)));
+    }
     manager.close().await;
     assert_eq!(server.keys_matching("lock:*"), ["lock:fence"]);
     Ok(())

@@ -4,6 +4,7 @@ pub mod acquire;
 pub mod cancel;
 pub mod exclusion;
 pub mod fencing;
+pub mod hold_at_least;
 pub mod release;
 pub mod renewal;
 pub mod run;
