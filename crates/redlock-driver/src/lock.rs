@@ -73,8 +73,8 @@ impl<R: Runtime> Lock<R> {
     /// Keeps the resource locked for this long, also if the lease is released or dropped before. So a job runs once per
     /// interval on one of several machines, although their clocks differ.
     ///
-    /// If [`Lease::release`] returns `Ok`, a majority of the nodes keeps the span. [`run`](Self::run) only logs a release
-    /// that is not confirmed, because the work is done. [`ConfigBuilder::hold_at_least`] has the limits.
+    /// If [`Lease::release`] returns `Ok`, a majority of the nodes keeps the span. [`run`](Self::run) only logs a
+    /// release that is not confirmed, because the work is done. [`ConfigBuilder::hold_at_least`] has the limits.
     ///
     /// ```
     /// # use redlock_driver::{Lock, Runtime};

@@ -160,10 +160,14 @@ impl Client {
         for output in outputs {
             match output {
                 Output::Send(command) => {
-                    self.promises.command(&command);
+                    let delayed_release = self.machine.delayed_release(&command);
+                    match delayed_release {
+                        Some(release) => self.promises.delayed_release(&command, release),
+                        None => self.promises.command(&command),
+                    }
                     let extras = self.machine.extras(&command);
                     self.promises.check_proposal(&command, extras.proposal);
-                    self.sent.push(command, extras);
+                    self.sent.push(command, extras, delayed_release);
                 }
                 Output::Event(event) => self.promises.event(&event, &mut self.sent),
                 Output::Wait(_) => {}

@@ -30,6 +30,8 @@ use world::World;
 ///   deleted.
 /// - A request that the state does not allow changes nothing, and neither does an unexpected reply.
 /// - Hints cause no events and move no attempt. Each causes at most one attempt, and none outside a pause.
+/// - Before the end of `hold_at_least`, a release succeeds only after a quorum said yes. Honest nodes then keep the
+///   span.
 /// - In the end, every machine comes to rest.
 /// - With honest nodes there are never two holders, a quorum holds the token until the lease ends, and fencing tokens
 ///   increase. If no message was lost, no key is left.

@@ -1,7 +1,7 @@
 //! The commands of one client, with their replies.
 
 use crate::meaning::Meaning;
-use redlock_core::{Command, CommandExtras, CommandId, Reply};
+use redlock_core::{Command, CommandExtras, CommandId, DelayedRelease, Reply};
 
 /// All commands that were ever sent, in the order of their ids.
 #[derive(Debug, Default)]
@@ -16,6 +16,7 @@ pub(crate) struct SentCommand {
     pub(crate) command: Command,
     /// The number that the command proposes to the fencing counter.
     pub(crate) extras: CommandExtras,
+    pub(crate) delayed_release: Option<DelayedRelease>,
     /// The meaning of the first reply that the client got. Later ones do not count.
     pub(crate) meaning: Option<Meaning>,
     /// The reply of the node, if it has executed the command.
@@ -27,11 +28,16 @@ impl SentLog {
     ///
     /// # Panics
     /// If its id is not higher than all before.
-    pub(crate) fn push(&mut self, command: Command, extras: CommandExtras) {
+    pub(crate) fn push(
+        &mut self,
+        command: Command,
+        extras: CommandExtras,
+        delayed_release: Option<DelayedRelease>,
+    ) {
         let last = self.all.last().map(|sent| sent.command.id);
         assert!(last.is_none_or(|last| last < command.id), "{:?} after {last:?}", command.id);
         self.in_flight.push(self.all.len());
-        self.all.push(SentCommand { command, extras, meaning: None, reply: None });
+        self.all.push(SentCommand { command, extras, delayed_release, meaning: None, reply: None });
         assert!(self.in_flight.len() <= MAX_IN_FLIGHT, "too many commands in flight");
     }
 

@@ -73,7 +73,12 @@ pub(crate) fn decode(bytes: &mut Bytes<'_>) -> Setup {
 fn settings(bytes: &mut Bytes<'_>, nodes: usize, drift: Drift, fenced: bool) -> Settings {
     let ttl = ttl(bytes);
     let mut builder = Config::builder().ttl(ttl).drift_factor(drift.factor());
-    builder = builder.retry_delay(ms(u64::from(bytes.below(32))));
+    let pauses = bytes.byte();
+    builder = builder.retry_delay(ms(u64::from(pauses % 32)));
+    if pauses >= 128 {
+        builder =
+            builder.hold_at_least([ms(5), ms(300), ms(5_000), ms(1 << 40)][usize::from(pauses / 32 % 4)]);
+    }
     let timeout = bytes.byte();
     if timeout != 0 {
         builder = builder.operation_timeout(Duration::from_micros(1_000 + 333 * u64::from(timeout)));

@@ -111,7 +111,10 @@ fn carry_out(world: &mut World, client: usize, position: usize) {
     {
         let node = &mut nodes[sent.command.node.index()].node;
         let Command { key, intent, .. } = &sent.command;
-        sent.reply = Some(node.execute_with_extras(world.now, key, intent, &sent.extras));
+        sent.reply = Some(match sent.delayed_release {
+            Some(release) => node.execute_delayed_release(world.now, &sent.command, &sent.extras, release),
+            None => node.execute_with_extras(world.now, key, intent, &sent.extras),
+        });
     }
 }
 

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use redlock_core::{FencingToken, Instant, LeaseMachine, MemoryNode, Pttl};
+use redlock_core::{FencingToken, Instant, LeaseMachine, MemoryNode, Pttl, Token};
 
 use super::client::Client;
+use super::promises::Span;
 use super::setup::{Drift, NodeClock, Setup};
 
 #[derive(Debug)]
@@ -56,6 +57,7 @@ impl World {
         }
         if self.nodes.is_some() {
             self.check_holder();
+            self.check_spans();
         }
     }
 }
@@ -71,26 +73,46 @@ impl World {
         let machine = holder.machine();
         let end = machine.valid_until().expect("the end of a lease that is held");
         let nodes = self.nodes.as_deref().unwrap_or_default();
-        let backing = nodes.iter().filter(|node| node.keeps(machine, now, end)).count();
+        let backing = nodes.iter().filter(|node| node.keeps(machine.token(), now, end)).count();
         assert!(backing >= machine.spec().quorum(), "held until {end:?}, by {backing} nodes");
     }
 
-    /// Checks that no key is left, if no message was lost.
+    /// Checks that a quorum keeps each span that a release has promised. A node with a fast clock ends it sooner.
+    fn check_spans(&self) {
+        let nodes = self.nodes.as_deref().unwrap_or_default();
+        for span in self.spans().filter(|span| span.is_promised) {
+            let replacement = span.replacement.expect("a delayed release");
+            let keeps = |node: &&HonestNode| {
+                let length = node.to_our_clock(span.end.saturating_since(span.begin));
+                let end = span.begin.saturating_add(length).min(span.end).saturating_sub(ROUNDING);
+                self.now >= end || node.keeps(replacement, self.now, end)
+            };
+            assert!(2 * nodes.iter().filter(keeps).count() > nodes.len(), "not kept: {span:?}");
+        }
+    }
+
+    fn spans(&self) -> impl Iterator<Item = &Span> {
+        self.clients.iter().flat_map(|client| client.promises().spans())
+    }
+
+    /// Checks that no key is left but those of delayed releases, if no message was lost.
     pub(crate) fn check_clean(&self) {
         let forgotten = |machine: &LeaseMachine| machine.stats().forgotten_cleanups > 0;
         if self.lossy || self.clients.iter().any(|client| forgotten(client.machine())) {
             return;
         }
         for node in self.nodes.iter().flatten() {
-            assert_eq!(node.node.get(self.now, "lock"), None, "a key was left");
+            let Some(value) = node.node.get(self.now, "lock") else { continue };
+            let mut replacements = self.spans().filter_map(|span| span.replacement);
+            assert!(replacements.any(|token| token.to_hex().as_str() == value), "a key was left");
         }
     }
 }
 
 impl HonestNode {
-    /// Returns whether the node holds the machine's token from `now` until `end`.
-    fn keeps(&self, machine: &LeaseMachine, now: Instant, end: Instant) -> bool {
-        if self.node.get(now, "lock") != Some(machine.token().to_hex().as_str()) {
+    /// Returns whether the node holds the token from `now` until `end`.
+    fn keeps(&self, token: Token, now: Instant, end: Instant) -> bool {
+        if self.node.get(now, "lock") != Some(token.to_hex().as_str()) {
             return false;
         }
         match self.node.pttl(now, "lock") {
@@ -118,6 +140,9 @@ fn node(clock: NodeClock, drift: Drift) -> HonestNode {
     node.set_clock_drift(Instant::EPOCH, parts_per_million);
     HonestNode { node, parts_per_million }
 }
+
+/// The error of conversions between the clocks.
+const ROUNDING: Duration = Duration::from_nanos(10);
 
 /// A hundred million years. Later instants saturate, and then no deadline lies after now.
 const LAST: Instant = Instant::from_epoch(Duration::from_secs(3_000_000_000_000_000));

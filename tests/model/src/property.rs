@@ -10,6 +10,8 @@ use crate::world::World;
 pub const ONE_HOLDER: &str = "at most one holder";
 /// The promise that [`ONE_HOLDER`] depends on. It breaks earlier.
 pub const QUORUM_HOLDS_TOKEN: &str = "a majority keeps the holder's token to the end";
+/// The promise of a successful release with `hold_at_least`.
+pub const SPAN_IS_KEPT: &str = "a majority keeps the resource locked for the span";
 pub(crate) const IN_TIME: &str = "every request ends in time";
 /// Everything else that is checked at single steps, fencing tokens among it.
 pub const NO_FLAW: &str = "nothing that was promised or said is untrue";
@@ -20,6 +22,7 @@ pub(crate) fn properties(setup: &Setup) -> Vec<Property<Setup>> {
         properties.extend([
             Property::always(ONE_HOLDER, |_, world: &World| world.holders().count() <= 1),
             Property::always(QUORUM_HOLDS_TOKEN, |setup, world: &World| world.quorum_holds_token(setup)),
+            Property::always(SPAN_IS_KEPT, |setup, world: &World| world.quorum_keeps_span(setup)),
         ]);
     }
     if setup.timers == Timers::Punctual {

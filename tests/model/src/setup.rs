@@ -70,6 +70,8 @@ pub struct Plan {
     pub ttls: Vec<u8>,
     /// The interval of automatic renewal.
     pub renewal: Option<u8>,
+    /// The span of `hold_at_least`.
+    pub hold_at_least: Option<u8>,
     /// Whether the client may release the lease.
     pub releases: bool,
     /// Whether the client may abandon its handle.
@@ -148,6 +150,8 @@ pub enum Sabotage {
     OneToken,
     /// A reply to an old attempt counts as one to the current attempt.
     OldReplies,
+    /// A delayed release is sent as an extension, so the token stays in the key.
+    TokenKept,
 }
 
 impl Setup {
@@ -188,6 +192,9 @@ impl Setup {
         if let Some(interval) = plan.renewal {
             config = config.auto_renew(ticks(interval));
         }
+        if let Some(span) = plan.hold_at_least {
+            config = config.hold_at_least(ticks(span));
+        }
         let names: Vec<_> = (0..self.nodes).map(|node| format!("n{node}").into()).collect();
         let mut spec = LeaseSpec::new(RESOURCE, names, config.build().unwrap()).unwrap();
         if self.fenced {
@@ -221,6 +228,7 @@ impl Plan {
             extensions: 0,
             ttls: vec![2, 4],
             renewal: None,
+            hold_at_least: None,
             releases: false,
             abandons: false,
         }

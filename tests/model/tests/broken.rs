@@ -1,8 +1,8 @@
 //! Broken assumptions and defects for which the checks must find a counterexample. This shows that they can fail.
 
 use redlock_model::{
-    Clocks, Coverage, Grain, ONE_HOLDER, Order, Plan, QUORUM_HOLDS_TOKEN, Sabotage, Setup, counterexample,
-    explore,
+    Clocks, Coverage, Grain, ONE_HOLDER, Order, Plan, QUORUM_HOLDS_TOKEN, SPAN_IS_KEPT, Sabotage, Setup,
+    counterexample, explore,
 };
 
 /// The machine counts an old "yes" for its new attempt, although its own clean-up deletes that key.
@@ -60,6 +60,19 @@ fn one_server_behind_two_nodes_can_grant_an_extension_alone() {
     let setup = Setup::new(3, 1, [holder, Plan::once()]);
     let setup = Setup { sabotage: Sabotage::SameServer, behind: 1, ..setup };
     assert_eq!(explore(&setup, 388_382), [QUORUM_HOLDS_TOKEN].into());
+}
+
+/// A renewal that arrives after the release replaces the span by its own ttl.
+#[test]
+fn release_that_keeps_the_token_loses_the_span() {
+    let holder = Plan { hold_at_least: Some(6), renewal: Some(1), releases: true, ..Plan::once() };
+    let setup = Setup {
+        order: Order::Any,
+        sabotage: Sabotage::TokenKept,
+        ..Setup::new(1, 1, [holder, Plan::once()])
+    };
+    let found = counterexample(&setup, SPAN_IS_KEPT);
+    assert!(found.contains("released"), "{found}");
 }
 
 fn twice(order: Order, sabotage: Sabotage) -> Setup {

@@ -147,3 +147,10 @@ fn fencing_with_different_counters() {
         verify(&fenced(2, 1, &[1], &[Coverage::Acquired, Coverage::NumbersDiffered]), 5_412_470);
     }
 }
+
+/// The lease may be won at two nodes, of which one does not get the release.
+#[test]
+fn hold_at_least() {
+    let holder = Plan { hold_at_least: Some(6), releases: true, ..Plan::once() };
+    verify(&three(2, 1, holder, &[Coverage::Released, Coverage::NotReleased]), 179_861);
+}

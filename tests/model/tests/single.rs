@@ -200,3 +200,11 @@ fn broken_connections_and_extension() {
         verify(&Setup { faults, coverage, ..Setup::new(1, 3, [holder, Plan::once()]) }, 675_025);
     }
 }
+
+/// A renewal may arrive after the release.
+#[test]
+fn hold_at_least() {
+    let holder = Plan { hold_at_least: Some(6), renewal: Some(1), releases: true, ..Plan::once() };
+    let coverage = vec![Coverage::Renewed, Coverage::Released, Coverage::NotReleased];
+    verify(&Setup { order: Order::Any, coverage, ..Setup::new(1, 3, [holder, Plan::once()]) }, 27_019);
+}

@@ -67,7 +67,7 @@ fn every_intent_on_every_state() {
 fn random_sequences() {
     let long = std::env::var_os("REDLOCK_LONG").is_some();
     let servers = Real::all();
-    runner(if long { 10_000 } else { 300 })
+    runner(if long { 10_000 } else { 350 })
         .run(&steps(), |steps| {
             servers.iter().try_for_each(|real| match play(real, &steps)? {
                 Played::ToTheEnd => Ok(()),
@@ -83,7 +83,7 @@ fn random_sequences() {
 fn random_sequences_cover_every_reply() {
     let mut runner = TestRunner::deterministic();
     let mut votes = [[0; 3]; ALL_WHATS.len()];
-    for _ in 0..300 {
+    for _ in 0..350 {
         let mut model = Model::default();
         for step in steps().new_tree(&mut runner).unwrap().current() {
             if let (Step::CarryOut { what, .. }, Told::Reply(reply)) =

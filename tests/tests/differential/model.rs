@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use redlock_core::{Instant, MemoryNode, Pttl};
 
-use super::step::{ALL_KEYS, Key, Step, Told};
+use super::step::{ALL_KEYS, Key, Step, Told, command};
 
 /// A [`MemoryNode`], and the times at which its keys expire.
 #[derive(Debug, Default)]
@@ -38,7 +38,12 @@ fn take(node: &mut MemoryNode, now: Instant, step: &Step) -> Told {
         Step::CarryOut { lock, other, fence, what, name, lifetime } => {
             let intent = what.intent(fence.name(), *name, *lifetime);
             let extras = what.extras(other.map(|other| [lock.name(), other.name()]));
-            Told::Reply(Ok(node.execute_with_extras(now, lock.name(), &intent, &extras)))
+            Told::Reply(Ok(match what.delayed_release(*name) {
+                Some(release) => {
+                    node.execute_delayed_release(now, &command(lock.name(), intent), &extras, release)
+                }
+                None => node.execute_with_extras(now, lock.name(), &intent, &extras),
+            }))
         }
         Step::Get(key) => Told::Value(node.get(now, key.name()).map(str::to_owned)),
         Step::Pttl(key) => Told::Pttl(node.pttl(now, key.name()).as_redis()),

@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::FutureExt;
 use redis::{Client, Cmd, ConnectionLike, FromRedisValue, RedisResult, cmd};
-use redlock_core::{Command, CommandExtras, CommandId, Fault, Instant, Intent, NodeId, Reply};
+use redlock_core::{CommandExtras, Fault, Intent, Reply, script};
 use redlock_driver::{Connection, Node, Transport};
 use redlock_tests::harness::{Capabilities, shared_primaries, unique};
 
-use super::step::{ALL_KEYS, Key, Lifetime, Name, PAUSE, Step, Told, What};
+use super::step::{ALL_KEYS, Key, Lifetime, Name, PAUSE, Step, Told, What, command};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Protocol {
@@ -93,7 +93,18 @@ impl Session<'_> {
             Step::CarryOut { lock, other, fence, what, name, lifetime } => {
                 let intent = what.intent(self.name(*fence), *name, *lifetime);
                 let extras = what.extras(other.map(|other| [self.name(*lock), self.name(other)]));
-                Told::Reply(self.carry_out(*lock, intent, &extras))
+                let Some(release) = what.delayed_release(*name) else {
+                    return Told::Reply(self.carry_out(*lock, intent, &extras));
+                };
+                // The script itself: no compare command can tell that a key has the replacement already.
+                let keys: Vec<_> = [*lock].into_iter().chain(*other).map(|key| self.name(key)).collect();
+                let mut eval = cmd("EVAL");
+                eval.arg(script::DELAYED_RELEASE)
+                    .arg(keys.len())
+                    .arg(keys)
+                    .arg(name.token().to_hex().as_str());
+                eval.arg(lifetime.ttl().as_millis()).arg(release.replacement.to_hex().as_str());
+                Told::Reply(Ok(Reply::Int(self.ask(&eval))))
             }
             Step::Get(key) => Told::Value(self.ask(cmd("GET").arg(self.name(*key)))),
             Step::Pttl(key) => Told::Pttl(self.ask(cmd("PTTL").arg(self.name(*key)))),
@@ -118,13 +129,7 @@ impl Session<'_> {
 
     /// Sends an intent like a lease does.
     fn carry_out(&self, lock: Key, intent: Intent, extras: &CommandExtras) -> Result<Reply, Fault> {
-        let command = Command {
-            id: CommandId::new(0),
-            node: NodeId::new(0),
-            deadline: Instant::EPOCH,
-            key: self.name(lock).into(),
-            intent,
-        };
+        let command = command(self.name(lock), intent);
         let reply = self.real.nodes.send_with_extras(&command, extras).now_or_never();
         reply.expect("a reply at once, because the connection blocks")
     }

@@ -3,7 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
-use redlock_core::{CommandExtras, Fault, Intent, Reply, Token, Ttl};
+use redlock_core::{
+    Command, CommandExtras, CommandId, DelayedRelease, Fault, Instant, Intent, NodeId, Reply, Token, Ttl,
+};
 
 /// One operation on a node.
 #[derive(Clone, Debug)]
@@ -66,9 +68,10 @@ pub(crate) enum What {
     ProposeTooMuch,
     CompareAndDelete,
     CompareAndPexpire,
+    DelayedRelease,
 }
 
-pub(crate) const ALL_WHATS: [What; 7] = [
+pub(crate) const ALL_WHATS: [What; 8] = [
     What::SetNxPx,
     What::FencedAcquire,
     What::ProposeNothing,
@@ -76,11 +79,12 @@ pub(crate) const ALL_WHATS: [What; 7] = [
     What::ProposeTooMuch,
     What::CompareAndDelete,
     What::CompareAndPexpire,
+    What::DelayedRelease,
 ];
 
 impl What {
     pub(crate) const fn acquires(self) -> bool {
-        !matches!(self, Self::CompareAndDelete | Self::CompareAndPexpire)
+        !matches!(self, Self::CompareAndDelete | Self::CompareAndPexpire | Self::DelayedRelease)
     }
 
     pub(crate) const fn takes_number(self) -> bool {
@@ -100,6 +104,16 @@ impl What {
         extras
     }
 
+    /// Returns the delayed release, if this is one. It stores the other token, so that later steps find that.
+    pub(crate) fn delayed_release(self, name: Name) -> Option<DelayedRelease> {
+        let other = match name {
+            Name::Ours => Name::Theirs,
+            Name::Theirs => Name::Ours,
+        };
+        matches!(self, Self::DelayedRelease)
+            .then(|| DelayedRelease::new(other.token(), Instant::from_epoch(Duration::MAX)))
+    }
+
     pub(crate) fn intent(self, fence: &str, name: Name, lifetime: Lifetime) -> Intent {
         let (token, ttl) = (name.token(), lifetime.ttl());
         match self {
@@ -108,9 +122,13 @@ impl What {
                 Intent::FencedAcquire { fence: fence.into(), token, ttl }
             }
             Self::CompareAndDelete => Intent::CompareAndDelete { token },
-            Self::CompareAndPexpire => Intent::CompareAndPexpire { token, ttl },
+            Self::CompareAndPexpire | Self::DelayedRelease => Intent::CompareAndPexpire { token, ttl },
         }
     }
+}
+
+pub(crate) fn command(key: &str, intent: Intent) -> Command {
+    Command { id: CommandId::new(0), node: NodeId::new(0), deadline: Instant::EPOCH, key: key.into(), intent }
 }
 
 /// One of two tokens.

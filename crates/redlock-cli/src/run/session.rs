@@ -193,7 +193,8 @@ impl Session<'_> {
                 return false;
             }
             Err(error) if self.args.at_least.is_some() => reporter.print(format!(
-                "{resource}: {error}; keys that are left expire with their ttl, so it may be free before --at-least is over"
+                "{resource}: {error}; keys that are left expire with their ttl, so it may be free before \
+                 --at-least is over"
             )),
             Err(error) => {
                 reporter.print(format!("{resource}: {error}; keys that are left expire with their ttl"));

@@ -60,7 +60,8 @@ pub enum Error {
 pub struct NotAcquired {
     /// Why.
     pub reason: NotAcquiredReason,
-    /// The replies of the nodes to the last attempt. If the end of a wait cut that one short, these may be earlier replies.
+    /// The replies of the nodes to the last attempt. If the end of a wait cut that one short, these may be earlier
+    /// replies.
     pub quorum: QuorumError,
 }
 

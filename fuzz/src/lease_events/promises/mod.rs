@@ -3,6 +3,7 @@
 
 mod conclusions;
 mod fencing;
+mod span;
 
 use redlock_core::{
     Command, CommandId, Event, FencingToken, Instant, Intent, LeaseMachine, LeaseState, LossReason,
@@ -54,6 +55,19 @@ pub(crate) struct Promises {
     extension: Broadcast,
     /// The token of every attempt, with one bit for each node that was sent a delete.
     tokens: Vec<(Token, u8)>,
+    spans: Vec<Span>,
+}
+
+/// The `hold_at_least` of one lease.
+#[derive(Debug)]
+pub(crate) struct Span {
+    token: Token,
+    pub(crate) begin: Instant,
+    pub(crate) end: Instant,
+    /// The value that its release leaves in the keys.
+    pub(crate) replacement: Option<Token>,
+    /// The release has succeeded.
+    pub(crate) is_promised: bool,
 }
 
 /// The same command to every node.
@@ -92,6 +106,7 @@ impl Promises {
             attempt: Broadcast::default(),
             extension: Broadcast::default(),
             tokens: Vec::new(),
+            spans: Vec::new(),
         }
     }
 
@@ -259,6 +274,7 @@ impl Promises {
                 let longest = self.max_valid_until(&self.attempt);
                 assert!(self.now < longest, "acquired at {:?}, after {longest:?}", self.now);
                 self.acquired_at = self.now;
+                self.begin_span();
                 let capped = self.cap_hold(longest);
                 assert!(*valid_until <= capped, "acquired until {valid_until:?}, not {capped:?}");
                 self.check_fencing(*fencing, sent);
@@ -325,6 +341,7 @@ impl Promises {
                 assert!(self.releasing, "released without a request");
                 self.releasing = false;
                 self.check_released(*outcome, sent);
+                self.promise_span(*outcome, sent);
             }
             Event::ReleaseFailed(_) => {
                 assert!(self.releasing, "release failed without a request");

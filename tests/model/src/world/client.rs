@@ -1,9 +1,9 @@
 //! A client: its machine, the requests that it may still make, and their deadlines.
 
-use redlock_core::{Event, LeaseMachine, LeaseState};
+use redlock_core::{Event, LeaseMachine, LeaseState, ReleaseOutcome};
 
 use crate::action::Request;
-use crate::setup::{Setup, instant, ticks};
+use crate::setup::{Plan, Setup, instant, ticks};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Client {
@@ -14,6 +14,10 @@ pub(crate) struct Client {
     acquire_by: Option<u8>,
     extend_by: Option<u8>,
     release_by: Option<u8>,
+    /// The tick at which `hold_at_least` of the last lease ends on the fastest clock.
+    span_end: Option<u8>,
+    /// The same for the last lease that was reported as released.
+    pub(crate) promised_span_end: Option<u8>,
 }
 
 impl Client {
@@ -25,6 +29,8 @@ impl Client {
             acquire_by: None,
             extend_by: None,
             release_by: None,
+            span_end: None,
+            promised_span_end: None,
         }
     }
 
@@ -75,7 +81,12 @@ impl Client {
     }
 
     /// Records an event. Returns `false` if it ends a request that is not open.
-    pub(crate) fn on_event(&mut self, event: &Event) -> bool {
+    pub(crate) fn on_event(&mut self, plan: &Plan, now: u8, event: &Event) -> bool {
+        match event {
+            Event::Acquired { .. } => self.span_end = plan.hold_at_least.map(|span| now + span - 1),
+            Event::Released(ReleaseOutcome::Released) => self.promised_span_end = self.span_end,
+            _ => {}
+        }
         match event {
             Event::Acquired { .. } | Event::AcquireFailed(_) => self.acquire_by.take().is_some(),
             Event::Extended { .. } | Event::ExtendFailed(_) => self.extend_by.take().is_some(),

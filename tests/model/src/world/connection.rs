@@ -1,6 +1,6 @@
 //! The commands and replies in flight between one client and one node.
 
-use redlock_core::{Command, CommandExtras, CommandId, Fault, Reply};
+use redlock_core::{Command, CommandExtras, CommandId, DelayedRelease, Fault, Reply};
 
 use crate::setup::Order;
 
@@ -20,6 +20,7 @@ pub(crate) struct PendingCommand {
     pub(crate) command: Command,
     /// The number that it proposes to the fencing counter.
     pub(crate) extras: CommandExtras,
+    pub(crate) delayed_release: Option<DelayedRelease>,
     /// The reply, once the node has sent it.
     pub(crate) reply: Option<Result<Reply, Fault>>,
 }

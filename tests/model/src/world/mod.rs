@@ -178,7 +178,7 @@ impl World {
     fn carry_out(&mut self, setup: &Setup, node: usize, pending: &PendingCommand) -> Reply {
         let now = self.instant();
         let server = Arc::make_mut(&mut self.servers[setup.server(node)]);
-        server.execute(setup, now, &pending.command.intent, &pending.extras)
+        server.execute(setup, now, pending)
     }
 
     fn deliver_reply(&mut self, setup: &Setup, client: usize, node: usize, pending: PendingCommand) {
@@ -255,17 +255,21 @@ impl World {
             replace_token(&mut command.intent, base_token(client));
         }
         let extras = self.clients[client].machine.extras(&command);
+        let delayed_release = self.clients[client]
+            .machine
+            .delayed_release(&command)
+            .filter(|_| setup.sabotage != Sabotage::TokenKept);
         let connection = self.connection_mut(setup, client, node);
         if setup.sabotage == Sabotage::OldReplies && command.intent.acquires() {
             connection.newest_acquire = Some(command.id);
         }
         // The model does not use deadlines. Without them, worlds that behave alike are equal.
         command.deadline = Instant::EPOCH;
-        connection.in_flight.push(PendingCommand { command, extras, reply: None });
+        connection.in_flight.push(PendingCommand { command, extras, delayed_release, reply: None });
     }
 
     fn on_event(&mut self, setup: &Setup, client: usize, event: Event) {
-        if !Arc::make_mut(&mut self.clients[client]).on_event(&event) {
+        if !Arc::make_mut(&mut self.clients[client]).on_event(&setup.plans[client], self.now, &event) {
             self.flaw = Some("a request has ended twice");
         }
         match &event {
@@ -312,6 +316,15 @@ impl World {
             let machine = &self.clients[client].machine;
             let (token, end) = (machine.token(), machine.valid_until());
             let keeps = |server: &Server| server.holds(now, token) && server.expires_at(setup, now) >= end;
+            self.servers.iter().filter(|server| keeps(server)).count() >= quorum(self.servers.len())
+        })
+    }
+
+    /// Returns whether a majority of servers keeps the resource locked for each span that a release has promised.
+    pub(crate) fn quorum_keeps_span(&self, setup: &Setup) -> bool {
+        let ends = self.clients.iter().filter_map(|client| client.promised_span_end);
+        ends.filter(|end| self.now < *end).all(|end| {
+            let keeps = |server: &Server| server.expires_at(setup, self.instant()) >= Some(instant(end));
             self.servers.iter().filter(|server| keeps(server)).count() >= quorum(self.servers.len())
         })
     }

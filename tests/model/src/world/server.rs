@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use redlock_core::{CommandExtras, Instant, Intent, MemoryNode, Pttl, Reply, Token, Vote, interpret};
+use redlock_core::{Instant, MemoryNode, Pttl, Reply, Token, Vote, interpret};
 
+use super::connection::PendingCommand;
 use crate::setup::{Clocks, FENCING_KEY, RESOURCE, Setup, TICK};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -21,15 +22,15 @@ impl Server {
     }
 
     /// Executes a command.
-    pub(crate) fn execute(
-        &mut self,
-        setup: &Setup,
-        now: Instant,
-        intent: &Intent,
-        extras: &CommandExtras,
-    ) -> Reply {
-        let reply = self.node.execute_with_extras(now, RESOURCE, intent, extras);
-        let writes = !matches!(intent, Intent::CompareAndDelete { .. });
+    pub(crate) fn execute(&mut self, setup: &Setup, now: Instant, pending: &PendingCommand) -> Reply {
+        let PendingCommand { command, extras, delayed_release, .. } = pending;
+        let intent = &command.intent;
+        let is_repeated = delayed_release.is_some_and(|release| self.holds(now, release.replacement));
+        let reply = match delayed_release {
+            Some(release) => self.node.execute_delayed_release(now, command, extras, *release),
+            None => self.node.execute_with_extras(now, RESOURCE, intent, extras),
+        };
+        let writes = !intent.deletes() && !is_repeated;
         if setup.clocks == Clocks::Fast && writes && interpret(intent, Ok(reply.clone())) != Vote::No {
             // The clock gains all that the drift allows right after the write, which is the worst case.
             self.shorten_ttl(now, TICK);

@@ -1,7 +1,7 @@
 //! Tests of `redlock run --at-least`.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
 
 use redlock_tests::harness::{Relay, unique};
 
@@ -26,10 +26,10 @@ fn resource_stays_locked_whatever_the_exit_code() {
 #[test]
 fn command_that_cannot_start_leaves_the_resource_free() {
     let ((nodes, urls), files) = (shared(3), Files::new());
-    for (name, mode) in [("not-executable", 0o644), ("no-interpreter", 0o755)] {
-        fs::write(files.path(name), format!("#!{}\n", files.path("missing").display())).unwrap();
-        fs::set_permissions(files.path(name), fs::Permissions::from_mode(mode)).unwrap();
-    }
+    // Another process writes the files. A child of another test could inherit them from this one, and exec refuses a
+    // file that is open for writing.
+    let script = "echo \"#!$PWD/missing\" | tee not-executable >no-interpreter && chmod +x no-interpreter";
+    assert!(Command::new("sh").args(["-c", script]).current_dir(files.path("")).status().unwrap().success());
     for (name, code) in [("missing", 127), ("not-executable", 126), ("no-interpreter", 127)] {
         let resource = unique("cli:not-started");
         let finished = Finished::of(run(&urls, &resource, SPAN).arg(files.path(name)));

@@ -20,6 +20,7 @@ use crate::violation::InvariantViolation;
 
 use fencing::Fencing;
 use keys::leftover::Leftover;
+use keys::span::Spans;
 use keys::verdict::Verdict;
 use keys::{expiry, quorum_holds_key, refusal};
 use machine::bounds::Bounds;
@@ -43,6 +44,7 @@ pub(crate) struct Oracle {
     bounds: Bounds,
     leftover: Leftover,
     verdict: Verdict,
+    spans: Spans,
 }
 
 impl Oracle {
@@ -58,6 +60,7 @@ impl Oracle {
             bounds: Bounds::default(),
             leftover: Leftover::default(),
             verdict: Verdict::default(),
+            spans: Spans::new(options.drift_ppm),
         }
     }
 
@@ -69,6 +72,7 @@ impl Oracle {
         self.bounds.reset(handle);
         self.leftover.reset(handle);
         self.verdict.reset(handle);
+        self.spans.reset(handle);
     }
 }
 
@@ -123,7 +127,10 @@ impl Oracle {
             expiry::check(participants, request.server, key, self.longest_ttl)?;
         }
         let mut rivals = participants.rivals(request.handle);
-        rivals.try_for_each(|handle| quorum_holds_key::check(participants, handle))
+        rivals.try_for_each(|handle| {
+            self.spans.check(participants, handle)?;
+            quorum_holds_key::check(participants, handle)
+        })
     }
 }
 
@@ -168,8 +175,13 @@ impl Oracle {
         let ended = self.one_final_event.event(participants, handle, event)?;
         ended.into_iter().for_each(|kind| self.deadline.ended(handle, kind));
         match event {
-            Event::Released(ReleaseOutcome::Released) if !self.requests_repeat => {
-                self.verdict.released(participants, handle)
+            Event::Released(ReleaseOutcome::Released) => {
+                self.spans.released(participants, handle)?;
+                if self.requests_repeat { Ok(()) } else { self.verdict.released(participants, handle) }
+            }
+            Event::Acquired { .. } => {
+                self.spans.acquired(participants, handle);
+                Ok(())
             }
             Event::Lost { reason: LossReason::Refused } => refusal::check(participants, handle),
             _ => Ok(()),

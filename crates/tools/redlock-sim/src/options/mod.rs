@@ -154,6 +154,22 @@ impl Options {
         }
     }
 
+    /// Decides which clients use `hold_at_least`. `choices` must be a fork, as for
+    /// [`draw_batching`](Self::draw_batching).
+    pub(crate) fn draw_spans(&mut self, choices: &mut Choices) {
+        if !choices.chance(300) {
+            return;
+        }
+        for client in &mut self.clients {
+            if choices.chance(700) {
+                let span = choices.between(MS, 4 * self.ttl);
+                let config = client.config.to_builder().hold_at_least(Duration::from_nanos(span));
+                client.config = config.build().unwrap_or_default();
+                self.longest_ttl = self.longest_ttl.max(span.next_multiple_of(MS));
+            }
+        }
+    }
+
     /// Draws the rate of each clock. The fastest possible rate is `1 + drift / 2`, the slowest `1 - drift / 2`. Their
     /// ratio is less than `1 / (1 - drift)`, which leases tolerate.
     fn draw_clocks(&mut self, choices: &mut Choices) {

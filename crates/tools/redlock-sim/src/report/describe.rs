@@ -34,6 +34,9 @@ pub(crate) fn options(options: &Options, hints: &HintOptions) -> String {
             millis(config.retry_delay()),
             millis(config.operation_timeout()),
         );
+        if let Some(span) = config.hold_at_least() {
+            text += &format!(", shortest hold {} ms", millis(span));
+        }
         if let Some(max_hold) = config.max_hold() {
             text += &format!(", longest hold {} ms", millis(max_hold));
         }
@@ -127,7 +130,8 @@ pub(crate) fn command(participants: &Participants, request: &Request) -> String 
     let proposal = request.extras.proposal.map_or_else(String::new, |number| format!(", proposal {number}"));
     let (name, id, token) =
         (participants.name(request.handle), request.command.id, participants.token_name(intent.token()));
-    format!("{name} {id} {} {token}{ttl}{proposal}", intent.name())
+    let what = if request.delayed_release.is_some() { "delayed-release" } else { intent.name() };
+    format!("{name} {id} {what} {token}{ttl}{proposal}")
 }
 
 pub(crate) fn sent(participants: &Participants, request: &Request, arrives: Option<u64>) -> String {

@@ -77,6 +77,8 @@ pub enum Coverage {
     ForgottenCleanup,
     /// A machine came to rest after all its commands were executed and all replies arrived, and no key was left.
     LeftNothing,
+    /// A release was sent before the end of `hold_at_least`.
+    ReleaseDelayed,
     /// A request was delivered twice.
     RequestRepeated,
     /// A reply was delivered twice.
@@ -129,7 +131,7 @@ pub enum Coverage {
 
 impl Coverage {
     /// All situations.
-    pub const ALL: [Self; 60] = [
+    pub const ALL: [Self; 61] = [
         Self::Acquired,
         Self::AcquiredBoth,
         Self::AcquiredLater,
@@ -166,6 +168,7 @@ impl Coverage {
         Self::StaleReply,
         Self::ForgottenCleanup,
         Self::LeftNothing,
+        Self::ReleaseDelayed,
         Self::RequestRepeated,
         Self::ReplyRepeated,
         Self::Cut,

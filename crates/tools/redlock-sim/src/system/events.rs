@@ -3,7 +3,9 @@
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 
-use redlock_core::{Command, CommandExtras, CommandId, Fault, Instant, Intent, NodeId, Reply};
+use redlock_core::{
+    Command, CommandExtras, CommandId, DelayedRelease, Fault, Instant, Intent, NodeId, Reply,
+};
 
 /// An event of the simulation. The engine handles the events in order of time.
 #[derive(Debug)]
@@ -46,6 +48,7 @@ pub(crate) struct Request {
     pub(crate) command: Command,
     /// The number that the command proposes to the fencing counter.
     pub(crate) extras: CommandExtras,
+    pub(crate) delayed_release: Option<DelayedRelease>,
     /// The time of the machine when it sent the command.
     pub(crate) sent_at: Instant,
     /// The true time at that moment.

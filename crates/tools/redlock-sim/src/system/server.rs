@@ -61,7 +61,12 @@ impl Server {
             Some(Ok(command)) => command,
             Some(Err(fault)) => return Err(Box::new((request, fault.clone()))),
         };
-        match self.node.submit_with_extras(instant(now), self.last_id, command, &request.extras) {
+        let (now, id, extras) = (instant(now), self.last_id, &request.extras);
+        let submitted = match request.delayed_release {
+            Some(release) => self.node.submit_delayed_release(now, id, command, extras, release),
+            None => self.node.submit_with_extras(now, id, command, extras),
+        };
+        match submitted {
             Ok(()) => {
                 self.requests.push((self.last_id, request));
                 Ok(())

@@ -16,6 +16,8 @@ impl World {
         let sent_at = self.participants.machine_time(handle);
         let sender = &mut self.participants.handles[handle];
         let extras = sender.machine.extras(&command);
+        let delayed_release = sender.machine.delayed_release(&command);
+        self.summary.count_many(Coverage::ReleaseDelayed, u64::from(delayed_release.is_some()));
         sender.sabotage.alter_command(&mut command);
         let (client, incarnation) = (sender.client, sender.incarnation);
         let server = self.participants.clients[client].route[command.node.index()];
@@ -32,6 +34,7 @@ impl World {
             server,
             command,
             extras,
+            delayed_release,
             sent_at,
             sent: now,
             gets_reply: true,

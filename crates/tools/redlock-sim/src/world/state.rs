@@ -65,6 +65,7 @@ impl World {
         }
         if mode == Mode::Sound {
             options.draw_sets(&mut forked.fork().fork().fork());
+            options.draw_spans(&mut forked.fork().fork().fork().fork());
         }
         let hints = HintOptions::draw(&mut forked, options.ttl);
         trace.header(|| describe::options(&options, &hints));
