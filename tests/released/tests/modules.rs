@@ -1,5 +1,7 @@
 //! Released tests that are modules of larger programs: queues, etcd, and locks on several resources.
 
+mod auto_traits;
+
 #[rustfmt::skip]
 #[path = "../2bf268d/redlock-claims/tests/queue"]
 mod queue {
