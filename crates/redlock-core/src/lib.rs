@@ -61,6 +61,8 @@ mod text;
 mod time;
 mod token;
 
+#[doc(hidden)]
+pub use command::ErrorClass;
 pub use command::{
     Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, Intent, Reply, ServerError, Vote,
     interpret, script,

@@ -1,6 +1,7 @@
 //! Describes the commands to nodes, and interprets their replies.
 
 mod delayed_release;
+mod error_codes;
 mod extras;
 mod fault;
 mod intent;
@@ -8,6 +9,7 @@ mod reply;
 pub mod script;
 
 pub use delayed_release::DelayedRelease;
+pub use error_codes::ErrorClass;
 pub use extras::CommandExtras;
 pub use fault::{Cause, CauseKind, Fault};
 pub use intent::{Command, Intent};

@@ -5,6 +5,7 @@ use alloc::format;
 use alloc::vec::Vec;
 use core::str;
 
+use super::error_codes::{ErrorClass, Written, meaning};
 use super::intent::Kind;
 use crate::{Cause, CauseKind, Fault, FencingToken, Intent};
 
@@ -81,9 +82,26 @@ impl ServerError {
         self.into_fault_of(intent.kind())
     }
 
+    /// Converts the error of any script into a fault. For `redlock-driver`, and not part of the API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn into_script_fault(self) -> Fault {
+        self.into_fault_of(Kind::CompareAndDelete)
+    }
+
+    /// Returns what may cure the error. For `redlock-driver`, and not part of the API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn class(&self) -> ErrorClass {
+        meaning(&self.code).0
+    }
+
     fn into_fault_of(self, kind: Kind) -> Fault {
-        let not_executed = NEVER_EXECUTED.contains(&self.code())
-            || (NOT_EXECUTED_OUTSIDE_SCRIPTS.contains(&self.code()) && kind == Kind::SetNxPx);
+        let not_executed = match meaning(&self.code).1 {
+            Written::Never => true,
+            Written::OnlyByScript => kind == Kind::SetNxPx,
+            Written::Maybe => false,
+        };
         let detail = match &*self.message {
             "" => self.code.into_string(),
             message => format!("{} {message}", self.code),
@@ -92,27 +110,6 @@ impl ServerError {
         if not_executed { Fault::NotExecuted(cause) } else { Fault::Unknown(cause) }
     }
 }
-
-/// Codes with which a server refuses a command before it runs, or a script before its first write: the state that they
-/// report cannot change while a script runs.
-const NEVER_EXECUTED: [&str; 13] = [
-    "ASK",
-    "BUSY",
-    "CLUSTERDOWN",
-    "CROSSSLOT",
-    "LOADING",
-    "MASTERDOWN",
-    "MOVED",
-    "NOAUTH",
-    "NOPERM",
-    "NOSCRIPT",
-    "READONLY",
-    "TRYAGAIN",
-    "WRONGPASS",
-];
-
-/// Codes with which a server refuses a plain command. In a script they may follow a write.
-const NOT_EXECUTED_OUTSIDE_SCRIPTS: [&str; 4] = ["MISCONF", "NOREPLICAS", "OOM", "WRONGTYPE"];
 
 /// The meaning of a reply for the lease.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -284,13 +281,15 @@ mod tests {
     #[test]
     fn error_that_may_follow_a_write_is_an_unknown_fault() {
         let [set, fenced, delete, extend] = intents();
-        for code in NEVER_EXECUTED {
+        let never_executed = "ASK BUSY CLUSTERDOWN CROSSSLOT LOADING MASTERDOWN MOVED NOAUTH NOPERM NOSCRIPT READONLY \
+                              TRYAGAIN WRONGPASS";
+        for code in never_executed.split(' ') {
             for intent in [&set, &fenced, &delete, &extend] {
                 let vote = interpret(intent, Ok(Reply::Error(ServerError::new(code, ""))));
                 assert!(matches!(vote, Vote::Fault(Fault::NotExecuted(_))), "{code}");
             }
         }
-        for code in NOT_EXECUTED_OUTSIDE_SCRIPTS {
+        for code in ["MISCONF", "NOREPLICAS", "OOM", "WRONGTYPE"] {
             let error = ServerError::new(code, "why");
             assert!(matches!(error.clone().into_fault(&set), Fault::NotExecuted(_)), "{code}");
             assert!(matches!(error.into_fault(&fenced), Fault::Unknown(_)), "{code}");
