@@ -148,7 +148,11 @@ impl<R: Runtime> Claim<R> {
         let runtime = queue.scripts.runtime();
         let limit = runtime.now().saturating_add(operation_timeout);
         let Some(accepted) = accepted else { return Err(lost.into()) };
-        if within(runtime, limit, accepted).await == Some(Ok(true)) { Ok(()) } else { Err(lost.into()) }
+        if within(&queue.scripts, limit, accepted).await == Some(Ok(true)) {
+            Ok(())
+        } else {
+            Err(lost.into())
+        }
     }
 }
 

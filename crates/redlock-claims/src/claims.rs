@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::lock::Mutex;
 use redlock_driver::{
-    Config, ConfigBuilder, Error as LeaseError, KeyChanges, Lock, LuaScript, Manager, Node, Renewal, Reply,
+    Config, ConfigBuilder, Error as LeaseError, KeyChanges, Lock, LuaScript, Manager, Renewal, Reply,
     Runtime, ScriptRunner,
 };
 
@@ -106,11 +106,9 @@ impl<R: Runtime> Claims<R> {
                 return Err(Error::Unsupported { setting });
             }
         }
-        let (runtime, node) = (scripts.runtime().clone(), Arc::clone(scripts.node_name()));
         let fence = Arc::clone(&keys.items);
         let queue = Arc::new(Queue::new(scripts, keys, config.attempts().get()));
-        let node = Node::transport(node, ClaimTransport(Arc::clone(&queue)));
-        let manager = Manager::single_on(runtime, node, config)?;
+        let manager = queue.scripts.manager(ClaimTransport(Arc::clone(&queue)), config)?;
         let lock = manager.lock(Arc::clone(&name)).fencing(fence);
         Ok(Self { name, queue, manager, lock, turn: Arc::default() })
     }
@@ -192,7 +190,7 @@ impl<R: Runtime> Claims<R> {
     }
 
     /// Gives back the items of all claims that this handle and its clones have made, and waits until the server has
-    /// replied. Call it before the program ends, and before the manager is closed. Later claims fail.
+    /// replied. Later claims fail. Call it before the program ends, or close the manager, which does this too.
     ///
     /// The attempts count, because the work may have begun. To avoid that, [`release`](Claim::release) the claims.
     pub async fn close(&self) {
@@ -227,7 +225,7 @@ impl<R: Runtime> Claims<R> {
         let runtime = self.queue.scripts.runtime();
         let deadline = runtime.now().saturating_add(self.config().operation_timeout());
         let reply = self.queue.scripts.call(script, keys, arguments, deadline);
-        spawned(runtime, reply).await.ok_or(LeaseError::NoRuntime)?.map_err(Error::Server)
+        spawned(&self.queue.scripts, reply).await.ok_or(LeaseError::NoRuntime)?.map_err(Error::Server)
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use redlock_driver::{
-    Cause, CauseKind, Command, CommandExtras, Fault, Instant, Intent, Reply, Runtime, ScriptRunner, Token,
+    Cause, CauseKind, Command, CommandExtras, Fault, Instant, Intent, Reply, Runtime, ScriptRunner,
     Transport, Ttl,
 };
 
@@ -34,14 +34,12 @@ impl<R: Runtime> Queue<R> {
     }
 
     /// Claims an item. To the machine of the lease, an empty queue is a key that is taken.
-    async fn claim(&self, token: Token, ttl: Ttl, proposal: u64, deadline: Instant) -> Result<Reply, Fault> {
+    async fn claim(&self, command: &Command, ttl: Ttl, proposal: u64) -> Result<Reply, Fault> {
         let Keys { items, ready, later, claimed, failed, .. } = &self.keys;
-        let arguments = [ttl.as_millis(), self.attempts.into(), proposal].map(|number| number.to_string());
-        let [ttl_text, attempts, proposal] = arguments.each_ref().map(String::as_bytes);
-        let hex = token.to_hex();
-        let (keys, arguments) =
-            ([&**items, ready, later, claimed, failed], [hex.as_bytes(), ttl_text, attempts, proposal]);
-        let reply = self.scripts.send(&scripts::CLAIM, &keys, &arguments, deadline).await;
+        let (keys, token) = ([&**items, ready, later, claimed, failed], command.intent.token());
+        let arguments = [self.attempts.into(), proposal].map(|number| number.to_string());
+        let arguments = arguments.each_ref().map(String::as_bytes);
+        let reply = self.scripts.send(&scripts::CLAIM, &keys, &arguments, command).await;
         let now = self.scripts.runtime().now();
         let until = now.saturating_add(ttl.as_duration());
         let nothing = || self.tokens.on_reply(now, until, token, None);
@@ -67,24 +65,19 @@ impl<R: Runtime> Queue<R> {
     }
 
     /// Ends the claim of a token in the way that was set.
-    async fn end(&self, token: Token, deadline: Instant) -> Result<Reply, Fault> {
-        let (end, accepted) = match self.tokens.end(token) {
+    async fn end(&self, command: &Command) -> Result<Reply, Fault> {
+        let (end, accepted) = match self.tokens.end(command.intent.token()) {
             Ending::Nothing => return Ok(Reply::Int(0)),
             Ending::Of(end, accepted) => (end, accepted),
         };
         let Keys { items, ready, later, claimed, added, .. } = &self.keys;
-        let hex = token.to_hex();
         let reply = match end {
-            End::Complete => {
-                let (keys, arguments) = ([&**items, claimed], [hex.as_bytes()]);
-                self.scripts.call_until_final(&scripts::COMPLETE, &keys, &arguments, deadline).await
-            }
+            End::Complete => self.scripts.send(&scripts::COMPLETE, &[items, claimed], &[], command).await,
             End::GiveBack { delay, counted } => {
                 let delay = delay.as_millis().to_string();
                 let counted: &[u8] = if counted { b"1" } else { b"0" };
                 let keys = [&**items, ready, later, claimed, added];
-                let arguments = [hex.as_bytes(), delay.as_bytes(), counted];
-                self.scripts.call_until_final(&scripts::GIVE_BACK, &keys, &arguments, deadline).await
+                self.scripts.send(&scripts::GIVE_BACK, &keys, &[delay.as_bytes(), counted], command).await
             }
         };
         if let (Some(accepted), Ok(Reply::Int(ended))) = (accepted, &reply) {
@@ -94,10 +87,8 @@ impl<R: Runtime> Queue<R> {
         reply
     }
 
-    async fn prolong(&self, token: Token, ttl: Ttl, deadline: Instant) -> Result<Reply, Fault> {
-        let (hex, ttl) = (token.to_hex(), ttl.as_millis().to_string());
-        let keys = [&*self.keys.items, &self.keys.claimed];
-        self.scripts.send(&scripts::PROLONG, &keys, &[hex.as_bytes(), ttl.as_bytes()], deadline).await
+    async fn prolong(&self, command: &Command) -> Result<Reply, Fault> {
+        self.scripts.send(&scripts::PROLONG, &[&self.keys.items, &self.keys.claimed], &[], command).await
     }
 }
 
@@ -121,12 +112,12 @@ impl<R: Runtime> ClaimTransport<R> {
         command: &Command,
         proposal: u64,
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static + use<R> {
-        let (queue, intent, deadline) = (Arc::clone(&self.0), command.intent.clone(), command.deadline);
+        let (queue, command) = (Arc::clone(&self.0), command.clone());
         async move {
-            match intent {
-                Intent::FencedAcquire { token, ttl, .. } => queue.claim(token, ttl, proposal, deadline).await,
-                Intent::CompareAndPexpire { token, ttl } => queue.prolong(token, ttl, deadline).await,
-                Intent::CompareAndDelete { token } => queue.end(token, deadline).await,
+            match command.intent {
+                Intent::FencedAcquire { ttl, .. } => queue.claim(&command, ttl, proposal).await,
+                Intent::CompareAndPexpire { .. } => queue.prolong(&command).await,
+                Intent::CompareAndDelete { .. } => queue.end(&command).await,
                 // Only a repair would send this, and claims have none.
                 Intent::SetNxPx { .. } => Err(Fault::NotExecuted(Cause::new(CauseKind::Rejected))),
             }

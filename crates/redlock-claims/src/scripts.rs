@@ -21,15 +21,12 @@
 //! | `fence` | the last fencing token |
 //! | `done` | how many items were completed |
 
-use std::sync::LazyLock;
-
 use redlock_driver::LuaScript;
 
 /// Adds an item, and replies 1, or 0 if the id is known. `KEYS`: items, ready, later, added. `ARGV`: id, payload, delay
 /// in milliseconds.
-pub(crate) static ADD: LazyLock<LuaScript> = LazyLock::new(|| {
-    LuaScript::new(
-        "\
+pub(crate) static ADD: LuaScript = LuaScript::new(
+    "\
 if redis.call('HEXISTS', KEYS[1], 'p:' .. ARGV[1]) == 1 then return 0 end
 redis.call('INCR', KEYS[4])
 if ARGV[3] == '0' then
@@ -41,8 +38,7 @@ end
 redis.call('HSET', KEYS[1], 'p:' .. ARGV[1], ARGV[2])
 return 1
 ",
-    )
-});
+);
 
 /// Claims the next item: that of a claim that has run out, or one whose delay is over, or the first that is ready.
 /// `KEYS`: items, ready, later, claimed, failed. `ARGV`: token, ttl in milliseconds, the most attempts, the smallest
@@ -53,9 +49,8 @@ return 1
 ///
 /// An item that has used up its attempts is set aside. An entry is skipped if its payload was deleted, or if
 /// its item belongs to another claim.
-pub(crate) static CLAIM: LazyLock<LuaScript> = LazyLock::new(|| {
-    LuaScript::new(
-        "\
+pub(crate) static CLAIM: LuaScript = LuaScript::new(
+    "\
 local items, ready, later, claimed, failed = unpack(KEYS)
 local token, most, proposal = ARGV[1], tonumber(ARGV[3]), tonumber(ARGV[4])
 if redis.call('HEXISTS', items, 't:' .. token) == 1 then
@@ -109,26 +104,22 @@ for _ = 1, 16 do
 end
 return 0
 ",
-    )
-});
+);
 
 /// Sets the end of a claim, and replies 1, or 0 if the token has no item. `KEYS`: items, claimed. `ARGV`: token, ttl in
 /// milliseconds.
-pub(crate) static PROLONG: LazyLock<LuaScript> = LazyLock::new(|| {
-    LuaScript::new(
-        "\
+pub(crate) static PROLONG: LuaScript = LuaScript::new(
+    "\
 if redis.call('HEXISTS', KEYS[1], 't:' .. ARGV[1]) == 0 then return 0 end
 local time = redis.call('TIME')
 redis.call('ZADD', KEYS[2], time[1] * 1000 + math.floor(time[2] / 1000) + ARGV[2], ARGV[1])
 return 1
 ",
-    )
-});
+);
 
 /// Deletes the item of a claim, and replies 1, or 0 if the token has no item. `KEYS`: items, claimed. `ARGV`: token.
-pub(crate) static COMPLETE: LazyLock<LuaScript> = LazyLock::new(|| {
-    LuaScript::new(
-        "\
+pub(crate) static COMPLETE: LuaScript = LuaScript::new(
+    "\
 local id = redis.call('HGET', KEYS[1], 't:' .. ARGV[1])
 if not id then return 0 end
 redis.call('HSET', KEYS[1], 'done', (redis.call('HGET', KEYS[1], 'done') or 0) + 1)
@@ -136,15 +127,13 @@ redis.call('HDEL', KEYS[1], 't:' .. ARGV[1], 'h:' .. id, 'a:' .. id, 'p:' .. id)
 redis.call('ZREM', KEYS[2], ARGV[1])
 return 1
 ",
-    )
-});
+);
 
 /// Ends a claim without completing its item, and replies 1, or 0 if the token has no item. `KEYS`: items, ready, later,
 /// claimed, added. `ARGV`: token, delay in milliseconds, 1 if the attempt counts and 0 if not. Without a delay, the
 /// item is the next one that is ready.
-pub(crate) static GIVE_BACK: LazyLock<LuaScript> = LazyLock::new(|| {
-    LuaScript::new(
-        "\
+pub(crate) static GIVE_BACK: LuaScript = LuaScript::new(
+    "\
 local items, ready, later, claimed, added = unpack(KEYS)
 local id = redis.call('HGET', items, 't:' .. ARGV[1])
 if not id then return 0 end
@@ -162,26 +151,22 @@ redis.call('HDEL', items, 't:' .. ARGV[1], 'h:' .. id)
 redis.call('ZREM', claimed, ARGV[1])
 return 1
 ",
-    )
-});
+);
 
 /// Counts the items. `KEYS`: items, ready, later, claimed, failed. The reply has the numbers of items that are ready,
 /// delayed, claimed and set aside, and of those that were completed.
-pub(crate) static COUNTS: LazyLock<LuaScript> = LazyLock::new(|| {
-    LuaScript::new(
-        "\
+pub(crate) static COUNTS: LuaScript = LuaScript::new(
+    "\
 local done = tonumber(redis.call('HGET', KEYS[1], 'done')) or 0
 local function count(key) return redis.call('ZCARD', key) end
 return {redis.call('LLEN', KEYS[2]), count(KEYS[3]), count(KEYS[4]), count(KEYS[5]), done}
 ",
-    )
-});
+);
 
 /// Returns items that were set aside, the oldest first: the id, the payload, and the number of attempts of each.
 /// `KEYS`: items, failed. `ARGV`: the most items.
-pub(crate) static FAILED: LazyLock<LuaScript> = LazyLock::new(|| {
-    LuaScript::new(
-        "\
+pub(crate) static FAILED: LuaScript = LuaScript::new(
+    "\
 local found = {}
 for _, id in ipairs(redis.call('ZRANGE', KEYS[2], 0, ARGV[1] - 1)) do
   local payload, attempts = unpack(redis.call('HMGET', KEYS[1], 'p:' .. id, 'a:' .. id))
@@ -189,14 +174,12 @@ for _, id in ipairs(redis.call('ZRANGE', KEYS[2], 0, ARGV[1] - 1)) do
 end
 return found
 ",
-    )
-});
+);
 
 /// Puts an item that was set aside at the end of the queue, and replies 1, or 0 if there is none. `KEYS`: items, ready,
 /// failed, added. `ARGV`: id.
-pub(crate) static REVIVE: LazyLock<LuaScript> = LazyLock::new(|| {
-    LuaScript::new(
-        "\
+pub(crate) static REVIVE: LuaScript = LuaScript::new(
+    "\
 if not redis.call('ZSCORE', KEYS[3], ARGV[1]) then return 0 end
 redis.call('INCR', KEYS[4])
 redis.call('RPUSH', KEYS[2], ARGV[1])
@@ -204,14 +187,12 @@ redis.call('HDEL', KEYS[1], 'a:' .. ARGV[1])
 redis.call('ZREM', KEYS[3], ARGV[1])
 return 1
 ",
-    )
-});
+);
 
 /// Deletes an item in any state, and replies 1, or 0 if there is none. `KEYS`: items, ready, later, claimed, failed.
 /// `ARGV`: id.
-pub(crate) static REMOVE: LazyLock<LuaScript> = LazyLock::new(|| {
-    LuaScript::new(
-        "\
+pub(crate) static REMOVE: LuaScript = LuaScript::new(
+    "\
 local items, ready, later, claimed, failed = unpack(KEYS)
 local id = ARGV[1]
 local payload, holder = unpack(redis.call('HMGET', items, 'p:' .. id, 'h:' .. id))
@@ -226,5 +207,4 @@ redis.call('ZREM', failed, id)
 redis.call('LREM', ready, 0, id)
 return 1
 ",
-    )
-});
+);

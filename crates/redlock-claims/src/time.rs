@@ -4,7 +4,7 @@ use std::pin::pin;
 
 use futures_channel::oneshot;
 use futures_util::future::{Either, select};
-use redlock_driver::{Instant, Runtime};
+use redlock_driver::{Instant, Runtime, ScriptRunner};
 
 /// Resolves when the clock has reached `deadline`. Must be polled within a task of the runtime.
 pub(crate) async fn sleep_until(runtime: &impl Runtime, deadline: Instant) {
@@ -17,17 +17,17 @@ pub(crate) async fn sleep_until(runtime: &impl Runtime, deadline: Instant) {
 /// Returns the output of the future, or `None` if the clock reaches `deadline` first or the runtime has stopped. May be
 /// polled anywhere: a task of the runtime keeps the time.
 pub(crate) async fn within<F: Future>(
-    runtime: &impl Runtime,
+    scripts: &ScriptRunner<impl Runtime>,
     deadline: Instant,
     future: F,
 ) -> Option<F::Output> {
     let (mut caller, timed_out) = oneshot::channel::<()>();
-    let clock = runtime.clone();
+    let clock = scripts.runtime().clone();
     // `timed_out` resolves when this task ends.
     let timer = async move {
         select(pin!(sleep_until(&clock, deadline)), caller.cancellation()).await;
     };
-    runtime.spawn(timer).ok()?;
+    scripts.spawn(timer).ok()?;
     match select(pin!(future), timed_out).await {
         Either::Left((output, _)) => Some(output),
         Either::Right(_) => None,
@@ -37,7 +37,7 @@ pub(crate) async fn within<F: Future>(
 /// Runs a future in a task of the runtime, and returns its output. `None` if the runtime has stopped. If the caller
 /// goes away, the future is dropped.
 pub(crate) async fn spawned<T: Send + 'static>(
-    runtime: &impl Runtime,
+    scripts: &ScriptRunner<impl Runtime>,
     future: impl Future<Output = T> + Send + 'static,
 ) -> Option<T> {
     let (mut sender, output) = oneshot::channel();
@@ -49,6 +49,6 @@ pub(crate) async fn spawned<T: Send + 'static>(
         // The caller may have gone away at the same moment.
         let _ = sender.send(output);
     };
-    runtime.spawn(task).ok()?;
+    scripts.spawn(task).ok()?;
     output.await.ok()
 }

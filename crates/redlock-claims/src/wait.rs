@@ -30,7 +30,7 @@ impl<R: Runtime> Claims<R> {
         if is_final(&claimed) || patience.is_zero() {
             return claimed;
         }
-        let Some(mut changes) = within(runtime, end, self.turn.lock()).await else {
+        let Some(mut changes) = within(&self.queue.scripts, end, self.turn.lock()).await else {
             return self.try_claim().await;
         };
         loop {
@@ -78,7 +78,7 @@ impl<R: Runtime> Claims<R> {
             sleep_until(runtime, until).await;
             None
         };
-        Ok(spawned(self.queue.scripts.runtime(), wait).await.ok_or(LeaseError::NoRuntime)?)
+        Ok(spawned(&self.queue.scripts, wait).await.ok_or(LeaseError::NoRuntime)?)
     }
 }
 

@@ -1,18 +1,18 @@
 //! A set of nodes and the settings for their leases.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, Weak};
 
 use futures_channel::oneshot;
 use futures_util::future::join_all;
-use redlock_core::{Config, ConfigError, LeaseSpec};
+use redlock_core::{Config, ConfigError, Error, LeaseSpec};
 
 use crate::acquire::Acquirer;
 use crate::contention::Fairness;
 use crate::drive::{Context, Counters, LeaseRegistry, Stats};
 use crate::lock::Lock;
 use crate::locks::AnyLock;
-use crate::runtime::{AnyRuntime, timeout};
+use crate::runtime::{AnyRuntime, OnDrop, fork, lock, timeout};
 use crate::{IntoNode, Node, Runtime};
 
 /// A set of nodes and the settings for their leases. Cheap to clone; all clones share the connections.
@@ -28,6 +28,8 @@ struct Inner<R> {
     /// The nodes and settings. Its resource is a placeholder.
     spec: LeaseSpec,
     acquirer: Arc<Acquirer<R>>,
+    /// The managers that are closed with this one.
+    dependents: Mutex<Vec<Weak<Context<R>>>>,
 }
 
 impl<R: Runtime + Default> Manager<R> {
@@ -99,7 +101,7 @@ impl<R: Runtime> Manager<R> {
         let context = Context { runtime, nodes, leases, counters, fairness: Fairness::default() };
         let context = Arc::new(context);
         let acquirer = Arc::new(Acquirer::new(Arc::clone(&context)));
-        Ok(Self { inner: Arc::new(Inner { context, spec, acquirer }) })
+        Ok(Self { inner: Arc::new(Inner { context, spec, acquirer, dependents: Mutex::default() }) })
     }
 
     /// Makes a lock for `resource`, which is the key in Redis. Nothing is sent yet. An invalid name is reported by the
@@ -166,34 +168,66 @@ impl<R: Runtime> Manager<R> {
     /// not deleted by then expire with their ttl.
     ///
     /// Leases that are still held are lost with [`LossReason::Closed`](redlock_core::LossReason::Closed). Acquires in
-    /// progress end as cancelled, and later ones fail with [`Error::Closed`](redlock_core::Error::Closed). All clones
-    /// are closed too.
+    /// progress end as cancelled, and later ones fail with [`Error::Closed`]. All clones are closed too, and so are
+    /// the queues on this manager. In a forked child it does nothing.
     ///
     /// # Cancel safety
     /// The manager is closed even if the future is dropped after its first poll.
     pub async fn close(&self) {
-        let inner = Arc::clone(&self.inner);
-        let idle = inner.context.leases.close();
+        if self.check_process().is_err() {
+            return;
+        }
+        let mut idle = vec![self.inner.context.leases.close()];
         self.inner.acquirer.close();
+        let dependents = lock(&self.inner.dependents).clone();
+        // The latest first, because it may send through an earlier one.
+        let mut contexts: Vec<_> = dependents.iter().rev().filter_map(Weak::upgrade).collect();
+        idle.extend(contexts.iter().map(|context| context.leases.close()));
+        contexts.push(Arc::clone(&self.inner.context));
+        let nodes: Vec<_> = contexts.iter().flat_map(|context| context.nodes.iter().cloned()).collect();
+        let stop = OnDrop::new(move || contexts.iter().for_each(|context| stop(context)));
+        let (runtime, limit) = (self.runtime().clone(), self.config().operation_timeout());
         let (sender, closed) = oneshot::channel();
         let finish = async move {
-            let deadline =
-                inner.context.runtime.now().saturating_add(inner.spec.config().operation_timeout());
             let settled = async {
                 // In this order: the last deletes are known when the last lease has ended.
-                let _ = idle.await;
-                join_all(inner.context.nodes.iter().map(Node::settled)).await;
+                join_all(idle).await;
+                join_all(nodes.iter().map(Node::settled)).await;
             };
-            let _ = timeout::timeout_at(&inner.context.runtime, deadline, settled).await;
-            inner.stop();
+            let _ = timeout::timeout_at(&runtime, runtime.now().saturating_add(limit), settled).await;
+            drop(stop);
             // The caller may have stopped waiting.
             let _ = sender.send(());
         };
-        if self.inner.context.runtime.spawn(finish).is_err() {
-            return self.inner.stop();
-        }
+        // Without a runtime the task is dropped, which stops everything at once.
+        let _ = fork::spawn(self.runtime(), finish);
         // This fails only if the runtime stops, and then there is nothing left to close.
         let _ = closed.await;
+    }
+
+    /// Makes a manager on the same runtime that is closed together with this one.
+    pub(crate) fn dependent(&self, node: Node, config: Config) -> Result<Self, ConfigError> {
+        let manager = Self::new(self.runtime().clone(), [node].into(), config)?;
+        let mut dependents = lock(&self.inner.dependents);
+        if dependents.len() == dependents.capacity() {
+            dependents.retain(|context| context.strong_count() > 0);
+            // So the next clean-up comes after as many additions as there are left.
+            let left = dependents.len();
+            dependents.reserve(left);
+        }
+        dependents.push(Arc::downgrade(&manager.inner.context));
+        drop(dependents);
+        // Read after the push. `close` sets it before it looks for dependents, so one of them sees the other.
+        if self.inner.context.leases.is_closed() {
+            drop(manager.inner.context.leases.close());
+            stop(&manager.inner.context);
+        }
+        Ok(manager)
+    }
+
+    /// Fails in a forked child of the process that has used the manager.
+    pub(crate) fn check_process(&self) -> Result<(), Error> {
+        self.inner.context.check_process()
     }
 
     pub(crate) fn runtime(&self) -> &R {
@@ -205,14 +239,10 @@ impl<R: Runtime> Manager<R> {
     }
 }
 
-impl<R: Runtime> Inner<R> {
-    /// Ends all leases and closes all connections.
-    fn stop(&self) {
-        self.context.leases.stop();
-        for node in self.context.nodes.iter() {
-            node.close();
-        }
-    }
+/// Ends all leases and closes all connections.
+fn stop<R: Runtime>(context: &Context<R>) {
+    context.leases.stop();
+    context.nodes.iter().for_each(Node::close);
 }
 
 impl<R> Clone for Manager<R> {

@@ -20,8 +20,8 @@ use super::trace;
 use super::waiters::{Notification, Operation, Waiters};
 use crate::Runtime;
 use crate::contention::{Contention, ContentionRecorder, Permit, ReleaseWatch};
-use crate::runtime::{TimerDriver, TimerKey, lock, wall_clock_micros};
-use crate::transport::NodeCommand;
+use crate::runtime::{TimerDriver, TimerKey, lock};
+use crate::transport::Request;
 
 /// The state machine of a lease behind a mutex, and the futures that wait for its events.
 ///
@@ -43,9 +43,9 @@ pub(crate) struct LeaseInner<R> {
 pub(super) struct State<R> {
     pub(super) machine: LeaseMachine,
     pub(super) waiters: Waiters,
-    pub(super) in_flight: InFlight,
+    pub(super) in_flight: Vec<InFlight>,
     /// Commands that can be sent only within a task of the runtime, because the node has to start a task of its own.
-    pub(super) unsent: Vec<NodeCommand>,
+    pub(super) unsent: Vec<Request>,
     /// Which of the resources prevented the last attempt.
     pub(super) taken: usize,
     /// The last reading of the clock.
@@ -107,7 +107,8 @@ impl<R: Runtime> LeaseInner<R> {
             state: Mutex::new(State {
                 machine,
                 waiters: Waiters::default(),
-                in_flight: InFlight::for_nodes(context.nodes.len()),
+                // With room for some earlier commands, whose replies a quorum did not need.
+                in_flight: Vec::with_capacity(context.nodes.len() * 3 / 2),
                 unsent: Vec::new(),
                 taken: 0,
                 now: Instant::EPOCH,
@@ -192,7 +193,7 @@ impl<R: Runtime> LeaseInner<R> {
                 return Err(Error::NoRuntime);
             }
             if self.spec.fencing_key().is_some() {
-                state.machine.set_wall_clock(now, wall_clock_micros());
+                state.machine.set_wall_clock(now, self.runtime().wall_clock_micros());
             }
             state.machine.acquire(now, patience)?;
             state.waiters.start(Operation::Acquire);
@@ -279,7 +280,7 @@ impl<R: Runtime> LeaseInner<R> {
         }
         let stats = state.machine.stats();
         self.context.counters.add(stats);
-        let in_flight = state.in_flight.clear();
+        let in_flight = std::mem::take(&mut state.in_flight);
         let (permit, release_watch) = (state.permit.take(), state.release_watch.take());
         let notifications = state.waiters.cancel_all();
         state.lost = None;
@@ -288,8 +289,8 @@ impl<R: Runtime> LeaseInner<R> {
         notifications.into_iter().flatten().for_each(Notification::send);
         drop((permit, release_watch));
         self.notify_watcher();
-        for (node, request) in in_flight {
-            if let Some(node) = self.context.nodes.get(node.index()) {
+        for InFlight { node, request, .. } in in_flight {
+            if let (Some(node), Some(request)) = (self.context.nodes.get(node.index()), request) {
                 node.cancel(request);
             }
         }

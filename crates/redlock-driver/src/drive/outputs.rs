@@ -4,13 +4,14 @@ use std::sync::{Arc, MutexGuard};
 
 use redlock_core::{Cause, CauseKind, Command, CommandId, Event, Fault, Instant, LeaseState, Output, Reply};
 
-use super::in_flight::TimedOut;
+use super::in_flight::{InFlight, Traced};
 use super::inner::{KeyWatcher, LeaseInner, State};
 use super::{key_watcher, trace};
 use crate::Runtime;
 use crate::contention::Permit;
-use crate::runtime::{TimerKey, TimerTarget};
-use crate::transport::{NodeCommand, ReplySink, Request};
+use crate::node::Node;
+use crate::runtime::{TimerKey, TimerTarget, fork};
+use crate::transport::{ReplySink, Request, RequestId, SendOptions};
 
 impl<R: Runtime> LeaseInner<R> {
     /// Passes an input to the machine, with one reading of the clock, and carries out its outputs.
@@ -77,40 +78,40 @@ impl<R: Runtime> LeaseInner<R> {
         more_follows: &mut Option<bool>,
     ) -> MutexGuard<'a, State<R>> {
         let now = state.now;
-        let command = NodeCommand {
-            extras: state.machine.extras(&command),
-            delayed: state.machine.delayed_release(&command),
-            command,
-        };
-        state.in_flight.add(&command, now, trace::logs_replies());
+        let Command { id, node, .. } = command;
+        let traced = trace::logs_replies()
+            .then(|| Box::new(Traced { node, intent: command.intent.name(), sent: now }));
+        state.in_flight.push(InFlight { id, node, request: None, traced });
+        let (extras, delayed) = (state.machine.extras(&command), state.machine.delayed_release(&command));
+        let request = Request::new(command, extras, delayed);
         // A delete must not overtake its acquire.
-        if state.unsent.iter().any(|unsent| unsent.node == command.node) {
-            state.unsent.push(command);
+        if state.unsent.iter().any(|unsent| unsent.node == node) {
+            state.unsent.push(request);
             return state;
         }
         let more_follows = state.has_ended()
             && *more_follows.get_or_insert_with(|| state.permit.as_ref().is_some_and(Permit::has_waiters));
+        let urgent = state.waiters.abandoned && !self.context.leases.is_closed();
         drop(state);
-        let id = command.id;
-        let sent = self.send_to_node(now, command, more_follows);
+        let patience = self.spec.config().operation_timeout();
+        let sent = self.send_to_node(now, request, SendOptions { more_follows, urgent, patience });
         let mut state = self.lock();
         match sent {
-            Ok(Some(request)) => state.in_flight.sent(id, request),
-            Ok(None) => {}
-            Err(command) => state.unsent.push(*command),
+            Ok(request) => state.on_sent(id, request),
+            Err(request) => state.unsent.push(*request),
         }
         state
     }
 
-    /// Gives a command to its node. Returns it if the node can take it only within a task of the runtime.
+    /// Gives a request to its node. Returns it if the node can take it only within a task of the runtime.
     fn send_to_node(
         self: &Arc<Self>,
         now: Instant,
-        command: NodeCommand,
-        more_follows: bool,
-    ) -> Result<Option<Request>, Box<NodeCommand>> {
-        let Some(node) = self.context.nodes.get(command.node.index()) else { return Ok(None) };
-        node.send(now, command, Arc::<Self>::clone(self), more_follows)
+        request: Request,
+        options: SendOptions,
+    ) -> Result<RequestId, Box<Request>> {
+        let Some(node) = self.context.nodes.get(request.node.index()) else { return Err(request.into()) };
+        node.send(now, request, Arc::<Self>::clone(self), options)
     }
 
     fn dispatch_event<'a>(
@@ -168,39 +169,14 @@ impl<R: Runtime> LeaseInner<R> {
         drop((permit, release_watch));
     }
 
-    /// Reports timed-out commands to their nodes, and passes the time to the machine.
-    fn expire_deadlines(self: &Arc<Self>) {
-        let mut timed_out = Vec::new();
-        loop {
-            for TimedOut { node, request, delete } in timed_out.drain(..) {
-                if let Some(node) = self.context.nodes.get(node.index()) {
-                    node.on_timeout(request, delete.map(|delete| self.node_command(delete)));
-                }
-            }
-            self.input_unless_settled(|state, now| {
-                timed_out = state.in_flight.timed_out(now, self.spec.resource());
-                if timed_out.is_empty() && state.machine.next_timeout().is_some_and(|(at, _)| at <= now) {
-                    state.machine.handle_timeout(now);
-                }
-            });
-            if timed_out.is_empty() {
-                return;
-            }
-        }
-    }
-
-    fn node_command(&self, command: Command) -> NodeCommand {
-        NodeCommand { extras: self.machine(|machine| machine.extras(&command)), delayed: None, command }
-    }
-
     /// Sends the next of the commands that had to wait for a task of the runtime.
-    fn send_unsent(self: &Arc<Self>, now: Instant, command: NodeCommand) {
+    fn send_unsent(self: &Arc<Self>, now: Instant, command: Request) {
         let id = command.id;
-        let sent = self.send_to_node(now, command, false);
+        let sent = self.send_to_node(now, command, SendOptions::default());
         // It was in the list until here, so that later commands stayed behind it.
         let mut state = self.lock();
-        if let Ok(Some(request)) = sent {
-            state.in_flight.sent(id, request);
+        if let Ok(request) = sent {
+            state.on_sent(id, request);
         }
         state.unsent.retain(|command| command.id != id);
         let permit = state.permit_to_pass_on();
@@ -226,6 +202,13 @@ impl<R: Runtime> Drop for DriveGuard<'_, R> {
 }
 
 impl<R> State<R> {
+    /// Notes that the node has taken a command, if that has no reply yet.
+    fn on_sent(&mut self, id: CommandId, request: RequestId) {
+        if let Some(command) = self.in_flight.iter_mut().rfind(|command| command.id == id) {
+            command.request = Some(request);
+        }
+    }
+
     /// Whether there is something that only a task of the runtime can do.
     fn needs_runtime(&self) -> bool {
         self.watcher == KeyWatcher::Requested || !self.unsent.is_empty()
@@ -233,13 +216,7 @@ impl<R> State<R> {
 
     /// When the timer has to call, if that is before the deadline that it knows.
     fn next_deadline(&mut self) -> Option<Instant> {
-        let machine = self.machine.next_timeout().map(|(at, _)| at);
-        let in_flight = match self.deadline {
-            // The earlier ones are covered by the deadline that is set.
-            Some(_) => self.in_flight.take_new_timeout(),
-            None => self.in_flight.next_timeout(),
-        };
-        let next = machine.into_iter().chain(in_flight).min()?;
+        let (next, _) = self.machine.next_timeout()?;
         if self.deadline.is_some_and(|deadline| deadline <= next) {
             return None;
         }
@@ -259,31 +236,28 @@ impl<R> State<R> {
 }
 
 impl<R: Runtime> ReplySink for LeaseInner<R> {
-    fn on_reply(self: Arc<Self>, now: Instant, id: CommandId, mut reply: Result<Reply, Fault>) -> usize {
+    fn on_reply(self: Arc<Self>, now: Instant, id: CommandId, reply: Result<Reply, Fault>) -> usize {
         if trace::logs_replies() {
-            let sent = self.lock().in_flight.traced(id);
+            let sent = self
+                .lock()
+                .in_flight
+                .iter()
+                .find(|it| it.id == id)
+                .and_then(|it| it.traced.as_deref().copied());
             if let Some(sent) = sent {
                 trace::reply(&self.spec, self.runtime().now(), id.get(), sent, &reply);
             }
         }
         let ((), woke) = self.input_locked(self.lock(), now, |state, now| {
-            state.in_flight.on_reply(id, &mut reply);
+            if let Some(at) = state.in_flight.iter().position(|command| command.id == id) {
+                state.in_flight.swap_remove(at);
+            }
             if let Some(taken) = reply.as_ref().ok().and_then(Reply::taken_key) {
                 state.taken = taken;
             }
             state.machine.handle_reply(now, id, reply);
         });
         if woke { self.context.nodes.len() } else { 0 }
-    }
-
-    fn on_sent(self: Arc<Self>, id: CommandId, request: Request) {
-        let mut state = self.lock();
-        state.in_flight.moved(id, request);
-        self.drive(state);
-    }
-
-    fn may_wait(&self) -> bool {
-        !self.lock().waiters.abandoned || self.context.leases.is_closed()
     }
 }
 
@@ -294,8 +268,19 @@ impl<R: Runtime> TimerTarget for LeaseInner<R> {
     }
 
     fn on_deadline(self: Arc<Self>) {
-        self.lock().deadline = None;
-        self.expire_deadlines();
+        let (now, mut state) = (self.runtime().now(), self.lock());
+        state.deadline = None;
+        let is_due = |state: &State<R>| state.machine.next_timeout().is_some_and(|(at, _)| at <= now);
+        let misses_replies = is_due(&state) && !state.in_flight.is_empty();
+        drop(state);
+        if misses_replies {
+            self.context.nodes.iter().for_each(Node::handle_timeout);
+        }
+        self.input_unless_settled(|state, now| {
+            if is_due(state) {
+                state.machine.handle_timeout(now);
+            }
+        });
     }
 
     fn on_runtime(self: Arc<Self>) {
@@ -305,7 +290,7 @@ impl<R: Runtime> TimerTarget for LeaseInner<R> {
                 state.watcher = KeyWatcher::Running;
                 drop(state);
                 // If this fails there is no runtime, and the lease ends.
-                let _ = self.runtime().spawn(key_watcher::run(Arc::clone(&self)));
+                let _ = fork::spawn(self.runtime(), key_watcher::run(Arc::clone(&self)));
             } else if let Some(command) = state.unsent.first().cloned() {
                 let now = state.now;
                 drop(state);

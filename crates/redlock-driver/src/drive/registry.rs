@@ -20,6 +20,13 @@ pub(crate) struct Context<R> {
     pub(crate) fairness: Fairness,
 }
 
+impl<R> Context<R> {
+    /// Fails in a forked child of the process that has used the nodes.
+    pub(crate) fn check_process(&self) -> Result<(), Error> {
+        if self.nodes.iter().any(Node::is_inherited) { Err(Error::NoRuntime) } else { Ok(()) }
+    }
+}
+
 /// Knows the timers of all running leases, so that closing the manager can end the leases and wait for their clean-up.
 pub(crate) struct LeaseRegistry<R> {
     running: AtomicUsize,

@@ -9,26 +9,26 @@ use redlock_core::{Cause, Fault, Instant, Reply};
 use crate::redis::io::AnyConnection;
 use crate::redis::{Connect, ManagedConnection};
 use crate::runtime::AnyRuntime;
-use crate::transport::{KeyWatch, NodeCommand, NodeFeatures, ReplySink, Request, RequestId};
+use crate::transport::{KeyWatch, NodeFeatures, ReplySink, Request, RequestId, SendOptions};
 
 /// Sends commands to one node. [`Node`](super::Node) documents the methods.
 pub(super) trait NodeConnection: Send + Sync {
     fn send(
         &self,
         now: Instant,
-        command: NodeCommand,
+        command: Request,
         sink: Arc<dyn ReplySink>,
-        more_follows: bool,
-    ) -> Result<Option<Request>, Box<NodeCommand>>;
+        options: SendOptions,
+    ) -> Result<RequestId, Box<Request>>;
 
     /// Sends a command when the future is first polled, and resolves to the reply.
-    fn send_and_wait(&self, command: &NodeCommand) -> BoxFuture<'static, Result<Reply, Fault>>;
+    fn send_and_wait(&self, command: &Request) -> BoxFuture<'static, Result<Reply, Fault>>;
 
     fn features(&self) -> NodeFeatures {
         NodeFeatures::REDIS
     }
 
-    fn on_timeout(&self, _: RequestId, _: Option<NodeCommand>) {}
+    fn handle_timeout(&self) {}
 
     fn cancel(&self, request: RequestId);
 
@@ -63,19 +63,19 @@ impl<R: Connect> NodeConnection for Arc<ManagedConnection<R>> {
     fn send(
         &self,
         now: Instant,
-        command: NodeCommand,
+        command: Request,
         sink: Arc<dyn ReplySink>,
-        more_follows: bool,
-    ) -> Result<Option<Request>, Box<NodeCommand>> {
-        ManagedConnection::send(self, now, command, sink, more_follows)
+        options: SendOptions,
+    ) -> Result<RequestId, Box<Request>> {
+        ManagedConnection::send(self, now, command, sink, options)
     }
 
-    fn send_and_wait(&self, command: &NodeCommand) -> BoxFuture<'static, Result<Reply, Fault>> {
+    fn send_and_wait(&self, command: &Request) -> BoxFuture<'static, Result<Reply, Fault>> {
         Box::pin(ManagedConnection::send_and_wait(self, command))
     }
 
-    fn on_timeout(&self, request: RequestId, delete: Option<NodeCommand>) {
-        ManagedConnection::on_timeout(self, request, delete);
+    fn handle_timeout(&self) {
+        ManagedConnection::handle_timeout(self);
     }
 
     fn cancel(&self, request: RequestId) {
@@ -95,11 +95,11 @@ impl<R: Connect> NodeConnection for Arc<ManagedConnection<R>> {
     }
 
     fn guarded(&self, guard: Duration) -> Option<Arc<dyn NodeConnection>> {
-        Some(Arc::new(ManagedConnection::guarded(self, guard)))
+        Some(Arc::new(ManagedConnection::with_own_connections(self, Some(guard))))
     }
 
     fn with_own_connections(&self) -> Option<Arc<dyn NodeConnection>> {
-        Some(Arc::new(ManagedConnection::with_own_connections(self)))
+        Some(Arc::new(ManagedConnection::with_own_connections(self, None)))
     }
 
     fn open(&self) -> Option<BoxFuture<'static, Result<AnyConnection, Cause>>> {

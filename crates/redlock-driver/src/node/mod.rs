@@ -14,7 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use redlock_core::{Cause, CauseKind, Command, CommandExtras, ConfigError, Fault, Instant, Reply, printable};
+use redlock_core::{
+    Cause, CauseKind, Command, CommandExtras, ConfigError, DelayedRelease, Fault, Instant, Reply, printable,
+};
 
 pub use self::address::Address;
 use self::connection::NodeConnection;
@@ -25,9 +27,10 @@ use self::task::TaskNode;
 use self::user_transport::UserTransport;
 use crate::redis::io::AnyConnection;
 use crate::redis::{Connect, Connection, Endpoint, ManagedConnection, UnmanagedConnection, node_name};
+use crate::runtime::fork::{ProcessLocal, in_this_process};
 use crate::runtime::{AnyRuntime, Clock};
 use crate::topology::{self, ServerReport};
-use crate::transport::{KeyWatch, NodeCommand, NodeFeatures, ReplySink, Request, RequestId};
+use crate::transport::{KeyWatch, NodeFeatures, ReplySink, Request, RequestId, SendOptions};
 use crate::{Runtime, Transport};
 
 /// One node of a lease: a Redis server, a logical Redis behind your own connection, or a server in memory.
@@ -38,7 +41,7 @@ use crate::{Runtime, Transport};
 #[derive(Clone)]
 pub struct Node {
     name: Arc<str>,
-    connection: Arc<dyn NodeConnection>,
+    connection: ProcessLocal<Arc<dyn NodeConnection>>,
     cluster: bool,
 }
 
@@ -74,7 +77,9 @@ impl Node {
     /// although this lease has taken it.
     pub fn connection(name: impl Into<Arc<str>>, connection: impl Connection) -> Self {
         let name = printable(&name.into()).into();
-        Self::new(name, TaskNode::new(UnmanagedConnection::new(connection)))
+        // The connection is open already, so it belongs to this process.
+        let connection = Arc::new(TaskNode::new(UnmanagedConnection::new(connection, None)));
+        Self { name, connection: ProcessLocal::new(connection), cluster: false }
     }
 
     /// Makes one logical node from a connection to a Redis Cluster. The keys of the lock and of its fencing counter
@@ -93,7 +98,7 @@ impl Node {
     }
 
     fn new(name: Arc<str>, connection: impl NodeConnection + 'static) -> Self {
-        Self { name, connection: Arc::new(connection), cluster: false }
+        Self { name, connection: ProcessLocal::unused(Arc::new(connection)), cluster: false }
     }
 
     /// The name of the node, without credentials.
@@ -106,42 +111,68 @@ impl Node {
         self.cluster
     }
 
+    /// Whether this is a forked child of the process that uses the node. Nothing is sent then. If the node is still
+    /// unused, it belongs to this process from here on.
+    pub(crate) fn is_inherited(&self) -> bool {
+        self.connection.get().is_none()
+    }
+
     /// Returns this node with connections of its own and a restart guard.
     pub(crate) fn guarded(&self, guard: Duration) -> Result<Self, ConfigError> {
         let unsupported = || ConfigError::RestartGuardUnsupported { node: self.name.as_ref().into() };
-        Ok(self.with(self.connection.guarded(guard).ok_or_else(unsupported)?))
+        Ok(self.with(self.connection.peek().map(|it| it.guarded(guard).ok_or_else(unsupported)).transpose()?))
     }
 
     /// Returns this node for a manager on this runtime.
     pub(crate) fn on(&self, runtime: &AnyRuntime) -> Self {
-        self.with(self.connection.on(runtime).unwrap_or_else(|| Arc::clone(&self.connection)))
+        self.with(self.connection.peek().and_then(|connection| connection.on(runtime)))
     }
 
     /// Returns this node with connections of its own, unless the user has brought them.
     pub(crate) fn with_own_connections(&self) -> Self {
-        self.with(self.connection.with_own_connections().unwrap_or_else(|| Arc::clone(&self.connection)))
+        self.with(self.connection.peek().and_then(|connection| connection.with_own_connections()))
     }
 
-    fn with(&self, connection: Arc<dyn NodeConnection>) -> Self {
+    /// Returns a node with the same name and process that sends through `transport`.
+    pub(crate) fn with_transport(&self, transport: impl Transport) -> Self {
+        Self { cluster: false, ..self.with(Some(Arc::new(TaskNode::new(UserTransport::new(transport))))) }
+    }
+
+    fn with(&self, connection: Option<Arc<dyn NodeConnection>>) -> Self {
+        let connection = connection.map_or_else(|| self.connection.clone(), |it| self.connection.with(it));
         Self { name: Arc::clone(&self.name), connection, cluster: self.cluster }
     }
 
-    /// Sends a command, whose reply goes to `sink`. `more_follows` says that another command will come soon, which may share
-    /// a packet with this one. Returns `None` for the request if the reply was passed on already.
-    ///
-    /// Returns the command if the node has to start a task and there is no runtime here.
+    /// Sends a request, whose reply goes to `sink`. Returns the request if the node has to start a task and there is no
+    /// runtime here.
+    #[inline]
     pub(crate) fn send(
         &self,
         now: Instant,
-        command: NodeCommand,
+        request: Request,
         sink: Arc<dyn ReplySink>,
-        more_follows: bool,
-    ) -> Result<Option<Request>, Box<NodeCommand>> {
-        self.connection.send(now, command, sink, more_follows)
+        options: SendOptions,
+    ) -> Result<RequestId, Box<Request>> {
+        let Some(connection) = self.connection.get() else { return Err(request.into()) };
+        connection.send(now, request, sink, options)
+    }
+
+    /// Sends a request by the time that the future is first polled, and resolves to the reply, however late.
+    pub(crate) fn send_and_wait(
+        &self,
+        request: &Request,
+    ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static + use<> {
+        let reply =
+            self.connection.get().map(|connection| in_this_process(connection.send_and_wait(request)));
+        let forked = || Cause::with_detail(CauseKind::Closed, "it belongs to the parent of this process");
+        async move {
+            let reply = reply.ok_or_else(|| Fault::NotExecuted(forked()))?.await;
+            reply.unwrap_or_else(|| Err(Fault::Unknown(forked())))
+        }
     }
 
     pub(crate) fn features(&self) -> NodeFeatures {
-        self.connection.features()
+        self.connection.peek().map_or(NodeFeatures::REDIS, |connection| connection.features())
     }
 
     /// Whether the node gets the extras of commands.
@@ -149,34 +180,42 @@ impl Node {
         self.features().supports_extras
     }
 
-    /// Called when a command has no reply in time. The node sends a `delete` again.
-    pub(crate) fn on_timeout(&self, request: RequestId, delete: Option<NodeCommand>) {
-        self.connection.on_timeout(request, delete);
+    /// Lets the node do what is due, without waiting for its task. A caller at its deadline so learns why there is no
+    /// reply, and its next request does not go to a connection that has stalled.
+    pub(crate) fn handle_timeout(&self) {
+        self.connection.peek().inspect(|connection| connection.handle_timeout());
     }
 
-    /// Cancels a command. Its reply is ignored.
+    /// Cancels a request. Its reply is ignored.
     pub(crate) fn cancel(&self, request: RequestId) {
-        self.connection.cancel(request);
+        self.connection.peek().inspect(|connection| connection.cancel(request));
     }
 
-    /// Resolves when no delete has to be sent again: each has a reply, or its key must have expired.
-    pub(crate) fn settled(&self) -> BoxFuture<'static, ()> {
-        self.connection.settled()
+    /// Resolves when no release has to be sent again: each has a reply, or its key must have expired.
+    pub(crate) async fn settled(&self) {
+        if let Some(connection) = self.connection.peek() {
+            connection.settled().await;
+        }
     }
 
     pub(crate) fn close(&self) {
-        self.connection.close();
+        self.connection.peek().inspect(|connection| connection.close());
     }
 
     /// Watches a key, if the node can report its changes.
     pub(crate) fn watch(&self, key: &Arc<str>) -> Option<Box<dyn KeyWatch>> {
-        self.connection.watch(key)
+        self.connection.get()?.watch(key)
+    }
+
+    /// Whether the node is a Redis server, as far as this process can tell.
+    pub(crate) fn is_redis(&self) -> bool {
+        self.connection.peek().is_none_or(|connection| connection.open().is_some())
     }
 
     /// Opens a connection for commands that do not belong to a lease, or returns that of the user. Returns `None` if the
     /// node is not a Redis server.
-    pub(crate) fn open(&self) -> Option<BoxFuture<'static, Result<AnyConnection, Cause>>> {
-        self.connection.open()
+    fn open(&self) -> Option<BoxFuture<'static, Result<AnyConnection, Cause>>> {
+        self.connection.get()?.open()
     }
 
     /// Sends a command that does not belong to a lease. Returns `None` if the node is not a Redis server.
@@ -200,8 +239,8 @@ impl Node {
     }
 
     /// Lets a user's transport look for problems.
-    pub(crate) fn check(&self) -> BoxFuture<'static, Result<(), Cause>> {
-        self.connection.check()
+    pub(crate) async fn check(&self) -> Result<(), Cause> {
+        self.connection.get().ok_or_else(|| Cause::new(CauseKind::Closed))?.check().await
     }
 }
 
@@ -288,15 +327,24 @@ impl Transport for Arc<[Node]> {
         command: &Command,
         extras: &CommandExtras,
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
-        send_to_one(self, NodeCommand { command: command.clone(), extras: extras.clone(), delayed: None })
+        send_to_one(self, Request::new(command.clone(), extras.clone(), None))
+    }
+
+    fn send_delayed_release(
+        &self,
+        command: &Command,
+        extras: &CommandExtras,
+        release: DelayedRelease,
+    ) -> Option<impl Future<Output = Result<Reply, Fault>> + Send + 'static> {
+        Some(send_to_one(self, Request::new(command.clone(), extras.clone(), Some(release))))
     }
 }
 
 fn send_to_one(
     nodes: &[Node],
-    command: NodeCommand,
+    command: Request,
 ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static + use<> {
-    let reply = nodes.get(command.node.index()).map(|node| node.connection.send_and_wait(&command));
+    let reply = nodes.get(command.node.index()).map(|node| node.send_and_wait(&command));
     async move {
         match reply {
             Some(reply) => reply.await,

@@ -14,13 +14,13 @@ use super::memory::{GuardedMemory, MemoryServer};
 use crate::Runtime;
 use crate::redis::io::AnyConnection;
 use crate::redis::{Connection, UnmanagedConnection};
-use crate::runtime::{AnyRuntime, lock};
-use crate::transport::{KeyWatch, NodeCommand, NodeFeatures, ReplySink, Request, RequestId};
+use crate::runtime::{AnyRuntime, fork, lock};
+use crate::transport::{KeyWatch, NodeFeatures, ReplySink, Request, RequestId, SendOptions};
 
 /// A node that replies to a command through a future.
 pub(super) trait FutureNode: Send + Sync + 'static {
     /// Sends a command when the future is first polled, and resolves to the reply, however late.
-    fn send(&self, command: &NodeCommand) -> BoxFuture<'static, Result<Reply, Fault>>;
+    fn send(&self, command: &Request) -> BoxFuture<'static, Result<Reply, Fault>>;
 
     fn features(&self) -> NodeFeatures {
         NodeFeatures::REDIS
@@ -89,10 +89,10 @@ impl NodeConnection for TaskNode {
     fn send(
         &self,
         _: Instant,
-        command: NodeCommand,
+        command: Request,
         sink: Arc<dyn ReplySink>,
-        _: bool,
-    ) -> Result<Option<Request>, Box<NodeCommand>> {
+        _: SendOptions,
+    ) -> Result<RequestId, Box<Request>> {
         let Some(runtime) = &self.runtime else { return Err(command.into()) };
         // The task is spawned first, because that shows whether there is a runtime here.
         let (sender, receiver) = oneshot::channel::<BoxFuture<'static, ()>>();
@@ -102,7 +102,7 @@ impl NodeConnection for TaskNode {
                 let _ = Abortable::new(call, registration).await;
             }
         };
-        if runtime.spawn(task).is_err() {
+        if fork::spawn(runtime, task).is_err() {
             return Err(command.into());
         }
         let number = {
@@ -123,15 +123,14 @@ impl NodeConnection for TaskNode {
         if self.node.is_ordered_by_polls()
             && call.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready()
         {
-            return Ok(None);
+            return Ok(RequestId(number));
         }
         // If the runtime stops, the task is dropped, and the lease ends.
         let _ = sender.send(call);
-        // The node has no deadlines of its own.
-        Ok(Some(Request { id: RequestId { connection: 0, number }, timeout: None }))
+        Ok(RequestId(number))
     }
 
-    fn send_and_wait(&self, command: &NodeCommand) -> BoxFuture<'static, Result<Reply, Fault>> {
+    fn send_and_wait(&self, command: &Request) -> BoxFuture<'static, Result<Reply, Fault>> {
         self.node.send(command)
     }
 
@@ -140,7 +139,7 @@ impl NodeConnection for TaskNode {
     }
 
     fn cancel(&self, request: RequestId) {
-        let task = lock(&self.tasks).running.remove(&request.number);
+        let task = lock(&self.tasks).running.remove(&request.0);
         if let Some(task) = task {
             task.abort();
         }
@@ -176,26 +175,30 @@ impl NodeConnection for TaskNode {
     }
 }
 
-impl<C: Connection> FutureNode for UnmanagedConnection<C> {
-    fn send(&self, command: &NodeCommand) -> BoxFuture<'static, Result<Reply, Fault>> {
-        Box::pin(Self::send(self, command))
+impl<C: Connection> FutureNode for Arc<UnmanagedConnection<C>> {
+    fn send(&self, request: &Request) -> BoxFuture<'static, Result<Reply, Fault>> {
+        Box::pin(UnmanagedConnection::send(self, request))
     }
 
     fn on(&self, runtime: &AnyRuntime) -> Option<Arc<dyn FutureNode>> {
-        Some(Arc::new(Self::on(self, runtime)))
+        Some(Arc::new(UnmanagedConnection::new(self.connection.clone(), Some(runtime.clone()))))
     }
 
     fn settled(&self) -> BoxFuture<'static, ()> {
-        Box::pin(Self::settled(self))
+        Box::pin(UnmanagedConnection::settled(Self::clone(self)))
     }
 
     fn connection(&self) -> Option<AnyConnection> {
-        Some(AnyConnection::new(Self::connection(self)))
+        Some(AnyConnection::new(self.connection.clone()))
+    }
+
+    fn close(&self) {
+        UnmanagedConnection::close(self);
     }
 }
 
 impl<R: Runtime> FutureNode for (R, MemoryServer) {
-    fn send(&self, command: &NodeCommand) -> BoxFuture<'static, Result<Reply, Fault>> {
+    fn send(&self, command: &Request) -> BoxFuture<'static, Result<Reply, Fault>> {
         Box::pin(self.1.send(&self.0, command))
     }
 
@@ -213,7 +216,7 @@ impl<R: Runtime> FutureNode for (R, MemoryServer) {
 }
 
 impl<R: Runtime> FutureNode for GuardedMemory<R> {
-    fn send(&self, command: &NodeCommand) -> BoxFuture<'static, Result<Reply, Fault>> {
+    fn send(&self, command: &Request) -> BoxFuture<'static, Result<Reply, Fault>> {
         match self.check(command) {
             Ok(()) => Box::pin(self.server().send(self.runtime(), command)),
             Err(fault) => Box::pin(std::future::ready(Err(fault))),

@@ -11,7 +11,7 @@ use redlock_core::{Cause, CommandExtras, Fault, Reply};
 
 use super::task::FutureNode;
 use crate::Transport;
-use crate::transport::{KeyState, KeyWatch, NodeCommand, NodeFeatures, ValueDigest};
+use crate::transport::{KeyState, KeyWatch, NodeFeatures, Request, ValueDigest};
 
 /// Passes commands to a user's transport.
 pub(super) struct UserTransport<T>(Arc<T>);
@@ -23,15 +23,12 @@ impl<T> UserTransport<T> {
 }
 
 impl<T: Transport> FutureNode for UserTransport<T> {
-    fn send(&self, command: &NodeCommand) -> BoxFuture<'static, Result<Reply, Fault>> {
-        let delayed =
-            command.delayed.and_then(|it| self.0.send_delayed_release(command, &command.extras, it));
-        if let Some(reply) = delayed {
-            Box::pin(reply)
-        } else if command.extras == CommandExtras::default() {
-            Box::pin(self.0.send(command))
-        } else {
-            Box::pin(self.0.send_with_extras(command, &command.extras))
+    fn send(&self, request: &Request) -> BoxFuture<'static, Result<Reply, Fault>> {
+        let (command, extras) = request.to_command();
+        match request.delayed().and_then(|release| self.0.send_delayed_release(&command, &extras, release)) {
+            Some(reply) => Box::pin(reply),
+            None if extras == CommandExtras::default() => Box::pin(self.0.send(&command)),
+            None => Box::pin(self.0.send_with_extras(&command, &extras)),
         }
     }
 

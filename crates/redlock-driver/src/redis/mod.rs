@@ -1,8 +1,9 @@
 //! Redis servers as nodes: everything that names a type of the `redis` crate.
 //!
 //! ```text
-//!   managed     keeps one node connected        unmanaged   uses a connection of the user's
+//!   managed     runs the machine of an address     unmanaged   runs it on a user's connection
 //!   tracking    hears that a key has changed
+//!   machine     the rules of a node
 //!   pipeline    many callers on one connection
 //!   connect     where a server is
 //!   io          one socket
@@ -14,6 +15,7 @@
 pub(crate) mod command;
 pub(crate) mod connect;
 pub(crate) mod io;
+mod machine;
 mod managed;
 mod pipeline;
 #[cfg(test)]
@@ -26,5 +28,4 @@ pub use connect::{CredentialsFn, credentials_fn};
 pub(crate) use connect::{Endpoint, Sentinels, Server, node_name, parse_url, usable};
 pub use io::{Connect, Connection, MAX_UNANSWERED, PushSender};
 pub(crate) use managed::ManagedConnection;
-pub(crate) use pipeline::CommandResult;
 pub(crate) use unmanaged::UnmanagedConnection;

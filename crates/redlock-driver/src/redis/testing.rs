@@ -8,17 +8,17 @@ use std::time::Duration;
 
 use futures_channel::oneshot;
 use redis::{PushInfo, PushKind, RedisResult, Value};
-use redlock_core::{Command, CommandId, Instant, Intent, NodeId, Token, Ttl, script};
+use redlock_core::{Command, CommandId, DelayedRelease, Instant, Intent, NodeId, Token, Ttl, script};
 
-use super::command::{PackedCommand, PackedPipeline};
+use super::command::PackedPipeline;
 use super::connect::node_name;
 use super::io::{Connect, Connection, PushSender};
 use crate::runtime::lock;
-use crate::transport::NodeCommand;
+use crate::transport::Request;
 use crate::{NotRunning, Runtime};
 
 /// A command on key `k`, with a deadline in milliseconds after the fake's epoch.
-pub(super) fn command(intent: Intent, deadline: u64) -> NodeCommand {
+pub(super) fn command(intent: Intent, deadline: u64) -> Request {
     let deadline = Instant::from_epoch(Duration::from_millis(deadline));
     Command { id: CommandId::new(1), node: NodeId::new(0), deadline, key: Arc::from("k"), intent }.into()
 }
@@ -27,22 +27,36 @@ pub(super) fn token(number: u8) -> Token {
     Token::from_bytes([number; Token::LEN])
 }
 
-pub(super) fn set(number: u8, deadline: u64) -> NodeCommand {
+pub(super) fn set(number: u8, deadline: u64) -> Request {
     command(Intent::SetNxPx { token: token(number), ttl: Ttl::from_millis(1_000).unwrap() }, deadline)
 }
 
-pub(super) fn fenced(number: u8, deadline: u64) -> NodeCommand {
+pub(super) fn fenced(number: u8, deadline: u64) -> Request {
     let ttl = Ttl::from_millis(1_000).unwrap();
     command(Intent::FencedAcquire { fence: Arc::from("f"), token: token(number), ttl }, deadline)
 }
 
-pub(super) fn delete(number: u8, deadline: u64) -> NodeCommand {
+pub(super) fn delete(number: u8, deadline: u64) -> Request {
     command(Intent::CompareAndDelete { token: token(number) }, deadline)
 }
 
-pub(super) fn extend(number: u8, deadline: u64) -> NodeCommand {
+pub(super) fn extend(number: u8, deadline: u64) -> Request {
     let ttl = Ttl::from_millis(1_000).unwrap();
     command(Intent::CompareAndPexpire { token: token(number), ttl }, deadline)
+}
+
+/// A release that leaves the key until `until` milliseconds after the fake's epoch.
+pub(super) fn delayed_release(number: u8, deadline: u64, until: u64) -> Request {
+    let (command, extras) = Request { ttl: Ttl::from_millis(until), ..extend(number, deadline) }.to_command();
+    let until = Instant::from_epoch(Duration::from_millis(until));
+    Request::new(command, extras, Some(DelayedRelease::new(token(0xff), until)))
+}
+
+/// The same request for the keys `a` and `k`.
+pub(super) fn on_two_keys(request: &Request) -> Request {
+    let (command, mut extras) = request.to_command();
+    extras.resources = Some(["a".into(), "k".into()].into());
+    Request::new(Command { key: "a".into(), ..command }, extras, request.delayed())
 }
 
 /// The arguments of a command, its name included.
@@ -56,8 +70,10 @@ pub(super) fn words(cmd: &redis::Cmd) -> Vec<String> {
 }
 
 /// The arguments of an encoded command.
-pub(super) fn packed_words(packed: &PackedCommand) -> Vec<String> {
-    PackedPipeline::of(std::iter::once(packed)).to_pipeline().cmd_iter().flat_map(words).collect()
+pub(super) fn packed_words(pack: impl FnOnce(&mut PackedPipeline)) -> Vec<String> {
+    let mut packed = PackedPipeline::default();
+    pack(&mut packed);
+    packed.to_pipeline().cmd_iter().flat_map(words).collect()
 }
 
 /// What the server does when a client connects.

@@ -1,212 +1,134 @@
 //! A node behind a connection that the user opens and keeps alive.
 
-use std::collections::BTreeMap;
-use std::fmt;
+use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
+use std::time::Duration;
 
+use futures_channel::oneshot;
+use futures_util::future::join_all;
 use futures_util::poll;
-use redlock_core::{Fault, Intent, Reply, Token};
-use tracing::debug;
+use redlock_core::{Cause, CauseKind, Fault, Instant, Reply};
 
-use super::command::{
-    Capabilities, DeleteOutcome, DeleteTracker, PackedCommand, RefusedTokens, SyntaxFallback,
-};
-use super::connect::backoff;
-use super::io::{Connection, check_capacity};
-use super::pipeline::CommandResult;
-use crate::Runtime;
-use crate::runtime::{AnyRuntime, lock, timeout};
-use crate::transport::NodeCommand;
+use super::io::Connection;
+use super::machine::NodeMachine;
+use super::pipeline::{Batch, CallResult};
+use crate::runtime::{AnyRuntime, OnDrop, Runtime as _, fork, lock, timeout};
+use crate::transport::{Request, SendOptions};
 
-/// Sends commands on a user's connection: a connection manager, a cluster's connection, or anything else that is a
-/// [`Connection`].
+/// Runs a [`NodeMachine`] on a user's connection: a connection manager, a cluster's connection, or anything else that
+/// is a [`Connection`].
 ///
-/// The connection is used as it is: it is neither opened nor replaced here, and there are no deadlines. A command is
-/// sent once, except in another syntax after a rejection. The servers behind the connection may differ in what they
-/// accept. A delete is sent again until it has a reply or its key must have expired.
+/// The future of each request makes its own calls, because such a node also works without a runtime.
 pub(crate) struct UnmanagedConnection<C> {
-    shared: Arc<Shared<C>>,
-    /// `None` until the node belongs to a manager. Deletes are sent again only then.
+    pub(crate) connection: C,
+    /// `None` until the node belongs to a manager. Releases are sent again only then.
     runtime: Option<AnyRuntime>,
+    machine: Mutex<Machine>,
 }
 
-struct Shared<C> {
-    connection: C,
-    capabilities: Capabilities,
-    unanswered: Mutex<Unanswered>,
-    refused: RefusedTokens,
-    deletes: Mutex<DeleteTracker>,
-}
+type Machine = NodeMachine<oneshot::Sender<Result<Reply, Fault>>>;
 
 impl<C: Connection> UnmanagedConnection<C> {
     /// Makes a node of this connection, without I/O.
-    pub(crate) fn new(connection: C) -> Self {
-        let shared = Shared {
-            connection,
-            capabilities: Capabilities::of_several_servers(),
-            unanswered: Mutex::default(),
-            refused: RefusedTokens::default(),
-            deletes: Mutex::new(DeleteTracker::new()),
-        };
-        Self { shared: Arc::new(shared), runtime: None }
+    pub(crate) fn new(connection: C, runtime: Option<AnyRuntime>) -> Arc<Self> {
+        let mut machine = Machine::unmanaged();
+        machine.seed(runtime.as_ref().and_then(|runtime| runtime.random_seed().ok()).unwrap_or_default());
+        Arc::new(Self { connection, runtime, machine: Mutex::new(machine) })
     }
 
-    /// The same node for a manager on this runtime.
-    pub(crate) fn on(&self, runtime: &AnyRuntime) -> Self {
-        Self { shared: Arc::clone(&self.shared), runtime: Some(runtime.clone()) }
-    }
-
-    /// The connection itself, for queries besides the commands of leases.
-    pub(crate) fn connection(&self) -> C {
-        self.shared.connection.clone()
-    }
-
-    /// Sends a command when the future is first polled, and resolves to the reply, however late. Dropping the future
-    /// forgets the command, which may be executed all the same.
+    /// Sends a request when the future is first polled, and resolves to the reply, however late. Dropping the future
+    /// gives up the reply, and not the request.
     pub(crate) fn send(
-        &self,
-        command: &NodeCommand,
+        self: &Arc<Self>,
+        request: &Request,
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static + use<C> {
-        let (shared, runtime, command) = (Arc::clone(&self.shared), self.runtime.clone(), command.clone());
+        let (this, request) = (Arc::clone(self), request.clone());
         async move {
-            lock(&shared.deletes).on_sent(&command.intent);
-            let reply = shared.execute(&command).await;
-            if shared.refused.on_reply(&command.intent, &reply)
-                && let Some(runtime) = runtime
-            {
-                Shared::send_until_final(shared, runtime, command);
+            let (sender, reply) = oneshot::channel();
+            let batch = this.input(|machine, now| {
+                machine.send(now, request, sender, SendOptions::default());
+                machine.poll_write(now)
+            });
+            this.execute(batch).await;
+            reply.await.unwrap_or(Err(CLOSED))
+        }
+    }
+
+    /// Ends when no release has to be sent again.
+    pub(crate) async fn settled(self: Arc<Self>) {
+        if let Some(runtime) = &self.runtime {
+            timeout::poll_until(runtime, || !lock(&self.machine).has_pending_releases()).await;
+        }
+    }
+
+    /// Fails all requests, also later ones. The user's connection stays open.
+    pub(crate) fn close(self: &Arc<Self>) {
+        self.input(Machine::close);
+    }
+
+    /// Writes a request, and again in each other syntax that the machine asks for.
+    async fn execute(self: &Arc<Self>, mut batch: Option<Batch>) {
+        while let Some(Batch { id, commands }) = batch {
+            let abort = OnDrop::new(|| self.input(|machine, now| machine.on_aborted(now, id)));
+            let mut call = pin!(self.connection.call_all(commands));
+            let result = match poll!(call.as_mut()) {
+                Poll::Ready(values) => CallResult { values, at_once: true },
+                Poll::Pending => CallResult { values: call.await, at_once: false },
+            };
+            abort.disarm();
+            batch = self.input(|machine, now| {
+                machine.on_replies(now, id, result);
+                machine.poll_write(now)
+            });
+        }
+    }
+
+    /// Passes an input to the machine, delivers its replies, and starts a task for its next timeout.
+    fn input<T>(self: &Arc<Self>, input: impl FnOnce(&mut Machine, Instant) -> T) -> T {
+        let now = self.runtime.as_ref().map_or(Instant::EPOCH, AnyRuntime::now);
+        let (mut machine, mut replies) = (lock(&self.machine), VecDeque::new());
+        let before = machine.next_timeout();
+        let output = input(&mut machine, now);
+        // A timeout that is long overdue has lost its task to a runtime that stopped.
+        let is_new = |next: &Instant| before != Some(*next) || now.saturating_since(*next) > OVERDUE;
+        let timeout = machine.next_timeout().filter(is_new);
+        machine.take_replies(&mut replies);
+        drop(machine);
+        for (sender, _, reply) in replies.into_iter().map(|reply| reply.into_parts()) {
+            // The caller may have gone away.
+            let _ = sender.send(reply);
+        }
+        if let (Some(at), Some(runtime)) = (timeout, &self.runtime) {
+            Arc::clone(self).repeat_releases_at(runtime.clone(), at);
+        }
+        output
+    }
+
+    fn repeat_releases_at(self: Arc<Self>, runtime: AnyRuntime, at: Instant) {
+        // Without a runtime, the next input tries again.
+        let _ = fork::spawn(&runtime.clone(), async move {
+            // The task ends soon after another has taken its place.
+            while runtime.now() < at && lock(&self.machine).next_timeout() == Some(at) {
+                runtime.sleep_until(at.min(runtime.now().saturating_add(OVERDUE))).await;
             }
-            reply
-        }
-    }
-
-    /// Ends when no delete has to be sent again.
-    pub(crate) fn settled(&self) -> impl Future<Output = ()> + Send + 'static + use<C> {
-        lock(&self.shared.deletes).settled()
-    }
-}
-
-impl<C: Connection> Shared<C> {
-    async fn execute(&self, command: &NodeCommand) -> Result<Reply, Fault> {
-        let acquire = lock(&self.unanswered).insert(&command.intent)?;
-        let entry = Entry { unanswered: &self.unanswered, acquire };
-        let mut syntax = SyntaxFallback::new(&self.capabilities, command);
-        loop {
-            let reply = self.call(syntax.pack(command)).await;
-            if let Some(reply) = syntax.on_reply(&self.capabilities, command, || entry.may_resend(), reply) {
-                return reply;
-            }
-        }
-    }
-
-    async fn call(&self, command: PackedCommand) -> Result<Reply, Fault> {
-        let mut call = pin!(self.connection.call_all(command.into()));
-        let (mut result, at_once) = match poll!(call.as_mut()) {
-            Poll::Ready(result) => (result, true),
-            Poll::Pending => (call.await, false),
-        };
-        CommandResult::new(result.as_mut().map(Vec::pop), at_once).reply
-    }
-
-    /// Sends a delete again in a task, with growing pauses, until the reply is final or the key must have expired. The
-    /// user's connection reconnects by itself.
-    fn send_until_final(this: Arc<Self>, runtime: AnyRuntime, delete: NodeCommand) {
-        let (counted, give_up_at) = {
-            let mut deletes = lock(&this.deletes);
-            if deletes.count() >= MOST_RESENT {
-                return;
-            }
-            (deletes.track(), deletes.give_up_at(&delete))
-        };
-        let clock = runtime.clone();
-        let task = async move {
-            let _counted = counted;
-            let mut failures = 0_u32;
-            while clock.now() < give_up_at {
-                failures = failures.saturating_add(1);
-                timeout::sleep(&clock, backoff::pause(failures)).await;
-                let reply = timeout::timeout_at(&clock, give_up_at, this.execute(&delete)).await;
-                if reply.is_some_and(|reply| DeleteOutcome::of(&reply) == DeleteOutcome::Final) {
-                    return;
-                }
-            }
-        };
-        if let Err(error) = runtime.spawn(task) {
-            debug!(%error, "a delete is not sent again");
-        }
+            let batches: Vec<_> = self.input(|machine, now| {
+                machine.handle_timeout(now);
+                std::iter::from_fn(|| machine.poll_write(now)).collect()
+            });
+            let calls = join_all(batches.into_iter().map(|batch| self.execute(Some(batch))));
+            timeout::timeout_at(&runtime, runtime.now().saturating_add(LONGEST_CALL), calls).await;
+        });
     }
 }
 
-/// The commands without a reply.
-#[derive(Debug, Default)]
-struct Unanswered {
-    count: usize,
-    last_number: u64,
-    /// Acquires by their tokens, and whether a delete of the token has followed. Then the acquire is not sent in
-    /// another syntax, because the delete would come first.
-    acquires: BTreeMap<(Token, u64), bool>,
-}
+const CLOSED: Fault = Fault::Unknown(Cause::new(CauseKind::Closed));
 
-impl Unanswered {
-    /// Notes a command, or fails if there are too many. Returns the key of an acquire.
-    fn insert(&mut self, intent: &Intent) -> Result<Option<(Token, u64)>, Fault> {
-        check_capacity(self.count, intent)?;
-        self.count += 1;
-        let token = intent.token();
-        if intent.acquires() {
-            self.last_number += 1;
-            let acquire = (token, self.last_number);
-            self.acquires.insert(acquire, false);
-            return Ok(Some(acquire));
-        }
-        if intent.deletes() {
-            for (_, is_deleted) in self.acquires.range_mut((token, 0)..=(token, u64::MAX)) {
-                *is_deleted = true;
-            }
-        }
-        Ok(None)
-    }
-}
+const OVERDUE: Duration = Duration::from_secs(1);
 
-/// Keeps a command among the unanswered ones until it is dropped.
-struct Entry<'a> {
-    unanswered: &'a Mutex<Unanswered>,
-    acquire: Option<(Token, u64)>,
-}
-
-impl Entry<'_> {
-    fn may_resend(&self) -> bool {
-        let unanswered = lock(self.unanswered);
-        self.acquire.is_none_or(|acquire| unanswered.acquires.get(&acquire) == Some(&false))
-    }
-}
-
-impl Drop for Entry<'_> {
-    fn drop(&mut self) {
-        let mut unanswered = lock(self.unanswered);
-        unanswered.count -= 1;
-        if let Some(acquire) = &self.acquire {
-            unanswered.acquires.remove(acquire);
-        }
-    }
-}
-
-impl<C> Clone for UnmanagedConnection<C> {
-    fn clone(&self) -> Self {
-        Self { shared: Arc::clone(&self.shared), runtime: self.runtime.clone() }
-    }
-}
-
-impl<C> fmt::Debug for UnmanagedConnection<C> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("UnmanagedConnection").finish_non_exhaustive()
-    }
-}
-
-/// How many deletes are sent again at a time.
-const MOST_RESENT: usize = 256;
+/// How long the repetition of a release waits for its reply.
+const LONGEST_CALL: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {
@@ -220,15 +142,15 @@ mod tests {
     use crate::redis::io::{Connect as _, MOST_UNANSWERED};
     use crate::redis::testing::{FakeConnection, FakeServer, delete, extend, set};
 
-    async fn connected() -> (FakeServer, UnmanagedConnection<FakeConnection>) {
+    async fn connected() -> (FakeServer, Arc<UnmanagedConnection<FakeConnection>>) {
         let server = FakeServer::new([]);
         let connection = server.connect(&FakeServer::client()).await.unwrap();
-        (server, UnmanagedConnection::new(connection))
+        (server, UnmanagedConnection::new(connection, None))
     }
 
-    async fn resending() -> (FakeServer, UnmanagedConnection<FakeConnection>) {
+    async fn resending() -> (FakeServer, Arc<UnmanagedConnection<FakeConnection>>) {
         let (server, node) = connected().await;
-        let node = node.on(&AnyRuntime::new(server.clone()));
+        let node = UnmanagedConnection::new(node.connection.clone(), Some(AnyRuntime::new(server.clone())));
         (server, node)
     }
 
@@ -326,10 +248,10 @@ mod tests {
             after(6_000).await;
         }
         sent.await.unwrap().unwrap_err();
-        assert!(node.settled().now_or_never().is_none());
+        assert!(Arc::clone(&node).settled().now_or_never().is_none());
         server.reply(0, 4, Ok(Value::Int(0)));
         after(6_000).await;
-        assert!(node.settled().now_or_never().is_some());
+        assert!(Arc::clone(&node).settled().now_or_never().is_some());
         assert_eq!(server.calls(0).len(), 5);
     }
 
@@ -349,6 +271,6 @@ mod tests {
         after(100).await;
         assert_eq!(server.calls(0).len(), 4, "one of the two again");
         after(70_000).await;
-        assert!(node.settled().now_or_never().is_some());
+        assert!(Arc::clone(&node).settled().now_or_never().is_some());
     }
 }

@@ -2,6 +2,7 @@
 
 mod cancel;
 mod clock;
+pub(crate) mod fork;
 mod interface;
 mod random;
 mod sync;
@@ -10,9 +11,8 @@ mod timer;
 
 pub(crate) use self::cancel::CancelSignal;
 pub use self::clock::SuspendAwareClock;
-pub(crate) use self::clock::wall_clock_micros;
 pub(crate) use self::interface::AnyRuntime;
 pub use self::interface::{NotRunning, Runtime, catch_panic};
 pub(crate) use self::random::{LeaseSeed, RandomPool};
-pub(crate) use self::sync::{Clock, lock};
+pub(crate) use self::sync::{Clock, OnDrop, lock};
 pub(crate) use self::timer::{TimerDriver, TimerKey, TimerTarget};

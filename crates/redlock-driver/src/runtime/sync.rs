@@ -1,4 +1,4 @@
-//! Locks a mutex, and reads a clock whose runtime type is not known.
+//! Locks a mutex, cleans up after a future that is dropped, and reads a clock whose runtime type is not known.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -11,4 +11,26 @@ pub(crate) type Clock = Arc<dyn Fn() -> Instant + Send + Sync>;
 /// changed.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Calls a function when it is dropped.
+pub(crate) struct OnDrop<F: FnOnce()>(Option<F>);
+
+impl<F: FnOnce()> OnDrop<F> {
+    pub(crate) const fn new(clean_up: F) -> Self {
+        Self(Some(clean_up))
+    }
+
+    /// Drops the function without a call.
+    pub(crate) fn disarm(mut self) {
+        self.0 = None;
+    }
+}
+
+impl<F: FnOnce()> Drop for OnDrop<F> {
+    fn drop(&mut self) {
+        if let Some(clean_up) = self.0.take() {
+            clean_up();
+        }
+    }
 }

@@ -22,6 +22,13 @@ pub(crate) async fn sleep(runtime: &impl Runtime, duration: Duration) {
     sleep_until(runtime, runtime.now().saturating_add(duration)).await;
 }
 
+/// Resolves when `condition` holds. It looks every 2 ms, which is good enough for a short and rare wait.
+pub(crate) async fn poll_until(runtime: &impl Runtime, mut condition: impl FnMut() -> bool) {
+    while !condition() {
+        sleep(runtime, Duration::from_millis(2)).await;
+    }
+}
+
 /// Lets the runtime poll other tasks first.
 pub(crate) async fn yield_now() {
     let mut yielded = false;

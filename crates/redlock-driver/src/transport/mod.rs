@@ -1,9 +1,10 @@
 //! The traits between leases and nodes.
 
+pub(crate) mod description;
 mod key_watch;
-mod node_command;
 mod node_features;
 mod reply_sink;
+mod request;
 
 use std::future::{self, Future};
 use std::sync::Arc;
@@ -12,10 +13,11 @@ use std::time::Duration;
 use futures_util::stream::{Empty, Stream};
 use redlock_core::{Cause, Command, CommandExtras, DelayedRelease, Fault, Reply};
 
+pub(crate) use self::description::{Description, Syntax};
 pub(crate) use self::key_watch::{KeyState, KeyWatch, MANAGER_LEN, ManagerDigest, ValueDigest};
-pub(crate) use self::node_command::NodeCommand;
 pub(crate) use self::node_features::NodeFeatures;
-pub(crate) use self::reply_sink::{ReplySink, Request, RequestId};
+pub(crate) use self::reply_sink::{ReplySink, RequestId, SendOptions};
+pub(crate) use self::request::{Request, Role};
 
 /// Sends commands to nodes and returns their replies.
 ///

@@ -8,7 +8,7 @@ use redlock_core::{Fault, Quarantine};
 use super::server::MemoryServer;
 use crate::Runtime;
 use crate::runtime::lock;
-use crate::transport::NodeCommand;
+use crate::transport::Request;
 
 /// A server in memory that does not vote for some time after a restart. It follows the same rule as connections to real
 /// servers.
@@ -32,7 +32,7 @@ impl<R: Runtime> GuardedMemory<R> {
     }
 
     /// Fails if the restart guard does not allow the command yet.
-    pub(crate) fn check(&self, command: &NodeCommand) -> Result<(), Fault> {
+    pub(crate) fn check(&self, command: &Request) -> Result<(), Fault> {
         let (run, uptime) = self.server.with(|node, now| (node.restarts(), node.uptime(now)));
         let now = self.runtime.now();
         let mut guarded = lock(&self.quarantine);
@@ -40,6 +40,6 @@ impl<R: Runtime> GuardedMemory<R> {
         if connected.replace(run) != Some(run) {
             quarantine.observe(now, &run.to_string(), uptime);
         }
-        quarantine.check(now, &command.intent)
+        command.check(quarantine, now)
     }
 }

@@ -13,7 +13,7 @@ use redlock_core::{Fault, Instant, MemoryNode, Pttl, Reply};
 
 use crate::Runtime;
 use crate::runtime::lock;
-use crate::transport::NodeCommand;
+use crate::transport::Request;
 
 /// Simulates a Redis server in this process, for tests and demonstrations. Its keys and faults are those of a
 /// [`MemoryNode`].
@@ -105,7 +105,7 @@ impl MemoryServer {
     pub(crate) fn send<R: Runtime>(
         &self,
         runtime: &R,
-        command: &NodeCommand,
+        command: &Request,
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static + use<R> {
         let mut pending = Pending::new(Arc::clone(&self.shared), runtime.clone(), command);
         poll_fn(move |context| pending.poll(context))
@@ -233,9 +233,16 @@ impl State {
         std::mem::take(&mut self.watching).into_values()
     }
 
-    fn submit(&mut self, now: Instant, command: &NodeCommand) -> u64 {
+    fn submit(&mut self, now: Instant, request: &Request) -> u64 {
         self.last_ticket += 1;
-        let waiting = match self.node.submit_with_extras(now, self.last_ticket, command, &command.extras) {
+        let (command, extras) = request.to_command();
+        let submitted = match request.delayed() {
+            Some(release) => {
+                self.node.submit_delayed_release(now, self.last_ticket, &command, &extras, release)
+            }
+            None => self.node.submit_with_extras(now, self.last_ticket, &command, &extras),
+        };
+        let waiting = match submitted {
             Ok(()) => Waiting::ForAnswer(None),
             Err(fault) => Waiting::Answered(Err(fault)),
         };
@@ -269,7 +276,7 @@ struct Timer {
 }
 
 impl<R: Runtime> Pending<R> {
-    fn new(shared: Arc<Shared>, runtime: R, command: &NodeCommand) -> Self {
+    fn new(shared: Arc<Shared>, runtime: R, command: &Request) -> Self {
         let mut state = lock(&shared.state);
         let now = (shared.clock)();
         // Replies without a waiting future would count towards the node's limit of pending requests.

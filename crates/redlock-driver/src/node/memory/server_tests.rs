@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::NotRunning;
-use crate::transport::NodeCommand;
+use crate::transport::Request;
 use futures_util::future::{join_all, select};
 use futures_util::task::noop_waker;
 use redlock_core::{CauseKind, Command, CommandId, Intent, NodeId, Token, Ttl};
@@ -39,7 +39,7 @@ impl Runtime for Paused {
     }
 }
 
-fn command(intent: Intent) -> NodeCommand {
+fn command(intent: Intent) -> Request {
     Command {
         id: CommandId::new(0),
         node: NodeId::new(0),
@@ -50,7 +50,7 @@ fn command(intent: Intent) -> NodeCommand {
     .into()
 }
 
-fn set(token: Token) -> NodeCommand {
+fn set(token: Token) -> Request {
     command(Intent::SetNxPx { token, ttl: Ttl::from_millis(1_000).unwrap() })
 }
 

@@ -1,30 +1,9 @@
 //! Commands in RESP, the protocol of Redis.
 //!
 //! The `redis` crate's `Cmd` encodes them too. With it, 64 callers get 16 % fewer leases on one node and 5 % fewer on
-//! five. To measure that, use it in [`PackedCommand::new`].
+//! five. To measure that, use it in [`PackedPipeline::push`].
 
 use std::fmt;
-
-/// One command in RESP.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub(crate) struct PackedCommand(Vec<u8>);
-
-impl PackedCommand {
-    /// Encodes a command. The first of the words is its name.
-    #[inline]
-    pub(crate) fn new<const N: usize>(words: [&[u8]; N]) -> Self {
-        // Enough for lengths of up to three digits.
-        let length = words.iter().fold((N + 1) * 8, |sum, word| sum + word.len());
-        let mut bytes = Vec::with_capacity(length);
-        head(&mut bytes, b'*', N);
-        for word in words {
-            head(&mut bytes, b'$', word.len());
-            bytes.extend_from_slice(word);
-            bytes.extend_from_slice(END);
-        }
-        Self(bytes)
-    }
-}
 
 /// Writes the line before an array or a string: its type and its length.
 #[inline]
@@ -43,54 +22,6 @@ fn head(bytes: &mut Vec<u8>, what: u8, number: usize) {
     }
 }
 
-const fn head_length(number: usize) -> usize {
-    match number {
-        0..10 => 4,
-        10..100 => 5,
-        _ => 4 + number.ilog10() as usize,
-    }
-}
-
-impl PackedCommand {
-    /// The last two arguments in RESP. The caller has to know their lengths.
-    pub(crate) fn last_two(&self, lengths: [usize; 2]) -> Option<[&[u8]; 2]> {
-        let [before, last] = lengths.map(|length| head_length(length) + length + END.len());
-        let (rest, last) = self.0.split_at_checked(self.0.len().checked_sub(last)?)?;
-        Some([rest.get(rest.len().checked_sub(before)?..)?, last])
-    }
-
-    /// Encodes a command with these words and, behind them, `count` arguments that are in RESP already.
-    pub(crate) fn continued<'a, const N: usize>(
-        words: [&[u8]; N],
-        count: usize,
-        packed: impl Iterator<Item = &'a [u8]> + Clone,
-    ) -> Self {
-        let begin = Self::new(words);
-        // Without the number of arguments, which is another one here.
-        let begin = begin.0.get(head_length(N)..).unwrap_or_default();
-        let length = packed.clone().map(<[u8]>::len).sum::<usize>();
-        let mut bytes = Vec::with_capacity(head_length(N + count) + begin.len() + length);
-        head(&mut bytes, b'*', N + count);
-        bytes.extend_from_slice(begin);
-        packed.for_each(|packed| bytes.extend_from_slice(packed));
-        Self(bytes)
-    }
-}
-
-impl From<Vec<u8>> for PackedCommand {
-    /// Takes a command that the `redis` crate has encoded.
-    fn from(bytes: Vec<u8>) -> Self {
-        Self(bytes)
-    }
-}
-
-impl fmt::Debug for PackedCommand {
-    /// Without the token.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PackedCommand").finish_non_exhaustive()
-    }
-}
-
 /// Encoded commands to be written together, in this order.
 #[derive(Default)]
 pub struct PackedPipeline {
@@ -98,17 +29,33 @@ pub struct PackedPipeline {
     count: usize,
 }
 
-impl From<PackedCommand> for PackedPipeline {
-    fn from(command: PackedCommand) -> Self {
-        Self { bytes: command.0, count: 1 }
-    }
-}
-
 impl PackedPipeline {
-    pub(crate) fn of<'a>(commands: impl Iterator<Item = &'a PackedCommand> + Clone) -> Self {
-        let mut bytes = Vec::with_capacity(commands.clone().map(|command| command.0.len()).sum());
-        let count = commands.map(|command| bytes.extend_from_slice(&command.0)).count();
-        Self { bytes, count }
+    /// Makes an empty pipeline with room for this many usual commands.
+    pub(crate) fn with_capacity(commands: usize) -> Self {
+        Self { bytes: Vec::with_capacity(commands * 192), count: 0 }
+    }
+
+    /// Encodes a command of the `redis` crate.
+    #[cfg(feature = "aio")]
+    pub(crate) fn of(command: &redis::Cmd) -> Self {
+        Self { bytes: command.get_packed_command(), count: 1 }
+    }
+
+    /// Appends a command that begins with these words. The caller adds `more` of them with [`word`](Self::word).
+    #[inline]
+    pub(crate) fn push<const N: usize>(&mut self, words: [&[u8]; N], more: usize) {
+        self.count += 1;
+        head(&mut self.bytes, b'*', N + more);
+        for word in words {
+            self.word(word);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn word(&mut self, word: &[u8]) {
+        head(&mut self.bytes, b'$', word.len());
+        self.bytes.extend_from_slice(word);
+        self.bytes.extend_from_slice(END);
     }
 
     /// The number of commands. Each has one reply.
@@ -201,38 +148,20 @@ const END: &[u8] = b"\r\n";
 mod tests {
     use super::*;
 
-    fn commands() -> [(PackedCommand, redis::Cmd); 5] {
-        fn both<const N: usize>(words: [&[u8]; N]) -> (PackedCommand, redis::Cmd) {
-            let mut cmd = redis::Cmd::new();
-            for word in words {
-                cmd.arg(word);
-            }
-            (PackedCommand::new(words), cmd)
-        }
-        [
-            both([b"PING"]),
-            both([b"SET", b"", b"\r\n$1\r\n", b"PX", b"30000"]),
-            both([b"GET", &[0xff; 1_000]]),
-            both([b"A", b"2", b"3", b"4", b"5", b"6", b"7", b"8", b"9", b"10", b"11"]),
-            both([b"ECHO", &[b'*'; 10]]),
-        ]
-    }
-
     #[test]
     fn commands_are_encoded_as_by_the_crate() {
-        for (packed, cmd) in commands() {
-            let expected = cmd.get_packed_command();
-            assert_eq!(packed.0, expected);
-        }
-    }
-
-    #[test]
-    fn pipeline_of_the_crate_has_the_same_bytes() {
-        let commands = commands();
-        let batch = PackedPipeline::of(commands.iter().map(|(packed, _)| packed));
-        let mut pipeline = redis::Pipeline::new();
-        for (_, cmd) in &commands {
-            pipeline.add_command(cmd.clone());
+        let commands: [&[&[u8]]; 5] = [
+            &[b"PING"],
+            &[b"SET", b"", b"\r\n$1\r\n", b"PX", b"30000"],
+            &[b"GET", &[0xff; 1_000]],
+            &[b"A", b"2", b"3", b"4", b"5", b"6", b"7", b"8", b"9", b"10", b"11"],
+            &[b"ECHO", &[b'*'; 10]],
+        ];
+        let (mut batch, mut pipeline) = (PackedPipeline::default(), redis::Pipeline::new());
+        for words in commands {
+            batch.push([words[0]], words.len() - 1);
+            words[1..].iter().for_each(|word| batch.word(word));
+            pipeline.add_command(redis::Cmd::new().arg(words).to_owned());
         }
         assert_eq!((batch.len(), batch.to_pipeline().len()), (commands.len(), commands.len()));
         assert_eq!(batch.to_pipeline().get_packed_pipeline(), pipeline.get_packed_pipeline());

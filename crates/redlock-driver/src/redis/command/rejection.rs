@@ -1,6 +1,8 @@
 //! Tells errors about the syntax of a command from errors about the state of the server.
 
-use redlock_core::{Fault, Intent, Reply, ServerError};
+use redlock_core::{ErrorClass, Fault, Reply, ServerError};
+
+use crate::transport::Role;
 
 /// Why the same command may be sent in another syntax. Later variants say more about what the user has to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -16,21 +18,21 @@ pub(crate) enum Rejection {
 
 impl Rejection {
     /// Reads the reply to a command. `None` if another syntax would change nothing: the command was executed, it
-    /// cannot be in the state of the server or the key, or it is an acquire that may have been executed.
-    pub(crate) fn of(intent: &Intent, reply: &Result<Reply, Fault>) -> Option<Self> {
-        let unclear = (!intent.acquires()).then_some(Self::Unclear);
+    /// cannot be in the state of the server or the key, or it may have been executed and must not run twice.
+    pub(crate) fn of(role: Role, reply: &Result<Reply, Fault>) -> Option<Self> {
+        let unclear = matches!(role, Role::Extend | Role::Release).then_some(Self::Unclear);
         let error = match reply {
             Err(_) | Ok(Reply::Int(0 | 1)) => return None,
             Ok(Reply::Error(error)) => error,
             Ok(_) => return unclear,
         };
-        match error.code() {
-            "NOPERM" => Some(Self::Forbidden),
-            "NOSCRIPT" => Some(Self::Unknown),
-            "ERR" if begins(error.message(), "unknown command") => Some(Self::Unknown),
-            "ERR" if begins(error.message(), "syntax error") => Some(Self::Unknown),
-            _ if is_server_state(error) => None,
-            _ => unclear,
+        let says = |text| error.code() == "ERR" && begins(error.message(), text);
+        match error.class() {
+            ErrorClass::Forbidden => Some(Self::Forbidden),
+            ErrorClass::NoScript => Some(Self::Unknown),
+            ErrorClass::Other if says("unknown command") || says("syntax error") => Some(Self::Unknown),
+            ErrorClass::Other if !is_from_proxy(error) => unclear,
+            _ => None,
         }
     }
 }
@@ -41,13 +43,14 @@ pub(crate) fn is_about_key(message: &str) -> bool {
     message.contains(" access ")
 }
 
-/// Whether the server cannot execute the command in its present state, in any syntax.
-fn is_server_state(error: &ServerError) -> bool {
-    SERVER_STATES.contains(&error.code()) || is_from_proxy(error)
+/// Whether the server cannot write at the moment, and may later.
+pub(crate) fn is_passing(error: &ServerError) -> bool {
+    matches!(error.class(), ErrorClass::Passing | ErrorClass::Replica | ErrorClass::NoLogin)
+        || is_from_proxy(error)
 }
 
 /// Whether a proxy says that it has lost the server behind it, or has none. The command may have been executed.
-pub(crate) fn is_from_proxy(error: &ServerError) -> bool {
+fn is_from_proxy(error: &ServerError) -> bool {
     let line = format!("{} {}", error.code(), error.message());
     PROXY_ERRORS.iter().any(|text| begins(&line, text))
 }
@@ -68,26 +71,6 @@ const PROXY_ERRORS: [&str; 9] = [
 pub(super) fn begins(message: &str, text: &str) -> bool {
     message.get(..text.len()).is_some_and(|start| start.eq_ignore_ascii_case(text))
 }
-
-/// States of a server, of a cluster or of the key.
-const SERVER_STATES: [&str; 16] = [
-    "ASK",
-    "BUSY",
-    "CLUSTERDOWN",
-    "CROSSSLOT",
-    "LOADING",
-    "MASTERDOWN",
-    "MISCONF",
-    "MOVED",
-    "NOAUTH",
-    "NOREPLICAS",
-    "OOM",
-    "READONLY",
-    "TRYAGAIN",
-    "UNKILLABLE",
-    "WRONGPASS",
-    "WRONGTYPE",
-];
 
 #[cfg(test)]
 mod tests {
@@ -127,9 +110,9 @@ mod tests {
         for (code, message, expected, of_acquire) in table {
             let reply = Ok(Reply::Error(ServerError::new(code, message)));
             for command in [delete(1, 0), extend(1, 0)] {
-                assert_eq!(Rejection::of(&command.intent, &reply), expected, "{code} {message}");
+                assert_eq!(Rejection::of(command.role, &reply), expected, "{code} {message}");
             }
-            assert_eq!(Rejection::of(&fenced(1, 0).intent, &reply), of_acquire, "{code} {message}");
+            assert_eq!(Rejection::of(fenced(1, 0).role, &reply), of_acquire, "{code} {message}");
         }
     }
 
@@ -137,9 +120,9 @@ mod tests {
     fn replies_and_faults_are_no_rejections() {
         let lost = Err(Fault::Unknown(Cause::new(CauseKind::Disconnected)));
         for reply in [Ok(Reply::Int(0)), Ok(Reply::Int(1)), lost] {
-            assert_eq!(Rejection::of(&delete(1, 0).intent, &reply), None);
+            assert_eq!(Rejection::of(delete(1, 0).role, &reply), None);
         }
-        assert_eq!(Rejection::of(&delete(1, 0).intent, &Ok(Reply::Ok)), Some(Rejection::Unclear));
-        assert_eq!(Rejection::of(&fenced(1, 0).intent, &Ok(Reply::Text(b"7".as_slice().into()))), None);
+        assert_eq!(Rejection::of(delete(1, 0).role, &Ok(Reply::Ok)), Some(Rejection::Unclear));
+        assert_eq!(Rejection::of(fenced(1, 0).role, &Ok(Reply::Text(b"7".as_slice().into()))), None);
     }
 }

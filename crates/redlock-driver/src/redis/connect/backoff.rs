@@ -4,9 +4,8 @@ use std::time::Duration;
 
 /// Returns a random pause after this many failures in a row, from zero up to [`ceiling`]. It is random so that
 /// processes that lost a server at the same time do not reconnect at the same time.
-pub(crate) fn pause(failures: u32) -> Duration {
-    // If the system has no random numbers, use the longest pause.
-    part_of(ceiling(failures), getrandom::u64().unwrap_or(u64::MAX))
+pub(crate) fn pause(failures: u32, random: u64) -> Duration {
+    part_of(ceiling(failures), random)
 }
 
 /// The longest pause after this many failures. It doubles with each failure, up to [`LONGEST`].
@@ -43,12 +42,5 @@ mod tests {
         assert_eq!(part_of(ceiling, 1 << 63), Duration::from_millis(100));
         let longest = part_of(ceiling, u64::MAX);
         assert!(longest <= ceiling && longest > Duration::from_millis(199));
-    }
-
-    #[test]
-    fn two_pauses_differ() {
-        let pauses: Vec<_> = (0..4).map(|_| pause(8)).collect();
-        assert!(pauses.iter().any(|other| *other != pauses[0]), "{pauses:?}");
-        assert!(pauses.iter().all(|pause| *pause <= LONGEST));
     }
 }

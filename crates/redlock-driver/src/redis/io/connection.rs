@@ -4,7 +4,6 @@ use std::future::Future;
 use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, join_all};
-use redlock_core::{Cause, CauseKind, Fault, Intent};
 
 use super::push::PushSender;
 use crate::Runtime;
@@ -16,13 +15,6 @@ pub const MAX_UNANSWERED: usize = 4 * MOST_UNANSWERED;
 /// The most commands in flight behind which an acquire or extension is still sent. For a delete it is
 /// [`MAX_UNANSWERED`].
 pub(crate) const MOST_UNANSWERED: usize = 4_096;
-
-/// Fails if a command with this intent may not be sent behind `unanswered` others. Deletes have a higher limit,
-/// because they clean up after a server has stalled.
-pub(crate) fn check_capacity(unanswered: usize, intent: &Intent) -> Result<(), Fault> {
-    let limit = if intent.deletes() { MAX_UNANSWERED } else { MOST_UNANSWERED };
-    if unanswered < limit { Ok(()) } else { Err(Fault::NotExecuted(Cause::new(CauseKind::Overloaded))) }
-}
 
 /// A runtime that can connect to a Redis server.
 pub trait Connect: Runtime {

@@ -17,7 +17,7 @@ mod stream;
 
 #[cfg(feature = "aio")]
 pub use connection::AioConnection;
-pub(crate) use connection::{AnyConnection, MOST_UNANSWERED, check_capacity};
+pub(crate) use connection::{AnyConnection, MOST_UNANSWERED};
 pub use connection::{Connect, Connection, MAX_UNANSWERED};
 #[cfg(feature = "aio")]
 pub use dial::{AdapterConnection, dial, dial_settings};

@@ -18,7 +18,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::connection::Connection;
 use super::decoder::ReplyDecoder;
 use super::requests::Requests;
-use crate::redis::command::{PackedCommand, PackedPipeline};
+use crate::redis::command::PackedPipeline;
 use crate::runtime::lock;
 
 /// A connection to one server over a stream on which the handshake is done.
@@ -46,8 +46,7 @@ impl StreamConnection {
 
 impl Connection for StreamConnection {
     fn call(&self, command: redis::Cmd) -> impl Future<Output = RedisResult<Value>> + Send + 'static {
-        Call::new(self, PackedCommand::from(command.get_packed_command()).into())
-            .map_ok(|mut values| values.pop().unwrap_or(Value::Nil))
+        Call::new(self, PackedPipeline::of(&command)).map_ok(|mut values| values.pop().unwrap_or(Value::Nil))
     }
 
     fn call_all(

@@ -1,20 +1,11 @@
-//! Keeps one node connected, and sends commands on the connection in use.
-//!
-//! ```text
-//!   send ──▶ PipelinedConnection ──▶ server      if there is a connection
-//!        └─▶ ConnectQueue                        while one is being opened
-//!   supervisor: one task for each node, which opens and replaces connections and sends deletes again
-//! ```
+//! Runs the [`NodeMachine`](super::machine::NodeMachine) of a node with an address: one mutex, and one task.
 
+mod calls;
 mod connection;
-mod error_replies;
-mod late_replies;
-mod pending_deletes;
-mod queue;
-mod reply_future;
-mod send;
-mod state;
-mod supervisor;
+mod queries;
+mod shared;
+mod task;
+mod wake_budget;
 
 pub(crate) use self::connection::ManagedConnection;
 

@@ -1,8 +1,8 @@
 //! How many callers are woken before other tasks get to run.
 
-use super::queue::LARGEST_BATCH;
+use crate::redis::pipeline::LARGEST_BATCH;
 
-/// Counts the callers that one run of a connection's driver has woken.
+/// Counts the callers that one run of a node's task has woken.
 ///
 /// The commands that the first callers send next are written while the others are woken. So the server and the program
 /// work at the same time and not in turn. With 64 callers on one node, waking them all at once costs a fifth of the

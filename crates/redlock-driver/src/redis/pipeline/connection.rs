@@ -1,400 +1,358 @@
-//! One connection that many callers share.
+//! The requests on one connection: writes them in batches, and sends rejected ones again.
 
-use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::collections::{BTreeSet, VecDeque};
+use std::mem;
 
-use redlock_core::{Cause, Fault, Instant, Intent, Reply, Token};
+use redis::{RedisResult, Value};
+use redlock_core::{Cause, Fault, Instant, Reply, Token};
 
-use super::age::Age;
-use super::batch_reply::BatchReplies;
-use super::entry::{CommandResult, PendingCommand, Refused};
-use super::queue::{Call, CommandQueue, WriteJob};
-use super::wake_budget::WakeBudget;
-use crate::redis::command::{Capabilities, NodeCapabilities};
-use crate::redis::io::Connection;
-use crate::runtime::{Clock, lock};
-use crate::transport::{NodeCommand, ReplySink};
+use super::entry::{Answer, Entry};
+use super::joined_deletes::{self, UNEXPECTED};
+use crate::redis::command::{self, Capabilities, Next, PackedPipeline};
+use crate::transport::{Request, RequestId, Role};
 
-/// A connection with the commands that are queued or in flight on it.
+/// The requests that were written on a connection, or must be written on no other.
 ///
-/// It takes commands until it is retired, delivers their replies until it is closed, and then fails those that are
-/// left.
-pub(crate) struct PipelinedConnection<C> {
-    connection: C,
-    generation: u64,
-    age: Age,
-    answered: AtomicBool,
-    retired: AtomicBool,
-    capabilities: Capabilities,
-    clock: Clock,
-    queue: Mutex<CommandQueue>,
-    /// Why it was closed, once it was.
-    closed: OnceLock<Cause>,
-    events: Weak<dyn ConnectionEvents<C>>,
+/// If nothing is in flight, a request is written at once. Otherwise it waits until the task of the node has yielded
+/// once, and is written together with all that wait by then. So a lone request waits for no other, and many share the
+/// cost of one.
+///
+/// After a batch of several requests, the next request waits for others too, and the list of the batch is used again.
+/// Without these two, 64 callers on five nodes get 9 % fewer leases.
+pub(crate) struct Pipeline<S> {
+    pub(crate) generation: u64,
+    pub(crate) capabilities: Capabilities,
+    /// The server has replied on this connection.
+    pub(crate) has_replied: bool,
+    mode: Mode,
+    /// Written before all requests that wait at the node, because they came before them.
+    unwritten: VecDeque<Entry<S>>,
+    in_flight: VecDeque<SentBatch<S>>,
+    in_flight_count: usize,
+    last_batch: u64,
+    /// Releases that were rejected and are sent again. Requests behind them find keys that should be gone.
+    rejected_releases: Vec<(RequestId, Request)>,
+    /// Once the connection is retired: the tokens of its unanswered acquires.
+    acquiring: BTreeSet<Token>,
+    spare: VecDeque<Entry<S>>,
+    may_join: bool,
+    /// The last batch had several requests, so more may follow soon.
+    crowded: bool,
+    /// A batch is being written. The next one must not overtake it.
+    writing: bool,
 }
 
-/// Receives the events of a connection. No lock is held while a method is called.
-pub(crate) trait ConnectionEvents<C>: Send + Sync {
-    /// A command has a result, which its sink gets after this.
-    fn on_result(
-        &self,
-        connection: &PipelinedConnection<C>,
-        command: &NodeCommand,
-        sink: &dyn ReplySink,
-        result: &CommandResult,
-    );
-
-    /// Sends a command on another connection, because this one broke before it was written.
-    fn send_again(self: Arc<Self>, command: NodeCommand, sink: Arc<dyn ReplySink>);
-
-    /// The connection broke, or the runtime of its driver stopped.
-    fn on_broken(self: Arc<Self>, connection: &Arc<PipelinedConnection<C>>, cause: Cause);
+/// How requests are grouped on a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Batches,
+    /// One request, and batches after its reply. So few commands run late when a frozen server goes on.
+    Trial,
+    /// Each request by itself and at once, so that a slow shard of a cluster holds up no other.
+    Singly,
+    /// The connection takes no new requests, and writes its own without a limit.
+    Retired,
 }
 
-impl<C: Connection> PipelinedConnection<C> {
-    /// `generation` tells the connections of one node apart, which share `capabilities`.
-    pub(crate) fn new(
-        connection: C,
-        generation: u64,
-        capabilities: Arc<NodeCapabilities>,
-        clock: Clock,
-        events: Weak<dyn ConnectionEvents<C>>,
-    ) -> Self {
+/// Commands to be written together.
+#[derive(Debug)]
+pub(crate) struct Batch {
+    pub(crate) id: BatchId,
+    pub(crate) commands: PackedPipeline,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct BatchId {
+    pub(crate) generation: u64,
+    pub(crate) number: u64,
+}
+
+/// The result of the call that has written a batch.
+pub(crate) struct CallResult {
+    pub(crate) values: RedisResult<Vec<Value>>,
+    /// The call ended when it was first polled.
+    pub(crate) at_once: bool,
+}
+
+struct SentBatch<S> {
+    number: u64,
+    commands: usize,
+    /// Thousands of requests may be cancelled at once. With this, each of them skips the batches before its own.
+    last_id: Option<RequestId>,
+    entries: VecDeque<Entry<S>>,
+}
+
+/// A batch whose replies are being read.
+pub(crate) struct Replies<S> {
+    entries: VecDeque<Entry<S>>,
+    /// One value for each command, or one result for all.
+    values: Result<Vec<Value>, Result<Reply, Fault>>,
+    /// How many earlier batches are still in flight.
+    earlier: usize,
+    /// Why the connection is closed, or its next reply may belong to another command.
+    pub(crate) broken: Option<Cause>,
+}
+
+/// Writing.
+impl<S> Pipeline<S> {
+    pub(crate) const fn new(generation: u64, capabilities: Capabilities, mode: Mode) -> Self {
         Self {
-            connection,
             generation,
-            age: Age::new(clock()),
-            answered: AtomicBool::new(false),
-            retired: AtomicBool::new(false),
-            capabilities: Capabilities::new(capabilities),
-            clock,
-            queue: Mutex::default(),
-            closed: OnceLock::new(),
-            events,
+            capabilities,
+            has_replied: false,
+            mode,
+            unwritten: VecDeque::new(),
+            in_flight: VecDeque::new(),
+            in_flight_count: 0,
+            last_batch: 0,
+            rejected_releases: Vec::new(),
+            acquiring: BTreeSet::new(),
+            spare: VecDeque::new(),
+            may_join: true,
+            crowded: false,
+            writing: false,
         }
     }
 
-    /// Prepares a command for [`enqueue`](Self::enqueue). `moved` says that another connection has broken before the
-    /// command was written to it.
-    #[inline]
-    pub(crate) fn encode(
-        &self,
-        command: NodeCommand,
-        sink: Arc<dyn ReplySink>,
-        moved: bool,
-    ) -> PendingCommand {
-        PendingCommand::new(&self.capabilities, command, Some(sink), moved)
+    /// Queues a request for this connection.
+    pub(crate) fn push(&mut self, entry: Entry<S>) {
+        self.unwritten.push_back(entry);
     }
 
-    /// Queues a command, to be sent by one of the `flush` methods, and returns its number. Gives it back if the
-    /// connection is closed or too much is unanswered.
-    pub(crate) fn enqueue(&self, command: PendingCommand) -> Result<u64, Refused> {
-        self.push(&mut lock(&self.queue), command)
-    }
-
-    /// Does the same, and returns what is to be written at once. The caller passes that to [`write`](Self::write), when
-    /// it holds no lock. If `more_follows`, the command is sent together with another that is about to follow.
-    #[inline]
-    pub(crate) fn enqueue_and_flush(
-        &self,
-        command: PendingCommand,
-        more_follows: bool,
-    ) -> Result<(u64, Option<WriteJob>), Refused> {
-        let mut queue = lock(&self.queue);
-        let number = self.push(&mut queue, command)?;
-        if more_follows {
-            queue.wake_driver();
-            return Ok((number, None));
-        }
-        Ok((number, queue.flush()))
-    }
-
-    #[inline]
-    fn push(&self, queue: &mut CommandQueue, mut command: PendingCommand) -> Result<u64, Refused> {
-        // Under the lock, or the command could come to a queue that was cleared for good.
-        let closed = self.closed.get().map(|cause| Fault::NotExecuted(cause.clone()));
-        let fault = closed.or_else(|| queue.check_capacity(&command.command.intent).err());
-        match (fault, command.sink.take()) {
-            (Some(fault), Some(sink)) => Err((command.command, sink, fault).into()),
-            (_, sink) => {
-                command.sink = sink;
-                Ok(queue.push(command))
-            }
-        }
-    }
-
-    /// Sends what is queued: at once if nothing is in flight, and otherwise together with what is queued by the time
-    /// that the driver runs.
-    pub(crate) fn flush(self: &Arc<Self>) {
-        let job = lock(&self.queue).flush();
-        if let Some(job) = job {
-            self.write(job);
-        }
-    }
-
-    /// Sends everything that is queued now, because the connection takes no more commands.
-    pub(crate) fn flush_all(self: &Arc<Self>, cause: &Cause) {
-        let held_back = lock(&self.queue).end_trial();
-        let (events, now) = (&self.events.upgrade(), (self.clock)());
-        for mut command in held_back {
-            let reply = Err(Fault::NotExecuted(cause.clone()));
-            self.deliver(events, now, &mut command, CommandResult { reply, broken: false, not_sent: true });
-        }
-        while self.write_next() {}
-    }
-
-    /// Writes a batch. Must be called under no lock.
-    pub(crate) fn write(self: &Arc<Self>, job: WriteJob) {
-        let written = job.write(&self.connection);
-        let replies = lock(&self.queue).written(written);
-        if let Some(mut replies) = replies {
-            self.deliver_all(&mut replies);
-        }
-        if let Some(cause) = self.closed.get() {
-            // It was closed meanwhile, and the batch was not in the queue then.
-            self.fail_all(cause, false);
-        }
-    }
-
-    /// Makes commands wait until the first one has a reply: the server has accepted connections before, and not
-    /// replied on them.
-    pub(crate) fn send_one_at_a_time(&self) {
-        lock(&self.queue).one_at_a_time = true;
-    }
-
-    pub(crate) const fn generation(&self) -> u64 {
-        self.generation
-    }
-
-    pub(crate) const fn age(&self) -> &Age {
-        &self.age
-    }
-
-    /// The connection itself, for questions besides the commands of leases.
-    pub(crate) const fn inner(&self) -> &C {
-        &self.connection
-    }
-
-    /// Whether the server has ever replied on this connection.
-    pub(crate) fn has_answered(&self) -> bool {
-        self.answered.load(Ordering::Relaxed)
-    }
-
-    /// Marks the connection as replaced: it takes no new commands, and is kept for the replies that are missing.
-    pub(crate) fn retire(&self) {
-        self.retired.store(true, Ordering::Relaxed);
-    }
-
-    pub(crate) fn is_retired(&self) -> bool {
-        self.retired.load(Ordering::Relaxed)
-    }
-
-    /// Whether an acquire of this token is unanswered.
-    pub(crate) fn is_acquiring(&self, token: Token) -> bool {
-        lock(&self.queue).is_acquiring(token)
-    }
-
-    pub(crate) fn has_acquires(&self) -> bool {
-        lock(&self.queue).has_acquires()
-    }
-
-    /// Whether every command has its reply.
-    pub(crate) fn is_idle(&self) -> bool {
-        lock(&self.queue).is_idle()
-    }
-
-    /// Why the connection was closed, if it was.
-    pub(crate) fn close_reason(&self) -> Option<&Cause> {
-        self.closed.get()
-    }
-
-    /// Forgets a command that its caller does not wait for any more.
-    pub(crate) fn cancel(&self, number: u64) {
-        lock(&self.queue).cancel(number);
-    }
-
-    /// Closes the connection. Commands without a reply fail with this cause.
-    pub(crate) fn close(self: &Arc<Self>, cause: &Cause) {
-        {
-            let queue = lock(&self.queue);
-            // The first cause stays.
-            let _ = self.closed.set(cause.clone());
-            queue.wake_driver();
-        }
-        self.fail_all(self.closed.get().unwrap_or(cause), false);
-    }
-
-    /// Fails all commands. With `send_again`, those that were not written go to another connection.
-    fn fail_all(self: &Arc<Self>, cause: &Cause, send_again: bool) {
-        let (unwritten, written) = lock(&self.queue).clear();
-        let (events, now) = (&self.events.upgrade(), (self.clock)());
-        let written = written.into_iter().map(|command| (command, Fault::Unknown(cause.clone()), false));
-        let unwritten = unwritten.into_iter();
-        let unwritten = unwritten.map(|command| (command, Fault::NotExecuted(cause.clone()), send_again));
-        for (mut command, fault, not_sent) in written.chain(unwritten) {
-            let result = CommandResult { reply: Err(fault), broken: true, not_sent };
-            self.deliver(events, now, &mut command, result);
-        }
-    }
-
-    /// Closes the connection because it broke. With `send_again`, commands that were not written go to the next one.
-    pub(super) fn on_broken(self: &Arc<Self>, cause: &Cause, send_again: bool) {
-        if self.closed.set(cause.clone()).is_err() {
-            return;
-        }
-        // Replaced before its commands fail, so that those which follow from that wait for the next connection.
-        if let Some(events) = self.events.upgrade() {
-            events.on_broken(self, cause.clone());
-        }
-        lock(&self.queue).wake_driver();
-        self.fail_all(cause, send_again);
-    }
-
-    /// Gives the driver the calls that it does not wait for yet. Returns how many commands are unanswered.
-    pub(super) fn take_calls(&self, waker: &std::task::Waker, calls: &mut Vec<(u64, Call)>) -> usize {
-        lock(&self.queue).take_calls(waker, calls)
-    }
-
-    /// The commands of a batch, now that its call has ended.
-    pub(super) fn answered(
-        &self,
-        batch: u64,
-        result: redis::RedisResult<Vec<redis::Value>>,
-    ) -> Option<BatchReplies> {
-        lock(&self.queue).answered(batch, result)
-    }
-
-    /// Takes back a batch whose replies are all delivered.
-    pub(super) fn finish_batch(&self, replies: BatchReplies) {
-        lock(&self.queue).reuse(replies.into_list());
-    }
-
-    /// Whether commands wait that may be written.
-    pub(super) fn has_work(&self) -> bool {
-        lock(&self.queue).has_work()
-    }
-
-    /// Writes the next batch. Returns whether there was one.
-    pub(super) fn write_next(self: &Arc<Self>) -> bool {
-        let job = lock(&self.queue).next_batch();
-        job.map(|job| self.write(job)).is_some()
-    }
-
-    pub(super) fn deliver_all(self: &Arc<Self>, replies: &mut BatchReplies) {
-        while !replies.is_empty() {
-            self.deliver_some(replies, &mut WakeBudget::new(usize::MAX));
-        }
-    }
-
-    /// Delivers the next replies of a batch, until the budget is spent. Commands that the server has rejected in one
-    /// syntax are queued again in another.
-    pub(super) fn deliver_some(self: &Arc<Self>, replies: &mut BatchReplies, budget: &mut WakeBudget) {
-        // Once for all replies: all threads share the clock and this counter.
-        let (events, now) = (&self.events.upgrade(), (self.clock)());
-        let mut broken = None;
-        if let Some(cause) = replies.disconnect_cause() {
-            // Before the commands fail, so that those which follow wait for the next connection.
-            self.on_broken(&cause, true);
-        }
-        // If the connection is broken, all callers are notified at once.
-        while (!budget.is_spent() || replies.is_failed())
-            && let Some(mut command) = replies.next_command()
-        {
-            let result = replies.result(&mut command).and_then(|result| {
-                if result.broken && broken.is_none() {
-                    broken = result.reply.as_ref().err().map(|fault| fault.cause().clone());
-                }
-                self.judge(replies, &mut command, result)
-            });
-            match result {
-                Some(result) => budget.on_reply(self.deliver(events, now, &mut command, result)),
-                None => lock(&self.queue).push_again(command.again()),
-            }
-        }
-        if let Some(seen) = replies.script_support.take() {
-            lock(&self.queue).script_support.learn(seen);
-        }
-        if let Some(cause) = broken {
-            self.on_broken(&cause, true);
-        } else if let Some(cause) = self.closed.get() {
-            // It was closed meanwhile, so nothing is sent again.
-            self.fail_all(cause, false);
-        }
-    }
-
-    /// Returns the result for the caller, or `None` if the server is to be asked in another syntax.
-    #[inline]
-    fn judge(
-        &self,
-        replies: &BatchReplies,
-        pending: &mut PendingCommand,
-        result: CommandResult,
-    ) -> Option<CommandResult> {
-        let CommandResult { reply, broken, mut not_sent } = result;
-        if reply.is_ok() && !self.has_answered() {
-            self.answered.store(true, Ordering::Relaxed);
-        }
-        let PendingCommand { syntax, command, sink, .. } = pending;
-        let is_cancelled = sink.is_none();
-        // An acquire that was cancelled, or that a delete has followed, is not sent again: the delete would come first.
-        let may_resend = || {
-            let token = command.intent.token();
-            let given_up = || is_cancelled || replies.deletes(token) || lock(&self.queue).is_deleting(token);
-            !command.intent.acquires() || !given_up()
+    /// Whether there is a batch to write, if `waiting` requests of the node may be a part of it.
+    pub(crate) fn can_write(&self, waiting: usize) -> bool {
+        let has_room = match self.mode {
+            Mode::Batches => self.in_flight.len() < MOST_BATCHES,
+            Mode::Trial => self.in_flight.is_empty(),
+            Mode::Singly | Mode::Retired => true,
         };
-        // Some proxies close the connection at a command that they do not know.
-        not_sent |= replies.is_failed() && syntax.may_be_unsupported(&self.capabilities, command);
-        let reply = syntax.on_reply(&self.capabilities, command, may_resend, reply).filter(|reply| {
-            // A key that is about to be deleted again does not count as taken: the acquire follows the delete.
-            let is_undeleted = || lock(&self.queue).is_undeleted(&command.key);
-            !(is_taken(&command.intent, reply) && is_undeleted() && may_resend())
-        })?;
-        lock(&self.queue).finish(pending);
-        Some(CommandResult { reply, broken, not_sent })
+        waiting + self.unwritten.len() > 0 && has_room && !self.writing
     }
 
-    /// Passes a result to its caller. Returns the same as [`ReplySink::on_reply`].
-    #[inline]
-    fn deliver(
-        &self,
-        events: &Option<Arc<dyn ConnectionEvents<C>>>,
-        now: Instant,
-        pending: &mut PendingCommand,
-        mut result: CommandResult,
-    ) -> usize {
-        let Some(sink) = pending.sink.take() else { return 0 };
-        // A command is moved to another connection once. After that the node keeps a delete until it has a reply.
-        result.not_sent &= !pending.moved;
-        if let Some(events) = events {
-            events.on_result(self, &pending.command, &*sink, &result);
-            if result.not_sent {
-                Arc::clone(events).send_again(pending.command.clone(), sink);
-                return 0;
+    /// Whether nothing is in flight, and no further request is expected.
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.in_flight.is_empty() && !self.crowded
+    }
+
+    /// Returns the next batch. From here on, its requests may have been executed.
+    pub(crate) fn write(&mut self, now: Instant, waiting: &mut VecDeque<Entry<S>>) -> Option<Batch> {
+        if !self.can_write(waiting.len()) {
+            return None;
+        }
+        let most = if matches!(self.mode, Mode::Trial | Mode::Singly) { 1 } else { LARGEST_BATCH };
+        let mut entries = mem::take(&mut self.spare);
+        if self.unwritten.is_empty() && waiting.len() <= most {
+            mem::swap(&mut entries, waiting);
+        } else {
+            for queue in [&mut self.unwritten, waiting] {
+                entries.extend(queue.drain(..queue.len().min(most - entries.len())));
             }
         }
-        sink.on_reply(now, pending.command.id, result.reply)
+        for entry in &mut entries {
+            // A release that is written late must not lengthen its span.
+            match entry.request.delayed().map(|release| release.ttl(now)) {
+                None => {}
+                Some(None) => (entry.request, entry.syntax) = (entry.request.to_delete(), None),
+                Some(left) => entry.request.ttl = left.min(entry.request.ttl),
+            }
+        }
+        let commands = joined_deletes::pack(entries.make_contiguous(), &self.capabilities, self.may_join);
+        (self.crowded, self.writing) = (entries.len() > 2, self.mode != Mode::Singly);
+        self.last_batch += 1;
+        self.in_flight_count += entries.len();
+        let (number, last_id) = (self.last_batch, entries.iter().map(|entry| entry.id).max());
+        self.in_flight.push_back(SentBatch { number, commands: commands.len(), last_id, entries });
+        Some(Batch { id: BatchId { generation: self.generation, number }, commands })
+    }
+
+    /// Notes that the last batch has its place in the order of the connection.
+    pub(crate) const fn on_written(&mut self) {
+        self.writing = false;
     }
 }
 
-impl<C> Drop for PipelinedConnection<C> {
-    fn drop(&mut self) {
-        // The driver ends.
-        lock(&self.queue).wake_driver();
+/// Replies.
+impl<S> Pipeline<S> {
+    /// Takes out a batch whose call has ended. Pass it to [`next_answer`](Self::next_answer) until that returns `None`.
+    pub(crate) fn take_batch(&mut self, number: u64, result: CallResult) -> Option<Replies<S>> {
+        let earlier = self.in_flight.binary_search_by_key(&number, |batch| batch.number).ok()?;
+        let SentBatch { commands, entries, .. } = self.in_flight.remove(earlier)?;
+        self.in_flight_count -= entries.len();
+        let (values, is_broken) = match result.values {
+            Ok(values) if values.len() == commands => (Ok(values), false),
+            Ok(_) => (Err(Err(UNEXPECTED)), true),
+            Err(error) => {
+                // A connection that fails at the first poll broke while it was idle, and has not taken the commands.
+                let not_sent = result.at_once && error.is_connection_dropped();
+                let reply = match command::error_reply(&error) {
+                    Err(Fault::Unknown(cause)) if not_sent => Err(Fault::NotExecuted(cause)),
+                    reply => reply,
+                };
+                (Err(reply), command::breaks_connection(&error))
+            }
+        };
+        let mut broken = None;
+        if let Err(Err(fault)) = &values {
+            broken = is_broken.then(|| fault.cause().clone());
+        } else {
+            self.has_replied = true;
+            if self.mode == Mode::Trial {
+                self.mode = Mode::Batches;
+            }
+        }
+        Some(Replies { entries, values, earlier, broken })
+    }
+
+    /// Returns the next request of a batch that is not sent again on this connection. `waiting` are the requests of
+    /// the node that are not written yet.
+    #[inline]
+    pub(crate) fn next_answer(
+        &mut self,
+        batch: &mut Replies<S>,
+        waiting: &VecDeque<Entry<S>>,
+    ) -> Option<Answer<S>> {
+        while let Some(mut entry) = batch.entries.pop_front() {
+            if let Some(token) = entry.request.token_of(Role::Release) {
+                let earlier =
+                    self.in_flight.iter_mut().take(batch.earlier).flat_map(|batch| &mut batch.entries);
+                earlier.for_each(|other| other.overtaken |= other.request.token == Some(token));
+            }
+            match self.judge(&mut entry, batch, waiting) {
+                Next::Done(reply) => {
+                    self.forget(entry.id, entry.request.token_of(Role::Acquire));
+                    return Some(entry.answer(reply));
+                }
+                Next::Again(fault) => {
+                    if entry.request.role == Role::Release {
+                        self.rejected_releases.push((entry.id, entry.request.clone()));
+                    }
+                    self.unwritten.push_back(entry.answer(Err(fault)).retry());
+                }
+            }
+        }
+        // Callers and the task run on different threads. Memory that one allocates and the other frees is expensive.
+        if (self.spare.capacity()..=LARGEST_BATCH).contains(&batch.entries.capacity()) {
+            mem::swap(&mut self.spare, &mut batch.entries);
+        }
+        None
+    }
+
+    #[inline]
+    fn judge(&mut self, entry: &mut Entry<S>, batch: &mut Replies<S>, waiting: &VecDeque<Entry<S>>) -> Next {
+        let (command, joined) = entry.place;
+        let reply = match batch.values.as_mut().map(|values| values.get_mut(usize::from(command))) {
+            Ok(Some(value)) if joined.is_some() => Ok(command::reply(value.clone())),
+            Ok(Some(value)) => Ok(command::reply(mem::replace(value, Value::Nil))),
+            Ok(None) => Err(UNEXPECTED),
+            Err(reply) => reply.clone(),
+        };
+        if let Some(place) = joined {
+            return joined_deletes::read(entry, place, reply, &mut self.capabilities, &mut self.may_join);
+        }
+        // The script for several deletes ran on another server: a proxy has sent it to the one with another of its keys.
+        self.may_join &= !(entry.missed && reply == Ok(Reply::Int(1)));
+        let (is_wanted, request) = (entry.is_wanted(), &entry.request);
+        // An acquire is not sent again if its release has followed it, because the release would come first.
+        let may_resend = || match request.token_of(Role::Acquire) {
+            None => is_wanted,
+            token => {
+                let written = self.in_flight.iter().flat_map(|batch| &batch.entries);
+                let mut others = written.chain(&batch.entries).chain(&self.unwritten).chain(waiting);
+                is_wanted
+                    && !entry.overtaken
+                    && !others.any(|other| other.request.token_of(Role::Release) == token)
+            }
+        };
+        let Some(syntax) = &mut entry.syntax else { return Next::Done(reply) };
+        let next = syntax.on_reply(&mut self.capabilities, request, may_resend, reply);
+        // A key whose release is sent again does not count as taken: the acquire follows the release once more.
+        let shares_key =
+            |(_, release): &(_, Request)| release.keys().iter().any(|key| request.keys().contains(key));
+        match &next {
+            Next::Done(Ok(reply))
+                if !self.rejected_releases.is_empty()
+                    && (request.description.is_taken)(reply)
+                    && self.rejected_releases.iter().any(shares_key)
+                    && may_resend() =>
+            {
+                Next::Again(command::NOT_EXECUTED)
+            }
+            _ => next,
+        }
+    }
+
+    #[inline]
+    fn forget(&mut self, id: RequestId, acquired: Option<Token>) {
+        self.rejected_releases.retain(|(other, _)| *other != id);
+        if let Some(token) = acquired {
+            self.acquiring.remove(&token);
+        }
     }
 }
 
-impl<C> fmt::Debug for PipelinedConnection<C> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PipelinedConnection").field("generation", &self.generation).finish_non_exhaustive()
+/// The unanswered requests.
+impl<S> Pipeline<S> {
+    pub(crate) fn len(&self) -> usize {
+        self.in_flight_count + self.unwritten.len()
+    }
+
+    pub(crate) fn entries(&self) -> impl DoubleEndedIterator<Item = &Entry<S>> {
+        self.in_flight.iter().flat_map(|batch| &batch.entries).chain(&self.unwritten)
+    }
+
+    pub(crate) fn entries_mut(&mut self) -> impl Iterator<Item = &mut Entry<S>> {
+        self.in_flight.iter_mut().flat_map(|batch| &mut batch.entries).chain(&mut self.unwritten)
+    }
+
+    /// Whether neither a caller nor the node waits for a reply.
+    pub(crate) fn is_idle(&self) -> bool {
+        !self.entries().rev().any(Entry::is_wanted)
+    }
+
+    /// Stops taking new requests.
+    pub(crate) fn retire(&mut self) {
+        self.mode = Mode::Retired;
+        let wanted = self.entries().filter(|entry| entry.is_wanted());
+        self.acquiring = wanted.filter_map(|entry| entry.request.token_of(Role::Acquire)).collect();
+    }
+
+    /// Returns the tokens of the unanswered acquires of a retired connection.
+    pub(crate) const fn acquiring(&self) -> &BTreeSet<Token> {
+        &self.acquiring
+    }
+
+    /// Takes the sink out of a request that its caller does not wait for any more.
+    pub(crate) fn cancel(&mut self, id: RequestId) -> Option<S> {
+        let batches = self.in_flight.iter_mut().filter(|batch| Some(id) <= batch.last_id);
+        let mut entries = batches.flat_map(|batch| &mut batch.entries).chain(&mut self.unwritten);
+        let entry = entries.find(|entry| entry.id == id && entry.sink.is_some())?;
+        let (sink, acquired) = (entry.sink.take(), entry.request.token_of(Role::Acquire));
+        self.forget(id, acquired);
+        sink
+    }
+
+    /// Forgets a batch whose call was dropped, and returns its requests.
+    pub(crate) fn abort(&mut self, number: u64, cause: &Cause) -> Vec<Answer<S>> {
+        let at = self.in_flight.binary_search_by_key(&number, |batch| batch.number).ok();
+        let entries =
+            at.and_then(|at| self.in_flight.remove(at)).map(|batch| batch.entries).unwrap_or_default();
+        self.in_flight_count -= entries.len();
+        entries.iter().for_each(|entry| self.forget(entry.id, None));
+        entries.into_iter().map(|entry| entry.answer(Err(Fault::Unknown(cause.clone())))).collect()
+    }
+
+    /// Fails all requests. Those that were written may have been executed.
+    pub(crate) fn close(self, cause: &Cause) -> impl Iterator<Item = Answer<S>> {
+        let written = self.in_flight.into_iter().flat_map(|batch| batch.entries);
+        let written = written.map(|entry| entry.answer(Err(Fault::Unknown(cause.clone()))));
+        written.chain(
+            self.unwritten.into_iter().map(|entry| entry.answer(Err(Fault::NotExecuted(cause.clone())))),
+        )
     }
 }
 
-/// Whether an acquire was refused because the key is there.
-fn is_taken(intent: &Intent, reply: &Result<Reply, Fault>) -> bool {
-    match intent {
-        Intent::SetNxPx { .. } => *reply == Ok(Reply::Nil),
-        Intent::FencedAcquire { .. } => *reply == Ok(Reply::Int(0)),
-        Intent::CompareAndDelete { .. } | Intent::CompareAndPexpire { .. } => false,
-    }
-}
+/// How many commands are written together at most. All replies to a batch are delivered when the last has come.
+pub(crate) const LARGEST_BATCH: usize = 256;
+
+/// While this many batches are in flight, new requests wait, and so make larger batches.
+const MOST_BATCHES: usize = 32;

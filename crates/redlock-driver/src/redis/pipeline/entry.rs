@@ -1,123 +1,182 @@
-//! A command that is queued or in flight on a connection, and its result.
+//! A request at its node, with what its earlier tries may have done.
+//!
+//! A try ends as an [`Answer`]. The only ways from there to another try keep the doubt, and the only way to the caller
+//! applies it. So "may have been executed" never turns into "not executed".
 
-use std::sync::Arc;
+use std::time::Duration;
 
-use redis::{RedisError, Value};
-use redlock_core::{Cause, CauseKind, Fault, Reply, Token};
+use redlock_core::{Cause, CauseKind, CommandId, Fault, Instant, Reply};
 
-use crate::redis::command::{self, Capabilities, PackedCommand, SyntaxFallback};
-use crate::transport::{NodeCommand, ReplySink};
+use crate::redis::command::SyntaxFallback;
+use crate::transport::{Request, RequestId, Role};
 
-/// A command that is queued, or written and not answered.
-pub(crate) struct PendingCommand {
-    pub(super) number: u64,
-    pub(crate) command: NodeCommand,
-    pub(super) syntax: SyntaxFallback,
-    /// The command as it is written next.
-    pub(super) packed: PackedCommand,
-    pub(super) place: ReplyPlace,
-    /// Set when the command was part of a joined delete and is now sent by itself.
-    pub(super) retry_reason: Option<RetryReason>,
-    /// `None` once the caller has cancelled the command.
-    pub(crate) sink: Option<Arc<dyn ReplySink>>,
-    /// Whether another connection has broken before the command was written to it.
-    pub(crate) moved: bool,
+/// A request that waits, or is written and not answered. `S` receives its reply.
+pub(crate) struct Entry<S> {
+    pub(crate) id: RequestId,
+    pub(crate) request: Request,
+    /// `None` if no caller waits for the reply.
+    pub(crate) sink: Option<S>,
+    /// When its connection counts as stalled. `None` once that has happened.
+    pub(crate) timeout: Option<Instant>,
+    /// How long the reply may take, without the wait for a connection.
+    pub(crate) patience: Duration,
+    /// Set if this is the repetition of a release.
+    pub(crate) repeat: Option<Box<Repeat>>,
+    /// Chosen when the request is first written on a connection.
+    pub(super) syntax: Option<SyntaxFallback>,
+    /// Which command of its batch carries it, and if that joins several deletes, which of how many it is.
+    pub(super) place: (u16, Option<[u8; 2]>),
+    /// A script for several deletes did not find its token.
+    pub(super) missed: bool,
+    /// The release of its token has been answered before it.
+    pub(super) overtaken: bool,
+    is_retry: bool,
+    is_copied: bool,
+    /// Why another try may have been executed.
+    doubt: Option<Box<Cause>>,
 }
 
-impl PendingCommand {
-    /// Encodes a command as it is first sent on a connection.
+/// The state of a release that is sent again until its reply is final.
+pub(crate) struct Repeat {
+    /// When the key must have expired.
+    pub(crate) give_up_at: Instant,
+    pub(crate) failures: u32,
+}
+
+/// A request with the result of one try.
+pub(crate) struct Answer<S> {
+    entry: Entry<S>,
+    reply: Result<Reply, Fault>,
+}
+
+/// The reply for a caller.
+pub(crate) struct Delivery<S>(S, CommandId, Result<Reply, Fault>);
+
+impl<S> Entry<S> {
     #[inline]
-    pub(super) fn new(
-        capabilities: &Capabilities,
-        command: NodeCommand,
-        sink: Option<Arc<dyn ReplySink>>,
-        moved: bool,
-    ) -> Self {
-        let syntax = SyntaxFallback::new(capabilities, &command);
-        let (packed, place) = (syntax.pack(&command), ReplyPlace::Next);
-        Self { number: 0, command, syntax, packed, place, retry_reason: None, sink, moved }
+    pub(crate) const fn new(id: RequestId, request: Request, sink: Option<S>) -> Self {
+        Self {
+            id,
+            request,
+            sink,
+            timeout: None,
+            patience: Duration::ZERO,
+            repeat: None,
+            syntax: None,
+            place: (0, None),
+            missed: false,
+            overtaken: false,
+            is_retry: false,
+            is_copied: false,
+            doubt: None,
+        }
     }
 
-    /// Whether this is a delete that can be joined with others in one script.
-    pub(super) fn may_be_joined(&self) -> bool {
-        self.command.intent.deletes() && self.syntax.is_by_digest() && self.retry_reason.is_none()
+    /// Whether a caller or the node waits for the reply.
+    pub(crate) const fn is_wanted(&self) -> bool {
+        self.sink.is_some() || self.repeat.is_some()
     }
 
-    /// Whether this is a delete of the token.
-    pub(super) fn deletes(&self, token: Token) -> bool {
-        self.command.intent.deletes() && self.command.intent.token() == token
+    pub(crate) const fn is_first_try(&self) -> bool {
+        !self.is_retry && !self.is_copied
     }
 
-    /// Prepares the command to be sent again, perhaps in another syntax.
-    pub(super) fn again(mut self) -> Self {
-        self.packed = self.syntax.pack(&self.command);
-        self.place = ReplyPlace::Next;
-        self
+    /// Whether this is a release that has to be repeated if this try fails.
+    pub(crate) fn is_open_release(&self) -> bool {
+        self.request.role == Role::Release && self.is_wanted() && !self.is_copied
     }
-}
 
-/// A command that cannot be sent, with its sink and the reason.
-pub(crate) type Refused = Box<(NodeCommand, Arc<dyn ReplySink>, Fault)>;
-
-/// Where the reply to a command stands among the replies to its batch.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum ReplyPlace {
-    /// Behind the reply to the command before.
-    #[default]
-    Next,
-    At(usize),
-    /// In the reply to the script at `script`, which stands for `of` deletes.
-    In {
-        script: usize,
-        at: usize,
-        of: usize,
-    },
-}
-
-/// Why a delete that was joined with others is sent again by itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RetryReason {
-    /// The script did not run.
-    NotRun,
-    /// The script did not find the token.
-    Missed,
-    /// The script may have run, and so may have deleted the key.
-    Unknown,
-}
-
-/// The result of a command on a connection.
-#[derive(Debug)]
-pub(crate) struct CommandResult {
-    pub(crate) reply: Result<Reply, Fault>,
-    /// The connection is closed, or its next reply may belong to another command.
-    pub(crate) broken: bool,
-    /// The connection broke before the command was written, or at a syntax that the server may not know. The command
-    /// may be sent on another connection.
-    pub(crate) not_sent: bool,
-}
-
-impl CommandResult {
-    /// Reads the result of a call. `Ok(None)` is a reply that is missing among those of a batch. `at_once` says that
-    /// the call ended when it was first polled.
+    /// Ends a try.
     #[inline]
-    pub(crate) fn new(result: Result<Option<Value>, &mut RedisError>, at_once: bool) -> Self {
-        match result {
-            Ok(Some(value)) => Self { reply: Ok(command::reply(value)), broken: false, not_sent: false },
-            Ok(None) => {
-                let reply = Err(Fault::Unknown(Cause::new(CauseKind::UnexpectedReply)));
-                Self { reply, broken: true, not_sent: false }
-            }
-            Err(error) => {
-                // A connection that fails at the first poll broke while it was idle and has not taken the command. If
-                // it has taken the command after all, the second one is refused or changes nothing, and the lease
-                // deletes its key as usual.
-                let not_sent = at_once && error.is_connection_dropped();
-                let reply = match command::error_reply(error) {
-                    Err(Fault::Unknown(cause)) if not_sent => Err(Fault::NotExecuted(cause)),
-                    reply => reply,
-                };
-                Self { reply, broken: command::breaks_connection(error), not_sent }
+    pub(crate) const fn answer(self, reply: Result<Reply, Fault>) -> Answer<S> {
+        Answer { entry: self, reply }
+    }
+
+    /// Returns the repetition of a release that has no reply in time. Either of the two may be executed first.
+    pub(crate) fn copy_after_timeout(&mut self) -> Self {
+        self.doubt.get_or_insert_with(|| Box::new(Cause::new(CauseKind::Timeout)));
+        self.copy()
+    }
+
+    /// Returns a second release without a caller, for another connection. Either of the two may be executed first.
+    pub(crate) fn duplicate(&mut self) -> Self {
+        self.doubt.get_or_insert_with(|| Box::new(Cause::new(CauseKind::Timeout)));
+        Self::new(self.id, self.request.clone(), None)
+    }
+
+    fn copy(&mut self) -> Self {
+        self.is_copied = true;
+        // A worker must learn whether its item is completed. A lease needs the fault at once, to decide at quorum.
+        let sink = self.sink.take_if(|_| self.request.is_script());
+        let (repeat, doubt) = (self.repeat.take(), self.doubt.clone());
+        Self { repeat, doubt, is_retry: true, ..Self::new(self.id, self.request.clone(), sink) }
+    }
+}
+
+impl<S> Answer<S> {
+    pub(crate) const fn entry(&self) -> &Entry<S> {
+        &self.entry
+    }
+
+    /// Returns the result of this try alone.
+    pub(crate) const fn reply(&self) -> &Result<Reply, Fault> {
+        &self.reply
+    }
+
+    /// Whether all tries have certainly not been executed.
+    pub(crate) fn is_not_executed(&self) -> bool {
+        self.entry.doubt.is_none() && matches!(self.fault(), Some(Fault::NotExecuted(_)))
+    }
+
+    /// Returns the request for another try on the same connection.
+    pub(super) fn retry(mut self) -> Entry<S> {
+        self.keep_doubt();
+        Entry { is_retry: true, ..self.entry }
+    }
+
+    /// Returns the request for another try on the next connection.
+    pub(crate) fn retry_elsewhere(self) -> Entry<S> {
+        Entry { syntax: None, ..self.retry() }
+    }
+
+    /// Returns the repetition of a release.
+    pub(crate) fn copy(&mut self) -> Entry<S> {
+        self.keep_doubt();
+        self.entry.copy()
+    }
+
+    /// Returns what all tries together mean, if a caller waits for that.
+    #[inline]
+    pub(crate) fn finish(mut self) -> Option<Delivery<S>> {
+        if let Some(doubt) = self.entry.doubt.take() {
+            if let Some(fault) = self.fault() {
+                self.reply = Err(Fault::Unknown(fault.cause().clone()));
+            } else if self.entry.request.role == Role::Release && self.reply == Ok(Reply::Int(0)) {
+                // The other try may have removed the token.
+                self.reply = Err(Fault::Unknown(*doubt));
             }
         }
+        Some(Delivery(self.entry.sink?, self.entry.request.id, self.reply))
+    }
+
+    fn keep_doubt(&mut self) {
+        if let Some(Fault::Unknown(cause)) = self.fault() {
+            self.entry.doubt.get_or_insert_with(|| Box::new(cause));
+        }
+    }
+
+    #[inline]
+    fn fault(&self) -> Option<Fault> {
+        match &self.reply {
+            Ok(Reply::Error(error)) => Some(error.clone().into_script_fault()),
+            Ok(_) => None,
+            Err(fault) => Some(fault.clone()),
+        }
+    }
+}
+
+impl<S> Delivery<S> {
+    pub(crate) fn into_parts(self) -> (S, CommandId, Result<Reply, Fault>) {
+        (self.0, self.1, self.2)
     }
 }

@@ -1,31 +1,22 @@
-use std::sync::Arc;
-
-use redlock_core::{Command, Ttl};
+use redlock_core::Token;
 
 use super::*;
-use crate::redis::command::{Capabilities, Syntax};
-use crate::redis::testing::{command, delete, token, words};
+use crate::redis::testing::{delete, set, words};
+use crate::transport::{Request, RequestId};
 
 /// `+3` acquires the third key, `-3` deletes it, with the token of that number.
-fn batch(commands: &[i32]) -> VecDeque<PendingCommand> {
-    let capabilities = Capabilities::new(Arc::default());
-    capabilities.learn(&delete(1, 0).intent, Syntax::Eval, &Ok(Reply::Int(1)), None);
-    let pending = |number: &i32| {
-        let token = token(number.unsigned_abs() as u8);
-        let intent = match number {
-            1.. => Intent::SetNxPx { token, ttl: Ttl::from_millis(1_000).unwrap() },
-            _ => Intent::CompareAndDelete { token },
-        };
-        let command =
-            Command { key: format!("key:{}", number.abs()).into(), ..command(intent, 100).command }.into();
-        PendingCommand::new(&capabilities, command, None, false)
+fn batch(commands: &[i32]) -> Vec<Entry<()>> {
+    let entry = |number: &i32| {
+        let request = if *number > 0 { set } else { delete }(number.unsigned_abs() as u8, 100);
+        Entry::new(RequestId(0), Request { key: format!("key:{}", number.abs()).into(), ..request }, None)
     };
-    commands.iter().map(pending).collect()
+    commands.iter().map(entry).collect()
 }
 
 /// The commands that are sent, by the same numbers. Joined deletes are in one list.
-fn sent(batch: &mut VecDeque<PendingCommand>, support: ScriptSupport) -> Option<Vec<Vec<i32>>> {
-    let packed = join(batch, support)?;
+fn sent(batch: &mut [Entry<()>], may_join: bool) -> Vec<Vec<i32>> {
+    let mut capabilities = Capabilities::default();
+    capabilities.learn(&DELETE, Syntax::Eval, &Ok(Reply::Int(1)), None);
     let read = |cmd: &redis::Cmd| {
         let words = words(cmd);
         let number = |key: &String| key.strip_prefix("key:").unwrap().parse::<i32>().unwrap();
@@ -40,7 +31,7 @@ fn sent(batch: &mut VecDeque<PendingCommand>, support: ScriptSupport) -> Option<
         assert_eq!(tokens.len(), count);
         keys.iter().map(|key| -number(key)).collect()
     };
-    Some(PackedPipeline::of(packed.iter()).to_pipeline().cmd_iter().map(read).collect())
+    pack(batch, &capabilities, may_join).to_pipeline().cmd_iter().map(read).collect()
 }
 
 #[test]
@@ -56,18 +47,17 @@ fn deletes_are_joined_where_order_allows() {
         (&[-1, 1, -1, 1, -1, -2, -3, -4], &[&[-1], &[1], &[-1], &[1], &[-1, -2, -3, -4]]),
     ];
     for (commands, expected) in table {
-        assert_eq!(sent(&mut batch(commands), ScriptSupport::Loaded).unwrap(), expected, "{commands:?}");
+        assert_eq!(sent(&mut batch(commands), true), expected, "{commands:?}");
     }
     let many: Vec<_> = (1..=98).map(|number| -number).collect();
-    let lengths: Vec<_> =
-        sent(&mut batch(&many), ScriptSupport::Unknown).unwrap().iter().map(Vec::len).collect();
+    let lengths: Vec<_> = sent(&mut batch(&many), true).iter().map(Vec::len).collect();
     assert_eq!(lengths, [32, 32, 32, 1, 1]);
 }
 
 #[test]
 fn few_deletes_and_rejected_scripts_are_sent_one_by_one() {
-    assert_eq!(sent(&mut batch(&[-1, 2, -3]), ScriptSupport::Loaded), None);
-    assert_eq!(sent(&mut batch(&[-1, -2, -3, -4]), ScriptSupport::Rejected), None);
+    assert_eq!(sent(&mut batch(&[-1, 2, -3]), true), [[-1], [2], [-3]]);
+    assert_eq!(sent(&mut batch(&[-1, -2, -3, -4]), false), [[-1], [-2], [-3], [-4]]);
 }
 
 /// Random batches: commands on one key keep their order, and each command gets its own reply.
@@ -83,80 +73,43 @@ fn commands_on_one_key_keep_their_order_and_get_their_replies() {
         let commands: Vec<_> =
             (0..length).map(|_| (1 + random(keys) as i32) * if random(3) == 0 { 1 } else { -1 }).collect();
         let mut batch = batch(&commands);
-        let Some(sent) = sent(&mut batch, ScriptSupport::Loaded) else { continue };
+        let sent = sent(&mut batch, true);
         let of = |key: i32, all: &[i32]| -> Vec<_> {
             all.iter().copied().filter(|number| number.abs() == key).collect()
         };
         for key in 1..=keys as i32 {
             assert_eq!(of(key, &sent.concat()), of(key, &commands), "{commands:?}");
         }
-        // Keys with an odd number are deleted. All other commands get their number as the reply.
-        let reply = |sent: &Vec<i32>| match sent[..] {
-            [number] => Value::Int(number.into()),
-            _ => Value::Array(sent.iter().map(|number| Value::Int((number & 1).into())).collect()),
-        };
-        let mut replies = Replies::new(sent.iter().map(reply).collect());
-        for (command, number) in batch.iter().zip(&commands) {
-            let expected = match (command.place, number & 1) {
-                (ReplyPlace::In { .. }, 0) => Err(RetryReason::Missed),
-                (ReplyPlace::In { .. }, odd) => Ok(Some(Value::Int(odd.into()))),
-                _ => Ok(Some(Value::Int((*number).into()))),
-            };
-            assert_eq!(replies.take(command.place).0, expected, "{commands:?}");
+        for (entry, number) in batch.iter().zip(&commands) {
+            let (command, [at, count]) = (&sent[usize::from(entry.place.0)], entry.place.1.unwrap_or([0, 1]));
+            assert_eq!((command[usize::from(at)], command.len()), (*number, count.into()), "{commands:?}");
         }
     }
 }
 
 #[test]
 fn only_a_deleted_key_is_believed_of_a_joined_reply() {
-    let place = ReplyPlace::In { script: 0, at: 1, of: 4 };
-    let take =
-        |line: &str| Replies::new(vec![redis::parse_redis_value(line.as_bytes()).unwrap()]).take(place);
-    for (line, expected) in [
-        (":4\r\n", (Ok(Some(Value::Int(1))), Some(ScriptSupport::Loaded))),
-        ("*4\r\n:0\r\n:1\r\n:0\r\n:0\r\n", (Ok(Some(Value::Int(1))), Some(ScriptSupport::Loaded))),
-        ("*4\r\n:1\r\n:0\r\n:1\r\n:1\r\n", (Err(RetryReason::Missed), Some(ScriptSupport::Loaded))),
-        (
-            "*4\r\n:1\r\n-WRONGTYPE no\r\n:1\r\n:1\r\n",
-            (Err(RetryReason::Missed), Some(ScriptSupport::Loaded)),
-        ),
-        ("-NOSCRIPT No matching script\r\n", (Err(RetryReason::NotRun), Some(ScriptSupport::Unknown))),
-        (
-            "-CROSSSLOT Keys in request don't hash\r\n",
-            (Err(RetryReason::NotRun), Some(ScriptSupport::Rejected)),
-        ),
-        (
-            "-NOPERM no permissions to access a key\r\n",
-            (Err(RetryReason::NotRun), Some(ScriptSupport::Rejected)),
-        ),
-        ("-BUSY Redis is busy running a script\r\n", (Err(RetryReason::NotRun), None)),
-        (
-            "-ERR all keys must map to the same shard\r\n",
-            (Err(RetryReason::Unknown), Some(ScriptSupport::Rejected)),
-        ),
-        ("*3\r\n:1\r\n:1\r\n:1\r\n", (Err(RetryReason::Unknown), Some(ScriptSupport::Rejected))),
-        ("+OK\r\n", (Err(RetryReason::Unknown), Some(ScriptSupport::Rejected))),
-        (":1\r\n", (Err(RetryReason::Unknown), Some(ScriptSupport::Rejected))),
+    for (line, again, joins_on) in [
+        (":4\r\n", None, true),
+        ("*4\r\n:0\r\n:1\r\n:0\r\n:0\r\n", None, true),
+        ("*4\r\n:1\r\n:0\r\n:1\r\n:1\r\n", Some(NOT_EXECUTED), true),
+        ("*4\r\n:1\r\n-WRONGTYPE no\r\n:1\r\n:1\r\n", Some(NOT_EXECUTED), true),
+        ("-NOSCRIPT No matching script\r\n", Some(NOT_EXECUTED), true),
+        ("-CROSSSLOT Keys in request don't hash\r\n", Some(NOT_EXECUTED), false),
+        ("-NOPERM no permissions to access a key\r\n", Some(NOT_EXECUTED), false),
+        ("-BUSY Redis is busy running a script\r\n", Some(NOT_EXECUTED), true),
+        ("-ERR all keys must map to the same shard\r\n", Some(UNEXPECTED), false),
+        ("*3\r\n:1\r\n:1\r\n:1\r\n", Some(UNEXPECTED), false),
+        ("+OK\r\n", Some(UNEXPECTED), false),
+        (":1\r\n", Some(UNEXPECTED), false),
     ] {
-        assert_eq!(take(line), expected, "{line}");
+        let reply = crate::redis::command::reply(redis::parse_redis_value(line.as_bytes()).unwrap());
+        let mut may_join = true;
+        let next = read(&mut batch(&[-1])[0], [1, 4], Ok(reply), &mut Capabilities::default(), &mut may_join);
+        assert_eq!(
+            (next, may_join),
+            (again.map_or(Next::Done(Ok(Reply::Int(1))), Next::Again), joins_on),
+            "{line}"
+        );
     }
-    assert_eq!(Replies::new(vec![]).take(place), (Ok(None), None));
-}
-
-#[test]
-fn retried_delete_shows_how_the_server_takes_scripts() {
-    let judge = |reason, found| {
-        let mut reply = Ok(Reply::Int(found));
-        (judge_retry(reason, &mut reply), reply)
-    };
-    assert_eq!(judge(RetryReason::NotRun, 1), (None, Ok(Reply::Int(1))));
-    assert_eq!(judge(RetryReason::Missed, 0), (None, Ok(Reply::Int(0))));
-    assert_eq!(judge(RetryReason::Missed, 1), (Some(ScriptSupport::Rejected), Ok(Reply::Int(1))));
-    assert_eq!(judge(RetryReason::Unknown, 1), (None, Ok(Reply::Int(1))));
-    // The script may have deleted it.
-    assert!(matches!(judge(RetryReason::Unknown, 0), (None, Err(Fault::Unknown(_)))));
-    let mut support = ScriptSupport::Loaded;
-    support.learn(ScriptSupport::Rejected);
-    support.learn(ScriptSupport::Loaded);
-    assert_eq!(support, ScriptSupport::Rejected);
 }

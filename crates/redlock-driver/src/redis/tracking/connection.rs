@@ -107,7 +107,7 @@ impl<R: Connect> TrackingConnection<R> {
             if state.generation != generation {
                 return None;
             }
-            state.back_off(now, cause).map(Phase::BackingOff)
+            state.back_off(now, cause, self.runtime.random_seed().unwrap_or(u64::MAX)).map(Phase::BackingOff)
         });
         if let Some(Phase::BackingOff(until)) = phase {
             let pause = until.saturating_since(now);

@@ -72,7 +72,7 @@ impl<C> State<C> {
     }
 
     /// When to connect again after a failure; `None` if the failure is known.
-    pub(super) fn back_off(&mut self, now: Instant, cause: &Cause) -> Option<Instant> {
+    pub(super) fn back_off(&mut self, now: Instant, cause: &Cause, random: u64) -> Option<Instant> {
         match self.phase {
             Phase::Connecting { .. } => {}
             Phase::Up { .. } if now.saturating_since(self.connected_at) < PROVEN => {}
@@ -86,7 +86,7 @@ impl<C> State<C> {
             CauseKind::Server => cause.detail().is_none_or(|error| error.starts_with("ERR")),
             _ => false,
         };
-        let pause = if refused { REFUSED } else { backoff::pause(self.failures) };
+        let pause = if refused { REFUSED } else { backoff::pause(self.failures, random) };
         Some(now.saturating_add(pause))
     }
 

@@ -4,15 +4,19 @@ use super::names::Imports;
 
 /// Each folder, and the folders that it may import from, with all that is in them. A file that is in none of these
 /// folders may import from everywhere, and no folder may import from it.
-const MAY_IMPORT: [(&str, &str); 13] = [
+const MAY_IMPORT: [(&str, &str); 14] = [
     ("drive", "contention node transport runtime"),
     ("contention", "node transport runtime"),
     ("node", "redis topology transport runtime"),
     ("topology", "redis/io redis/command transport runtime"),
     ("redis", "transport runtime"),
-    ("redis/managed", "redis/pipeline redis/tracking redis/connect redis/io redis/command transport runtime"),
+    (
+        "redis/managed",
+        "redis/machine redis/pipeline redis/tracking redis/connect redis/io redis/command transport runtime",
+    ),
     ("redis/tracking", "redis/connect redis/io redis/command transport runtime"),
-    ("redis/pipeline", "redis/io redis/command transport runtime"),
+    ("redis/machine", "redis/pipeline redis/connect redis/io redis/command transport"),
+    ("redis/pipeline", "redis/command transport"),
     ("redis/connect", "redis/io redis/command transport runtime"),
     ("redis/io", "redis/command transport runtime"),
     ("redis/command", "transport runtime"),

@@ -1,85 +1,50 @@
 //! Commands are written in batches and in order, and each gets a result, also when the connection breaks.
 
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::Mutex;
 
-use redis::Value;
-use redlock_core::{Cause, CauseKind, Command, CommandId, Fault, Instant, Reply};
+use redlock_core::{CommandId, Instant};
 
-use super::{CommandResult, ConnectionEvents, PipelinedConnection, start_driver};
-use crate::redis::io::Connect as _;
-use crate::redis::testing::{Dial, FakeConnection, FakeServer, delete, fenced, set};
+use super::*;
 use crate::runtime::lock;
-use crate::transport::{NodeCommand, ReplySink};
+use crate::transport::{ReplySink, RequestId, SendOptions};
 
 /// Keeps the replies to all commands, in their order.
 #[derive(Debug, Default)]
-struct Replies {
-    replies: Mutex<Vec<(u64, Result<Reply, Fault>)>>,
-    not_sent: Mutex<Vec<u64>>,
-}
+struct Replies(Mutex<Vec<(u64, Result<Reply, Fault>)>>);
 
 impl ReplySink for Replies {
     fn on_reply(self: Arc<Self>, _: Instant, id: CommandId, reply: Result<Reply, Fault>) -> usize {
-        lock(&self.replies).push((id.get(), reply));
+        lock(&self.0).push((id.get(), reply));
         1
-    }
-}
-
-impl ConnectionEvents<FakeConnection> for Replies {
-    fn on_result(
-        &self,
-        _: &PipelinedConnection<FakeConnection>,
-        _: &NodeCommand,
-        _: &dyn ReplySink,
-        _: &CommandResult,
-    ) {
-    }
-
-    fn send_again(self: Arc<Self>, command: NodeCommand, _: Arc<dyn ReplySink>) {
-        lock(&self.not_sent).push(command.id.get());
-    }
-
-    fn on_broken(self: Arc<Self>, _: &Arc<PipelinedConnection<FakeConnection>>, _: Cause) {
-        lock(&self.not_sent).push(0);
     }
 }
 
 struct Rig {
     server: FakeServer,
-    connection: Arc<PipelinedConnection<FakeConnection>>,
+    connection: Arc<ManagedConnection<FakeServer>>,
     sink: Arc<Replies>,
 }
 
 impl Rig {
+    /// Makes a node that is connected and has sent nothing.
     async fn new(dials: impl IntoIterator<Item = Dial>) -> Self {
-        let server = FakeServer::new(dials);
-        let connection = server.connect(&FakeServer::client()).await.unwrap();
-        let sink = Arc::new(Replies::default());
-        let events: Weak<Replies> = Arc::downgrade(&sink);
-        let clock = Arc::new(|| Instant::EPOCH);
-        let connection = Arc::new(PipelinedConnection::new(connection, 1, Arc::default(), clock, events));
-        start_driver(&server, &connection).unwrap();
-        Self { server, connection, sink }
+        let (server, connection) = rig(dials);
+        let rig = Self { server, connection, sink: Arc::default() };
+        rig.connection.cancel(rig.send(0, &set(0, 100)));
+        after(50).await;
+        rig
     }
 
-    /// Sends without letting other tasks run. Returns the number of the command.
-    fn send(&self, id: u64, command: &NodeCommand) -> u64 {
-        let command = NodeCommand::from(Command { id: CommandId::new(id), ..command.command.clone() });
-        let sink: Arc<Replies> = Arc::clone(&self.sink);
-        let command = self.connection.encode(command, sink, false);
-        let number = self.connection.enqueue(command).map_err(|refused| refused.2).unwrap();
-        self.connection.flush();
-        number
+    /// Sends without letting other tasks run.
+    fn send(&self, id: u64, request: &Request) -> RequestId {
+        let request = Request { id: CommandId::new(id), ..request.clone() };
+        self.connection
+            .send(Instant::EPOCH, request, Arc::<Replies>::clone(&self.sink), SendOptions::default())
+            .unwrap()
     }
 
     fn replies(&self) -> Vec<(u64, Result<Reply, Fault>)> {
-        std::mem::take(&mut *lock(&self.sink.replies))
-    }
-}
-
-async fn settle() {
-    for _ in 0..20 {
-        tokio::task::yield_now().await;
+        std::mem::take(&mut *lock(&self.sink.0))
     }
 }
 
@@ -87,7 +52,7 @@ fn parse(line: &str) -> Value {
     redis::parse_redis_value(line.as_bytes()).unwrap()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn lone_command_is_written_at_once() {
     let rig = Rig::new([]).await;
     rig.send(1, &set(1, 100));
@@ -99,7 +64,7 @@ async fn lone_command_is_written_at_once() {
     assert_eq!(rig.server.calls(0).len(), 2, "the next one is too");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn queued_commands_are_written_together_in_order() {
     let rig = Rig::new([]).await;
     for number in 1..=5 {
@@ -152,7 +117,7 @@ async fn answered(rig: &Rig, count: u8) {
     assert!(rig.replies().is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn callers_are_woken_a_few_at_a_time() {
     // In its own task, because a runtime polls the future of `block_on` less often than its tasks.
     tokio::spawn(wake_some_at_a_time()).await.unwrap();
@@ -176,12 +141,11 @@ async fn wake_some_at_a_time() {
             "both are written before the last callers are woken"
         );
     }
-    assert!(!rig.connection.is_idle());
 }
 
 #[test]
 fn stopped_driver_delivers_the_replies_that_it_has() {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    let runtime = paused();
     let rig = runtime.block_on(async {
         let rig = Rig::new([]).await;
         answered(&rig, 50).await;
@@ -198,7 +162,7 @@ fn stopped_driver_delivers_the_replies_that_it_has() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn rejected_command_of_a_batch_is_sent_again_by_itself() {
     let rig = Rig::new([]).await;
     rig.send(0, &fenced(9, 100));
@@ -223,10 +187,9 @@ async fn rejected_command_of_a_batch_is_sent_again_by_itself() {
     let replies = rig.replies();
     assert_eq!(replies.iter().map(|(id, _)| *id).collect::<Vec<_>>(), [1, 3, 4, 2]);
     assert_eq!((&replies[2].1, &replies[3].1), (&Ok(Reply::Int(0)), &Ok(Reply::Int(7))));
-    assert!(rig.connection.is_idle());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn cancelled_command_is_not_written() {
     let rig = Rig::new([]).await;
     let first = rig.send(1, &set(1, 100));
@@ -236,34 +199,30 @@ async fn cancelled_command_is_not_written() {
     rig.connection.cancel(second);
     settle().await;
     assert_eq!(rig.server.calls(0), ["SET 01", "SET 03"]);
-    assert!(!rig.connection.is_idle());
     rig.server.reply(0, 0, Ok(Value::Okay));
     rig.server.reply(0, 1, Ok(Value::Okay));
     settle().await;
     assert_eq!(rig.replies(), [(3, Ok(Reply::Ok))]);
-    assert!(rig.connection.is_idle());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn closing_tells_written_commands_from_unwritten_ones() {
     let rig = Rig::new([]).await;
     rig.send(1, &set(1, 100));
     rig.send(2, &set(2, 100));
     let cause = Cause::new(CauseKind::Closed);
-    rig.connection.close(&cause);
+    rig.connection.close();
     assert_eq!(
         rig.replies(),
         [(1, Err(Fault::Unknown(cause.clone()))), (2, Err(Fault::NotExecuted(cause.clone())))]
     );
     settle().await;
     assert_eq!(rig.server.calls(0), ["SET 01"]);
-    let (command, sink) = (set(3, 100), Arc::<Replies>::clone(&rig.sink));
-    let command = rig.connection.encode(command, sink, false);
-    let refused = rig.connection.enqueue(command).map_err(|refused| refused.2);
-    assert_eq!(refused, Err(Fault::NotExecuted(cause)));
+    rig.send(3, &set(3, 100));
+    assert_eq!(rig.replies(), [(3, Err(Fault::NotExecuted(cause)))]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn broken_connection_leaves_a_batch_unknown() {
     let rig = Rig::new([]).await;
     for number in 1..=3 {
@@ -279,17 +238,9 @@ async fn broken_connection_leaves_a_batch_unknown() {
     assert_eq!(replies.len(), 3);
 }
 
-#[tokio::test]
-async fn command_that_was_not_written_is_sent_again() {
-    let rig = Rig::new([Dial::BreakAfter(std::time::Duration::ZERO)]).await;
-    rig.send(4, &set(1, 100));
-    assert_eq!(*lock(&rig.sink.not_sent), [0, 4], "the connection breaks, then the command is sent again");
-    assert!(rig.replies().is_empty() && rig.connection.is_idle());
-}
-
 #[test]
 fn connection_is_closed_when_its_runtime_stops() {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    let runtime = paused();
     let rig = runtime.block_on(async {
         let rig = Rig::new([]).await;
         rig.send(1, &set(1, 100));
@@ -298,11 +249,10 @@ fn connection_is_closed_when_its_runtime_stops() {
     });
     drop(runtime);
     assert!(matches!(&*rig.replies(), [(1, Err(Fault::Unknown(_)))]));
-    assert_eq!(*lock(&rig.sink.not_sent), [0], "the node was notified");
-    assert!(rig.connection.close_reason().is_some());
+    assert_eq!(rig.server.dropped(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn dropped_connection_ends_its_driver() {
     let rig = Rig::new([]).await;
     settle().await;
@@ -310,10 +260,9 @@ async fn dropped_connection_ends_its_driver() {
     drop(connection);
     settle().await;
     assert_eq!(server.dropped(), 1);
-    let _: Instant = crate::Runtime::now(&server);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn delete_that_a_joined_script_has_missed_is_sent_by_itself() {
     let rig = Rig::new([]).await;
     rig.send(1, &delete(1, 100));
@@ -345,11 +294,10 @@ async fn delete_that_a_joined_script_has_missed_is_sent_by_itself() {
 }
 
 /// The earlier connections had no reply.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn after_a_failure_one_command_tests_the_server() {
     for replies_arrive in [true, false] {
-        let rig = Rig::new([]).await;
-        rig.connection.send_one_at_a_time();
+        let rig = Rig::new([Dial::Refuse]).await;
         for number in 1..=3 {
             rig.send(u64::from(number), &set(number, 100));
         }
@@ -361,9 +309,37 @@ async fn after_a_failure_one_command_tests_the_server() {
             settle().await;
             assert_eq!(rig.server.calls(0)[1..], ["SET 02", "SET 03", "EVAL 01"]);
         } else {
-            rig.connection.flush_all(&Cause::new(CauseKind::Unreachable));
-            assert_eq!(*lock(&rig.sink.not_sent), [2, 3]);
+            after(50).await;
+            let replies = rig.replies();
+            assert!(
+                replies.len() == 3 && replies.iter().all(|it| matches!(it.1, Err(Fault::NotExecuted(_))))
+            );
             assert_eq!(rig.server.calls(0)[1..], ["EVAL 01"], "a delete follows its acquire");
         }
     }
+}
+
+/// A stopped runtime accepts tasks and drops them at once.
+#[test]
+fn request_is_returned_where_no_runtime_runs() {
+    let (server, node) = rig([]);
+    let (stopped, sink) = (paused().handle().clone(), Arc::<Replies>::default());
+    for enters in [false, true] {
+        let _entered = enters.then(|| stopped.enter());
+        let returned =
+            node.send(Instant::EPOCH, set(1, 100), Arc::<Replies>::clone(&sink), SendOptions::default());
+        assert_eq!(returned, Err(set(1, 100).into()));
+    }
+    assert!(lock(&sink.0).is_empty() && server.dialled() == 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn deadline_shorter_than_a_round_trip_costs_no_connection() {
+    let rig = Rig::new([]).await;
+    let options = SendOptions { patience: Duration::from_millis(500), ..SendOptions::default() };
+    rig.connection.send(Instant::EPOCH, set(1, 55), rig.sink, options).unwrap();
+    after(449).await;
+    assert_eq!(rig.server.dialled(), 1);
+    after(1).await;
+    assert_eq!(rig.server.dialled(), 2);
 }

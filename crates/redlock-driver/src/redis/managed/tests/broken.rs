@@ -31,9 +31,9 @@ async fn delete_follows_its_acquire_on_a_retired_connection() {
     assert_eq!(server.calls(1), ["EVAL 01"]);
     let other = send(&node, &delete(2, 500)).await;
 
-    // The caller gets the reply of the current connection.
+    // The caller gets the reply of the current connection, where the other copy may have come first.
     server.reply(1, 0, Ok(Value::Int(0)));
-    assert_eq!(deleted.await.unwrap(), Ok(Reply::Int(0)));
+    assert_eq!(deleted.await.unwrap(), Err(Fault::Unknown(Cause::new(CauseKind::Timeout))));
     settle().await;
     assert_eq!((server.calls(0).len(), server.calls(1).len()), (2, 2));
     server.reply(1, 1, Ok(Value::Int(0)));
@@ -75,7 +75,10 @@ async fn delete_follows_its_acquire_when_the_node_is_down() {
     let (server, node) = rig([Dial::Accept, Dial::Refuse]);
     let _acquire = send(&node, &set(1, 100)).await;
     after(100).await;
-    assert_eq!(send(&node, &delete(1, 500)).await.await.unwrap(), down());
+    assert_eq!(
+        send(&node, &delete(1, 500)).await.await.unwrap(),
+        unknown(CauseKind::Unreachable, "connection refused")
+    );
     settle().await;
     assert_eq!(server.calls(0), ["SET 01", "EVAL 01"]);
 }
@@ -87,7 +90,7 @@ async fn retired_connection_is_dropped_when_the_key_must_have_expired() {
     after(110).await;
     let deleted = send(&node, &delete(1, 500)).await;
     server.reply(1, 0, Ok(Value::Int(0)));
-    deleted.await.unwrap().unwrap();
+    deleted.await.unwrap().unwrap_err();
     acquire.abort();
     after(1_000).await;
     assert_eq!(server.dropped(), 0);

@@ -86,7 +86,7 @@ async fn dial_has_a_timeout() {
     after(999).await;
     assert!(!sent.is_finished());
     assert_eq!(sent.await.unwrap(), not_executed(CauseKind::Unreachable, "no connection in time"));
-    assert_eq!(node.runtime.dialled(), 1);
+    assert_eq!(server.dialled(), 1);
     after(100).await;
     assert_eq!(server.dialled(), 2);
 }
@@ -120,5 +120,6 @@ async fn panicking_dial_is_a_failed_dial() {
     let (server, node) = rig([Dial::Panic]);
     let fault = send(&node, &set(1, 10_000)).await.await.unwrap();
     assert!(matches!(fault, Err(Fault::NotExecuted(_))), "{fault:?}");
+    after(50).await;
     served(&server, &node, 0).await;
 }

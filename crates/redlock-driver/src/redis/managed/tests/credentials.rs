@@ -95,7 +95,7 @@ async fn new_credentials_are_tried_soon() {
         // In short steps, because the next pause is random, and the server accepts any password then.
         after(10).await;
     }
-    let tried = node.runtime.now();
+    let tried = server.now();
     assert!(
         // They are random. Without growth they take half a second together.
         tried.since_epoch() > Duration::from_secs(1),

@@ -1,8 +1,11 @@
 //! Tests of `ManagedConnection` against a fake server, in paused time. This file has what they share.
 
+mod batches;
 mod broken;
 mod connecting;
 mod credentials;
+mod delayed_releases;
+mod doubt;
 mod idle;
 mod limits;
 mod moved_address;
@@ -11,7 +14,6 @@ mod replicas;
 mod resent_deletes;
 mod restart_guard;
 mod scripts;
-mod sinks;
 mod syntaxes;
 
 use std::io;
@@ -24,11 +26,11 @@ use redlock_core::{Cause, CauseKind, Fault, Reply, ServerError};
 use tokio::task::JoinHandle;
 
 use super::ManagedConnection;
-use super::state::MOST_RETIRED;
 use crate::redis::io::{MAX_UNANSWERED, MOST_UNANSWERED};
+use crate::redis::machine::MOST_RETIRED;
 use crate::redis::pipeline::LARGEST_BATCH;
 use crate::redis::testing::{Dial, FakeServer, delete, extend, fenced, set};
-use crate::transport::NodeCommand;
+use crate::transport::Request;
 
 pub(super) type Sent = JoinHandle<Result<Reply, Fault>>;
 
@@ -39,7 +41,7 @@ fn rig(dials: impl IntoIterator<Item = Dial>) -> (FakeServer, Arc<ManagedConnect
 }
 
 /// Sends a command in a task, and lets all tasks run as far as they can without time passing.
-pub(super) async fn send(node: &Arc<ManagedConnection<FakeServer>>, command: &NodeCommand) -> Sent {
+pub(super) async fn send(node: &Arc<ManagedConnection<FakeServer>>, command: &Request) -> Sent {
     let sent = tokio::spawn(node.send_and_wait(command));
     settle().await;
     sent

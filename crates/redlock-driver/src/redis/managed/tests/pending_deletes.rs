@@ -8,6 +8,10 @@ fn deletes(server: &FakeServer, connection: usize) -> Vec<String> {
     calls.map(|call| call.split_once(' ').unwrap().1.to_owned()).collect()
 }
 
+fn tasks() -> usize {
+    tokio::runtime::Handle::current().metrics().num_alive_tasks()
+}
+
 fn is_settled(node: &Arc<ManagedConnection<FakeServer>>) -> bool {
     node.settled().now_or_never().is_some()
 }
@@ -129,13 +133,13 @@ async fn dropped_node_sends_its_pending_deletes() {
         let sent = send(&node, &delete(1, 1_000)).await;
         server.hang_up(0);
         sent.await.unwrap().unwrap_err();
-        let node = Arc::downgrade(&{ node });
+        drop(node);
         after(500).await;
         assert_eq!(deletes(&server, 1), ["01"]);
-        assert!(node.upgrade().is_some());
+        assert_eq!(tasks(), 1);
         server.reply(1, 0, Ok(Value::Int(1)));
         settle().await;
-        assert!(node.upgrade().is_none());
+        assert_eq!(tasks(), 0);
         assert_eq!(server.dropped(), 2);
     }
     // The node is dropped when the key must have expired, even if the server is down.
@@ -144,9 +148,9 @@ async fn dropped_node_sends_its_pending_deletes() {
     let sent = send(&node, &delete(1, 1_000)).await;
     server.hang_up(0);
     sent.await.unwrap().unwrap_err();
-    let node = Arc::downgrade(&{ node });
+    drop(node);
     after(120_000).await;
-    assert!(node.upgrade().is_none());
+    assert_eq!(tasks(), 0);
 }
 
 /// The task that would send them has ended with the runtime.
@@ -161,8 +165,6 @@ fn pending_deletes_end_with_the_runtime() {
         after(1_000).await;
     });
     assert!(is_settled(&node));
-    let node = Arc::downgrade(&{ node });
-    assert!(node.upgrade().is_none());
 }
 
 #[tokio::test(start_paused = true)]

@@ -14,7 +14,8 @@ const GUARD: Duration = Duration::from_secs(30);
 
 fn rig(dials: impl IntoIterator<Item = Dial>) -> (FakeServer, Arc<ManagedConnection<FakeServer>>) {
     let server = FakeServer::new(dials);
-    let node = ManagedConnection::new(server.clone(), FakeServer::client(), Arc::from("node")).guarded(GUARD);
+    let node = ManagedConnection::new(server.clone(), FakeServer::client(), Arc::from("node"))
+        .with_own_connections(Some(GUARD));
     (server, node)
 }
 

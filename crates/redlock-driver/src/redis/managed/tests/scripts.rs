@@ -2,6 +2,7 @@
 
 use super::syntaxes::{OLD, done};
 use super::*;
+use crate::redis::testing::on_two_keys;
 
 /// Makes a node whose server has all scripts.
 async fn known() -> (FakeServer, Arc<ManagedConnection<FakeServer>>) {
@@ -51,24 +52,23 @@ async fn missing_acquire_script_is_not_sent_behind_its_delete() {
 /// delete.
 #[tokio::test(start_paused = true)]
 async fn acquire_is_sent_again_behind_a_repeated_delete() {
-    for acquire in [set(2, 1_000), fenced(2, 1_000)] {
+    let second_key = || Value::Array(vec![Value::Int(2)]);
+    for (acquire, taken) in [
+        (set(2, 1_000), Value::Nil),
+        (fenced(2, 1_000), Value::Int(0)),
+        (on_two_keys(&set(2, 1_000)), second_key()),
+        (on_two_keys(&fenced(2, 1_000)), second_key()),
+    ] {
         let (server, node) = known().await;
         let deleted = send(&node, &delete(1, 1_000)).await;
         let acquired = send(&node, &acquire).await;
-        let taken = || {
-            if matches!(acquire.intent, redlock_core::Intent::SetNxPx { .. }) {
-                Value::Nil
-            } else {
-                Value::Int(0)
-            }
-        };
         let verb = server.calls(0)[4].clone();
         server.reply(0, 3, Ok(error_reply("NOSCRIPT No matching script")));
-        server.reply(0, 4, Ok(taken()));
+        server.reply(0, 4, Ok(taken.clone()));
         settle().await;
         assert_eq!(server.calls(0)[3..], ["EVALSHA 01", &verb, "EVAL 01", &verb]);
         server.reply(0, 5, Ok(Value::Int(1)));
-        server.reply(0, 6, Ok(taken()));
+        server.reply(0, 6, Ok(taken));
         assert_eq!(deleted.await.unwrap(), Ok(Reply::Int(1)));
         // This reply counts: the key belongs to another owner.
         acquired.await.unwrap().unwrap();

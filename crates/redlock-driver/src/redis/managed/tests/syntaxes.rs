@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::redis::testing::token;
-use crate::transport::NodeCommand;
+use crate::transport::Request;
 
 /// The syntaxes that a server accepts.
 #[derive(Clone, Copy, Debug)]
@@ -50,7 +50,7 @@ async fn ask(
     (server, node): &(FakeServer, Arc<ManagedConnection<FakeServer>>),
     connection: usize,
     takes: Takes,
-    command: &NodeCommand,
+    command: &Request,
 ) -> (Result<Reply, Fault>, Vec<String>) {
     let before = server.calls(connection).len();
     let sent = send(node, command).await;
@@ -73,7 +73,7 @@ pub(super) async fn done(
     rig: &(FakeServer, Arc<ManagedConnection<FakeServer>>),
     connection: usize,
     takes: Takes,
-    command: &NodeCommand,
+    command: &Request,
 ) -> Vec<String> {
     let (reply, calls) = ask(rig, connection, takes, command).await;
     assert_eq!(reply, Ok(Reply::Int(1)), "{calls:?}");
@@ -317,7 +317,7 @@ async fn key_of_another_type_is_the_same_fault_in_every_syntax() {
             rig.0.reply(0, call, Ok(OLD.without_scripts().reply(&rig.0.words(0, call))));
             settle().await;
         }
-        let vote = redlock_core::interpret(&command.intent, sent.await.unwrap());
+        let vote = redlock_core::interpret(&command.to_command().0.intent, sent.await.unwrap());
         assert!(matches!(vote, redlock_core::Vote::Fault(Fault::Unknown(_))), "{line}: {vote:?}");
     }
 }
@@ -344,7 +344,7 @@ async fn extension_succeeds_only_with_the_reply_of_its_own_syntax() {
                 rig.0.reply(0, rig.0.calls(0).len() - 1, Ok(error_reply("ERR unknown command")));
                 settle().await;
             }
-            redlock_core::interpret(&extend(1, 0).intent, sent.await.unwrap())
+            redlock_core::interpret(&extend(1, 0).to_command().0.intent, sent.await.unwrap())
         };
         assert_eq!(served(yes).await, redlock_core::Vote::Yes(None));
         assert_eq!(served(no).await, redlock_core::Vote::No);
@@ -385,7 +385,9 @@ async fn connection_closed_at_a_syntax_leads_to_the_next_syntax() {
     assert_eq!(rig.0.calls(0)[1..], ["EVAL 01"]);
     rig.0.hang_up(0);
     settle().await;
-    // The same extension is sent again in the next syntax.
+    // It is not repeated: the first copy could still arrive, and shorten a later extension.
+    assert!(matches!(extended.await.unwrap(), Err(Fault::Unknown(_))));
+    let extended = send(&rig.1, &extend(1, 1_000_000)).await;
     assert_eq!(rig.0.calls(1), ["EVALSHA 01"]);
     rig.0.hang_up(1);
     settle().await;

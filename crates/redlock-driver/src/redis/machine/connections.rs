@@ -1,0 +1,276 @@
+//! Changes the phase of a node: opens, tests, retires and closes its connections.
+
+use std::mem;
+use std::time::Duration;
+
+use redlock_core::{Cause, CauseKind, ErrorClass, Fault, Instant, Reply};
+
+use super::node::{Dial, NodeMachine, Output, Phase, Reason};
+use crate::redis::connect::{CONNECT_TIMEOUT, Uptime};
+use crate::redis::pipeline::{Entry, Mode, Pipeline};
+use crate::transport::{Request, RequestId};
+
+/// Inputs.
+impl<S> NodeMachine<S> {
+    /// Takes a new connection. Returns its generation, or `None` if it is not needed any more.
+    pub(crate) fn on_dialled(&mut self, now: Instant, uptime: Option<Uptime>) -> Option<u64> {
+        if self.dial != Dial::Running {
+            return None;
+        }
+        self.dial = Dial::None;
+        self.leave(now, Reason::Replaced);
+        self.last_generation += 1;
+        let mode = if self.failures > 0 { Mode::Trial } else { Mode::Batches };
+        self.current = Some(Pipeline::new(self.last_generation, mem::take(&mut self.capabilities), mode));
+        self.replace_at = now.saturating_add(LIFETIME);
+        if let Some(uptime) = uptime {
+            self.on_uptime(now, self.last_generation, uptime);
+        }
+        self.resume(now);
+        Some(self.last_generation)
+    }
+
+    /// Takes the failure of a dial. A connection that works stays in use.
+    pub(crate) fn on_dial_failed(&mut self, now: Instant, cause: Cause) {
+        if self.dial != Dial::Running {
+            return;
+        }
+        self.dial = Dial::None;
+        match self.phase {
+            Phase::Up => {}
+            Phase::Testing { until, .. } if now < until => {
+                self.phase = Phase::Testing { until, dial_failure: Some(cause) };
+                self.wake_at(until);
+            }
+            _ => self.go_down(now, cause),
+        }
+    }
+
+    /// Takes what the server of a connection says about its last restart.
+    pub(crate) fn on_uptime(&mut self, now: Instant, generation: u64, uptime: Uptime) {
+        match (self.is_current(generation), &mut self.quarantine, uptime) {
+            (true, Some(quarantine), Uptime::Known(run_id, uptime)) => {
+                quarantine.observe(now, &run_id, uptime)
+            }
+            (true, Some(quarantine), Uptime::Unknown(reason)) => quarantine.observe_unknown(reason),
+            _ => {}
+        }
+    }
+
+    /// Notes that the sentinels name another primary than the server of this connection.
+    pub(crate) fn on_moved(&mut self, now: Instant, generation: u64) {
+        if self.is_current(generation) {
+            self.disconnect(now, Reason::Moved);
+        }
+    }
+
+    /// Ends the pause of a node that is down. With `forgive`, the pauses after it are short again.
+    pub(crate) fn dial_now(&mut self, now: Instant, forgive: bool) {
+        if self.is_down() && forgive {
+            self.failures = 1;
+        }
+        if self.is_down() && self.dial != Dial::Running {
+            self.dial_at(now, now);
+        }
+    }
+
+    /// Fails all requests, also later ones, and closes all connections.
+    pub(crate) fn close(&mut self, now: Instant) {
+        self.phase = Phase::Closed;
+        self.stop(now, &Cause::new(CauseKind::Closed));
+    }
+
+    /// Fails all requests and forgets all connections and outputs. A later request dials again.
+    pub(crate) fn stop(&mut self, now: Instant, cause: &Cause) {
+        if !self.is_closed() {
+            self.phase = Phase::Idle;
+        }
+        for connection in mem::take(&mut self.retired).into_iter().chain(self.current.take()) {
+            self.close_connection(now, connection, cause);
+        }
+        self.fail_waiting(now, |_| Some(Fault::NotExecuted(cause.clone())));
+        for (_, entry) in mem::take(&mut self.releases.waiting) {
+            self.give_up(entry, cause.clone());
+        }
+        (self.dial, self.timer) = (Dial::None, None);
+        self.outputs.clear();
+    }
+}
+
+impl<S> NodeMachine<S> {
+    /// Notes that a request needs a connection.
+    ///
+    /// A device on the way may have dropped an idle connection without closing it. So a probe is sent first. If its
+    /// reply takes long, another connection is opened, and the first of the two that works is used.
+    #[inline]
+    pub(super) fn on_use(&mut self, now: Instant, request: &Request, urgent: bool) {
+        match (&self.phase, &mut self.current) {
+            (Phase::Idle, _) => {
+                self.phase = Phase::Connecting;
+                self.dial_at(now, now);
+            }
+            (Phase::Up, Some(connection)) if now >= self.idle_at && !urgent && connection.is_idle() => {
+                connection.push(Entry::new(RequestId::default(), request.to_probe(), None));
+                self.phase =
+                    Phase::Testing { until: now.saturating_add(CONNECT_TIMEOUT), dial_failure: None };
+                if self.dial != Dial::Running {
+                    let lead = (request.deadline.saturating_since(now) / 4).min(LEAD);
+                    self.dial_at(now, now.saturating_add(lead));
+                }
+            }
+            (Phase::Up, _) => self.mark_used(now),
+            _ => {}
+        }
+    }
+
+    #[inline]
+    fn mark_used(&mut self, now: Instant) {
+        self.idle_at = self.idle_at.max(now.saturating_add(IDLE));
+        if now >= self.replace_at && self.dial == Dial::None {
+            self.replace_at = now.saturating_add(LIFETIME);
+            self.dial_at(now, now);
+        }
+    }
+
+    /// Uses the current connection, which is new or has passed its test: for the pending releases, and then for the
+    /// requests that wait.
+    pub(super) fn resume(&mut self, now: Instant) {
+        if mem::replace(&mut self.dial, Dial::None) == Dial::Running {
+            self.outputs.push_back(Output::CancelDial);
+        }
+        self.expire_waiting(now);
+        self.phase = Phase::Up;
+        self.mark_used(now);
+        for entry in &mut self.waiting {
+            // The wait is not held against the connection.
+            entry.timeout = Some(now.saturating_add(entry.patience));
+        }
+        self.send_pending_releases(now);
+    }
+
+    /// Dials if a reply on the current connection shows that the server is a replica or wants a login.
+    ///
+    /// The connection stays in use until the new one is open: its replies are right, and its server may yet be
+    /// promoted. If the server stays a replica, the pauses grow, and there are dials only while requests are sent.
+    #[inline]
+    pub(super) fn on_server_reply(&mut self, now: Instant, reply: &Reply) {
+        self.failures = 0;
+        match reply {
+            Reply::Error(error) if self.is_up() && self.dial == Dial::None => {
+                let class @ (ErrorClass::Replica | ErrorClass::NoLogin) = error.class() else { return };
+                let pause = self.pause(self.redials);
+                self.redials = self.redials.saturating_add(1);
+                self.outputs.push_back(Output::Redial { class, count: self.redials });
+                self.dial_at(now, now.saturating_add(pause));
+            }
+            // Only a primary replies like this. A replica can say that there is nothing to write.
+            Reply::Ok | Reply::Nil | Reply::Text(_) | Reply::Int(1..) => self.redials = 0,
+            _ => {}
+        }
+    }
+
+    pub(super) fn on_broken(&mut self, now: Instant, generation: u64, cause: Cause) {
+        match self.retired.iter().position(|connection| connection.generation == generation) {
+            Some(at) => {
+                let connection = self.retired.remove(at);
+                self.close_connection(now, connection, &cause);
+            }
+            None => self.disconnect(now, Reason::Broken(cause)),
+        }
+    }
+
+    /// Leaves the current connection. The next dial follows at once, and requests wait for it. If several connections
+    /// in a row had no reply, the node is down.
+    pub(super) fn disconnect(&mut self, now: Instant, reason: Reason) {
+        let has_failed =
+            self.is_up() && self.current.as_ref().is_some_and(|connection| !connection.has_replied);
+        let detail = match &reason {
+            Reason::Broken(cause) => cause.to_string(),
+            Reason::Moved => "the primary is changing".to_owned(),
+            Reason::Stalled | Reason::Replaced => "accepts connections but does not answer".to_owned(),
+        };
+        self.phase = Phase::Connecting;
+        self.leave(now, reason);
+        if has_failed && self.failures > 0 {
+            return self.go_down(now, Cause::with_detail(CauseKind::Unreachable, detail));
+        }
+        self.failures += u32::from(has_failed);
+        self.dial_at(now, now);
+    }
+
+    pub(super) fn go_down(&mut self, now: Instant, cause: Cause) {
+        let is_new = !self.is_down();
+        self.phase = Phase::Down(cause.clone());
+        self.leave(now, Reason::Replaced);
+        self.fail_waiting(now, |_| Some(Fault::NotExecuted(cause.clone())));
+        self.failures = self.failures.saturating_add(1);
+        let until = now.saturating_add(self.pause(self.failures));
+        self.outputs.push_back(Output::Down { cause, until, is_new });
+        self.dial_at(now, until);
+    }
+
+    /// Sets the time of the next dial, which takes the place of one in progress.
+    pub(super) fn dial_at(&mut self, now: Instant, at: Instant) {
+        if now >= at {
+            self.dial = Dial::Running;
+            return self.outputs.push_back(Output::Dial);
+        }
+        if mem::replace(&mut self.dial, Dial::At(at)) == Dial::Running {
+            self.outputs.push_back(Output::CancelDial);
+        }
+        self.wake_at(at);
+    }
+
+    /// Closes the current connection if it is broken, and otherwise keeps it for the replies that are missing.
+    fn leave(&mut self, now: Instant, reason: Reason) {
+        let Some(mut connection) = self.current.take() else { return };
+        self.capabilities = connection.capabilities.for_next_connection();
+        self.outputs.push_back(Output::Left(connection.generation, reason.clone()));
+        if let Reason::Broken(cause) = &reason {
+            return self.close_connection(now, connection, cause);
+        }
+        connection.retire();
+        let mut pending = mem::take(&mut self.releases.waiting);
+        for entry in self.waiting.iter_mut().chain(pending.iter_mut().map(|(_, entry)| entry)) {
+            self.releases.follow_acquire(&mut connection, entry);
+        }
+        self.releases.waiting = pending;
+        self.retired.push(connection);
+        self.close_finished();
+        if self.retired.len() > MOST_RETIRED {
+            let without_acquires =
+                self.retired.iter().position(|connection| connection.acquiring().is_empty());
+            let given_up = self.retired.remove(without_acquires.unwrap_or(0));
+            let cause = Cause::with_detail(CauseKind::Disconnected, "closed before its reply arrived");
+            self.close_connection(now, given_up, &cause);
+        }
+    }
+
+    /// Closes the retired connections on which no reply is missing.
+    pub(super) fn close_finished(&mut self) {
+        for connection in self.retired.extract_if(.., |connection| connection.is_idle()) {
+            self.outputs.push_back(Output::Close(connection.generation));
+        }
+    }
+
+    fn close_connection(&mut self, now: Instant, connection: Pipeline<S>, cause: &Cause) {
+        self.outputs.push_back(Output::Close(connection.generation));
+        for answer in connection.close(cause) {
+            self.finish(now, answer);
+        }
+    }
+}
+
+/// How many replaced connections are kept for missing replies.
+pub(crate) const MOST_RETIRED: usize = 4;
+
+/// Load balancers, firewalls and address translators drop connections that carry nothing: most after minutes, some
+/// after seconds.
+const IDLE: Duration = Duration::from_secs(1);
+
+/// How long the reply to a probe may take before another connection is opened. A round trip to most servers is shorter.
+const LEAD: Duration = Duration::from_millis(100);
+
+/// A connection in use is replaced after this time, because its address may lead to another server by then, and its
+/// credentials may expire.
+const LIFETIME: Duration = Duration::from_secs(30);

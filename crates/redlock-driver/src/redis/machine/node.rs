@@ -1,0 +1,228 @@
+//! The state of a node, and its outputs.
+
+use std::collections::VecDeque;
+use std::hash::BuildHasher as _;
+use std::mem;
+use std::time::Duration;
+
+use foldhash::quality::FixedState;
+use redlock_core::{Cause, ErrorClass, Instant, Quarantine};
+
+use super::releases::PendingReleases;
+use crate::redis::command::Capabilities;
+use crate::redis::connect::backoff;
+use crate::redis::pipeline::{Delivery, Entry, Mode, Pipeline};
+use crate::transport::RequestId;
+
+/// Owns all that a node knows of its connections and requests. `S` receives the reply to a request.
+///
+/// - It dials at the first request. Meanwhile requests wait, first in, first out, each up to its deadline. If the dial
+///   fails, the node is *down*: requests fail at once with the cause, and dials follow after growing, random pauses.
+/// - A request without a reply at its deadline makes its connection *retired*: another one is opened, and the old one
+///   is kept for the replies that are missing. After an I/O error a connection is closed. If a second connection in a
+///   row ends without any reply, the node is down.
+/// - A release also goes to each retired connection on which the acquire of its token is unanswered.
+/// - A release is sent again until its reply is final or its key must have expired. No other request is sent again
+///   while its earlier try may still be executed.
+/// - Each request that is not cancelled gets one reply at most, and gets it when the machine stops at the latest.
+/// - The numbers of unanswered requests, pending releases and retired connections are bounded.
+pub(crate) struct NodeMachine<S> {
+    pub(super) phase: Phase,
+    pub(super) dial: Dial,
+    /// The user keeps the one connection alive. It is never replaced, and requests have no timeouts.
+    pub(super) is_unmanaged: bool,
+    /// The connection that is in use or being tested.
+    pub(super) current: Option<Pipeline<S>>,
+    /// Replaced connections that have unanswered requests, the oldest first.
+    pub(super) retired: Vec<Pipeline<S>>,
+    /// Requests that are not written yet, in the order of their ids.
+    pub(super) waiting: VecDeque<Entry<S>>,
+    pub(super) releases: PendingReleases<S>,
+    /// What the next connection begins with.
+    pub(super) capabilities: Capabilities,
+    /// What is known of the last restart of the current server, if there is a restart guard.
+    pub(super) quarantine: Option<Quarantine>,
+    /// Failed dials, and connections without any reply, since the last reply.
+    pub(super) failures: u32,
+    /// Dials because of an error reply, since the last write.
+    pub(super) redials: u32,
+    /// From when the current connection needs a test.
+    pub(super) idle_at: Instant,
+    /// From when the current connection is to be replaced.
+    pub(super) replace_at: Instant,
+    /// Nothing is due before this.
+    pub(super) timer: Option<Instant>,
+    pub(super) last_generation: u64,
+    pub(super) last_id: RequestId,
+    pub(super) replies: VecDeque<Delivery<S>>,
+    pub(super) outputs: VecDeque<Output>,
+    random: u64,
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Phase {
+    /// No request has come yet, or the runtime has stopped.
+    Idle,
+    Connecting,
+    /// The connection was idle. It is used again if it replies before another one is open. If the dial has failed, it
+    /// has until `until`.
+    Testing {
+        until: Instant,
+        dial_failure: Option<Cause>,
+    },
+    Up,
+    Down(Cause),
+    Closed,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Dial {
+    None,
+    At(Instant),
+    Running,
+}
+
+/// What the task of the node has to do or to log.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Output {
+    /// Open a connection, in place of any dial in progress. Pass the result to `on_dialled` or `on_dial_failed`.
+    Dial,
+    CancelDial,
+    /// Drop the connection of this generation, and its calls.
+    Close(u64),
+    /// The connection of this generation is not in use any more.
+    Left(u64, Reason),
+    /// The node is down, and the next dial is due at `until`.
+    Down {
+        cause: Cause,
+        until: Instant,
+        is_new: bool,
+    },
+    /// After such an error another connection is opened, for the `count`-th time in a row.
+    Redial {
+        class: ErrorClass,
+        count: u32,
+    },
+}
+
+/// Why a connection is left.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Reason {
+    /// A request had no reply in time.
+    Stalled,
+    Broken(Cause),
+    /// The sentinels name another primary.
+    Moved,
+    /// A new connection is open, or this one has not passed its test.
+    Replaced,
+}
+
+impl<S> NodeMachine<S> {
+    /// Makes a machine that opens its own connections.
+    pub(crate) fn new(restart_guard: Option<Duration>) -> Self {
+        Self {
+            phase: Phase::Idle,
+            dial: Dial::None,
+            is_unmanaged: false,
+            current: None,
+            retired: Vec::new(),
+            waiting: VecDeque::new(),
+            releases: PendingReleases::new(),
+            capabilities: Capabilities::default(),
+            quarantine: restart_guard.map(Quarantine::new),
+            failures: 0,
+            redials: 0,
+            idle_at: Instant::EPOCH,
+            replace_at: Instant::EPOCH,
+            timer: None,
+            last_generation: 0,
+            last_id: RequestId::default(),
+            replies: VecDeque::new(),
+            outputs: VecDeque::new(),
+            random: 0,
+        }
+    }
+
+    /// Makes a machine for a user's connection. It never dials, and writes each request by itself.
+    pub(crate) fn unmanaged() -> Self {
+        let current = Some(Pipeline::new(0, Capabilities::of_several_servers(), Mode::Singly));
+        Self { phase: Phase::Up, is_unmanaged: true, current, ..Self::new(None) }
+    }
+
+    /// Sets the seed of the pauses.
+    pub(crate) const fn seed(&mut self, seed: u64) {
+        self.random = seed;
+    }
+
+    pub(crate) fn poll_output(&mut self) -> Option<Output> {
+        self.outputs.pop_front()
+    }
+
+    pub(crate) fn has_output(&self) -> bool {
+        !self.outputs.is_empty()
+    }
+
+    /// Moves the replies for callers to the end of `replies`.
+    pub(crate) fn take_replies(&mut self, replies: &mut VecDeque<Delivery<S>>) {
+        if self.replies.is_empty() {
+            return;
+        }
+        if replies.is_empty() {
+            mem::swap(&mut self.replies, replies)
+        } else {
+            replies.append(&mut self.replies)
+        }
+    }
+
+    /// Returns when to call [`handle_timeout`](Self::handle_timeout).
+    pub(crate) const fn next_timeout(&self) -> Option<Instant> {
+        self.timer
+    }
+
+    /// Counts the requests that wait, or are on the current connection.
+    pub(crate) fn unanswered(&self) -> usize {
+        self.waiting.len() + self.current.as_ref().map_or(0, Pipeline::len)
+    }
+
+    /// Whether a release is being sent again.
+    pub(crate) fn has_pending_releases(&self) -> bool {
+        let mut sent = self.current.iter().chain(&self.retired).flat_map(Pipeline::entries);
+        !self.releases.waiting.is_empty() || sent.any(|entry| entry.repeat.is_some())
+    }
+
+    pub(crate) const fn is_down(&self) -> bool {
+        matches!(self.phase, Phase::Down(_))
+    }
+
+    pub(crate) const fn is_closed(&self) -> bool {
+        matches!(self.phase, Phase::Closed)
+    }
+
+    pub(super) const fn is_up(&self) -> bool {
+        matches!(self.phase, Phase::Up)
+    }
+
+    pub(super) fn is_current(&self, generation: u64) -> bool {
+        self.current.as_ref().is_some_and(|connection| connection.generation == generation)
+    }
+
+    /// Returns the connection of this generation, and the requests that wait at the node.
+    #[inline]
+    pub(super) fn connection(&mut self, generation: u64) -> Option<(&mut Pipeline<S>, &VecDeque<Entry<S>>)> {
+        let mut all = self.current.iter_mut().chain(&mut self.retired);
+        Some((all.find(|connection| connection.generation == generation)?, &self.waiting))
+    }
+
+    pub(super) fn wake_at(&mut self, at: Instant) {
+        self.timer = Some(self.timer.map_or(at, |timer| timer.min(at)));
+    }
+
+    /// Returns a random pause after this many failures in a row. Without a failure there is none.
+    pub(super) fn pause(&mut self, failures: u32) -> Duration {
+        self.random = self.random.wrapping_add(1);
+        match failures {
+            0 => Duration::ZERO,
+            _ => backoff::pause(failures, FixedState::default().hash_one(self.random)),
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Decides whether a release has to be sent again, and for how long.
+//!
+//! A release whose connection breaks, or that has no reply, would leave its key until the key expires. It names the
+//! token of one attempt, so it can be executed twice without harm.
+//!
+//! That is not so for other requests whose execution is uncertain. A second acquire would report our own key as taken,
+//! or store a token that no lease counts on. Of two copies of an extension, one may arrive after the other's reply,
+//! and shorten what a later extension has granted.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+
+use redlock_core::{Instant, Reply, Token};
+
+use crate::redis::command::is_passing;
+use crate::redis::io::MOST_UNANSWERED;
+use crate::redis::pipeline::{Answer, Entry, Pipeline, Repeat};
+use crate::transport::{Request, Role};
+
+/// The releases of a node that are to be sent again.
+pub(super) struct PendingReleases<S> {
+    /// Each with the end of its pause.
+    pub(super) waiting: VecDeque<(Instant, Entry<S>)>,
+    /// The tokens whose acquire the node has certainly not executed. A lease sends its releases to every node, but
+    /// these leave nothing behind if they fail.
+    refused: BTreeSet<Token>,
+    longest_ttl: Duration,
+}
+
+impl<S> PendingReleases<S> {
+    pub(super) const fn new() -> Self {
+        Self { waiting: VecDeque::new(), refused: BTreeSet::new(), longest_ttl: Duration::ZERO }
+    }
+
+    /// Learns from a request how long a token can stay.
+    #[inline]
+    pub(super) fn on_request(&mut self, request: &Request) {
+        if let Some(ttl) = request.ttl.filter(|_| request.role != Role::Release) {
+            self.longest_ttl = self.longest_ttl.max(ttl.as_duration());
+        }
+        // A repair may store a token that was refused before.
+        if let Some(token) = request.token_of(Role::Acquire) {
+            self.refused.remove(&token);
+        }
+    }
+
+    /// Learns from the result of a try. Returns whether it is that of a release which has to be sent again.
+    #[inline]
+    pub(super) fn needs_repeat(&mut self, answer: &Answer<S>) -> bool {
+        let entry = answer.entry();
+        let Some(token) = entry.request.token else { return false };
+        if entry.request.role == Role::Acquire && answer.is_not_executed() {
+            if self.refused.len() >= MOST_UNANSWERED {
+                // Then some releases are sent again without need, which does no harm.
+                self.refused.clear();
+            }
+            self.refused.insert(token);
+        }
+        let may_be_left = match answer.reply() {
+            Ok(Reply::Error(error)) => is_passing(error),
+            reply => reply.is_err(),
+        };
+        entry.is_open_release() && !self.refused.remove(&token) && may_be_left
+    }
+
+    /// Returns the state with which the repetitions of a release begin.
+    pub(super) fn first_repeat(&self, release: &Request) -> Box<Repeat> {
+        // The clock of the server may be a little slower than ours.
+        let life = self.longest_ttl.saturating_add(self.longest_ttl / 32).saturating_add(MARGIN);
+        Box::new(Repeat { give_up_at: release.deadline.saturating_add(life), failures: 0 })
+    }
+
+    /// Queues a copy of a release on a retired connection, if the acquire of its token is unanswered there. The
+    /// connection is kept for as long as the key can exist.
+    pub(super) fn follow_acquire(&self, retired: &mut Pipeline<S>, release: &mut Entry<S>) {
+        if release.request.token_of(Role::Release).is_some_and(|token| retired.acquiring().contains(&token)) {
+            let mut copy = release.duplicate();
+            copy.timeout = Some(copy.repeat.insert(self.first_repeat(&release.request)).give_up_at);
+            retired.push(copy);
+        }
+    }
+}
+
+/// How much longer than its ttl a key can exist: a command may reach the server late, and the ttl counts from then.
+const MARGIN: Duration = Duration::from_secs(60);

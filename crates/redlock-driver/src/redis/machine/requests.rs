@@ -1,0 +1,187 @@
+//! Takes requests, writes them, and ends each with a reply or another try.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use redlock_core::{Cause, CauseKind, Fault, Instant};
+
+use super::node::{NodeMachine, Phase};
+use crate::redis::io::{MAX_UNANSWERED, MOST_UNANSWERED};
+use crate::redis::pipeline::{Answer, Batch, BatchId, CallResult, Entry};
+use crate::transport::{Request, RequestId, Role, SendOptions};
+
+impl<S> NodeMachine<S> {
+    /// Takes a request.
+    #[inline]
+    pub(crate) fn send(
+        &mut self,
+        now: Instant,
+        request: Request,
+        sink: S,
+        options: SendOptions,
+    ) -> RequestId {
+        self.last_id.0 += 1;
+        let mut entry = Entry::new(self.last_id, request, Some(sink));
+        match self.admit(now, &mut entry, options) {
+            Ok(()) => self.waiting.push_back(entry),
+            Err(cause) => self.finish(now, entry.answer(Err(Fault::NotExecuted(cause)))),
+        }
+        self.last_id
+    }
+
+    #[inline]
+    fn admit(&mut self, now: Instant, entry: &mut Entry<S>, options: SendOptions) -> Result<(), Cause> {
+        let is_release = entry.request.role == Role::Release;
+        let request = &mut entry.request;
+        self.releases.on_request(request);
+        if !self.is_unmanaged {
+            if now >= request.deadline {
+                if !is_release {
+                    return Err(Cause::new(CauseKind::Timeout));
+                }
+                request.deadline = now.saturating_add(RELEASE_PATIENCE);
+            }
+            entry.patience = request.deadline.saturating_since(now).max(options.patience);
+            entry.timeout = Some(now.saturating_add(entry.patience));
+            self.wake_at(request.deadline);
+            for connection in &mut self.retired {
+                self.releases.follow_acquire(connection, entry);
+            }
+            self.on_use(now, &entry.request, options.urgent);
+        }
+        // Releases have a higher limit, because they clean up after a server has stalled.
+        let limit = if is_release { MAX_UNANSWERED } else { MOST_UNANSWERED };
+        match &self.phase {
+            Phase::Down(cause) => Err(cause.clone()),
+            Phase::Closed => Err(Cause::new(CauseKind::Closed)),
+            _ if self.unanswered() >= limit => Err(Cause::new(CauseKind::Overloaded)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the sink of a request that its caller does not wait for any more. If the request was not written yet,
+    /// it never is.
+    pub(crate) fn cancel(&mut self, id: RequestId) -> Option<S> {
+        if let Ok(at) = self.waiting.binary_search_by_key(&id, |entry| entry.id) {
+            return self.waiting.remove(at)?.sink;
+        }
+        let sink =
+            self.current.iter_mut().chain(&mut self.retired).find_map(|connection| connection.cancel(id));
+        self.close_finished();
+        let mut repeated = self.releases.waiting.iter_mut().filter(|(_, entry)| entry.id == id);
+        sink.or_else(|| repeated.find_map(|(_, entry)| entry.sink.take()))
+    }
+
+    /// Whether there is a batch to write.
+    pub(crate) fn can_write(&self) -> bool {
+        self.current.as_ref().is_some_and(|connection| connection.can_write(self.writable()))
+            || self.retired.iter().any(|connection| connection.can_write(0))
+    }
+
+    /// Whether there is a batch that would gain nothing by waiting for more requests.
+    pub(crate) fn should_write_now(&self) -> bool {
+        self.current
+            .as_ref()
+            .is_some_and(|connection| connection.is_quiet() && connection.can_write(self.writable()))
+    }
+
+    fn writable(&self) -> usize {
+        if self.is_up() { self.waiting.len() } else { 0 }
+    }
+
+    /// Returns the next batch to write. A managed connection gets no other before [`on_written`](Self::on_written).
+    pub(crate) fn poll_write(&mut self, now: Instant) -> Option<Batch> {
+        let none = &mut VecDeque::new();
+        if let Some(batch) = self.retired.iter_mut().find_map(|connection| connection.write(now, none)) {
+            return Some(batch);
+        }
+        if !self.is_up() {
+            return self.current.as_mut()?.write(now, none);
+        }
+        // Checked here, where what is known of the last restart is about the server that gets the requests.
+        if let Some(quarantine) = self.quarantine.take() {
+            self.fail_waiting(now, |request| request.check(&quarantine, now).err());
+            self.quarantine = Some(quarantine);
+        }
+        self.current.as_mut()?.write(now, &mut self.waiting)
+    }
+
+    /// Notes that a batch has its place in the order of its connection. Returns false if that is closed.
+    pub(crate) fn on_written(&mut self, batch: BatchId) -> bool {
+        self.connection(batch.generation).map(|(connection, _)| connection.on_written()).is_some()
+    }
+
+    /// Takes the replies to a batch, or the error of its connection.
+    pub(crate) fn on_replies(&mut self, now: Instant, batch: BatchId, result: CallResult) {
+        let BatchId { generation, number } = batch;
+        let Some(mut replies) = self.connection(generation).and_then(|(it, _)| it.take_batch(number, result))
+        else {
+            return;
+        };
+        let is_watched = !self.is_unmanaged && self.is_current(generation);
+        while let Some(answer) =
+            self.connection(generation).and_then(|(it, waiting)| it.next_answer(&mut replies, waiting))
+        {
+            if is_watched && let Ok(reply) = answer.reply() {
+                self.on_server_reply(now, reply);
+            }
+            self.finish(now, answer);
+        }
+        match replies.broken {
+            Some(cause) if !self.is_unmanaged => self.on_broken(now, generation, cause),
+            None if is_watched && matches!(self.phase, Phase::Testing { .. }) => self.resume(now),
+            _ => self.close_finished(),
+        }
+    }
+
+    /// Notes that the call of a batch was dropped before its end.
+    pub(crate) fn on_aborted(&mut self, now: Instant, batch: BatchId) {
+        let Some((connection, _)) = self.connection(batch.generation) else { return };
+        for answer in connection.abort(batch.number, &Cause::new(CauseKind::Timeout)) {
+            self.finish(now, answer);
+        }
+    }
+
+    /// Fails the waiting requests for which `fault` returns one.
+    pub(super) fn fail_waiting(&mut self, now: Instant, fault: impl Fn(&Request) -> Option<Fault>) {
+        let mut at = 0;
+        while let Some(entry) = self.waiting.get(at) {
+            match fault(&entry.request).and_then(|fault| Some(self.waiting.remove(at)?.answer(Err(fault)))) {
+                Some(answer) => self.finish(now, answer),
+                None => at += 1,
+            }
+        }
+    }
+
+    /// Passes the result of a try to the caller, unless the request goes to the next connection.
+    #[inline]
+    pub(super) fn finish(&mut self, now: Instant, mut answer: Answer<S>) {
+        if self.may_move(&answer) {
+            let entry = answer.retry_elsewhere();
+            self.wake_at(entry.request.deadline);
+            return self.waiting.insert(self.waiting.partition_point(|other| other.id < entry.id), entry);
+        }
+        if self.releases.needs_repeat(&answer) && !matches!(self.phase, Phase::Idle | Phase::Closed) {
+            self.repeat_later(now, answer.copy(), answer.reply().is_ok());
+        }
+        if let Some(reply) = answer.finish() {
+            self.replies.push_back(reply);
+        }
+    }
+
+    /// Whether a request whose connection broke gets one more try while its caller waits: it was not written, or it
+    /// is a delayed release, whose second reply is as good as the first.
+    #[inline]
+    fn may_move(&self, answer: &Answer<S>) -> bool {
+        let (entry, Err(fault)) = (answer.entry(), answer.reply()) else { return false };
+        fault.cause().kind() == CauseKind::Disconnected
+            && entry.sink.is_some()
+            && entry.is_first_try()
+            && !matches!(self.phase, Phase::Idle | Phase::Down(_) | Phase::Closed)
+            && !self.is_unmanaged
+            && (matches!(fault, Fault::NotExecuted(_)) || entry.request.delayed().is_some())
+    }
+}
+
+/// How long the reply to a release may take that is sent after its deadline.
+pub(super) const RELEASE_PATIENCE: Duration = Duration::from_secs(1);

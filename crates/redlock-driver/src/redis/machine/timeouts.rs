@@ -1,0 +1,122 @@
+//! Does what is due at a time: deadlines of requests, repetitions of releases, and dials.
+
+use std::mem;
+use std::time::Duration;
+
+use redlock_core::{Cause, CauseKind, Fault, Instant};
+
+use super::node::{Dial, NodeMachine, Phase, Reason};
+use super::requests::RELEASE_PATIENCE;
+use crate::redis::io::{MAX_UNANSWERED, MOST_UNANSWERED};
+use crate::redis::pipeline::{Entry, Pipeline};
+
+impl<S> NodeMachine<S> {
+    /// Tells the machine the time. The call may come early or late. Afterwards the next timeout lies after `now`.
+    pub(crate) fn handle_timeout(&mut self, now: Instant) {
+        if self.timer.is_none_or(|timer| now < timer) {
+            return;
+        }
+        self.expire_written(now);
+        self.expire_waiting(now);
+        if let Phase::Testing { until, dial_failure: Some(cause) } = &self.phase
+            && now >= *until
+        {
+            self.go_down(now, cause.clone());
+        }
+        self.close_finished();
+        // Nearly all requests are answered long before their timeout. So no order of timeouts is kept for them.
+        let written = self.current.iter().chain(&self.retired).flat_map(Pipeline::entries);
+        let waiting = self.waiting.iter().map(|entry| entry.request.deadline);
+        self.timer = written.filter_map(|entry| entry.timeout).chain(waiting).min();
+        if let Phase::Testing { until, dial_failure: Some(_) } = self.phase {
+            self.wake_at(until);
+        }
+        if let Dial::At(at) = self.dial {
+            self.dial_at(now, at);
+        }
+        self.send_pending_releases(now);
+    }
+
+    /// Fails the requests that were not written by their deadline.
+    pub(super) fn expire_waiting(&mut self, now: Instant) {
+        let is_up = self.is_up();
+        let cause = || match is_up {
+            true => Cause::new(CauseKind::Timeout),
+            false => Cause::with_detail(CauseKind::Timeout, "still connecting"),
+        };
+        self.fail_waiting(now, |request| (now >= request.deadline).then(|| Fault::NotExecuted(cause())));
+    }
+
+    /// Repeats the releases that have no reply in time, and replaces the connection in use if it has stalled.
+    fn expire_written(&mut self, now: Instant) {
+        let (mut copies, mut is_stalled) = (Vec::new(), false);
+        let is_replaceable = self.is_up() && !self.is_unmanaged;
+        let current = self.current.iter_mut().map(|connection| (connection, is_replaceable));
+        for (connection, is_replaceable) in self.retired.iter_mut().map(|it| (it, false)).chain(current) {
+            for entry in connection.entries_mut() {
+                if entry.timeout.take_if(|timeout| now >= *timeout).is_some() {
+                    is_stalled |= is_replaceable;
+                    copies.extend(entry.is_open_release().then(|| entry.copy_after_timeout()));
+                }
+            }
+        }
+        for copy in copies {
+            self.repeat_later(now, copy, false);
+        }
+        if is_stalled {
+            self.disconnect(now, Reason::Stalled);
+        }
+    }
+
+    /// Queues the repetition of a release. The first two follow at once, and later ones after growing pauses,
+    /// because the release itself may make the server close the connection.
+    pub(super) fn repeat_later(&mut self, now: Instant, mut entry: Entry<S>, has_reply: bool) {
+        let repeat = entry.repeat.get_or_insert_with(|| self.releases.first_repeat(&entry.request));
+        let pause = self.pause(repeat.failures.saturating_sub(1));
+        let not_before = now.saturating_add(if has_reply { pause.min(RETRY) } else { pause });
+        repeat.failures = repeat.failures.saturating_add(1);
+        self.wake_at(if self.is_up() { not_before } else { repeat.give_up_at });
+        self.releases.waiting.push_back((not_before, entry));
+        // The key of the oldest is the nearest to its end.
+        if self.releases.waiting.len() > MOST_UNANSWERED
+            && let Some((_, oldest)) = self.releases.waiting.pop_front()
+        {
+            self.give_up(oldest, Cause::new(CauseKind::Overloaded));
+        }
+    }
+
+    /// Puts the pending releases that are due on the connection in use, and drops those whose keys must have expired.
+    pub(super) fn send_pending_releases(&mut self, now: Instant) {
+        for (not_before, mut entry) in mem::take(&mut self.releases.waiting) {
+            let give_up_at = entry.repeat.as_ref().map_or(now, |repeat| repeat.give_up_at);
+            if now >= give_up_at {
+                self.give_up(entry, Cause::new(CauseKind::Timeout));
+                continue;
+            }
+            let has_room = self.unanswered() < MAX_UNANSWERED;
+            let next = match (&self.phase, &mut self.current) {
+                (Phase::Up, _) if now < not_before => not_before,
+                (Phase::Up, Some(connection)) if has_room => {
+                    let timeout =
+                        if self.is_unmanaged { give_up_at } else { now.saturating_add(RELEASE_PATIENCE) };
+                    entry.timeout = Some(timeout);
+                    connection.push(entry);
+                    self.wake_at(timeout);
+                    continue;
+                }
+                (Phase::Up, _) => now.saturating_add(RETRY),
+                _ => give_up_at,
+            };
+            self.wake_at(next);
+            self.releases.waiting.push_back((not_before, entry));
+        }
+    }
+
+    /// Ends a pending release without another try.
+    pub(super) fn give_up(&mut self, entry: Entry<S>, cause: Cause) {
+        self.replies.extend(entry.answer(Err(Fault::NotExecuted(cause))).finish());
+    }
+}
+
+/// The longest pause before a release is sent again to a server that could not write.
+const RETRY: Duration = Duration::from_secs(1);

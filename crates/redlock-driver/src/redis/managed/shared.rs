@@ -1,0 +1,150 @@
+//! The machine of a node behind its mutex, shared by the callers and the task.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use redlock_core::Instant;
+
+use super::calls::Call;
+use crate::redis::connect::Endpoint;
+use crate::redis::io::{Connect, Connection as _};
+use crate::redis::machine::NodeMachine;
+use crate::redis::pipeline::{Batch, BatchId, CallResult, Delivery};
+use crate::redis::tracking::TrackingConnection;
+use crate::runtime::lock;
+use crate::transport::ReplySink;
+
+pub(super) struct Shared<R: Connect> {
+    pub(super) runtime: R,
+    pub(super) endpoint: Endpoint,
+    pub(super) name: Arc<str>,
+    pub(super) restart_guard: Option<Duration>,
+    pub(super) tracking: Arc<TrackingConnection<R>>,
+    state: Mutex<State<R::Connection>>,
+}
+
+/// Sockets are used, and replies delivered, outside of its lock.
+pub(super) struct State<C> {
+    pub(super) machine: NodeMachine<Sink>,
+    /// The node is dropped. Its task ends with the last pending release.
+    pub(super) is_dropped: bool,
+    /// `None` while there is no task.
+    pub(super) task: Option<TaskState<C>>,
+}
+
+/// What callers need of the task.
+pub(super) struct TaskState<C> {
+    /// The open connections, by their generations.
+    pub(super) connections: Vec<(u64, Arc<Open<C>>)>,
+    /// Calls that the task does not poll yet.
+    pub(super) new_calls: Vec<(BatchId, Call)>,
+    /// How often the task has taken the new calls.
+    pub(super) polls: u64,
+    /// The task may have been woken for the replies to a call that it did not have yet.
+    pub(super) has_missed_call: bool,
+    pub(super) wakes_at: Option<Instant>,
+    /// `None` while the task runs or is woken already.
+    pub(super) waker: Option<Waker>,
+}
+
+/// A connection, and the waker of the task that reads its replies.
+pub(super) struct Open<C>(pub(super) C, pub(super) Waker);
+
+pub(super) type Sink = Arc<dyn ReplySink>;
+pub(super) type Locked<'a, R> = MutexGuard<'a, State<<R as Connect>::Connection>>;
+
+impl<R: Connect> Shared<R> {
+    pub(super) fn new(
+        runtime: R,
+        endpoint: Endpoint,
+        name: Arc<str>,
+        restart_guard: Option<Duration>,
+    ) -> Self {
+        let tracking =
+            Arc::new(TrackingConnection::new(runtime.clone(), endpoint.clone(), Arc::clone(&name)));
+        let state =
+            Mutex::new(State { machine: NodeMachine::new(restart_guard), is_dropped: false, task: None });
+        Self { runtime, endpoint, name, restart_guard, tracking, state }
+    }
+
+    pub(super) fn lock(&self) -> Locked<'_, R> {
+        lock(&self.state)
+    }
+
+    /// Passes an input to the machine, with the time.
+    pub(super) fn input<T>(&self, input: impl FnOnce(&mut NodeMachine<Sink>, Instant) -> T) -> T {
+        let (now, mut state) = (self.runtime.now(), self.lock());
+        let output = input(&mut state.machine, now);
+        Self::unlock(state, now);
+        output
+    }
+
+    /// Wakes the task if it has something to do, and delivers the replies of the machine.
+    #[inline]
+    pub(super) fn unlock(mut state: Locked<'_, R>, now: Instant) {
+        let mut replies = VecDeque::new();
+        state.machine.take_replies(&mut replies);
+        let is_asleep = state.task.as_ref().is_some_and(|task| task.waker.is_some());
+        let wakes = is_asleep && (state.is_dropped || state.needs_task());
+        let waker = state.task.as_mut().filter(|_| wakes).and_then(|task| task.waker.take());
+        drop(state);
+        if let Some(waker) = waker {
+            waker.wake();
+        }
+        for reply in replies {
+            deliver(now, reply);
+        }
+    }
+
+    /// Writes the next batch on this thread. The first poll of a call gives the commands their place in the order of
+    /// the connection.
+    pub(super) fn write<'a>(&'a self, mut state: Locked<'a, R>, now: Instant) -> Locked<'a, R> {
+        let Some(Batch { id, commands }) = state.machine.poll_write(now) else { return state };
+        let Some(task) = &state.task else { return state };
+        let Some((_, open)) = task.connections.iter().find(|open| open.0 == id.generation) else {
+            return state;
+        };
+        let (open, polls) = (Arc::clone(open), task.polls);
+        drop(state);
+        let mut call: Call = Box::pin(open.0.call_all(commands));
+        let polled = call.as_mut().poll(&mut Context::from_waker(&open.1));
+        drop(open);
+        let mut state = self.lock();
+        match (polled, state.machine.on_written(id), &mut state.task) {
+            (Poll::Pending, true, Some(task)) => {
+                task.new_calls.push((id, call));
+                task.has_missed_call |= task.polls != polls;
+                return state;
+            }
+            (Poll::Ready(values), ..) => {
+                state.machine.on_replies(now, id, CallResult { values, at_once: true })
+            }
+            (Poll::Pending, ..) => {}
+        }
+        // In this order, because dropping a call may run foreign code.
+        drop((state, call));
+        self.lock()
+    }
+}
+
+impl<C> State<C> {
+    /// Whether there is work that neither a socket nor the timer wakes the task for.
+    pub(super) fn needs_task(&self) -> bool {
+        let (machine, Some(task)) = (&self.machine, &self.task) else { return false };
+        let is_earlier = machine.next_timeout().is_some_and(|next| task.wakes_at.is_none_or(|at| next < at));
+        machine.can_write()
+            || machine.has_output()
+            || machine.is_closed()
+            || task.has_missed_call
+            || is_earlier
+    }
+}
+
+/// Passes a reply to its caller. Returns the same as [`ReplySink::on_reply`].
+#[inline]
+pub(super) fn deliver(now: Instant, reply: Delivery<Sink>) -> usize {
+    let (sink, id, reply) = reply.into_parts();
+    sink.on_reply(now, id, reply)
+}

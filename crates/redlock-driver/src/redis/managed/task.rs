@@ -1,0 +1,267 @@
+//! The task of a node: reads replies, writes the requests that have queued up, and carries out the machine's outputs.
+
+use std::collections::VecDeque;
+use std::mem;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use futures_util::future::BoxFuture;
+use redlock_core::{Cause, CauseKind, ErrorClass};
+use tracing::{debug, warn};
+
+use super::calls::{Call, next_ended};
+use super::queries::{self, Dialled};
+use super::shared::{Locked, Open, Shared, Sink, TaskState, deliver};
+use super::wake_budget::WakeBudget;
+use crate::redis::connect::Uptime;
+use crate::redis::io::Connect;
+use crate::redis::machine::{NodeMachine, Output, Reason};
+use crate::redis::pipeline::{BatchId, CallResult, Delivery};
+use crate::runtime::fork;
+
+/// Starts the task. If there is no runtime here, the state has no task afterwards.
+pub(super) fn start<'a, R: Connect>(shared: &'a Arc<Shared<R>>, mut state: Locked<'a, R>) -> Locked<'a, R> {
+    let (connections, new_calls) = (Vec::new(), Vec::new());
+    state.task = Some(TaskState {
+        connections,
+        new_calls,
+        polls: 0,
+        has_missed_call: false,
+        wakes_at: None,
+        waker: None,
+    });
+    state.machine.seed(shared.runtime.random_seed().unwrap_or_default());
+    drop(state);
+    let task = NodeTask {
+        shared: Arc::clone(shared),
+        calls: Vec::new(),
+        replies: VecDeque::new(),
+        dial: None,
+        watch: None,
+        timer: None,
+        has_yielded: false,
+    };
+    if let Err(error) = fork::spawn(&shared.runtime, task) {
+        warn!(node = %shared.name, %error, "not connecting");
+    }
+    shared.lock()
+}
+
+/// Returns the cause for requests that no runtime serves.
+pub(super) fn no_runtime() -> Cause {
+    Cause::with_detail(CauseKind::Unreachable, "no async runtime is running, or it has stopped")
+}
+
+struct NodeTask<R: Connect> {
+    shared: Arc<Shared<R>>,
+    calls: Vec<(BatchId, Call)>,
+    /// Replies that are not delivered yet.
+    replies: VecDeque<Delivery<Sink>>,
+    dial: Option<BoxFuture<'static, Result<Dialled<R::Connection>, Cause>>>,
+    /// Watches the server of the connection in use, or the credentials of a node that is down.
+    watch: Option<BoxFuture<'static, ()>>,
+    timer: Option<BoxFuture<'static, ()>>,
+    has_yielded: bool,
+}
+
+impl<R: Connect> Future for NodeTask<R> {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        let this = self.get_mut();
+        let shared = Arc::clone(&this.shared);
+        let mut state = shared.lock();
+        let Some(task) = &mut state.task else { return Poll::Ready(()) };
+        this.calls.append(&mut task.new_calls);
+        (task.polls, task.has_missed_call) = (task.polls + 1, false);
+        let waker = task.waker.take().filter(|waker| waker.will_wake(cx.waker()));
+        let budget = WakeBudget::new(state.machine.unanswered() + this.replies.len());
+        drop(state);
+
+        // Replies come before timeouts: after a pause of the process, both are there.
+        this.read(cx, budget);
+        let mut state = this.poll_machine(&shared, cx);
+        if state.machine.is_closed() || (state.is_dropped && !state.machine.has_pending_releases()) {
+            return Poll::Ready(());
+        }
+        // Other tasks run before a batch is written: they may have more to send. While replies are left, the callers
+        // that were woken have run already.
+        let can_write = state.machine.can_write();
+        if can_write && (this.has_yielded || !this.replies.is_empty()) {
+            state = shared.write(state, shared.runtime.now());
+        }
+        this.has_yielded = can_write && state.machine.can_write();
+        state.machine.take_replies(&mut this.replies);
+        if state.needs_task() || !this.replies.is_empty() {
+            drop(state);
+            cx.waker().wake_by_ref();
+        } else if let Some(task) = &mut state.task {
+            task.waker = Some(waker.unwrap_or_else(|| cx.waker().clone()));
+        }
+        Poll::Pending
+    }
+}
+
+impl<R: Connect> NodeTask<R> {
+    /// Reads replies and delivers them, until enough callers were woken.
+    fn read(&mut self, cx: &mut Context<'_>, mut budget: WakeBudget) {
+        loop {
+            let ended = if self.replies.is_empty() { next_ended(&mut self.calls, cx) } else { None };
+            if ended.is_none() && self.replies.is_empty() {
+                return;
+            }
+            let now = self.shared.runtime.now();
+            if let Some((batch, values)) = ended {
+                let machine = &mut self.shared.lock().machine;
+                machine.on_replies(now, batch, CallResult { values, at_once: false });
+                machine.take_replies(&mut self.replies);
+            }
+            while !budget.is_spent()
+                && let Some(reply) = self.replies.pop_front()
+            {
+                budget.on_reply(deliver(now, reply));
+            }
+            if !self.replies.is_empty() {
+                return;
+            }
+        }
+    }
+
+    /// Passes the time and the result of the dial to the machine, and carries out its outputs until there is none.
+    fn poll_machine<'a>(&mut self, shared: &'a Shared<R>, cx: &mut Context<'_>) -> Locked<'a, R> {
+        loop {
+            if let Some(dialled) = poll_some(&mut self.dial, cx) {
+                self.on_dialled(dialled, cx);
+            }
+            poll_some(&mut self.watch, cx);
+            if poll_some(&mut self.timer, cx).is_some() {
+                shared.input(NodeMachine::handle_timeout);
+            }
+            let mut state = shared.lock();
+            if state.machine.has_output() {
+                drop(state);
+                self.carry_out_all();
+                continue;
+            }
+            let next = state.machine.next_timeout();
+            let Some(task) = &mut state.task else { return state };
+            task.wakes_at = task.wakes_at.filter(|_| self.timer.is_some());
+            let Some(next) = next.filter(|next| task.wakes_at.is_none_or(|at| *next < at)) else {
+                return state;
+            };
+            task.wakes_at = Some(next);
+            drop(state);
+            self.timer = Some(Box::pin(shared.runtime.sleep_until(next)));
+        }
+    }
+
+    fn on_dialled(&mut self, dialled: Result<Dialled<R::Connection>, Cause>, cx: &Context<'_>) {
+        let shared = Arc::clone(&self.shared);
+        let node = &shared.name;
+        let Dialled { connection, primary, uptime } = match dialled {
+            Ok(dialled) => dialled,
+            Err(cause) => {
+                debug!(%node, %cause, "could not connect");
+                return shared.input(|machine, now| machine.on_dial_failed(now, cause));
+            }
+        };
+        let asks_uptime = matches!(uptime, Some(Uptime::Unknown(_)));
+        if let Some(Uptime::Unknown(reason)) = &uptime {
+            warn!(%node, %reason, "does not say how long it has been running, so it does not vote");
+        }
+        let open = Arc::new(Open(connection, cx.waker().clone()));
+        let (now, mut state) = (shared.runtime.now(), shared.lock());
+        let (Some(generation), Some(task)) = (state.machine.on_dialled(now, uptime), &mut state.task) else {
+            return;
+        };
+        task.connections.push((generation, Arc::clone(&open)));
+        Shared::<R>::unlock(state, now);
+        debug!(%node, generation, "connected");
+        // They end the watch of the connection before.
+        self.carry_out_all();
+        let uptime_from = asks_uptime.then(|| open.0.clone());
+        self.watch = Some(Box::pin(queries::watch_server(shared, generation, primary, uptime_from)));
+    }
+
+    fn carry_out_all(&mut self) {
+        loop {
+            let Some(output) = self.shared.lock().machine.poll_output() else { return };
+            log(&self.shared.name, &output);
+            match output {
+                Output::Dial => self.dial = Some(Box::pin(queries::dial(Arc::clone(&self.shared)))),
+                Output::CancelDial => self.dial = None,
+                Output::Close(generation) => self.close(generation),
+                Output::Left(..) => {
+                    // The next server may be another one.
+                    self.watch = None;
+                    self.shared.tracking.disconnect();
+                }
+                Output::Down { until, .. } => {
+                    self.watch = Some(Box::pin(queries::watch_credentials(Arc::clone(&self.shared), until)));
+                }
+                Output::Redial { .. } => {}
+            }
+        }
+    }
+
+    fn close(&mut self, generation: u64) {
+        let _closed = self.shared.lock().task.as_mut().and_then(|task| {
+            self.calls.append(&mut task.new_calls);
+            task.connections.extract_if(.., |open| open.0 == generation).next()
+        });
+        self.calls.retain(|(batch, _)| batch.generation != generation);
+    }
+}
+
+impl<R: Connect> Drop for NodeTask<R> {
+    /// Resets the node, also if the runtime has stopped or has never run the task. A later request starts a new task.
+    fn drop(&mut self) {
+        let now = self.shared.runtime.now();
+        let mut state = self.shared.lock();
+        let task = state.task.take();
+        state.machine.stop(now, &no_runtime());
+        state.machine.take_replies(&mut self.replies);
+        drop((state, task));
+        for reply in mem::take(&mut self.replies) {
+            deliver(now, reply);
+        }
+    }
+}
+
+/// Polls a future if there is one, and drops it when it has ended.
+#[inline]
+fn poll_some<T>(future: &mut Option<BoxFuture<'static, T>>, cx: &mut Context<'_>) -> Option<T> {
+    let Poll::Ready(output) = future.as_mut()?.as_mut().poll(cx) else { return None };
+    *future = None;
+    Some(output)
+}
+
+fn log(node: &str, output: &Output) {
+    match output {
+        Output::Left(generation, Reason::Broken(cause)) => {
+            debug!(%node, generation, %cause, "connection lost")
+        }
+        Output::Left(generation, Reason::Stalled) => {
+            warn!(%node, generation, "no reply in time, connection replaced")
+        }
+        Output::Left(generation, Reason::Moved) => {
+            warn!(%node, generation, "the sentinels name another primary")
+        }
+        Output::Left(generation, Reason::Replaced) => {
+            debug!(%node, generation, "connection replaced by a new one")
+        }
+        Output::Down { cause, is_new: true, .. } => warn!(%node, %cause, "node is down"),
+        Output::Down { cause, .. } => debug!(%node, %cause, "node is still down"),
+        Output::Redial { class: ErrorClass::Replica, count: 1 } => {
+            warn!(%node, "the server is a replica: connecting again, because the address may lead to the primary by now");
+        }
+        Output::Redial { count: 1, .. } => {
+            warn!(%node, "the server wants a login: connecting again, because the old one may have expired");
+        }
+        Output::Redial { count, .. } => {
+            debug!(%node, reconnects = count, "the server still refuses: connecting again")
+        }
+        Output::Dial | Output::CancelDial | Output::Close(_) => {}
+    }
+}

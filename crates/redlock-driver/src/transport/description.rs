@@ -1,0 +1,97 @@
+//! Describes each kind of request to a Redis server. A new script needs a line here, and one in `request.rs`.
+
+use std::ptr;
+use std::sync::OnceLock;
+
+use redlock_core::{Reply, script};
+
+/// A script, the ways to send it, and its reply if a key is taken.
+#[derive(Debug)]
+pub(crate) struct Description {
+    pub(crate) script: &'static str,
+    /// In the order in which they are tried on an unknown server.
+    pub(crate) syntaxes: &'static [Syntax],
+    /// Whether a reply says that a key of an acquire is taken.
+    pub(crate) is_taken: fn(&Reply) -> bool,
+    digest: OnceLock<String>,
+}
+
+/// A way to write a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub(crate) enum Syntax {
+    /// `SET key token NX PX ttl`.
+    SetNx = 1,
+    /// The script with its text, which the server keeps.
+    Eval = 1 << 1,
+    /// The script by its digest, for a server that has the text.
+    EvalSha = 1 << 2,
+    /// `DELIFEQ key token`: Valkey 9.0 and later.
+    DelIfEq = 1 << 3,
+    /// `DELEX key IFEQ token`: Redis 8.4 and later.
+    DelEx = 1 << 4,
+    /// `SET key value IFEQ token PX ttl`. Without `GET`, because then the reply would not tell whether the key was set.
+    SetIfEq = 1 << 5,
+}
+
+impl Description {
+    /// Describes a script for which no server has a command.
+    pub(crate) const fn new(script: &'static str) -> Self {
+        Self::with(script, SCRIPT)
+    }
+
+    const fn with(script: &'static str, syntaxes: &'static [Syntax]) -> Self {
+        Self::acquire(script, syntaxes, |_| false)
+    }
+
+    const fn acquire(
+        script: &'static str,
+        syntaxes: &'static [Syntax],
+        is_taken: fn(&Reply) -> bool,
+    ) -> Self {
+        Self { script, syntaxes, is_taken, digest: OnceLock::new() }
+    }
+
+    /// Returns the SHA-1 digest by which a server finds the script.
+    pub(crate) fn digest(&self) -> &str {
+        self.digest.get_or_init(|| redis::Script::new(self.script).get_hash().to_owned())
+    }
+}
+
+/// Each description is a static of its own.
+impl PartialEq for Description {
+    fn eq(&self, other: &Self) -> bool {
+        ptr::eq(self, other)
+    }
+}
+
+pub(crate) static SET: Description = Description::acquire(script::SET_NX_PX, &[Syntax::SetNx], is_nil);
+pub(super) static SET_ALL: Description = Description::acquire(script::SET_ALL_NX_PX, TEXT, names_key);
+pub(super) static FENCED: Description = Description::acquire(script::FENCED_ACQUIRE, SCRIPT, is_zero);
+pub(super) static FENCED_WITH_PROPOSAL: Description =
+    Description::acquire(script::FENCED_ACQUIRE_WITH_PROPOSAL, SCRIPT, is_zero);
+pub(super) static FENCED_ALL: Description = Description::acquire(script::FENCED_ACQUIRE_ALL, TEXT, names_key);
+pub(super) static EXTEND: Description = Description::with(script::COMPARE_AND_PEXPIRE, SCRIPT_OR_SET);
+pub(super) static EXTEND_ALL: Description = Description::with(script::COMPARE_AND_PEXPIRE_ALL, TEXT);
+pub(crate) static DELETE: Description = Description::with(script::COMPARE_AND_DELETE, SCRIPT_OR_DELETE);
+pub(super) static DELETE_ALL: Description = Description::with(script::COMPARE_AND_DELETE_ALL, TEXT);
+pub(super) static DELAYED_RELEASE: Description = Description::with(script::DELAYED_RELEASE, SCRIPT_OR_SET);
+pub(super) static DELAYED_RELEASE_ALL: Description = Description::with(script::DELAYED_RELEASE, TEXT);
+pub(super) static NOTHING: Description = Description::with("return 0", TEXT);
+
+const TEXT: &[Syntax] = &[Syntax::Eval];
+const SCRIPT: &[Syntax] = &[Syntax::Eval, Syntax::EvalSha];
+const SCRIPT_OR_SET: &[Syntax] = &[Syntax::Eval, Syntax::EvalSha, Syntax::SetIfEq];
+const SCRIPT_OR_DELETE: &[Syntax] = &[Syntax::Eval, Syntax::EvalSha, Syntax::DelIfEq, Syntax::DelEx];
+
+const fn is_nil(reply: &Reply) -> bool {
+    matches!(reply, Reply::Nil)
+}
+
+const fn is_zero(reply: &Reply) -> bool {
+    matches!(reply, Reply::Int(0))
+}
+
+fn names_key(reply: &Reply) -> bool {
+    reply.taken_key().is_some()
+}

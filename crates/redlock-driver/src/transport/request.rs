@@ -1,0 +1,162 @@
+//! The one type in which leases and queues ask a node for something.
+
+use std::slice;
+use std::sync::Arc;
+
+use redlock_core::{
+    Command, CommandExtras, CommandId, DelayedRelease, Fault, Instant, Intent, NodeId, Quarantine, Token, Ttl,
+};
+
+use super::description::{self, Description};
+
+/// A request to one node. Connections handle it by its [`Role`], and encode it by its [`Description`].
+///
+/// Its script gets the keys and then the fencing counter as `KEYS`. `ARGV` are the token, the ttl, the proposal, the
+/// replacement and the arguments, as far as the request has them.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Request {
+    pub(crate) id: CommandId,
+    pub(crate) node: NodeId,
+    pub(crate) deadline: Instant,
+    pub(crate) role: Role,
+    pub(crate) description: &'static Description,
+    /// The first of the keys.
+    pub(crate) key: Arc<str>,
+    pub(crate) token: Option<Token>,
+    pub(crate) ttl: Option<Ttl>,
+    pub(crate) details: Option<Arc<Details>>,
+}
+
+/// The parts of a request that a plain lease does not have.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Details {
+    pub(crate) fence: Option<Arc<str>>,
+    pub(crate) extras: CommandExtras,
+    pub(crate) delayed: Option<DelayedRelease>,
+    /// Set if the script is that of another crate.
+    pub(crate) arguments: Option<Vec<Vec<u8>>>,
+}
+
+/// What a request does with its token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// Stores it. The release of the token must not come first.
+    Acquire,
+    /// Changes how long it stays. Replies 1, or 0 if the token is not there.
+    Extend,
+    /// Removes it for good, and so can be executed twice without harm. Replies as `Extend` does.
+    Release,
+    Other,
+}
+
+impl Request {
+    /// Makes the request for a command of a lease.
+    #[inline]
+    pub(crate) fn new(command: Command, mut extras: CommandExtras, delayed: Option<DelayedRelease>) -> Self {
+        use description::*;
+        let Command { id, node, deadline, key, intent } = command;
+        let (token, is_several) = (Some(intent.token()), extras.resources.is_some());
+        let proposal = extras.proposal.take();
+        let (role, [one, several], ttl, fence) = match intent {
+            Intent::SetNxPx { ttl, .. } => (Role::Acquire, [&SET, &SET_ALL], Some(ttl), None),
+            Intent::FencedAcquire { fence, ttl, .. } => {
+                extras.proposal = proposal.or_else(|| is_several.then_some(0));
+                let one = if proposal.is_some() { &FENCED_WITH_PROPOSAL } else { &FENCED };
+                (Role::Acquire, [one, &FENCED_ALL], Some(ttl), Some(fence))
+            }
+            Intent::CompareAndPexpire { ttl, .. } if delayed.is_some() => {
+                (Role::Release, [&DELAYED_RELEASE, &DELAYED_RELEASE_ALL], Some(ttl), None)
+            }
+            Intent::CompareAndPexpire { ttl, .. } => (Role::Extend, [&EXTEND, &EXTEND_ALL], Some(ttl), None),
+            Intent::CompareAndDelete { .. } => (Role::Release, [&DELETE, &DELETE_ALL], None, None),
+        };
+        let details = (is_several || fence.is_some() || delayed.is_some())
+            .then(|| Arc::new(Details { fence, extras, delayed, arguments: None }));
+        let description = if is_several { several } else { one };
+        Self { id, node, deadline, role, description, key, token, ttl, details }
+    }
+
+    /// Makes a request that runs the script of another crate.
+    pub(crate) fn script(
+        description: &'static Description,
+        keys: &[&str],
+        arguments: &[&[u8]],
+        deadline: Instant,
+    ) -> Self {
+        let keys: Arc<[Arc<str>]> = keys.iter().copied().map(Arc::from).collect();
+        let key = keys.first().cloned().unwrap_or_default();
+        let arguments = Some(arguments.iter().map(|argument| argument.to_vec()).collect());
+        let mut details = Details { arguments, ..Details::default() };
+        details.extras.resources = Some(keys);
+        let (id, node, details) = (CommandId::new(0), NodeId::new(0), Some(Arc::new(details)));
+        Self { id, node, deadline, role: Role::Other, description, key, token: None, ttl: None, details }
+    }
+
+    /// Returns the command for a node that is not a Redis server.
+    pub(crate) fn to_command(&self) -> (Command, CommandExtras) {
+        let Details { fence, extras, .. } = self.details.as_deref().cloned().unwrap_or_default();
+        let token = self.token.unwrap_or(NO_TOKEN);
+        let intent = match (self.role, self.ttl, fence) {
+            (_, None, _) => Intent::CompareAndDelete { token },
+            (Role::Acquire, Some(ttl), Some(fence)) => Intent::FencedAcquire { fence, token, ttl },
+            (Role::Acquire, Some(ttl), None) => Intent::SetNxPx { token, ttl },
+            (_, Some(ttl), _) => Intent::CompareAndPexpire { token, ttl },
+        };
+        let Self { id, node, deadline, .. } = *self;
+        (Command { id, node, deadline, key: Arc::clone(&self.key), intent }, extras)
+    }
+
+    /// Returns the request that deletes the token from the same keys.
+    pub(crate) fn to_delete(&self) -> Self {
+        let (command, extras) = self.to_command();
+        let intent = Intent::CompareAndDelete { token: command.intent.token() };
+        Self::new(Command { intent, ..command }, extras, None)
+    }
+
+    /// Returns a request that changes nothing, and needs no right that the caller of this one does not need.
+    pub(crate) fn to_probe(&self) -> Self {
+        let description = if self.is_script() { &description::NOTHING } else { &description::DELETE };
+        Self {
+            role: Role::Other,
+            description,
+            token: Some(NO_TOKEN),
+            ttl: None,
+            details: None,
+            ..self.clone()
+        }
+    }
+
+    /// Returns all keys, without the fencing counter.
+    pub(crate) fn keys(&self) -> &[Arc<str>] {
+        let several = self.details.as_ref().and_then(|details| details.extras.resources.as_deref());
+        several.unwrap_or_else(|| slice::from_ref(&self.key))
+    }
+
+    pub(crate) fn delayed(&self) -> Option<DelayedRelease> {
+        self.details.as_ref()?.delayed
+    }
+
+    /// Whether this runs the script of another crate.
+    pub(crate) fn is_script(&self) -> bool {
+        self.details.as_ref().is_some_and(|details| details.arguments.is_some())
+    }
+
+    /// Returns the token, if the request has this role.
+    pub(crate) fn token_of(&self, role: Role) -> Option<Token> {
+        self.token.filter(|_| self.role == role)
+    }
+
+    /// Fails if the restart guard does not let the request through.
+    pub(crate) fn check(&self, quarantine: &Quarantine, now: Instant) -> Result<(), Fault> {
+        if self.role == Role::Acquire { quarantine.check(now, &self.to_command().0.intent) } else { Ok(()) }
+    }
+}
+
+impl From<Command> for Request {
+    fn from(command: Command) -> Self {
+        Self::new(command, CommandExtras::default(), None)
+    }
+}
+
+/// A token that no lease has.
+const NO_TOKEN: Token = Token::from_bytes([0; Token::LEN]);
