@@ -4,6 +4,7 @@
 
 mod bad_input;
 mod claims;
+mod connection;
 mod deployments;
 mod faults;
 mod items;
