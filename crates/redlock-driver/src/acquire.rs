@@ -11,7 +11,7 @@ use redlock_core::{Error, Instant, LeaseMachine, LeaseSpec, Token};
 use crate::contention::{AcquireMode, Contention, ContentionRecorder, ReleaseWatch, WaitQueue, Yield};
 use crate::drive::{Context, LeaseInner, Operation};
 use crate::lease::Lease;
-use crate::runtime::{LeaseSeed, RandomPool, timeout};
+use crate::runtime::{LeaseSeed, RandomPool, fork, timeout};
 use crate::transport::MANAGER_LEN;
 use crate::{Node, Runtime};
 
@@ -57,7 +57,12 @@ impl<R: Runtime> Acquirer<R> {
 
     /// Acquires a lease. `hold_at_least` applies to it from [`Lease::into_use`] on.
     pub(crate) async fn acquire(&self, spec: LeaseSpec, mode: AcquireMode) -> Result<Lease<R>, Error> {
+        self.context.check_process()?;
         let acquired = self.try_acquire(spec, mode).await;
+        if matches!(acquired, Err(Error::NoRuntime)) && self.context.leases.is_closed() {
+            // Closing ends a lease as a runtime does that stops.
+            return Err(Error::Closed);
+        }
         if matches!(acquired, Err(Error::NoRuntime)) && self.context.runtime.spawn(async {}).is_ok() {
             // The runtime is shutting down. It ends a task only when the task yields, and a caller may acquire in a
             // loop.
@@ -127,7 +132,7 @@ impl<R: Runtime> Acquirer<R> {
             }
             let _ = sender.send(watch);
         };
-        runtime.spawn(task).map_err(|_| Error::NoRuntime)?;
+        fork::spawn(runtime, task).map_err(|_| Error::NoRuntime)?;
         let watch = waited.await.map_err(|oneshot::Canceled| Error::NoRuntime)?;
         Ok((Some(watch), runtime.now().saturating_since(now)))
     }

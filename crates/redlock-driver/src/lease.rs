@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::future::{Future, poll_fn};
-use std::mem;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -24,33 +23,28 @@ use crate::drive::{LeaseInner, Operation};
 /// The background work ends with the runtime. So await `release` or [`Manager::close`](crate::Manager::close) at the
 /// end of a program; otherwise the key may stay until its ttl has passed.
 ///
-/// A lease does not work in a forked child: `extend` and `release` fail there, and dropping the copy does nothing. The
+/// In a forked child the copy of a lease is not valid: `extend` and `release` fail, and dropping it does nothing. The
 /// parent still holds the lease.
 #[must_use = "a lease that is dropped is released at once"]
 pub struct Lease<R: Runtime> {
     inner: Arc<LeaseInner<R>>,
-    /// Detects that this is a copy in a forked child. The id of the process would show it too, but reading that is a system
-    /// call: with three for each lease, 64 callers get 30 % fewer leases on one node.
-    fork_guard: forkguard::Guard,
-    /// The caller has it, and may have begun its work. Otherwise `hold_at_least` does not apply.
-    in_use: bool,
 }
 
 impl<R: Runtime> Lease<R> {
     pub(crate) fn new(inner: Arc<LeaseInner<R>>) -> Self {
-        Self { inner, fork_guard: forkguard::new(), in_use: false }
+        Self { inner }
     }
 
     /// Marks the lease as handed to its caller.
-    pub(crate) fn into_use(mut self) -> Self {
-        self.in_use = true;
+    pub(crate) fn into_use(self) -> Self {
+        self.inner.set_in_use(true);
         self
     }
 
     /// Releases a lease in the background that the caller did not get after all.
     #[doc(hidden)]
-    pub fn discard(mut self) {
-        self.in_use = false;
+    pub fn discard(self) {
+        self.inner.set_in_use(false);
     }
 
     /// Whether the lease is held. Reads the clock and needs no network.
@@ -166,7 +160,7 @@ impl<R: Runtime> Lease<R> {
     ///   in progress. Nothing is sent then.
     /// - [`Error::NoRuntime`] in a forked child.
     pub async fn extend(&self, ttl: Duration) -> Result<(), Error> {
-        self.in_its_process()?;
+        self.inner.check_process()?;
         self.inner.extend(ttl)?;
         self.result_of(Operation::Extend).await
     }
@@ -183,7 +177,7 @@ impl<R: Runtime> Lease<R> {
     /// - [`Error::NotReleased`] if too few nodes have confirmed it. The key expires there with its ttl.
     /// - [`Error::NoRuntime`] in a forked child. The parent still holds the lease.
     pub async fn release(self) -> Result<(), Error> {
-        self.in_its_process()?;
+        self.inner.check_process()?;
         self.inner.release()?;
         self.result_of(Operation::Release).await
     }
@@ -210,12 +204,6 @@ impl<R: Runtime> Lease<R> {
         self.inner.runtime()
     }
 
-    /// Fails in a forked child. It shares the sockets of its parent, so its commands would release or extend the
-    /// parent's lease.
-    fn in_its_process(&self) -> Result<(), Error> {
-        if self.fork_guard.clone().detected_fork() { Err(Error::NoRuntime) } else { Ok(()) }
-    }
-
     async fn result_of(&self, operation: Operation) -> Result<(), Error> {
         // Without a result the lease has ended, because its runtime has stopped.
         let closed = || Err(LockLost { reason: LossReason::Closed }.into());
@@ -225,14 +213,8 @@ impl<R: Runtime> Lease<R> {
 
 impl<R: Runtime> Drop for Lease<R> {
     fn drop(&mut self) {
-        if self.in_its_process().is_ok() {
-            if !self.in_use {
-                self.inner.cancel_hold_at_least();
-            }
+        if self.inner.check_process().is_ok() {
             self.inner.abandon();
-        } else {
-            // Leaked on purpose: dropping it would close connections that the parent uses.
-            mem::forget(Arc::clone(&self.inner));
         }
     }
 }

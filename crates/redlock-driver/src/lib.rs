@@ -54,7 +54,8 @@ pub use manager::Manager;
 pub use redis::io::smol as smol_io;
 #[cfg(feature = "aio")]
 pub use redis::io::{
-    AdapterConnection, StreamConnection, dial, dial_settings, handshake, happy_eyeballs, set_tcp_options,
+    AdapterConnection, StreamConnection, dial, dial_settings, handshake, happy_eyeballs, listen,
+    set_tcp_options,
 };
 pub use redis::{Connect, Connection, MAX_UNANSWERED, PackedPipeline, PushSender};
 pub use redlock_core::{Command, CommandExtras, CommandId, DelayedRelease, Intent, Reply, ServerError};

@@ -12,7 +12,7 @@ use redlock_core::{
 
 use crate::lease::Lease;
 use crate::manager::Manager;
-use crate::runtime::timeout;
+use crate::runtime::{fork, timeout};
 use crate::topology::{NodeFacts, TopologyReport, Trial, Tried};
 use crate::{Node, Runtime};
 
@@ -49,6 +49,7 @@ impl<R: Runtime> Manager<R> {
     /// - [`Error::FencingUnsupported`] for fencing on several nodes, if a transport does not support it.
     /// - Those of [`verify`](Self::verify).
     pub async fn verify_with(&self, limit: Duration, trial: &Trial) -> Result<TopologyReport, Error> {
+        self.check_process()?;
         let (runtime, nodes) = (self.runtime().clone(), Arc::clone(self.nodes()));
         if trial.has_fencing() && nodes.len() > 1 && !nodes.iter().all(Node::supports_extras) {
             return Err(FencingUnsupported { nodes: nodes.len() }.into());
@@ -65,7 +66,7 @@ impl<R: Runtime> Manager<R> {
             // The caller may have dropped its future.
             let _ = sender.send(join(queries, leases.hold(&runtime, deadline)).await);
         };
-        spawner.spawn(look).map_err(|_| Error::NoRuntime)?;
+        fork::spawn(&spawner, look).map_err(|_| Error::NoRuntime)?;
         // If the task ends without a result, its runtime has stopped.
         let (nodes, tried) = looked.await.map_err(|oneshot::Canceled| Error::NoRuntime)?;
         Ok(TopologyReport::new(nodes, &tried, self.config(), trial.has_fencing()))

@@ -1,11 +1,12 @@
 //! The driver's runtime traits for tokio.
 
 use std::future::Future;
+use std::io;
 
 use redis::{Client, ConnectionAddr, RedisResult};
 use redlock_driver::{
     AdapterConnection, Connect, Instant, NotRunning, PushSender, Runtime, SuspendAwareClock, dial,
-    dial_settings, handshake, happy_eyeballs, set_tcp_options,
+    dial_settings, handshake, happy_eyeballs, listen, set_tcp_options,
 };
 #[cfg(unix)]
 use tokio::net::UnixStream;
@@ -59,12 +60,9 @@ impl Connect for Tokio {
     ) -> impl Future<Output = RedisResult<Self::Connection>> + Send + 'static {
         let (runtime, client) = (self.clone(), client.clone());
         async move {
-            let info = client.get_connection_info();
-            match info.addr() {
+            match client.get_connection_info().addr() {
                 ConnectionAddr::Tcp(host, port) => {
-                    let addresses = lookup_host((host.as_str(), *port)).await?;
-                    let stream = happy_eyeballs(&runtime, addresses.map(TcpStream::connect)).await?;
-                    set_tcp_options(&stream, info.tcp_settings())?;
+                    let stream = runtime.open_tcp(&client, host, *port).await?;
                     Ok(handshake(&client, stream, TcpStream::into_split).await?.into())
                 }
                 #[cfg(unix)]
@@ -84,11 +82,27 @@ impl Connect for Tokio {
         client: &Client,
         pushes: PushSender,
     ) -> impl Future<Output = RedisResult<Option<Self::Connection>>> + Send + 'static {
-        let client = client.clone();
+        let (runtime, client) = (self.clone(), client.clone());
         async move {
-            let settings = dial_settings().set_push_sender(pushes);
-            let connection = dial(&client, &settings).await?;
+            let connection = match client.get_connection_info().addr() {
+                ConnectionAddr::Tcp(host, port) => {
+                    listen(&runtime, &client, runtime.open_tcp(&client, host, *port).await?, pushes).await?
+                }
+                #[cfg(unix)]
+                ConnectionAddr::Unix(path) => {
+                    listen(&runtime, &client, UnixStream::connect(path).await?, pushes).await?
+                }
+                _ => dial(&client, &dial_settings().set_push_sender(pushes)).await?,
+            };
             Ok(Some(connection.into()))
         }
+    }
+}
+
+impl Tokio {
+    async fn open_tcp(&self, client: &Client, host: &str, port: u16) -> io::Result<TcpStream> {
+        let stream = happy_eyeballs(self, lookup_host((host, port)).await?.map(TcpStream::connect)).await?;
+        set_tcp_options(&stream, client.get_connection_info().tcp_settings())?;
+        Ok(stream)
     }
 }

@@ -13,7 +13,7 @@ use futures_util::future::{Either, select};
 use redlock_core::{Config, Error, Instant, Patience};
 
 use crate::Runtime;
-use crate::runtime::{lock, timeout};
+use crate::runtime::{fork, lock, timeout};
 
 /// Gives a [`Permit`] to one caller for each resource. Only that caller asks the nodes; the others wait without asking.
 ///
@@ -168,7 +168,7 @@ impl WaitQueue {
         let timer = async move {
             select(pin!(timeout::sleep_until(&clock, end)), limit.cancellation()).await;
         };
-        runtime.spawn(timer).map_err(|_| Error::NoRuntime)?;
+        fork::spawn(runtime, timer).map_err(|_| Error::NoRuntime)?;
         let permit = match select(place, timed_out).await {
             Either::Left((permit, _)) => Some(permit.map_err(|oneshot::Canceled| Error::Closed)?),
             // It may have come at the same moment.

@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
-use std::task::Context as TaskContext;
+use std::task::{Context as TaskContext, Poll};
 use std::time::Duration;
 
 use futures_channel::oneshot;
@@ -67,6 +67,8 @@ pub(super) struct State<R> {
     pub(super) needs_runtime: bool,
     /// A thread is carrying out the outputs of the machine. It looks again before it stops.
     pub(super) driving: bool,
+    /// A caller has the lease, and may have begun its work. Otherwise `hold_at_least` does not apply.
+    in_use: bool,
     /// Nothing is left to do for the lease, or the runtime has stopped.
     pub(super) settled: bool,
 }
@@ -81,6 +83,14 @@ pub(super) enum KeyWatcher {
 }
 
 impl<R> State<R> {
+    fn abandon(&mut self, now: Instant) {
+        if !self.in_use {
+            self.machine.cancel_hold_at_least();
+        }
+        self.machine.abandon(now);
+        self.waiters.abandoned = true;
+    }
+
     /// Whether there is something new for the key watcher: a pause, a node whose refusal came during the pause, or the end
     /// of the acquire.
     pub(super) fn notifies_watcher(&self) -> bool {
@@ -122,6 +132,7 @@ impl<R: Runtime> LeaseInner<R> {
                 watcher: KeyWatcher::Stopped,
                 needs_runtime: false,
                 driving: false,
+                in_use: false,
                 settled: false,
             }),
             changed: AtomicBool::new(false),
@@ -143,6 +154,11 @@ impl<R: Runtime> LeaseInner<R> {
         &self.spec
     }
 
+    /// Fails in a forked child, where the lease is not held and its mutex may be locked for good.
+    pub(crate) fn check_process(&self) -> Result<(), Error> {
+        self.context.check_process()
+    }
+
     /// Reads the state machine.
     pub(crate) fn machine<T>(&self, read: impl FnOnce(&LeaseMachine) -> T) -> T {
         read(&self.lock().machine)
@@ -155,12 +171,13 @@ impl<R: Runtime> LeaseInner<R> {
     /// How long the lease is still held.
     pub(crate) fn valid_for(&self) -> Duration {
         let now = self.runtime().now();
-        let end = self.machine(LeaseMachine::valid_until);
+        let end = self.check_process().ok().and_then(|()| self.machine(LeaseMachine::valid_until));
         end.map_or(Duration::ZERO, |end| end.saturating_since(now))
     }
 
     /// Resolves when the lease is lost; `None` if the lease has ended, so that it will not be lost.
     pub(crate) fn lost(&self) -> Option<Shared<oneshot::Receiver<LossReason>>> {
+        self.check_process().ok()?;
         let state = &mut *self.lock();
         if state.lost.is_none() && !state.settled && state.waiters.loss.is_none() {
             let (sender, receiver) = oneshot::channel();
@@ -172,6 +189,9 @@ impl<R: Runtime> LeaseInner<R> {
 
     /// Why the lease is lost, if it is. Reads the clock, so that the result is right before the timer has fired.
     pub(crate) fn loss(self: &Arc<Self>) -> Option<LossReason> {
+        if self.check_process().is_err() {
+            return Some(LossReason::Closed);
+        }
         let mut state = self.lock();
         let now = self.runtime().now();
         if state.machine.valid_until().is_some_and(|end| now >= end) {
@@ -232,6 +252,9 @@ impl<R: Runtime> LeaseInner<R> {
     pub(crate) async fn result_of(&self, operation: Operation) -> Option<Result<(), Error>> {
         let mut stale = None;
         poll_fn(|cx| {
+            if self.check_process().is_err() {
+                return Poll::Ready(None);
+            }
             let polled = self.lock().waiters.poll(operation, cx, &mut stale);
             stale = None;
             polled
@@ -239,9 +262,9 @@ impl<R: Runtime> LeaseInner<R> {
         .await
     }
 
-    pub(crate) fn cancel_hold_at_least(&self) {
+    pub(crate) fn set_in_use(&self, in_use: bool) {
         if self.spec.config().hold_at_least().is_some() {
-            self.lock().machine.cancel_hold_at_least();
+            self.lock().in_use = in_use;
         }
     }
 
@@ -255,21 +278,13 @@ impl<R: Runtime> LeaseInner<R> {
             // The clean-up after a release needs no help.
             return;
         }
-        self.input_unless_settled(|state, now| {
-            state.machine.abandon(now);
-            state.waiters.abandoned = true;
-        });
+        self.input_unless_settled(State::abandon);
     }
 
     /// Ends the lease because its runtime has stopped, so that it cannot be renewed or released any more.
     pub(super) fn end(self: &Arc<Self>) {
-        self.input_unless_settled(|state, now| {
-            if !state.machine.is_settled() {
-                // Deletes are still written where a connection is open.
-                state.machine.abandon(now);
-            }
-            state.waiters.abandoned = true;
-        });
+        // Deletes are still written where a connection is open.
+        self.input_unless_settled(State::abandon);
         self.settle(self.lock());
     }
 

@@ -66,6 +66,9 @@ pub(super) fn event(spec: &LeaseSpec, now: Instant, event: &Event) {
         Event::Lost { reason } => warn!(resource, %reason, "lost"),
         Event::Released(ReleaseOutcome::Released) => debug!(resource, "released"),
         Event::Released(ReleaseOutcome::AlreadyExpired) => warn!(resource, "already expired at release"),
+        Event::ReleaseFailed(cause) if spec.config().hold_at_least().is_some() => {
+            warn!(resource, %cause, "not known to be released: it may be free before hold_at_least is over");
+        }
         Event::ReleaseFailed(cause) => warn!(resource, %cause, "not known to be released"),
         _ => {}
     }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use redlock_core::Instant;
 
+use super::fork;
 use super::interface::{NotRunning, Runtime};
 use super::sync::lock;
 
@@ -118,7 +119,7 @@ impl<R: Runtime> TimerDriver<R> {
     pub(crate) fn start(self: &Arc<Self>) -> Result<(), NotRunning> {
         // Made before the task runs: a runtime that stops may drop it unpolled.
         let guard = DriverGuard(Some(Arc::clone(self)));
-        self.runtime.spawn(drive(guard))
+        fork::spawn(&self.runtime, drive(guard))
     }
 
     /// Calls the target at `deadline` at the latest. An earlier deadline stays, because calls may arrive out of order.

@@ -14,9 +14,10 @@ use redis::{Client, RedisResult};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::dial::{dial_settings, without_names};
+use super::push::PushSender;
 use super::stream::StreamConnection;
 use crate::Runtime;
-use crate::runtime::timeout;
+use crate::runtime::{fork, timeout};
 
 /// Does the handshake for `client` on `stream`, and returns the connection.
 ///
@@ -42,6 +43,25 @@ where
     drop(MultiplexedConnection::new_with_config(&settings, lent.clone(), dial_settings()).await?);
     let (source, sink) = split(lent.take_back()?);
     Ok(StreamConnection::new(source, sink))
+}
+
+/// Does the handshake for a connection that passes the server's push messages to `pushes`, and starts its task. For
+/// the adapters of this workspace, and not part of the API.
+///
+/// # Errors
+/// The error of the server or the stream.
+#[doc(hidden)]
+pub async fn listen(
+    runtime: &impl Runtime,
+    client: &Client,
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    pushes: PushSender,
+) -> RedisResult<MultiplexedConnection> {
+    let settings = without_names(client.get_connection_info().redis_settings());
+    let config = dial_settings().set_push_sender(pushes);
+    let (connection, task) = MultiplexedConnection::new_with_config(&settings, stream, config).await?;
+    fork::spawn(runtime, task).map_err(io::Error::other)?;
+    Ok(connection)
 }
 
 /// Returns the first stream that one of several attempts opens. The next attempt starts when the one before has

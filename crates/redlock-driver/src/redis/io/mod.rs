@@ -22,7 +22,7 @@ pub use connection::{Connect, Connection, MAX_UNANSWERED};
 #[cfg(feature = "aio")]
 pub use dial::{AdapterConnection, dial, dial_settings};
 #[cfg(feature = "aio")]
-pub use handshake::{handshake, happy_eyeballs, set_tcp_options};
+pub use handshake::{handshake, happy_eyeballs, listen, set_tcp_options};
 pub use push::PushSender;
 #[cfg(feature = "aio")]
 pub use stream::StreamConnection;

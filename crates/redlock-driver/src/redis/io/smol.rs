@@ -10,13 +10,12 @@ use async_net::TcpStream;
 #[cfg(unix)]
 use async_net::unix::UnixStream;
 use futures_util::future::{Either, ready};
-use redis::aio::MultiplexedConnection;
 use redis::{Client, ConnectionAddr, RedisResult};
 use redlock_core::Instant;
 use tokio_util::compat::{Compat, FuturesAsyncReadCompatExt as _};
 
-use super::dial::{AdapterConnection, dial, dial_settings, without_names};
-use super::handshake::{handshake, happy_eyeballs, set_tcp_options};
+use super::dial::{AdapterConnection, dial, dial_settings};
+use super::handshake::{handshake, happy_eyeballs, listen, set_tcp_options};
 use super::push::PushSender;
 use crate::Runtime;
 
@@ -66,16 +65,9 @@ pub fn connect_listening<R: Runtime>(
 ) -> impl Future<Output = RedisResult<Option<AdapterConnection>>> + Send + 'static + use<R> {
     let (runtime, client) = (runtime.clone(), client.clone());
     async move {
-        let settings = dial_settings().set_push_sender(pushes);
         let connection = match open(&runtime, &client).await? {
-            Some(stream) => {
-                let info = without_names(client.get_connection_info().redis_settings());
-                let (connection, driver) =
-                    MultiplexedConnection::new_with_config(&info, stream.compat(), settings).await?;
-                runtime.spawn(driver).map_err(io::Error::other)?;
-                connection
-            }
-            None => dial(&client, &settings).await?,
+            Some(stream) => listen(&runtime, &client, stream.compat(), pushes).await?,
+            None => dial(&client, &dial_settings().set_push_sender(pushes)).await?,
         };
         Ok(Some(connection.into()))
     }

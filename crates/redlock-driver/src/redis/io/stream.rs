@@ -19,14 +19,15 @@ use super::connection::Connection;
 use super::decoder::ReplyDecoder;
 use super::requests::Requests;
 use crate::redis::command::PackedPipeline;
+use crate::runtime::fork::ProcessLocal;
 use crate::runtime::lock;
 
 /// A connection to one server over a stream on which the handshake is done.
 ///
 /// It has no task. A caller writes its commands itself, on its own thread. Callers that wait for replies take turns
-/// reading: one of them reads and wakes the others.
+/// reading: one of them reads and wakes the others. In a forked child, all calls fail.
 #[derive(Clone)]
-pub struct StreamConnection(Arc<Stream>);
+pub struct StreamConnection(Arc<ProcessLocal<Stream>>);
 
 impl StreamConnection {
     /// Makes a connection from the two halves of a stream. The sink must send bytes without being flushed.
@@ -34,13 +35,13 @@ impl StreamConnection {
         source: impl AsyncRead + Send + Unpin + 'static,
         sink: impl AsyncWrite + Send + Unpin + 'static,
     ) -> Self {
-        Self(Arc::new(Stream {
+        Self(Arc::new(ProcessLocal::new(Stream {
             writing: Mutex::new(Writing { sink: Box::new(sink), unwritten: Vec::new() }),
             write_blocked: AtomicBool::new(false),
             reading: Mutex::new(Reading { source: Box::new(source), replies: ReplyDecoder::new() }),
             read_count: AtomicU64::new(0),
             requests: Mutex::default(),
-        }))
+        })))
     }
 }
 
@@ -189,7 +190,7 @@ impl Stream {
 
 /// The future of one request. It writes the commands when it is first polled.
 struct Call {
-    stream: Arc<Stream>,
+    stream: Arc<ProcessLocal<Stream>>,
     step: Step,
 }
 
@@ -210,6 +211,9 @@ impl Future for Call {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let Self { stream, step } = &mut *self;
+        let stream = stream
+            .get()
+            .ok_or_else(|| io::Error::other("the connection belongs to the parent of this process"))?;
         let number = match std::mem::replace(step, Step::Done) {
             Step::Send(commands) if commands.is_empty() => return Poll::Ready(Ok(Vec::new())),
             Step::Send(commands) => {
@@ -243,9 +247,9 @@ impl Future for Call {
 
 impl Drop for Call {
     fn drop(&mut self) {
-        let Step::Wait(number) = self.step else { return };
+        let (&Step::Wait(number), Some(stream)) = (&self.step, self.stream.get()) else { return };
         let next = {
-            let mut requests = lock(&self.stream.requests);
+            let mut requests = lock(&stream.requests);
             requests.cancel(number);
             requests.next_reader().cloned()
         };

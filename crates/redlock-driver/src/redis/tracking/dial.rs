@@ -14,7 +14,7 @@ use super::state::Phase;
 use crate::redis::command;
 use crate::redis::connect::{CONNECT_TIMEOUT, Endpoint, no_connection};
 use crate::redis::io::{Connect, Connection as _, PushSender};
-use crate::runtime::{lock, timeout};
+use crate::runtime::{fork, lock, timeout};
 
 impl<R: Connect> TrackingConnection<R> {
     /// Starts the task, for a phase of [`Phase::Connecting`].
@@ -31,7 +31,7 @@ impl<R: Connect> TrackingConnection<R> {
             let run = run(&guard.tracking, runtime, endpoint, generation);
             let _ = select(pin!(run), pin!(replaced)).await;
         };
-        if let Err(error) = self.runtime.spawn(task) {
+        if let Err(error) = fork::spawn(&self.runtime, task) {
             debug!(node = %self.name, %error, "release notifications unavailable");
         }
     }
