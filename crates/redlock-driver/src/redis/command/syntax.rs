@@ -49,11 +49,15 @@ impl Capabilities {
     pub(crate) fn best(&self, description: &'static Description, tried: u8) -> Option<Syntax> {
         let rank = |syntax: &Syntax| match *syntax {
             syntax if self.rejected & syntax as u8 != 0 => 3,
-            Syntax::EvalSha if self.scripts.contains(&description) => 0,
+            Syntax::EvalSha if self.has_script(description) => 0,
             syntax if self.accepts(syntax) => 1,
             _ => 2,
         };
         description.syntaxes.iter().copied().filter(|syntax| *syntax as u8 & tried == 0).min_by_key(rank)
+    }
+
+    pub(crate) fn has_script(&self, description: &'static Description) -> bool {
+        self.scripts.contains(&description)
     }
 
     /// Whether the server has accepted any syntax that releases a lease.
@@ -122,7 +126,7 @@ impl Capabilities {
                 self.rejected &= !(Syntax::EvalSha as u8);
             }
             let by_digest = !self.several_servers || description.script.len() > LONG_SCRIPT;
-            if by_digest && !self.scripts.contains(&description) {
+            if by_digest && !self.has_script(description) {
                 self.scripts.push(description);
             }
         } else if syntax == Syntax::DelIfEq {

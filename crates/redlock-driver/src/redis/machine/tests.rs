@@ -22,8 +22,8 @@ const ACQUIRE: u8 = Role::Acquire as u8;
 const EXTEND: u8 = Role::Extend as u8;
 const RELEASE: u8 = Role::Release as u8;
 
-/// A batch on its way: the requests of each command, and whether that has a digest.
-type Written = (BatchId, Vec<Vec<Name>>, Vec<bool>);
+/// A batch on its way: the requests of each command, and its name.
+type Written = (BatchId, Vec<Vec<Name>>, Vec<String>);
 
 struct World {
     machine: NodeMachine<Name>,
@@ -137,8 +137,8 @@ impl World {
             self.seen.extend((*tries > 1).then_some("repeated release"));
         }
         self.seen.extend(commands.iter().any(|names| names.len() > 1).then_some("joined deletes"));
-        let digests = batch.commands.to_pipeline().cmd_iter().map(|it| words(it)[0] == "EVALSHA").collect();
-        before.push_back((batch.id, commands, digests));
+        let verbs = batch.commands.to_pipeline().cmd_iter().map(|it| words(it).remove(0)).collect();
+        before.push_back((batch.id, commands, verbs));
         assert!(self.machine.on_written(batch.id));
     }
 
@@ -147,23 +147,24 @@ impl World {
         let (connection, call) = (self.below(self.connections.len()), self.below(3));
         let Some(calls) = self.connections.values_mut().nth(connection) else { return };
         let call = if self.machine.is_unmanaged { call.min(calls.len().saturating_sub(1)) } else { 0 };
-        let Some((batch, commands, digests)) = calls.remove(call) else { return };
+        let Some((batch, commands, verbs)) = calls.remove(call) else { return };
         let values = match may_fail && self.below(10) == 0 {
             true => Err(io::Error::from(io::ErrorKind::BrokenPipe).into()),
             false => Ok(commands
                 .iter()
-                .zip(digests)
-                .map(|(names, digest)| self.execute(names, digest, may_fail))
+                .zip(verbs)
+                .map(|(names, verb)| self.execute(names, &verb, may_fail))
                 .collect()),
         };
         self.machine.on_replies(self.now(), batch, CallResult { values, at_once: false });
     }
 
-    fn execute(&mut self, names: &[Name], by_digest: bool, may_fail: bool) -> Value {
-        if may_fail && self.below(8) == 0 {
-            let errors = ["LOADING", "READONLY", if by_digest { "NOSCRIPT" } else { "BUSY" }];
+    fn execute(&mut self, names: &[Name], verb: &str, may_fail: bool) -> Value {
+        if verb == "DELIFEQ" || (may_fail && self.below(8) == 0) {
+            let errors = ["LOADING", "READONLY", if verb == "EVALSHA" { "NOSCRIPT" } else { "BUSY" }];
             names.iter().for_each(|name| *self.executions.get_mut(name).unwrap() -= 1);
-            return redis::parse_redis_value(format!("-{}\r\n", errors[self.below(3)]).as_bytes()).unwrap();
+            let error = if verb == "DELIFEQ" { "ERR unknown command" } else { errors[self.below(3)] };
+            return redis::parse_redis_value(format!("-{error}\r\n").as_bytes()).unwrap();
         }
         let first = names.iter().filter(|name| name.0 != RELEASE || self.released.insert(name.1));
         Value::Int(first.count() as i64)

@@ -52,7 +52,8 @@ fn pack_deletes<S>(deletes: &mut Vec<&mut Entry<S>>, capabilities: &Capabilities
         return deletes.drain(..).for_each(|entry| pack_alone(entry, capabilities, out));
     }
     let command = out.len() as u16;
-    begin_script(&SCRIPT, capabilities.best(&SCRIPT, 0).unwrap_or(Syntax::Eval), [deletes.len(); 2], out);
+    let syntax = if capabilities.has_script(&SCRIPT) { Syntax::EvalSha } else { Syntax::Eval };
+    begin_script(&SCRIPT, syntax, [deletes.len(); 2], out);
     deletes.iter().for_each(|entry| out.word(entry.request.key.as_bytes()));
     let count = deletes.len() as u8;
     for (entry, at) in deletes.drain(..).zip(0..) {

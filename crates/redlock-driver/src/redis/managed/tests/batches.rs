@@ -311,9 +311,8 @@ async fn after_a_failure_one_command_tests_the_server() {
         } else {
             after(50).await;
             let replies = rig.replies();
-            assert!(
-                replies.len() == 3 && replies.iter().all(|it| matches!(it.1, Err(Fault::NotExecuted(_))))
-            );
+            let not_executed = replies.iter().filter(|it| matches!(it.1, Err(Fault::NotExecuted(_))));
+            assert_eq!(not_executed.map(|it| it.0).collect::<Vec<_>>(), [2, 3]);
             assert_eq!(rig.server.calls(0)[1..], ["EVAL 01"], "a delete follows its acquire");
         }
     }
