@@ -50,7 +50,7 @@ impl<S> NodeMachine<S> {
     pub(crate) fn on_uptime(&mut self, now: Instant, generation: u64, uptime: Uptime) {
         match (self.is_current(generation), &mut self.quarantine, uptime) {
             (true, Some(quarantine), Uptime::Known(run_id, uptime)) => {
-                quarantine.observe(now, &run_id, uptime)
+                quarantine.observe(now, &run_id, uptime);
             }
             (true, Some(quarantine), Uptime::Unknown(reason)) => quarantine.observe_unknown(reason),
             _ => {}

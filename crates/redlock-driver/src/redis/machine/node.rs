@@ -168,9 +168,9 @@ impl<S> NodeMachine<S> {
             return;
         }
         if replies.is_empty() {
-            mem::swap(&mut self.replies, replies)
+            mem::swap(&mut self.replies, replies);
         } else {
-            replies.append(&mut self.replies)
+            replies.append(&mut self.replies);
         }
     }
 

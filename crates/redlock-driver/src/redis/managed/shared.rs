@@ -119,7 +119,7 @@ impl<R: Connect> Shared<R> {
                 return state;
             }
             (Poll::Ready(values), ..) => {
-                state.machine.on_replies(now, id, CallResult { values, at_once: true })
+                state.machine.on_replies(now, id, CallResult { values, at_once: true });
             }
             (Poll::Pending, ..) => {}
         }

@@ -240,16 +240,16 @@ fn poll_some<T>(future: &mut Option<BoxFuture<'static, T>>, cx: &mut Context<'_>
 fn log(node: &str, output: &Output) {
     match output {
         Output::Left(generation, Reason::Broken(cause)) => {
-            debug!(%node, generation, %cause, "connection lost")
+            debug!(%node, generation, %cause, "connection lost");
         }
         Output::Left(generation, Reason::Stalled) => {
-            warn!(%node, generation, "no reply in time, connection replaced")
+            warn!(%node, generation, "no reply in time, connection replaced");
         }
         Output::Left(generation, Reason::Moved) => {
-            warn!(%node, generation, "the sentinels name another primary")
+            warn!(%node, generation, "the sentinels name another primary");
         }
         Output::Left(generation, Reason::Replaced) => {
-            debug!(%node, generation, "connection replaced by a new one")
+            debug!(%node, generation, "connection replaced by a new one");
         }
         Output::Down { cause, is_new: true, .. } => warn!(%node, %cause, "node is down"),
         Output::Down { cause, .. } => debug!(%node, %cause, "node is still down"),
@@ -260,7 +260,7 @@ fn log(node: &str, output: &Output) {
             warn!(%node, "the server wants a login: connecting again, because the old one may have expired");
         }
         Output::Redial { count, .. } => {
-            debug!(%node, reconnects = count, "the server still refuses: connecting again")
+            debug!(%node, reconnects = count, "the server still refuses: connecting again");
         }
         Output::Dial | Output::CancelDial | Output::Close(_) => {}
     }
