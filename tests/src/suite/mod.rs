@@ -66,6 +66,8 @@ macro_rules! suite {
                 span_at_a_minority_is_not_reported_as_released,
                 span_is_kept_at_the_memory_limit,
                 job_runs_once_among_many_clients,
+                release_that_is_cut_is_sent_again,
+                late_extension_does_not_shorten_the_span,
             ]
         }
         $crate::suite! { @module $adapter, $block_on,

@@ -277,6 +277,22 @@ async fn leases_that_are_won_but_not_returned_keep_no_span() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn close_deletes_leases_that_no_caller_has_got() {
+    let (near, far) = (server(), server());
+    near.set_reply_delay(ms(10));
+    far.hang();
+    let closing = manager(&near);
+    let [alone, part] = ["alone", "part"].map(|name| closing.lock(name).hold_at_least(ms(3_600_000)));
+    let all = Locks::new([part, manager(&far).lock("part")]);
+    let (mut alone, mut all) = (Box::pin(alone.acquire()), Box::pin(all.acquire()));
+    tokio::time::timeout(ms(1), &mut alone).await.unwrap_err();
+    tokio::time::timeout(ms(50), &mut all).await.unwrap_err();
+    assert_eq!(closing.stats().acquired, 2);
+    closing.close().await;
+    assert_eq!(near.keys(), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn lock_any_is_refused_if_one_resource_cannot_work() {
     let manager = manager(&server());
     for any in [manager.lock_any(["a", "b", "c"]).fencing("c"), manager.lock_any(["a", "b", ""])] {

@@ -57,12 +57,16 @@ async fn use_lease<R: Adapter>(server: &Server, protocol: &str) -> Result<(), Er
         assert!(matches!(lock.acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken()));
         lease.release().await?;
     }
-    for lock in [manager.lock("lock:span"), manager.lock_all(["lock:a", "lock:b"])] {
-        lock.clone().hold_at_least(2 * LONG).acquire().await?.release().await?;
-        assert!(lock.resources().iter().all(|key| server.pttl(key) > 600_000 && server.del(key)));
-    }
+    keep_span(server, manager.lock("lock:span")).await?;
     manager.close().await;
     assert_eq!(server.keys_matching("lock:*"), ["lock:fence"]);
+    Ok(())
+}
+
+/// Acquires and releases with `hold_at_least`, and deletes the keys.
+async fn keep_span<R: Adapter>(server: &Server, lock: Lock<R>) -> Result<(), Error> {
+    lock.clone().hold_at_least(2 * LONG).acquire().await?.release().await?;
+    assert!(lock.resources().iter().all(|key| server.pttl(key) > 600_000 && server.del(key)));
     Ok(())
 }
 
@@ -79,6 +83,9 @@ pub async fn documented_rights_are_sufficient_and_necessary<R: Adapter>() {
     for protocol in ["resp2", "resp3"] {
         let server = server(line);
         use_lease::<R>(&server, protocol).await.unwrap();
+        // Several resources need the scripts, so no compare command can replace one of their rights.
+        let manager = manager::<R>(&server, "locker", protocol);
+        keep_span(&server, manager.lock_all(["lock:a", "lock:b"])).await.unwrap();
         let denied = denied(&server);
         assert!(denied.is_empty(), "{protocol}: {denied:?}");
     }
@@ -130,6 +137,13 @@ pub async fn documented_rights_without_scripts_are_sufficient_and_necessary<R: A
                 lease.extend(2 * LONG).await.unwrap();
             }
             lease.release().await.unwrap();
+        }
+        if capabilities.can_extend_without_scripts() {
+            let lease = manager.lock("lock:span").hold_at_least(2 * LONG).acquire().await.unwrap();
+            let token = lease.token().to_hex();
+            lease.release().await.unwrap();
+            assert_ne!(server.get("lock:span").unwrap(), token.as_str());
+            assert!(server.pttl("lock:span") > 600_000 && server.del("lock:span"));
         }
         assert!(server.keys().is_empty());
         let denied = denied(&server);

@@ -75,7 +75,8 @@ pub async fn job_runs_once_among_many_clients<R: Adapter>() {
     let urls = [nodes[0].url(), relay.url(), format!("redis://{}", unused_address())];
     let clients = (0..64).map(async |_| {
         let manager = manager::<R>(&urls);
-        let lock = manager.lock(job.clone());
+        // Clients that are woken together split the vote again, which only makes the test longer.
+        let lock = manager.lock(job.clone()).configure(|settings| settings.wake_on_release(false));
         // The vote may be split, so each client goes on until it is refused after the job has run.
         loop {
             let has_run = nodes.iter().all(|node| keeps_span(node, &lock));
@@ -92,4 +93,51 @@ pub async fn job_runs_once_among_many_clients<R: Adapter>() {
         }
     });
     assert_eq!(join_all(clients).await.iter().sum::<u32>(), 1);
+}
+
+pub async fn release_that_is_cut_is_sent_again<R: Adapter>() {
+    let nodes = shared_primaries(3);
+    // A span that is shorter than the ttl must free the resource too.
+    for (count, span) in [(1, 6 * LONG), (3, 6 * LONG), (1, ms(50))] {
+        for kind in 0..4 {
+            let relay = Relay::start(nodes[0].address());
+            let manager = manager::<R>(&[relay.url(), nodes[1].url(), nodes[2].url()][..count]);
+            let lock = each_kind(&manager)[kind].clone().hold_at_least(span);
+            nodes[2].set_px(lock.resource(), "another client", LONG);
+            let released = release_with_a_cut(lock.acquire().await.unwrap(), &relay).await;
+            assert!(matches!(released, Ok(()) | Err(Error::NotReleased(_))), "{released:?}");
+            let is_free = || lock.resources().iter().all(|key| nodes[0].get(key).is_none());
+            let is_done = || if span > LONG { keeps_span(&nodes[0], &lock) } else { is_free() };
+            eventually::<R>("the release is repeated", HANG_LIMIT, is_done).await;
+        }
+    }
+}
+
+/// An extension stays on a connection that the client has lost, and arrives after the release.
+pub async fn late_extension_does_not_shorten_the_span<R: Adapter>() {
+    let Some(servers) = own_servers(1) else { return };
+    let server = &servers[0];
+    for kind in 0..4 {
+        let slow = Relay::start(server.address());
+        let front = Relay::start(slow.address());
+        let manager = manager::<R>(&[front.url()]);
+        let lock = &each_kind(&manager)[kind];
+        let lease = lock.acquire().await.unwrap();
+        slow.hold_requests(true);
+        let (extended, ()) = join(lease.extend(LONG), async {
+            eventually::<R>("the extension is at the relay", HANG_LIMIT, || slow.is_holding()).await;
+            front.set_target(server.address());
+            front.reset_all();
+        })
+        .await;
+        extended.unwrap_err();
+        // The release needs the new connection.
+        manager.lock(key("connected")).acquire_within(HANG_LIMIT).await.unwrap().release().await.unwrap();
+        lease.release().await.unwrap();
+        let reads = server.command_calls("get");
+        slow.hold_requests(false);
+        eventually::<R>("the extension is executed", HANG_LIMIT, || server.command_calls("get") > reads)
+            .await;
+        assert!(keeps_span(server, lock), "{lock:?}");
+    }
 }
