@@ -73,6 +73,7 @@ pub use deployments::{Cluster, SentinelDeployment};
 pub use etcd::{EtcdBuilder, EtcdCluster};
 pub use fake::{
     Capabilities, Commands, FakeRedis, FakeReply, FakeServer, Refusal, SERVICES, Service, ServiceRelay, bulk,
+    read_request,
 };
 pub use nodes::{may_own_servers, own_servers, servers, shared_primaries};
 pub use primary::{Primary, url_encoded};

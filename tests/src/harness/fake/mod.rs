@@ -10,6 +10,6 @@ mod service;
 pub use self::redis::FakeRedis;
 pub use capabilities::Capabilities;
 pub use refusal::Refusal;
-pub use resp::bulk;
+pub use resp::{bulk, read_request};
 pub use server::{FakeReply, FakeServer};
 pub use service::{Commands, SERVICES, Service, ServiceRelay};

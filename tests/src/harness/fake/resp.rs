@@ -34,7 +34,7 @@ pub(super) fn encode_resp2(value: &Value) -> Vec<u8> {
 }
 
 /// Reads one request, which is an array of bulk strings. `None` at the end of the stream.
-pub(super) fn read_request(requests: &mut impl BufRead) -> Option<Vec<Vec<u8>>> {
+pub fn read_request(requests: &mut impl BufRead) -> Option<Vec<Vec<u8>>> {
     let count = read_header(requests, '*')?;
     (0..count)
         .map(|_| {

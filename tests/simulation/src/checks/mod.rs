@@ -1,0 +1,7 @@
+//! Compares what callers are told with what the servers have done. The checks share no code with the library.
+
+pub(crate) mod call;
+mod contention;
+mod progress;
+mod safety;
+mod truth;

@@ -1,0 +1,45 @@
+//! Checks that each call ends by its documented bound.
+
+use super::call::{Call, LockKind, Mode};
+use crate::choices::{Millis, millis};
+use crate::world::state::State;
+
+impl State {
+    pub(crate) fn check_duration(&mut self, client: usize, what: &str, begun: Millis, bound: Millis) {
+        // A timer fires at the next whole millisecond, and one call waits for several in a row.
+        let is_in_time = self.now - begun <= bound + 8;
+        let message = format_args!("the {what} of client {client} began at {begun}, and may take {bound} ms");
+        self.require("deadline", is_in_time, message);
+    }
+
+    /// Checks an acquire that has just ended.
+    pub(crate) fn check_acquire_duration(&mut self, call: &Call) {
+        // Each repetition after different fencing numbers has a timeout of its own.
+        let rounds = if call.is_fenced && self.scenario.nodes > 1 { 3 } else { 1 };
+        let attempt = rounds * millis(call.config.operation_timeout());
+        let more = match (call.kind, call.mode) {
+            // It first asks for one resource after the other, however long the caller wants to wait.
+            (LockKind::LockAny, _) => call.resources.len() as u64 * attempt,
+            (LockKind::Lock | LockKind::LockAll, _) | (LockKind::Locks, Mode::TryAcquire) => 0,
+            // If it gets the part that it has waited for at the last moment, it still asks for the others.
+            (LockKind::Locks, _) => attempt,
+        };
+        self.check_duration(call.client, "acquire", call.begun, more + acquire_bound(call, attempt));
+    }
+}
+
+/// Returns the bound of `docs/choosing.md` for an acquire whose attempts take this long at most.
+pub(super) fn acquire_bound(call: &Call, attempt: Millis) -> Millis {
+    let attempts = u64::from(call.config.attempts().get());
+    let pauses = (attempts - 1) * millis(call.config.retry_delay()) * 3 / 2;
+    // A wait in the queue that is shorter than this uses up no attempt.
+    let queued = millis(call.config.retry_delay());
+    let report = millis(call.config.operation_timeout()) / 10;
+    report
+        + match call.mode {
+            Mode::TryAcquire => attempt,
+            // The first attempt gets its whole timeout, also if it begins late because the caller was in the queue.
+            Mode::AcquireWithin(patience) => patience + attempt,
+            Mode::Acquire | Mode::Run => attempts * attempt + pauses + queued,
+        }
+}

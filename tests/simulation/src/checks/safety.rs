@@ -1,0 +1,202 @@
+//! Checks that there is one holder, that fencing tokens grow, that spans are kept, and that no key is left.
+
+use std::sync::Arc;
+
+use redlock_core::{FencingToken, Token};
+
+use super::call::{Call, overlap};
+use crate::choices::{Millis, millis};
+use crate::coverage::Situation;
+use crate::world::history::{Executed, LeaseRecord, Role, Short};
+use crate::world::state::State;
+
+impl State {
+    /// Records a lease that a caller got, and compares it with those before.
+    pub(crate) fn check_new_holder(
+        &mut self,
+        call: &Call,
+        token: Token,
+        resources: &[Arc<str>],
+        fencing: Option<FencingToken>,
+    ) {
+        let name = Short(token);
+        let mut leases = self.history.leases.iter();
+        let holder =
+            leases.find(|(_, lease)| lease.ended_at.is_none() && overlap(&lease.resources, resources));
+        if let Some(other) = holder.map(|(token, _)| Short(*token)) {
+            self.require(
+                "exclusion",
+                false,
+                format_args!("{name} and {other} both hold one of {resources:?}"),
+            );
+        }
+        self.require("fencing", fencing.is_some() == call.is_fenced, format_args!("{name} has {fencing:?}"));
+        if let Some(number) = fencing.map(FencingToken::get) {
+            for resource in resources {
+                let last = self.history.fencing.insert(Arc::clone(resource), number).unwrap_or(0);
+                self.require("fencing", last < number, format_args!("{resource} has {number} after {last}"));
+            }
+        }
+        let granted_at = self.history.grants(token).nth(self.scenario.quorum() - 1).map(|grant| grant.at);
+        self.require("backing", granted_at.is_some(), format_args!("no majority has granted {name}"));
+        let lease = LeaseRecord {
+            client: call.client,
+            resources: resources.to_vec(),
+            config: call.config.clone(),
+            granted_at: granted_at.unwrap_or(self.now),
+            received_at: self.now,
+            ended_at: None,
+            kept_until: 0,
+        };
+        self.history.leases.insert(token, lease);
+    }
+
+    /// Checks that a majority keeps a lease for as long as it says that it is valid.
+    pub(crate) fn check_backing(&mut self, token: Token, valid_for: Millis) {
+        if valid_for > 0 {
+            self.require_majority("backing", token, self.now + valid_for);
+        }
+    }
+
+    /// Notes that the span of a released lease must be kept.
+    pub(super) fn promise_span(&mut self, token: Token, span: Millis) {
+        let lease = self.history.leases.get_mut(&token).unwrap();
+        lease.kept_until = lease.granted_at + span;
+        self.count(Situation::SpanPromised.name());
+        self.check_span(token);
+    }
+
+    /// Checks a command that a server has just executed.
+    pub(crate) fn check_command(&mut self, token: Token, command: &Executed) {
+        let (name, node) = (Short(token), command.node);
+        for found in &command.found {
+            self.check_span(self.history.origin(*found));
+        }
+        match command.role {
+            Role::Acquire => self.check_acquire_command(token, command),
+            Role::DelayedRelease(ttl) => {
+                let Some(end) = self.end_of_span(token) else {
+                    return self.require(
+                        "span-too-long",
+                        false,
+                        format_args!("no caller has a span for {name}"),
+                    );
+                };
+                // A command may wait for its connection after its ttl was computed.
+                let timeout = millis(self.scenario.clients[command.client].config.operation_timeout());
+                let asked = command.written_at + ttl;
+                let message =
+                    format_args!("node {node} is to keep {name} until {asked}, and its span ends at {end}");
+                self.require("span-too-long", asked <= end + 2 * timeout + 1_000, message);
+            }
+            Role::Extend | Role::Delete => {}
+        }
+    }
+
+    /// Checks that all keys are gone that the clients could delete. Call it when they have had the time for that.
+    pub(crate) fn check_no_key_is_left(&mut self) {
+        for node in 0..self.scenario.nodes {
+            for resource in self.scenario.resources {
+                let Some((token, _)) = self.lock_at(node, resource) else { continue };
+                let may_stay = self.history.replaced.contains_key(&token)
+                    || self.end_of_span(token) > Some(self.now)
+                    || self.was_out_of_reach(node, token);
+                self.require(
+                    "leftover",
+                    may_stay,
+                    format_args!("node {node} has {resource} = {}", Short(token)),
+                );
+            }
+        }
+    }
+
+    /// Returns when the span of a lease ends at the latest, if a caller got it with one.
+    fn end_of_span(&self, token: Token) -> Option<Millis> {
+        let lease = self.history.leases.get(&token)?;
+        Some(lease.received_at + millis(lease.config.hold_at_least()?))
+    }
+
+    fn was_out_of_reach(&self, node: usize, token: Token) -> bool {
+        let grant = self.history.grants(token).filter(|grant| grant.node == node).last().unwrap();
+        // `close` waits for a limited time.
+        let gave_up =
+            self.closed_at[grant.client].is_some_and(|at| self.is_disturbed(grant.client, node, at));
+        // The release came first, and none could follow the acquire on its own connection.
+        let was_overtaken = self.was_released_at(node, token) && self.links[grant.link].is_silent;
+        gave_up || was_overtaken
+    }
+
+    fn was_released_at(&self, node: usize, token: Token) -> bool {
+        self.history.commands_of(token).any(|command| command.node == node && command.role.releases())
+    }
+
+    fn check_acquire_command(&mut self, token: Token, command: &Executed) {
+        let (name, node) = (Short(token), command.node);
+        if let (Some(guard), Some(started_at)) = (self.scenario.restart_guard, self.servers[node].started_at)
+        {
+            let message = format_args!("node {node}, started at {started_at}, is asked to vote for {name}");
+            self.require("guard", self.now >= started_at + guard, message);
+        }
+        // Without scripts, a delete comes first, to find out whether the lease could be released.
+        if self.scenario.has_scripts && self.was_released_at(node, token) {
+            self.check_late_acquire(token, command);
+        }
+        if !self.scenario.clients[command.client].config.repair() {
+            let is_first = self.history.grants(token).all(|grant| grant.node != node);
+            self.require(
+                "repeated",
+                is_first,
+                format_args!("node {node} has granted {name}, and is asked again"),
+            );
+        } else if self.history.commands_of(token).any(|command| command.role == Role::Extend) {
+            self.count(Situation::Repair.name());
+        }
+    }
+
+    /// Checks an acquire that is executed after its release: the two were on different connections, and another release
+    /// follows without waiting for the reply.
+    fn check_late_acquire(&mut self, token: Token, command: &Executed) {
+        self.count(Situation::AcquireBehindItsRelease.name());
+        let (name, link) = (Short(token), command.link);
+        let is_behind =
+            self.history.commands_of(token).any(|other| other.link == link && other.role.releases());
+        self.require(
+            "order",
+            !is_behind,
+            format_args!("the acquire of {name} follows its release on #{link}"),
+        );
+        let is_open = !self.links[link].is_silent && !self.links[link].closed_by_client;
+        let is_followed = !is_open || self.links[link].carries(token);
+        self.require(
+            "order",
+            is_followed,
+            format_args!("no release follows the late acquire of {name} on #{link}"),
+        );
+    }
+
+    fn check_span(&mut self, token: Token) {
+        if let Some(lease) = self.history.leases.get(&token).filter(|lease| self.now < lease.kept_until) {
+            self.require_majority("span", token, lease.kept_until);
+        }
+    }
+
+    /// Requires that a majority keeps all keys of a lease until this time. A node that has lost them in a restart
+    /// counts, because the restart guard keeps it from voting.
+    fn require_majority(&mut self, check: &'static str, token: Token, until: Millis) {
+        let keeps = |node, resource: &str| {
+            let lock = self.lock_at(node, resource);
+            lock.is_some_and(|(value, expires_at)| self.history.origin(value) == token && expires_at >= until)
+        };
+        let resources = &self.history.leases[&token].resources;
+        let nodes = self.count_nodes(|node| {
+            resources.iter().all(|resource| keeps(node, resource)) || self.has_forgotten(node, token)
+        });
+        let message = format_args!("only {nodes} nodes keep {} until {until}", Short(token));
+        self.require(check, nodes >= self.scenario.quorum(), message);
+    }
+
+    pub(super) fn has_forgotten(&self, node: usize, token: Token) -> bool {
+        let emptied_at = self.servers[node].emptied_at;
+        self.history.grants(token).any(|grant| grant.node == node && Some(grant.at) <= emptied_at)
+    }
+}

@@ -1,0 +1,209 @@
+//! Checks that "taken", "unreachable", "lost" and `Ok` agree with what has happened.
+
+use redlock_core::{
+    CauseKind, Error, LossReason, NotAcquired, NotAcquiredReason, Obstacle, Operation, Outcome, QuorumError,
+    Renewal, Token,
+};
+
+use super::call::{Call, LockKind, overlap};
+use crate::choices::{Millis, millis};
+use crate::coverage::Situation;
+use crate::scenario::ConnectionKind;
+use crate::world::history::{Executed, Role, Short};
+use crate::world::state::State;
+
+impl State {
+    pub(crate) fn check_not_acquired(&mut self, call: &Call, error: &Error) {
+        match error {
+            Error::Closed | Error::NotAcquired(NotAcquired { reason: NotAcquiredReason::Cancelled, .. }) => {
+                self.require_closed(call.client, error);
+            }
+            Error::NotAcquired(failure) => {
+                self.check_faults(call.client, call.begun, &failure.quorum);
+                self.check_votes(call, failure);
+                self.check_reason(call, failure);
+            }
+            _ => self.require("error", false, format_args!("an acquire fails with: {error}")),
+        }
+    }
+
+    /// Checks a release that has returned `Ok`.
+    pub(crate) fn check_released(&mut self, token: Token) {
+        if let Some(span) = self.history.leases[&token].config.hold_at_least() {
+            return self.promise_span(token, millis(span));
+        }
+        let free = self.count_nodes(|node| !self.has_token(node, token));
+        let message = format_args!("{} is released, and only {free} nodes are free of it", Short(token));
+        self.require("released", free >= self.scenario.quorum(), message);
+    }
+
+    /// Checks a lease that was valid when it was dropped, or when `run` released it. Call it an operation timeout
+    /// later. The caller gets no result, so this needs a time without faults.
+    pub(crate) fn check_released_in_background(&mut self, call: &Call, token: Token) {
+        if self.disturbed_nodes(call.client, call.begun) == 0 {
+            self.check_released(token);
+        }
+    }
+
+    /// Checks the error of an extension, a release or the work. The lease was last known to be `valid_until` then.
+    pub(crate) fn check_lease_error(
+        &mut self,
+        call: &Call,
+        token: Token,
+        valid_until: Millis,
+        error: &Error,
+    ) {
+        let (situation, report) = match error {
+            Error::LockLost(lost) => return self.check_loss(call, token, valid_until, lost.reason),
+            Error::NotHeld(_) => return self.require_closed(call.client, error),
+            Error::NotExtended(report) => (Situation::NotExtended, report),
+            Error::NotReleased(report) => (Situation::NotReleased, report),
+            _ => return self.require("error", false, format_args!("{} fails with: {error}", Short(token))),
+        };
+        self.count(situation.name());
+        self.check_faults(call.client, call.begun, report);
+        let has_cause = self.disturbed_nodes(call.client, call.begun) > 0
+            || self.closed_at[call.client].is_some()
+            || self.now >= valid_until;
+        self.require("unreachable", has_cause, format_args!("without a fault, {} is {error}", Short(token)));
+    }
+
+    fn check_loss(&mut self, call: &Call, token: Token, valid_until: Millis, reason: LossReason) {
+        self.count(Situation::Lost.name());
+        let is_disturbed = self.disturbed_nodes(call.client, call.begun) > 0;
+        let granted_at = self.history.leases[&token].granted_at;
+        let is_true = match reason {
+            LossReason::Closed => self.closed_at[call.client].is_some(),
+            LossReason::MaxHold => {
+                call.config.max_hold().is_some_and(|max| self.now >= granted_at + millis(max))
+            }
+            LossReason::Expired => {
+                self.now >= valid_until && (is_disturbed || call.config.renewal() == Renewal::Off)
+            }
+            LossReason::RenewalFailed => is_disturbed,
+            // A majority has the keys of a valid lease, unless nodes have forgotten them.
+            LossReason::Refused => {
+                self.now >= valid_until || self.count_nodes(|node| self.has_forgotten(node, token)) > 0
+            }
+            _ => false,
+        };
+        self.require(
+            "lost",
+            is_true,
+            format_args!("{}, valid until {valid_until}, is lost: {reason}", Short(token)),
+        );
+    }
+
+    /// Checks that a report blames only nodes that had a fault, and for no fault that these servers cannot have.
+    fn check_faults(&mut self, client: usize, since: Millis, report: &QuorumError) {
+        for (node, reported) in report.nodes.iter().enumerate() {
+            let Outcome::Fault(fault) = &reported.outcome else { continue };
+            let is_true = match fault.cause().kind() {
+                CauseKind::Closed => self.closed_at[client].is_some(),
+                CauseKind::Quarantined => {
+                    self.count(Situation::Quarantined.name());
+                    self.servers[node].started_at.is_some() && self.is_disturbed(client, node, since)
+                }
+                // An attempt may have less time than a reply takes. `check_reason` judges what follows from that.
+                CauseKind::Timeout => true,
+                // An acquire that has failed at the other nodes is not sent again in another syntax.
+                CauseKind::NoScripts => !self.scenario.has_scripts,
+                CauseKind::Server if fault.cause().code() == Some("NOSCRIPT") => {
+                    report.operation == Operation::Acquire
+                }
+                CauseKind::Unreachable | CauseKind::Disconnected | CauseKind::Server => {
+                    self.is_disturbed(client, node, since)
+                }
+                _ => false,
+            };
+            self.require("cause", is_true, format_args!("client {client} is told of node {node}: {fault}"));
+        }
+    }
+
+    /// Checks that each node that is reported to have refused has done so, and not only because of a lease that this
+    /// client had released before.
+    fn check_votes(&mut self, call: &Call, failure: &NotAcquired) {
+        // Within one millisecond, only the order of the calls of one caller is known.
+        let is_only_caller = self.scenario.clients[call.client].callers == 1;
+        let is_released = |token: &Token| {
+            self.history.leases.get(token).is_some_and(|lease| {
+                lease.client == call.client
+                    && lease.config.hold_at_least().is_none()
+                    && lease.ended_at.is_some_and(|at| at < call.begun + u64::from(is_only_caller))
+            })
+        };
+        let has_refused = |node| {
+            let keeps_order = self.scenario.clients[call.client].connection != ConnectionKind::Own
+                && !self.was_ever_disturbed(call.client, node);
+            let mut refusals =
+                self.acquires_of(call).filter(|command| command.node == node && !command.is_done);
+            refusals.any(|command| !keeps_order || !command.found.iter().all(is_released))
+        };
+        let mut reports = failure.quorum.nodes.iter().enumerate();
+        if let Some((node, _)) =
+            reports.find(|(node, report)| report.outcome == Outcome::No && !has_refused(*node))
+        {
+            let message =
+                format_args!("node {node} has no other lease, and client {} is told: {failure}", call.client);
+            self.require("taken", false, message);
+        }
+    }
+
+    fn check_reason(&mut self, call: &Call, failure: &NotAcquired) {
+        let spare = self.scenario.nodes - self.scenario.quorum();
+        let refuses = |node: usize| failure.quorum.nodes[node].outcome == Outcome::No;
+        let refusals = self.count_nodes(refuses);
+        let disturbed =
+            self.count_nodes(|node| !refuses(node) && self.is_disturbed(call.client, node, call.begun));
+        let reason = match failure.reason {
+            NotAcquiredReason::WaitedInVain { seen } => Obstacle::into(seen),
+            reason => reason,
+        };
+        let (check, is_true) = match reason {
+            NotAcquiredReason::Taken => {
+                self.count(Situation::Taken.name());
+                ("taken", refusals > spare)
+            }
+            NotAcquiredReason::Unreachable => {
+                self.count(Situation::Unreachable.name());
+                ("unreachable", refusals == 0 && disturbed > spare)
+            }
+            NotAcquiredReason::Mixed => {
+                ("unreachable", (1..=spare).contains(&refusals) && refusals + disturbed > spare)
+            }
+            // A part may reach its `max_hold` while `Locks` waits for the others.
+            NotAcquiredReason::ExpiredWhileAcquiring => {
+                ("error", disturbed > 0 || call.kind == LockKind::Locks)
+            }
+            NotAcquiredReason::FencingDisagreement => ("error", call.is_fenced && spare > 0),
+            _ => ("error", false),
+        };
+        let message =
+            format_args!("{disturbed} nodes had a fault, and client {} is told: {failure}", call.client);
+        self.require(check, is_true, message);
+    }
+
+    /// Returns the acquires that may belong to this call. Those of other callers of its manager look the same.
+    pub(super) fn acquires_of(&self, call: &Call) -> impl Iterator<Item = &Executed> {
+        self.history.commands.values().flatten().filter(|command| {
+            command.client == call.client
+                && command.role == Role::Acquire
+                && command.written_at >= call.begun
+                && overlap(&command.keys, &call.resources)
+        })
+    }
+
+    fn was_ever_disturbed(&self, client: usize, node: usize) -> bool {
+        self.is_disturbed(client, node, 0)
+    }
+
+    fn has_token(&self, node: usize, token: Token) -> bool {
+        let mut resources = self.history.leases[&token].resources.iter();
+        resources.any(|resource| self.lock_at(node, resource).is_some_and(|(value, _)| value == token))
+    }
+
+    fn require_closed(&mut self, client: usize, error: &Error) {
+        let message = format_args!("client {client} has not closed its manager, and is told: {error}");
+        self.require("error", self.closed_at[client].is_some(), message);
+    }
+}

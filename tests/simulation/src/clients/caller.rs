@@ -1,0 +1,169 @@
+//! Makes locks of all kinds, and acquires them in all ways.
+
+use std::sync::Arc;
+
+use redlock_driver::{AnyLock, Lock, Locks, Manager};
+use tokio::time::timeout;
+
+use super::holder::Holder;
+use crate::checks::call::{Call, LockKind, Mode};
+use crate::choices::{Choices, duration};
+use crate::coverage::counted;
+use crate::scenario::{COUNTER, Feature, Focus};
+use crate::world::handle::{World, pause};
+use crate::world::runtime::Simulated;
+
+/// One task of a client, which makes one call after the other.
+pub(crate) struct Caller {
+    pub(crate) world: World,
+    pub(crate) manager: Manager<Simulated>,
+    pub(crate) client: usize,
+    pub(crate) number: u64,
+    pub(crate) choices: Choices,
+}
+
+enum Target {
+    Lock(Box<Lock<Simulated>>),
+    Any(AnyLock<Simulated>),
+    Locks(Locks<Simulated>),
+}
+
+/// Changes some settings of a lock. The kinds of locks have the same methods, but no trait for them.
+macro_rules! configure {
+    ($caller:ident, $type:ident, $lock:expr, $is_fenced:expr) => {{
+        let (mut lock, world, choices) = ($lock, &$caller.world, &mut $caller.choices);
+        let scenario = &world.scenario;
+        if $is_fenced {
+            lock = counted!(world, $type::fencing(lock, COUNTER));
+        }
+        if choices.one_in(6) {
+            lock = counted!(world, $type::ttl(lock, choices.span(scenario.ttl..=2 * scenario.ttl)));
+        }
+        if choices.one_in(6) {
+            lock = counted!(world, $type::configure(lock, |settings| settings.attempts(2)));
+        }
+        if scenario.has(Feature::Renewal) && choices.one_in(2) {
+            lock = counted!(world, $type::auto_renew(lock, scenario.renewal(choices)));
+        }
+        if scenario.has(Feature::HoldAtLeast) && choices.one_in(6) {
+            lock = lock.configure(|settings| settings.hold_at_least(duration(scenario.span(choices))));
+        }
+        lock
+    }};
+}
+
+/// Acquires a lock in this mode, and hands the result to the holder.
+macro_rules! acquire {
+    ($world:expr, $type:ident, $lock:expr, $mode:expr, $holder:expr) => {
+        match $mode {
+            Mode::TryAcquire => $holder.take(counted!($world, $type::try_acquire($lock)).await).await,
+            Mode::Acquire => $holder.take(counted!($world, $type::acquire($lock)).await).await,
+            Mode::AcquireWithin(patience) => {
+                $holder.take(counted!($world, $type::acquire_within($lock, duration(patience))).await).await;
+            }
+            Mode::Run => {
+                let result = counted!($world, $type::run($lock, async |held| $holder.work(held).await)).await;
+                $holder.end_run(result.map_err(Into::into));
+            }
+        }
+    };
+}
+
+impl Caller {
+    pub(crate) async fn run(mut self) {
+        let scenario = Arc::clone(&self.world.scenario);
+        for _ in 0..scenario.clients[self.client].calls {
+            let longest = if self.uses(Feature::LongPauses, 5) {
+                self.choices.one_of(&[3_000, 3_000, 40_000])
+            } else {
+                self.choices.one_of(&[0, 0, scenario.timeout / 10, 3 * scenario.timeout])
+            };
+            pause(self.choices.within(0..=longest)).await;
+            if self.uses(Feature::Cancel, 4) {
+                let longest = self.choices.one_of(&[scenario.timeout / 5, 3 * scenario.timeout]);
+                if timeout(self.choices.span(0..=longest), self.call()).await.is_err() {
+                    self.world.state().note(format_args!("caller {}.{} cancels", self.client, self.number));
+                }
+            } else {
+                self.call().await;
+            }
+        }
+    }
+
+    /// Chooses a feature in one of this many cases, if the scenario has it.
+    fn uses(&mut self, feature: Feature, cases: u64) -> bool {
+        self.world.scenario.has(feature) && self.choices.one_in(cases)
+    }
+
+    async fn call(&mut self) {
+        let (target, call) = self.choose_call();
+        self.acquire(&target, call.clone()).await;
+        let cases = if self.world.scenario.focus == Some(Focus::RejectedDeletes) { 1 } else { 10 };
+        if self.choices.one_in(cases) {
+            // The last release may still be on its way.
+            self.acquire(&target, Call { begun: self.world.now(), mode: Mode::TryAcquire, ..call }).await;
+        }
+    }
+
+    async fn acquire(&mut self, target: &Target, call: Call) {
+        let (world, mode) = (&self.world, call.mode);
+        let mut holder = Holder::new(world.clone(), call, self.number, self.choices.split());
+        match target {
+            Target::Lock(lock) => acquire!(world, Lock, lock, mode, holder),
+            Target::Any(lock) => acquire!(world, AnyLock, lock, mode, holder),
+            Target::Locks(locks) => acquire!(world, Locks, locks, mode, holder),
+        }
+    }
+
+    fn choose_call(&mut self) -> (Target, Call) {
+        let (kind, resources) = self.choose_resources();
+        let is_fenced = self.uses(Feature::Fencing, 2);
+        let (target, config) = match kind {
+            LockKind::Lock | LockKind::LockAll => {
+                let mut lock = configure!(self, Lock, self.lock(&resources), is_fenced);
+                if self.uses(Feature::HoldAtLeast, 4) {
+                    let span = duration(self.world.scenario.span(&mut self.choices));
+                    lock = counted!(self.world, Lock::hold_at_least(lock, span));
+                }
+                (Target::Lock(lock.clone().into()), lock.config().cloned())
+            }
+            LockKind::LockAny => {
+                let lock = counted!(self.world, Manager::lock_any(&self.manager, resources.clone()));
+                let lock = configure!(self, AnyLock, lock, is_fenced);
+                (Target::Any(lock.clone()), lock.config().cloned())
+            }
+            LockKind::Locks => {
+                let size = if self.uses(Feature::LockAll, 2) { 2 } else { 1 };
+                let parts = resources.chunks(size).map(|part| self.lock(part));
+                let parts = parts.map(|lock| if is_fenced { lock.fencing(COUNTER) } else { lock });
+                (Target::Locks(counted!(self.world, Locks::new(parts))), Ok(self.manager.config().clone()))
+            }
+        };
+        let within = Mode::AcquireWithin(self.choices.within(0..=5 * self.world.scenario.timeout));
+        let mode = self.choices.one_of(&[Mode::TryAcquire, Mode::Acquire, Mode::Run, within]);
+        let (client, begun) = (self.client, self.world.now());
+        (target, Call { client, begun, kind, mode, resources, config: config.unwrap(), is_fenced })
+    }
+
+    fn choose_resources(&mut self) -> (LockKind, Vec<Arc<str>>) {
+        let kinds = [
+            (Feature::LockAll, LockKind::LockAll),
+            (Feature::LockAny, LockKind::LockAny),
+            (Feature::Locks, LockKind::Locks),
+        ];
+        let kind = kinds
+            .into_iter()
+            .find(|(feature, _)| self.uses(*feature, 3))
+            .map_or(LockKind::Lock, |(_, kind)| kind);
+        let mut left = self.world.scenario.resources.to_vec();
+        let count = if kind == LockKind::Lock { 1 } else { self.choices.one_of(&[2, 2, 3]).min(left.len()) };
+        (kind, (0..count).map(|_| left.swap_remove(self.choices.below(left.len())).into()).collect())
+    }
+
+    fn lock(&self, resources: &[Arc<str>]) -> Lock<Simulated> {
+        match resources {
+            [resource] => counted!(self.world, Manager::lock(&self.manager, Arc::clone(resource))),
+            _ => counted!(self.world, Manager::lock_all(&self.manager, resources.to_vec())),
+        }
+    }
+}

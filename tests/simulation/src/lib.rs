@@ -1,0 +1,13 @@
+//! Tests the whole library through its public API: real managers in paused time, on simulated connections. One seed
+//! decides a run. See `docs/library-simulation.md`.
+
+#![cfg(test)]
+
+mod checks;
+mod choices;
+mod clients;
+mod coverage;
+mod run;
+mod scenario;
+mod seeds;
+mod world;

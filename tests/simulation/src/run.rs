@@ -1,0 +1,110 @@
+//! Runs the scenario of one seed: calls and faults, then a time without either, then the last checks.
+
+use futures_util::future::join_all;
+use redlock_driver::Manager;
+use tokio::time::timeout;
+
+use crate::choices::{Choices, Millis, duration, millis};
+use crate::clients::caller::Caller;
+use crate::clients::recovery::{acquire_free_resource, hand_over};
+use crate::coverage::{Situation, counted};
+use crate::scenario::{Feature, Scenario};
+use crate::world::faults::disturb_nodes;
+use crate::world::handle::{World, pause};
+use crate::world::runtime::{Simulated, manager};
+use crate::world::state::{RECOVERY, Report};
+
+pub(crate) fn run(seed: u64, traces: bool) -> Report {
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+    runtime.block_on(async {
+        let mut choices = Choices::new(seed);
+        let world = World::start(Scenario::choose(seed, &mut choices), choices.split(), traces);
+        let has_ended =
+            timeout(duration(LONGEST_RUN), world.spawn(phases(world.clone(), choices))).await.is_ok();
+        let mut state = world.state();
+        state.require("deadline", has_ended, format_args!("a call never ends"));
+        std::mem::take(&mut state.report)
+    })
+}
+
+const LONGEST_RUN: Millis = 3_600_000;
+
+async fn phases(world: World, mut choices: Choices) {
+    let scenario = &world.scenario;
+    scenario.features.iter().for_each(|feature| world.count(feature.name()));
+    if scenario.clients.len() == 64 {
+        world.count(Situation::SixtyFourClients.name());
+    }
+    world.spawn(disturb_nodes(world.clone(), choices.split()));
+    let clients = (0..scenario.clients.len()).map(|client| run_client(&world, client, choices.split()));
+    let open: Vec<_> = join_all(clients).await.into_iter().flatten().collect();
+
+    end_faults(&world).await;
+    world.state().check_no_key_is_left();
+
+    pause(scenario.restart_guard.unwrap_or(0)).await;
+    (0..scenario.nodes).for_each(|node| world.state().remove_locks(node));
+    for (client, manager) in open.iter().take(4) {
+        acquire_free_resource(&world, *client, manager).await;
+    }
+    if let [(_, from), (client, to), ..] = &open[..] {
+        hand_over(&world, from, *client, to).await;
+    }
+
+    for (client, manager) in open {
+        if choices.one_in(2) {
+            close(&world, client, &manager).await;
+        }
+    }
+    // A release without a reply is repeated for the longest life of its key and a minute.
+    pause(3 * scenario.ttl + 120_000).await;
+    let mut state = world.state();
+    let (tasks, link) = (state.tasks, state.links.iter().position(|link| !link.closed_by_client));
+    let message = format_args!("without a manager, {tasks} tasks run, and this connection is open: {link:?}");
+    state.require("leak", tasks == 0 && link.is_none(), message);
+}
+
+/// Runs the callers of a client. Returns its manager, unless that was closed or dropped.
+async fn run_client(
+    world: &World,
+    client: usize,
+    mut choices: Choices,
+) -> Option<(usize, Manager<Simulated>)> {
+    let (scenario, manager) = (&world.scenario, manager(world, client));
+    let callers = join_all((0..scenario.clients[client].callers).map(|number| {
+        let (manager, choices) = (manager.clone(), choices.split());
+        world.spawn(Caller { world: world.clone(), manager, client, number, choices }.run())
+    }));
+    let closes = scenario.has(Feature::Close) && choices.one_in(3);
+    if closes {
+        let longest = choices.one_of(&[1, 8]) * scenario.timeout;
+        pause(choices.within(0..=longest)).await;
+        close(world, client, &manager).await;
+    }
+    let drops = scenario.has(Feature::Drop) && choices.one_in(4);
+    let kept = (!closes && !drops).then_some((client, manager));
+    callers.await;
+    kept
+}
+
+async fn close(world: &World, client: usize, manager: &Manager<Simulated>) {
+    let begun = world.now();
+    world.state().note(format_args!("client {client} closes its manager"));
+    world.state().closed_at[client] = Some(begun);
+    counted!(world, Manager::close(manager)).await;
+    world.state().check_duration(client, "close", begun, millis(manager.config().operation_timeout()));
+}
+
+/// Ends the faults, and gives the clients the time to release what they have left.
+async fn end_faults(world: &World) {
+    // The last releases can have faults too.
+    pause(2 * world.scenario.timeout).await;
+    world.state().has_faults = false;
+    world.state().note(format_args!("no more faults begin"));
+    let faults_end_at = world.state().faults_end_at;
+    if faults_end_at > 0 {
+        // A release that is sent again has pauses of its own, besides those of its connection.
+        pause(faults_end_at.saturating_sub(world.now()) + 2 * RECOVERY).await;
+    }
+}

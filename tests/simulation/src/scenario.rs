@@ -1,0 +1,281 @@
+//! Chooses the nodes, clients, features and faults of a run.
+//!
+//! Each scenario leaves out about half of the features and faults. With all of them in every run, the frequent ones
+//! would hide the effects of the others.
+
+use std::fmt;
+
+use redlock_core::{Config, Renewal, quorum};
+
+use crate::choices::{Choices, Millis, duration};
+use crate::coverage::{changed_settings, listed};
+
+/// The key of the fencing counter, which all resources share.
+pub(crate) const COUNTER: &str = "counter";
+
+pub(crate) struct Scenario {
+    pub(crate) nodes: usize,
+    pub(crate) resources: &'static [&'static str],
+    pub(crate) clients: Vec<Client>,
+    pub(crate) features: Vec<Feature>,
+    /// Ten of the longest round trips: enough for any operation without a fault. No operation timeout is shorter.
+    pub(crate) timeout: Millis,
+    /// The shortest ttl that a lock has. The longest is twice as long.
+    pub(crate) ttl: Millis,
+    pub(crate) restart_guard: Option<Millis>,
+    /// Otherwise the servers refuse scripts, and have the commands of Valkey 9 that compare.
+    pub(crate) has_scripts: bool,
+    /// Streams take and return a few bytes at a time.
+    pub(crate) splits_bytes: bool,
+    /// Tasks that are ready run in random order.
+    pub(crate) shuffles_tasks: bool,
+    pub(crate) faulty_nodes: Vec<usize>,
+    pub(crate) node_faults: Vec<NodeFault>,
+    pub(crate) command_faults: Vec<CommandFault>,
+    /// One in this many commands to a faulty node has a fault.
+    pub(crate) commands_per_fault: u64,
+    pub(crate) focus: Option<Focus>,
+}
+
+/// Faults that matter only if they hit one kind of command at a majority of the nodes. By chance that is too rare, so a
+/// scenario with a focus gives them to half of these commands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Focus {
+    /// Extensions arrive after later extensions, and after releases with a long span.
+    LateExtensions,
+    /// Deletes get `NOSCRIPT` while the next acquire is right behind them.
+    RejectedDeletes,
+}
+
+/// One manager with its callers.
+pub(crate) struct Client {
+    pub(crate) config: Config,
+    pub(crate) connection: ConnectionKind,
+    /// How long bytes take to each node, or from it. They may take 1 ms more.
+    pub(crate) distances: Vec<Millis>,
+    pub(crate) clock_ahead: Millis,
+    /// Whether the runtime lets leases share one timer task.
+    pub(crate) shares_timer: bool,
+    pub(crate) callers: u64,
+    pub(crate) calls: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ConnectionKind {
+    /// The driver connects, and reads and writes the stream itself.
+    Stream,
+    /// The driver connects, and uses the client of the `redis` crate, as it does for TLS.
+    Multiplexed,
+    /// The user brings the connection.
+    Own,
+}
+
+listed! {
+    /// What the callers of a scenario use, besides plain locks.
+    Feature {
+        LockAll,
+        LockAny,
+        Locks,
+        Fencing,
+        Renewal,
+        HoldAtLeast,
+        Extend,
+        /// Futures are dropped before they end.
+        Cancel,
+        /// Leases and managers are dropped.
+        Drop,
+        /// Managers are closed while they are in use.
+        Close,
+        /// Callers pause until connections are idle or old.
+        LongPauses,
+    }
+}
+
+listed! {
+    /// What happens to a server for some time.
+    NodeFault {
+        /// It accepts connections and bytes, and executes nothing.
+        Freeze,
+        /// It refuses connections, and comes back with its keys and without its scripts.
+        Restart,
+        /// The same without its locks. Only with a restart guard.
+        RestartEmpty,
+        /// It closes all connections.
+        KillClients,
+        /// New connections are neither accepted nor refused.
+        DropConnects,
+        Loading,
+        ReadOnly,
+    }
+}
+
+listed! {
+    /// What happens to one command, and with it to those behind it on its connection.
+    CommandFault {
+        CutBefore,
+        /// It is executed, and at most a part of the reply arrives.
+        CutAfter,
+        LateCommand,
+        LateReply,
+        /// The client sees its connection break, and the command is executed later.
+        CutThenLate,
+        /// Nothing arrives any more, and neither side is told.
+        Silence,
+        /// The server forgets its scripts first.
+        ScriptFlush,
+    }
+}
+
+impl Scenario {
+    pub(crate) fn choose(seed: u64, choices: &mut Choices) -> Self {
+        let nodes = choices.one_of(&[1, 1, 3, 3, 3, 5]);
+        let farthest = choices.one_of(&[1, 2, 5, 15, 30]);
+        let timeout = 20 * (farthest + 1);
+        // A key that is left behind is seen only if it does not expire soon.
+        let ttl = choices.one_of(&[5 * timeout, 100_000]);
+        let has_scripts = !choices.one_in(12);
+        let mut features = choices.some_of(Feature::ALL.iter().copied());
+        let (focus, needed): (_, &[_]) = match choices.below(10) {
+            0 => (Some(Focus::LateExtensions), &[Feature::Extend, Feature::HoldAtLeast]),
+            1 => (Some(Focus::RejectedDeletes), &[Feature::Drop]),
+            _ => (None, &[]),
+        };
+        features.retain(|feature| !needed.contains(feature));
+        features.extend(needed);
+        let needs_scripts = [Feature::LockAll, Feature::Fencing];
+        features.retain(|feature| has_scripts || !needs_scripts.contains(feature));
+        let restart_guard = choices.one_in(4).then_some(3 * ttl);
+        let mut node_faults = choices.some_of(NodeFault::ALL.iter().copied());
+        node_faults.retain(|fault| *fault != NodeFault::RestartEmpty || restart_guard.is_some());
+        let mut command_faults = choices.some_of(CommandFault::ALL.iter().copied());
+        if choices.one_in(3) {
+            node_faults.clear();
+            command_faults = vec![choices.one_of(CommandFault::ALL)];
+        }
+        if focus.is_some() && !choices.one_in(4) {
+            node_faults.clear();
+            command_faults.clear();
+        }
+        let mut scenario = Self {
+            nodes,
+            resources: &["a", "b", "c", "d", "e", "f", "g", "h"][..choices.one_of(&[1, 2, 3, 4, 8])],
+            clients: Vec::new(),
+            features,
+            timeout,
+            ttl,
+            restart_guard,
+            has_scripts,
+            splits_bytes: choices.one_in(8),
+            shuffles_tasks: choices.one_in(2),
+            faulty_nodes: if focus.is_some() || choices.one_in(2) {
+                (0..nodes).collect()
+            } else {
+                choices.some_of(0..nodes)
+            },
+            node_faults,
+            command_faults,
+            commands_per_fault: choices.one_of(&[5, 12, 40]),
+            focus,
+        };
+        // The cost of a run grows with the square of the number of clients that wait.
+        let clients = match choices.below(200) {
+            // Not by chance, so that any 200 seeds in a row have one.
+            _ if seed % 200 == 199 => 64,
+            0 => choices.within(13..=63),
+            1..10 => choices.within(5..=12),
+            _ => choices.one_of(&[2, 2, 2, 3, 4]),
+        };
+        scenario.clients = (0..clients).map(|_| scenario.client(choices, farthest, clients > 4)).collect();
+        scenario
+    }
+
+    pub(crate) fn has(&self, feature: Feature) -> bool {
+        self.features.contains(&feature)
+    }
+
+    pub(crate) const fn quorum(&self) -> usize {
+        quorum(self.nodes)
+    }
+
+    pub(crate) fn renewal(&self, choices: &mut Choices) -> Renewal {
+        let interval = choices.span(self.timeout / 2..=2 * self.timeout);
+        choices.one_of(&[Renewal::ThirdOfTtl, interval.into(), interval.into()])
+    }
+
+    /// Chooses a span for `hold_at_least`: shorter than the work, longer than that, or longer than the ttl.
+    pub(crate) fn span(&self, choices: &mut Choices) -> Millis {
+        if self.focus == Some(Focus::LateExtensions) || choices.one_in(4) {
+            return choices.within(2 * self.ttl..=5 * self.ttl / 2);
+        }
+        let longest = choices.one_of(&[1, 12]) * self.timeout;
+        choices.within(1..=longest)
+    }
+
+    fn client(&self, choices: &mut Choices, farthest: Millis, is_one_of_many: bool) -> Client {
+        let connection = match choices.below(8) {
+            0 | 1 if self.restart_guard.is_none() => ConnectionKind::Own,
+            2 => ConnectionKind::Multiplexed,
+            _ => ConnectionKind::Stream,
+        };
+        let callers = if is_one_of_many { 1 } else { choices.one_of(&[1, 1, 1, 1, 2, 2, 6]) };
+        Client {
+            config: self.config(choices),
+            connection,
+            distances: (0..self.nodes).map(|_| choices.within(1..=farthest)).collect(),
+            clock_ahead: choices.one_of(&[0, 0, 3, 5_000]),
+            shares_timer: !choices.one_in(8),
+            callers,
+            calls: if is_one_of_many { 1 } else { choices.within(1..=(5 / callers).max(2)) },
+        }
+    }
+
+    fn config(&self, choices: &mut Choices) -> Config {
+        let timeout = self.timeout;
+        let mut settings = Config::builder()
+            .ttl(choices.span(self.ttl..=2 * self.ttl))
+            .attempts(choices.one_of(&[1, 2, 3, 4]))
+            .retry_delay(choices.span(timeout / 4..=2 * timeout))
+            .drift_factor(choices.one_of(&[0.0, 0.01, 0.1]))
+            .repair(choices.one_in(2))
+            .wake_on_release(!choices.one_in(3))
+            .fencing_by_clock(choices.one_in(3));
+        // The default is at most 500 ms.
+        if timeout > 500 || !choices.one_in(4) {
+            settings = settings.operation_timeout(duration(timeout));
+        }
+        if self.has(Feature::Renewal) && choices.one_in(2) {
+            settings = settings.auto_renew(self.renewal(choices));
+        }
+        if choices.one_in(4) {
+            settings = settings.renew_attempts(choices.one_of(&[1, 2]));
+        }
+        if choices.one_in(6) {
+            settings = settings.max_hold(choices.span(1..=8 * timeout));
+        }
+        if self.has(Feature::HoldAtLeast) && choices.one_in(3) {
+            settings = settings.hold_at_least(duration(self.span(choices)));
+        }
+        if let Some(guard) = self.restart_guard {
+            settings = settings.restart_guard(duration(guard));
+        }
+        settings.build().expect("the settings of a scenario are valid")
+    }
+}
+
+impl fmt::Display for Scenario {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { nodes, resources, features, faulty_nodes, node_faults, command_faults, .. } = self;
+        writeln!(f, "{nodes} nodes, resources {resources:?}, features {features:?}")?;
+        writeln!(
+            f,
+            "faults at nodes {faulty_nodes:?}: {node_faults:?} {command_faults:?}, focus {:?}",
+            self.focus
+        )?;
+        for (number, Client { config, connection, distances, .. }) in self.clients.iter().enumerate() {
+            let settings: Vec<_> =
+                changed_settings(config).map(|(name, value)| format!("{name} {value}")).collect();
+            writeln!(f, "client {number}: {connection:?}, {distances:?} ms away, {}", settings.join(", "))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,70 @@
+//! The tests: many seeds, or the one in `REDLOCK_SEED` with its trace.
+
+use std::collections::BTreeMap;
+
+use crate::coverage::{Coverage, Situation, methods, settings};
+use crate::run::run;
+use crate::scenario::{CommandFault, Feature, NodeFault};
+use crate::world::protocol::Script;
+
+const DEFAULT_SEEDS: u64 = 400;
+const LONG_SEEDS: u64 = 10_000;
+
+#[test]
+fn seeds_pass_all_checks_and_use_all_features() {
+    if let Some(seed) = variable("REDLOCK_SEED") {
+        let report = run(seed, true);
+        println!("{}", report.trace.unwrap());
+        return assert_eq!(report.violation, None);
+    }
+    let usual = if std::env::var_os("REDLOCK_LONG").is_some() { LONG_SEEDS } else { DEFAULT_SEEDS };
+    let seeds = variable("REDLOCK_SEEDS").unwrap_or(usual);
+    let mut coverage = Coverage::default();
+    let mut violations = BTreeMap::<_, Vec<_>>::new();
+    for seed in 0..seeds {
+        let report = run(seed, false);
+        coverage.add(report.coverage);
+        if let Some((check, message)) = report.violation {
+            violations.entry(check).or_default().push(format!("seed {seed} {message}"));
+        }
+    }
+    for (check, found) in &violations {
+        println!("{check}: {} of {seeds} seeds", found.len());
+        found.iter().take(10).for_each(|line| println!("    {line}"));
+    }
+    assert!(
+        violations.is_empty(),
+        "for a trace: REDLOCK_SEED=<seed> cargo test -p redlock-simulation seeds_pass"
+    );
+    coverage.0.iter().for_each(|(name, times)| println!("{times:>10} {name}"));
+    let unused: Vec<_> = expected().filter(|name| !coverage.0.contains_key(name)).collect();
+    assert!(unused.is_empty(), "none of {seeds} seeds has used {unused:?}");
+}
+
+#[test]
+fn same_seed_gives_the_same_run() {
+    let mut before = String::new();
+    for seed in 0..variable("REDLOCK_SEEDS").unwrap_or(25) {
+        let [first, second] = [(); 2].map(|()| run(seed, true).trace.unwrap());
+        let difference = first.lines().zip(second.lines()).find(|(first, second)| first != second);
+        assert!(first == second, "two runs of seed {seed} differ: {difference:#?}");
+        assert_ne!(first, before);
+        before = first;
+    }
+}
+
+/// Returns all that the seeds must use.
+fn expected() -> impl Iterator<Item = &'static str> {
+    settings()
+        .chain(methods())
+        .chain(Feature::ALL.iter().map(|feature| feature.name()))
+        .chain(Script::ALL.iter().map(|script| script.name()))
+        .chain(NodeFault::ALL.iter().map(|fault| fault.name()))
+        .chain(CommandFault::ALL.iter().map(|fault| fault.name()))
+        .chain(Situation::ALL.iter().map(|situation| situation.name()))
+}
+
+fn variable(name: &str) -> Option<u64> {
+    let value = std::env::var(name).ok()?;
+    Some(value.parse().unwrap_or_else(|_| panic!("{name} is not a number: {value}")))
+}

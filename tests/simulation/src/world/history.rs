@@ -1,0 +1,91 @@
+//! Records what the servers have executed, and which leases the callers got.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use redlock_core::{Config, Token};
+
+use crate::choices::Millis;
+
+#[derive(Default)]
+pub(crate) struct History {
+    /// The commands with each token, in the order of their execution.
+    pub(crate) commands: BTreeMap<Token, Vec<Executed>>,
+    /// For each token that a delayed release has stored, the token of its lease.
+    pub(crate) replaced: BTreeMap<Token, Token>,
+    pub(crate) leases: BTreeMap<Token, LeaseRecord>,
+    /// The fencing token of the last holder of each resource.
+    pub(crate) fencing: BTreeMap<Arc<str>, u64>,
+}
+
+/// A command of a lease that a server has executed.
+pub(crate) struct Executed {
+    pub(crate) at: Millis,
+    pub(crate) written_at: Millis,
+    pub(crate) client: usize,
+    pub(crate) node: usize,
+    pub(crate) keys: Arc<[Arc<str>]>,
+    pub(crate) role: Role,
+    /// Whether the reply was a yes.
+    pub(crate) is_done: bool,
+    /// The tokens that the keys had before.
+    pub(crate) found: Vec<Token>,
+    pub(crate) link: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    Acquire,
+    Extend,
+    Delete,
+    /// Keeps the keys for this long.
+    DelayedRelease(Millis),
+}
+
+impl Role {
+    pub(crate) const fn releases(self) -> bool {
+        matches!(self, Self::Delete | Self::DelayedRelease(_))
+    }
+}
+
+/// A lease that a caller got.
+pub(crate) struct LeaseRecord {
+    pub(crate) client: usize,
+    pub(crate) resources: Vec<Arc<str>>,
+    pub(crate) config: Config,
+    /// When a majority had granted it.
+    pub(crate) granted_at: Millis,
+    pub(crate) received_at: Millis,
+    /// When the work of its caller ended.
+    pub(crate) ended_at: Option<Millis>,
+    /// Until when the resources must stay locked after the release.
+    pub(crate) kept_until: Millis,
+}
+
+impl History {
+    pub(crate) fn commands_of(&self, token: Token) -> impl Iterator<Item = &Executed> + Clone {
+        self.commands.get(&token).into_iter().flatten()
+    }
+
+    /// Returns the acquires that have stored this token.
+    pub(crate) fn grants(&self, token: Token) -> impl Iterator<Item = &Executed> + Clone {
+        self.commands_of(token).filter(|command| command.role == Role::Acquire && command.is_done)
+    }
+
+    /// Returns the token of the lease that has stored this value.
+    pub(crate) fn origin(&self, value: Token) -> Token {
+        self.replaced.get(&value).copied().unwrap_or(value)
+    }
+}
+
+/// Shows four digits that differ from lease to lease, and two that differ from attempt to attempt.
+pub(crate) struct Short(pub(crate) Token);
+
+impl fmt::Display for Short {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [lease @ .., _, _, _, attempt] = self.0.as_bytes();
+        let sum = lease.iter().fold(0_u16, |sum, byte| sum.wrapping_mul(251).wrapping_add(u16::from(*byte)));
+        write!(f, "{sum:04x}.{attempt:02x}")
+    }
+}

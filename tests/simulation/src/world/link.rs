@@ -1,0 +1,82 @@
+//! Describes one connection, and what is on its way there.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::task::Waker;
+
+use redlock_core::Token;
+
+use crate::choices::Millis;
+use crate::scenario::CommandFault;
+
+/// One connection between a client and a node. As with TCP, nothing overtakes on it, and what the client has written
+/// arrives also after the client has closed it.
+#[derive(Default)]
+pub(crate) struct Link {
+    pub(crate) client: usize,
+    pub(crate) node: usize,
+    pub(crate) closed_by_client: bool,
+    pub(super) kind: LinkKind,
+    /// The beginning of the next command.
+    pub(super) written: Vec<u8>,
+    pub(super) commands: VecDeque<SentCommand>,
+    pub(super) last_command_at: Millis,
+    pub(super) last_reply_at: Millis,
+    /// Bytes that have arrived at the client.
+    pub(super) unread: Vec<u8>,
+    pub(super) reader: Option<Waker>,
+    /// Further commands are lost.
+    pub(crate) is_silent: bool,
+    /// Further replies are lost too, and the client will be told.
+    pub(super) is_cut: bool,
+    /// The client was told.
+    pub(super) is_reset: bool,
+    /// The keys whose next change is reported, if `CLIENT TRACKING` is on.
+    pub(super) tracked: Option<BTreeSet<String>>,
+}
+
+impl Link {
+    /// Whether a command with this token is on its way.
+    pub(crate) fn carries(&self, token: Token) -> bool {
+        self.commands.iter().flat_map(|command| &command.words).any(|word| word == token.to_hex().as_str())
+    }
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum LinkKind {
+    #[default]
+    Stream,
+    Multiplexed,
+    Tracking,
+    Own,
+}
+
+impl LinkKind {
+    /// Whether the library replaces such a connection if it stays silent.
+    pub(super) const fn has_timeout(self) -> bool {
+        matches!(self, Self::Stream | Self::Multiplexed)
+    }
+
+    /// Whether the driver decodes the replies. The `redis` crate cannot tell a reply that breaks off from a wrong one.
+    pub(super) const fn is_read_by_driver(self) -> bool {
+        matches!(self, Self::Stream | Self::Own)
+    }
+}
+
+pub(super) struct SentCommand {
+    pub(super) words: Vec<String>,
+    pub(super) written_at: Millis,
+    pub(super) arrives_at: Millis,
+    pub(super) fault: Option<CommandFault>,
+}
+
+/// What happens at a time that is known in advance.
+pub(super) enum Event {
+    /// The server executes the commands that have arrived on this link.
+    Serve(usize),
+    /// Bytes arrive at the client.
+    Deliver(usize, Vec<u8>),
+    /// The client learns that the link is broken.
+    Reset(usize),
+    /// A tracked key of this node may have expired.
+    Expire(usize, String),
+}

@@ -1,0 +1,12 @@
+//! Everything around the library: time, tasks, the network and the servers.
+
+pub(crate) mod faults;
+pub(crate) mod handle;
+pub(crate) mod history;
+mod link;
+mod network;
+pub(crate) mod protocol;
+pub(crate) mod runtime;
+mod server;
+mod socket;
+pub(crate) mod state;

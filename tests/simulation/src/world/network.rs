@@ -1,0 +1,189 @@
+//! Carries commands to the servers and replies back, with the faults of single commands.
+
+use std::io;
+use std::task::Waker;
+
+use redlock_tests::harness::read_request;
+
+use super::link::{Event, Link, LinkKind, SentCommand};
+use super::protocol::{Readable, Script};
+use super::state::State;
+use crate::choices::Millis;
+use crate::scenario::{CommandFault, Focus};
+
+impl State {
+    /// Opens a connection and returns its number.
+    pub(super) fn open(&mut self, client: usize, node: usize, kind: LinkKind) -> io::Result<usize> {
+        if self.now < self.servers[node].down_until {
+            self.note(format_args!("    client {client} node {node}: connection refused"));
+            return Err(io::ErrorKind::ConnectionRefused.into());
+        }
+        let link = self.links.len();
+        self.links.push(Link { client, node, kind, ..Link::default() });
+        self.note_link(link, format_args!("connected"));
+        Ok(link)
+    }
+
+    /// Takes bytes from the client.
+    pub(super) fn write(&mut self, link: usize, bytes: &[u8]) {
+        let mut written = std::mem::take(&mut self.links[link].written);
+        written.extend_from_slice(bytes);
+        let (mut rest, mut used) = (&written[..], 0);
+        while let Some(words) = read_request(&mut rest) {
+            used = written.len() - rest.len();
+            self.send(link, words.into_iter().map(|word| String::from_utf8(word).unwrap()).collect());
+        }
+        written.drain(..used);
+        self.links[link].written = written;
+    }
+
+    /// Sends bytes to the client.
+    pub(super) fn reply(&mut self, link: usize, bytes: Vec<u8>) {
+        if !self.links[link].is_cut {
+            let at = self.next_reply_at(link);
+            self.schedule(at, Event::Deliver(link, bytes));
+        }
+    }
+
+    /// Breaks a connection. Commands on their way are lost.
+    pub(super) fn cut(&mut self, link: usize) {
+        self.links[link].commands.clear();
+        self.reset(link);
+    }
+
+    /// Returns the wakers of the clients that have something to read.
+    pub(super) fn run_due_events(&mut self) -> Vec<Waker> {
+        let mut readers = Vec::new();
+        while let Some(due) = self.events.first_entry().filter(|event| event.key().0 <= self.now) {
+            match due.remove() {
+                Event::Serve(link) => self.serve(link),
+                Event::Deliver(link, bytes) => {
+                    self.links[link].unread.extend_from_slice(&bytes);
+                    readers.extend(self.links[link].reader.take());
+                }
+                Event::Reset(link) => {
+                    self.note_link(link, format_args!("reset"));
+                    self.links[link].is_reset = true;
+                    readers.extend(self.links[link].reader.take());
+                }
+                Event::Expire(node, key) if self.lock_at(node, &key).is_none() => self.invalidate(node, &key),
+                Event::Expire(..) => {}
+            }
+        }
+        readers
+    }
+
+    fn send(&mut self, link: usize, words: Vec<String>) {
+        let fault = self.choose_fault(link, &words);
+        if let Some(fault) = fault {
+            self.count(fault.name());
+            self.note_link(link, format_args!("FAULT {fault:?} at {}", Readable(&words)));
+        }
+        self.links[link].is_silent |= fault == Some(CommandFault::Silence);
+        if self.links[link].is_silent {
+            self.note_link(link, format_args!("{} is lost", Readable(&words)));
+            return self.disturb_link(link, self.now);
+        }
+        let delay = match fault {
+            Some(CommandFault::LateCommand | CommandFault::CutThenLate) => self.delay(link),
+            _ => 0,
+        };
+        let arrives_at = (self.now + self.distance(link) + delay).max(self.links[link].last_command_at);
+        self.links[link].last_command_at = arrives_at;
+        self.links[link].commands.push_back(SentCommand { words, written_at: self.now, arrives_at, fault });
+        self.schedule(arrives_at, Event::Serve(link));
+        if fault == Some(CommandFault::CutThenLate) {
+            self.reset(link);
+        }
+    }
+
+    fn choose_fault(&mut self, link: usize, words: &[String]) -> Option<CommandFault> {
+        let (scenario, link) = (&self.scenario, &self.links[link]);
+        if !self.has_faults || link.is_silent || !scenario.faulty_nodes.contains(&link.node) {
+            return None;
+        }
+        let focused: &[_] = match scenario.focus.and_then(|focus| Some((focus, Script::of(words)?))) {
+            Some((Focus::LateExtensions, Script::Extend | Script::ExtendAll)) => {
+                &[CommandFault::LateCommand, CommandFault::CutThenLate]
+            }
+            Some((Focus::RejectedDeletes, Script::Delete | Script::DeleteAll | Script::JoinedDeletes)) => {
+                &[CommandFault::ScriptFlush]
+            }
+            _ => &[],
+        };
+        if !focused.is_empty() && self.choices.one_in(2) {
+            return Some(self.choices.one_of(focused));
+        }
+        (!scenario.command_faults.is_empty() && self.choices.one_in(scenario.commands_per_fault))
+            .then(|| self.choices.one_of(&scenario.command_faults))
+            .filter(|fault| *fault != CommandFault::Silence || link.kind.has_timeout())
+    }
+
+    fn serve(&mut self, link: usize) {
+        let node = self.links[link].node;
+        let frozen_until = self.servers[node].frozen_until;
+        if self.now < frozen_until {
+            // A server that goes on reads its connections in any order.
+            let at = frozen_until + self.choices.within(0..=3);
+            return self.schedule(at, Event::Serve(link));
+        }
+        while self.links[link].commands.front().is_some_and(|command| command.arrives_at <= self.now) {
+            let command = self.links[link].commands.pop_front().unwrap();
+            match command.fault {
+                Some(CommandFault::CutBefore) => return self.cut(link),
+                Some(CommandFault::ScriptFlush) => self.servers[node].scripts.clear(),
+                Some(CommandFault::LateReply) => {
+                    let at = self.now + self.delay(link);
+                    self.links[link].last_reply_at = at.max(self.links[link].last_reply_at);
+                }
+                _ => {}
+            }
+            let reply = self.execute(link, &command);
+            let (words, sent, text) = (Readable(&command.words), command.written_at, reply.trim_end());
+            self.note_link(link, format_args!("{words} (sent at {sent}) = {}", text.escape_debug()));
+            let mut reply = reply.into_bytes();
+            if command.fault == Some(CommandFault::CutAfter) {
+                if self.links[link].kind.is_read_by_driver() {
+                    reply.truncate(self.choices.below(reply.len()));
+                    self.reply(link, reply);
+                }
+                return self.cut(link);
+            }
+            self.reply(link, reply);
+        }
+    }
+
+    /// Tells the client that the connection is broken, behind the replies that are on their way.
+    fn reset(&mut self, link: usize) {
+        self.links[link].is_silent = true;
+        if !std::mem::replace(&mut self.links[link].is_cut, true) && !self.links[link].closed_by_client {
+            let at = self.next_reply_at(link);
+            self.disturb_link(link, at);
+            self.schedule(at, Event::Reset(link));
+        }
+    }
+
+    fn next_reply_at(&mut self, link: usize) -> Millis {
+        let at = (self.now + self.distance(link)).max(self.links[link].last_reply_at);
+        self.links[link].last_reply_at = at;
+        at
+    }
+
+    fn distance(&mut self, link: usize) -> Millis {
+        let Link { client, node, .. } = self.links[link];
+        self.scenario.clients[client].distances[node] + Millis::from(self.choices.one_in(4))
+    }
+
+    /// Chooses how late a command or reply is.
+    fn delay(&mut self, link: usize) -> Millis {
+        let longest = self.choices.one_of(&[2, 4, 12]) * self.scenario.timeout;
+        let delay = self.choices.within(1..=longest);
+        self.disturb_link(link, self.now + delay);
+        delay
+    }
+
+    fn disturb_link(&mut self, link: usize, until: Millis) {
+        self.faults_end_at = self.faults_end_at.max(until);
+        self.disturb(self.links[link].client, self.links[link].node, until);
+    }
+}

@@ -1,0 +1,111 @@
+//! Recognizes the scripts and tokens in commands, and encodes replies.
+
+use std::fmt;
+use std::sync::LazyLock;
+
+use redlock_core::{Reply, Token, script};
+use redlock_tests::harness::bulk;
+
+use super::history::Short;
+use crate::coverage::listed;
+
+listed! {
+    /// The scripts of the library. No Lua runs here: `MemoryNode` does what they do.
+    Script {
+        Set,
+        SetAll,
+        Fenced,
+        FencedWithProposal,
+        FencedAll,
+        Extend,
+        ExtendAll,
+        Delete,
+        DeleteAll,
+        JoinedDeletes,
+        DelayedRelease,
+    }
+}
+
+impl Script {
+    /// Returns the script that a command runs.
+    pub(super) fn of(words: &[String]) -> Option<Self> {
+        match words[0].as_str() {
+            "EVAL" => Some(Self::by_text(&words[1])),
+            "EVALSHA" => Some(Self::by_digest(&words[1])),
+            _ => None,
+        }
+    }
+
+    fn by_text(text: &str) -> Self {
+        if let Some((script, _)) = PUBLIC.iter().find(|(_, public)| *public == text) {
+            return *script;
+        }
+        assert!(text.contains("'MGET'"), "the simulated server does not know this script: {text}");
+        Self::JoinedDeletes
+    }
+
+    fn by_digest(wanted: &str) -> Self {
+        static DIGESTS: LazyLock<Vec<String>> =
+            LazyLock::new(|| PUBLIC.iter().map(|(_, text)| digest(text)).collect());
+        let place = DIGESTS.iter().position(|digest| digest == wanted);
+        place.map_or(Self::JoinedDeletes, |place| PUBLIC[place].0)
+    }
+}
+
+/// All scripts but the one for joined deletes, whose text is private.
+const PUBLIC: &[(Script, &str)] = &[
+    (Script::Set, script::SET_NX_PX),
+    (Script::SetAll, script::SET_ALL_NX_PX),
+    (Script::Fenced, script::FENCED_ACQUIRE),
+    (Script::FencedWithProposal, script::FENCED_ACQUIRE_WITH_PROPOSAL),
+    (Script::FencedAll, script::FENCED_ACQUIRE_ALL),
+    (Script::Extend, script::COMPARE_AND_PEXPIRE),
+    (Script::ExtendAll, script::COMPARE_AND_PEXPIRE_ALL),
+    (Script::Delete, script::COMPARE_AND_DELETE),
+    (Script::DeleteAll, script::COMPARE_AND_DELETE_ALL),
+    (Script::DelayedRelease, script::DELAYED_RELEASE),
+];
+
+fn digest(text: &str) -> String {
+    redis::Script::new(text).get_hash().to_owned()
+}
+
+pub(super) fn parse_token(text: &str) -> Option<Token> {
+    let (first, last) = text.split_at_checked(32).filter(|(_, last)| last.len() == 8)?;
+    let mut bytes = [0; Token::LEN];
+    bytes[..16].copy_from_slice(&u128::from_str_radix(first, 16).ok()?.to_be_bytes());
+    bytes[16..].copy_from_slice(&u32::from_str_radix(last, 16).ok()?.to_be_bytes());
+    Some(Token::from_bytes(bytes))
+}
+
+pub(super) fn encode(reply: &Reply) -> String {
+    match reply {
+        Reply::Nil => "$-1\r\n".to_owned(),
+        Reply::Ok => "+OK\r\n".to_owned(),
+        Reply::Int(number) => format!(":{number}\r\n"),
+        Reply::Text(text) => bulk(&String::from_utf8_lossy(text)),
+        Reply::Array(all) => format!("*{}\r\n{}", all.len(), all.iter().map(encode).collect::<String>()),
+        Reply::Error(error) => format!("-{} {}\r\n", error.code(), error.message()),
+        other => panic!("no command of a lease has this reply: {other:?}"),
+    }
+}
+
+/// Shows a command with the name of its script, and with short tokens.
+pub(super) struct Readable<'a>(pub(super) &'a [String]);
+
+impl fmt::Display for Readable<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (name, arguments) = self.0.split_first().expect("a command has a name");
+        f.write_str(name)?;
+        for (place, word) in arguments.iter().enumerate() {
+            match (name.as_str(), place, parse_token(word)) {
+                ("EVAL", 0, _) => write!(f, " {:?}", Script::by_text(word))?,
+                ("EVALSHA", 0, _) => write!(f, " {:?}", Script::by_digest(word))?,
+                ("EVAL" | "EVALSHA", 1, _) => {}
+                (_, _, Some(token)) => write!(f, " {}", Short(token))?,
+                (_, _, None) => write!(f, " {word}")?,
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,182 @@
+//! Executes the commands of the Redis protocol on a `MemoryNode`.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use redlock_core::{Command, CommandExtras, CommandId, DelayedRelease, Intent, NodeId, Reply, Ttl};
+use redlock_tests::harness::bulk;
+
+use super::history::{Executed, Role};
+use super::link::{Event, Link, SentCommand};
+use super::protocol::{Script, encode, parse_token};
+use super::state::State;
+use crate::choices::Millis;
+use crate::coverage::Situation;
+
+/// Where a command comes from.
+#[derive(Clone, Copy)]
+struct Source {
+    link: usize,
+    written_at: Millis,
+}
+
+impl State {
+    /// Executes a command and returns the bytes of its reply.
+    pub(super) fn execute(&mut self, link: usize, command: &SentCommand) -> String {
+        let (node, source) = (self.links[link].node, Source { link, written_at: command.written_at });
+        let server = &mut self.servers[node];
+        server.memory.set_read_only(self.now < server.read_only_until);
+        let has_scripts = self.scenario.has_scripts;
+        let words: Vec<_> = command.words.iter().map(String::as_str).collect();
+        match words[..] {
+            ["HELLO", "3"] => "%1\r\n+proto\r\n:3\r\n".to_owned(),
+            ["INFO", "server"] => {
+                // Redis subtracts two readings of a clock of whole seconds.
+                let uptime = server.started_at.map_or(1_000_000, |at| self.now / 1_000 - at / 1_000);
+                bulk(&format!("run_id:{node}-{}\r\nuptime_in_seconds:{uptime}\r\n", server.memory.restarts()))
+            }
+            ["CLIENT", "TRACKING", "ON"] => {
+                server.tracking.push(link);
+                self.links[link].tracked = Some(BTreeSet::new());
+                encode(&Reply::Ok)
+            }
+            ["DELEX", ..] => "-ERR unknown command 'DELEX'\r\n".to_owned(),
+            ["DELIFEQ", ..] if has_scripts => "-ERR unknown command 'DELIFEQ'\r\n".to_owned(),
+            ["DELIFEQ"] => "-ERR wrong number of arguments for 'delifeq' command\r\n".to_owned(),
+            ["EVAL" | "EVALSHA", ..] if !has_scripts => {
+                format!(
+                    "-NOPERM User locker has no permissions to run the '{}' command\r\n",
+                    words[0].to_lowercase()
+                )
+            }
+            _ if self.now < server.loading_until => {
+                "-LOADING Redis is loading the dataset in memory\r\n".to_owned()
+            }
+            ["PING"] => "+PONG\r\n".to_owned(),
+            ["GET", key] => self.get(link, key),
+            ["SET", key, token, "NX", "PX", ttl] => {
+                encode(&self.apply(source, Script::Set, &[key], &[token, ttl]))
+            }
+            ["SET", key, value, "IFEQ", token, "PX", ttl] if !has_scripts => {
+                let script = if value == token { Script::Extend } else { Script::DelayedRelease };
+                // Unlike the script, this command says no to a key that has the new value already.
+                let is_equal = self.lock_at(node, key).map(|(held, _)| held) == parse_token(token);
+                encode(&match self.apply(source, script, &[key], &[token, ttl, value]) {
+                    Reply::Int(_) if is_equal => Reply::Ok,
+                    Reply::Int(_) => Reply::Nil,
+                    error => error,
+                })
+            }
+            ["DELIFEQ", key, token] => {
+                self.count(Situation::DeleteWithoutScript.name());
+                encode(&self.apply(source, Script::Delete, &[key], &[token]))
+            }
+            [name @ ("EVAL" | "EVALSHA"), _, keys, ref rest @ ..] => {
+                let script = Script::of(&command.words).unwrap();
+                if !server.scripts.contains(&script) {
+                    if name == "EVALSHA" {
+                        self.count(Situation::NoScript.name());
+                        return "-NOSCRIPT No matching script. Please use EVAL.\r\n".to_owned();
+                    }
+                    server.scripts.push(script);
+                }
+                self.count(script.name());
+                let (keys, arguments) = rest.split_at(keys.parse().unwrap());
+                encode(&self.apply(source, script, keys, arguments))
+            }
+            _ => panic!("the simulated server does not know this command: {words:?}"),
+        }
+    }
+
+    /// Reports the change of a key to the clients that have read it since its last change.
+    pub(super) fn invalidate(&mut self, node: usize, key: &str) {
+        for place in 0..self.servers[node].tracking.len() {
+            let link = self.servers[node].tracking[place];
+            if self.links[link].tracked.as_mut().is_some_and(|keys| keys.remove(key)) {
+                self.note_link(link, format_args!("invalidate {key}"));
+                self.reply(link, format!(">2\r\n{}*1\r\n{}", bulk("invalidate"), bulk(key)).into_bytes());
+            }
+        }
+    }
+
+    fn get(&mut self, link: usize, key: &str) -> String {
+        let node = self.links[link].node;
+        if let Some(keys) = &mut self.links[link].tracked {
+            keys.insert(key.to_owned());
+        }
+        let Some((token, expires_at)) = self.lock_at(node, key) else { return encode(&Reply::Nil) };
+        self.schedule(expires_at, Event::Expire(node, key.to_owned()));
+        bulk(token.to_hex().as_str())
+    }
+
+    /// Does what the script does, and records that.
+    fn apply(&mut self, source: Source, script: Script, mut keys: &[&str], arguments: &[&str]) -> Reply {
+        let token = parse_token(arguments[0]).unwrap();
+        let ttl = || Ttl::from_millis(arguments[1].parse().unwrap()).expect("a ttl is not zero");
+        let mut extras = CommandExtras::default();
+        let (role, intent) = match script {
+            Script::JoinedDeletes => return self.delete_each(source, keys, arguments),
+            Script::Set | Script::SetAll => (Role::Acquire, Intent::SetNxPx { token, ttl: ttl() }),
+            Script::Fenced | Script::FencedWithProposal | Script::FencedAll => {
+                let fence = (*keys.split_off_last().unwrap()).into();
+                extras.proposal = (script != Script::Fenced).then(|| arguments[2].parse().unwrap());
+                (Role::Acquire, Intent::FencedAcquire { fence, token, ttl: ttl() })
+            }
+            Script::Extend | Script::ExtendAll => {
+                (Role::Extend, Intent::CompareAndPexpire { token, ttl: ttl() })
+            }
+            Script::Delete | Script::DeleteAll => (Role::Delete, Intent::CompareAndDelete { token }),
+            Script::DelayedRelease => {
+                (Role::DelayedRelease(ttl().as_millis()), Intent::CompareAndPexpire { token, ttl: ttl() })
+            }
+        };
+        let keys: Arc<[Arc<str>]> = keys.iter().copied().map(Arc::from).collect();
+        extras.resources = (keys.len() > 1).then(|| Arc::clone(&keys));
+        let (Link { client, node, .. }, now) = (&self.links[source.link], self.instant());
+        let (client, node) = (*client, *node);
+        let before: Vec<_> = keys.iter().map(|key| self.lock_at(node, key)).collect();
+        let memory = &mut self.servers[node].memory;
+        let reply = if script == Script::DelayedRelease {
+            let replacement = parse_token(arguments[2]).unwrap();
+            self.history.replaced.insert(replacement, token);
+            let release = DelayedRelease::new(replacement, now.saturating_add(ttl().as_duration()));
+            let key = Arc::clone(&keys[0]);
+            let command = Command { id: CommandId::new(0), node: NodeId::new(0), deadline: now, key, intent };
+            memory.execute_delayed_release(now, &command, &extras, release)
+        } else {
+            memory.execute_with_extras(now, &keys[0], &intent, &extras)
+        };
+        if matches!(reply, Reply::Error(_)) {
+            return reply;
+        }
+        for (key, before) in keys.iter().zip(&before) {
+            if !self.servers[node].tracking.is_empty() && self.lock_at(node, key) != *before {
+                self.invalidate(node, key);
+            }
+        }
+        let executed = Executed {
+            at: self.now,
+            written_at: source.written_at,
+            client,
+            node,
+            keys,
+            role,
+            is_done: matches!(reply, Reply::Ok | Reply::Int(1) | Reply::Text(_)),
+            found: before.into_iter().flatten().map(|(token, _)| token).collect(),
+            link: source.link,
+        };
+        self.check_command(token, &executed);
+        self.history.commands.entry(token).or_default().push(executed);
+        reply
+    }
+
+    fn delete_each(&mut self, source: Source, keys: &[&str], tokens: &[&str]) -> Reply {
+        let delete = |(key, token): (&&str, &&str)| self.apply(source, Script::Delete, &[key], &[token]);
+        let replies: Vec<_> = keys.iter().zip(tokens).map(delete).collect();
+        match replies.iter().find(|reply| matches!(reply, Reply::Error(_))) {
+            Some(error) => error.clone(),
+            None if replies.contains(&Reply::Int(0)) => Reply::Array(replies),
+            None => Reply::Int(replies.len() as i64),
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! Contains the state of a run.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Write as _};
+use std::sync::Arc;
+use std::task::Waker;
+
+use redlock_core::{Instant, MemoryNode, Pttl, Token};
+
+use super::history::History;
+use super::link::{Event, Link};
+use super::protocol::{Script, parse_token};
+use crate::choices::{Choices, Millis, duration, millis};
+use crate::coverage::Coverage;
+use crate::scenario::Scenario;
+
+/// How long a client may need to use a node again: 5 s of pause, and 1 s each for the attempts to connect before and
+/// after it.
+pub(crate) const RECOVERY: Millis = 7_000;
+
+pub(crate) struct State {
+    pub(crate) now: Millis,
+    pub(crate) scenario: Arc<Scenario>,
+    pub(crate) servers: Vec<Server>,
+    pub(crate) links: Vec<Link>,
+    pub(crate) history: History,
+    pub(crate) report: Report,
+    /// When each client began to close its manager.
+    pub(crate) closed_at: Vec<Option<Millis>>,
+    /// How many tasks of the library have not ended.
+    pub(crate) tasks: usize,
+    /// Whether new faults begin.
+    pub(crate) has_faults: bool,
+    /// When the faults that have begun are over.
+    pub(crate) faults_end_at: Millis,
+    /// For each client and node, until when a failure can be the effect of a fault.
+    disturbed_until: Vec<Vec<Millis>>,
+    pub(super) choices: Choices,
+    /// By their time, and then in the order in which they were added.
+    pub(super) events: BTreeMap<(Millis, u64), Event>,
+    events_added: u64,
+    traces_until: Millis,
+    /// Wakes the task that waits for the first of the events.
+    pub(super) network: Option<Waker>,
+}
+
+#[derive(Default)]
+pub(crate) struct Server {
+    pub(crate) memory: MemoryNode,
+    pub(crate) started_at: Option<Millis>,
+    /// When it has last lost its locks.
+    pub(crate) emptied_at: Option<Millis>,
+    pub(super) scripts: Vec<Script>,
+    /// The links with `CLIENT TRACKING`.
+    pub(super) tracking: Vec<usize>,
+    pub(super) frozen_until: Millis,
+    pub(super) down_until: Millis,
+    pub(super) drops_connects_until: Millis,
+    pub(super) loading_until: Millis,
+    pub(super) read_only_until: Millis,
+}
+
+/// The result of a run.
+#[derive(Default)]
+pub(crate) struct Report {
+    /// The name of the first check that has failed, and what it saw.
+    pub(crate) violation: Option<(&'static str, String)>,
+    pub(crate) coverage: Coverage,
+    /// All events up to the violation, if they were asked for.
+    pub(crate) trace: Option<String>,
+}
+
+impl State {
+    pub(super) fn new(scenario: Arc<Scenario>, choices: Choices, traces: bool) -> Self {
+        Self {
+            now: 0,
+            servers: (0..scenario.nodes).map(|_| Server::default()).collect(),
+            links: Vec::new(),
+            history: History::default(),
+            report: Report { trace: traces.then(|| scenario.to_string()), ..Report::default() },
+            closed_at: vec![None; scenario.clients.len()],
+            tasks: 0,
+            has_faults: true,
+            faults_end_at: 0,
+            disturbed_until: vec![vec![0; scenario.nodes]; scenario.clients.len()],
+            choices,
+            events: BTreeMap::new(),
+            events_added: 0,
+            traces_until: Millis::MAX,
+            network: None,
+            scenario,
+        }
+    }
+
+    pub(crate) const fn instant(&self) -> Instant {
+        Instant::from_epoch(duration(self.now))
+    }
+
+    /// Adds a line to the trace.
+    pub(crate) fn note(&mut self, line: fmt::Arguments<'_>) {
+        if let Some(trace) = self.report.trace.as_mut().filter(|_| self.now <= self.traces_until) {
+            writeln!(trace, "{:>7} ms  {line}", self.now).unwrap();
+        }
+    }
+
+    pub(super) fn note_link(&mut self, link: usize, line: fmt::Arguments<'_>) {
+        let Link { client, node, .. } = self.links[link];
+        self.note(format_args!("    client {client} node {node} #{link}: {line}"));
+    }
+
+    pub(crate) fn count(&mut self, name: &'static str) {
+        self.report.coverage.count(name);
+    }
+
+    /// Fails the run unless the condition `holds`.
+    pub(crate) fn require(&mut self, check: &'static str, holds: bool, otherwise: fmt::Arguments<'_>) {
+        if !holds && self.report.violation.is_none() {
+            self.note(format_args!("VIOLATION of {check}: {otherwise}"));
+            // A command is checked before it gets its line.
+            self.traces_until = self.now;
+            self.report.violation = Some((check, format!("at {} ms: {otherwise}", self.now)));
+        }
+    }
+
+    /// Returns the token that a node has for a resource, and when it expires.
+    pub(crate) fn lock_at(&self, node: usize, resource: &str) -> Option<(Token, Millis)> {
+        let memory = &self.servers[node].memory;
+        let token = parse_token(memory.get(self.instant(), resource)?).expect("a lock holds a token");
+        let Pttl::Expires(left) = memory.pttl(self.instant(), resource) else { panic!("a lock expires") };
+        Some((token, self.now + millis(left)))
+    }
+
+    /// Whether a fault can explain that this client has failed at this node, at some time from `since` on.
+    pub(crate) fn is_disturbed(&self, client: usize, node: usize, since: Millis) -> bool {
+        self.disturbed_until[client][node] > since
+    }
+
+    /// Counts the nodes for which [`is_disturbed`](Self::is_disturbed) is true.
+    pub(crate) fn disturbed_nodes(&self, client: usize, since: Millis) -> usize {
+        self.count_nodes(|node| self.is_disturbed(client, node, since))
+    }
+
+    pub(crate) fn count_nodes(&self, counts: impl Fn(usize) -> bool) -> usize {
+        (0..self.scenario.nodes).filter(|node| counts(*node)).count()
+    }
+
+    pub(super) fn disturb(&mut self, client: usize, node: usize, until: Millis) {
+        let known = &mut self.disturbed_until[client][node];
+        *known = (until + RECOVERY).max(*known);
+    }
+
+    pub(super) fn schedule(&mut self, at: Millis, event: Event) {
+        if self.events.first_key_value().is_none_or(|((first, _), _)| at < *first)
+            && let Some(network) = self.network.take()
+        {
+            network.wake();
+        }
+        self.events_added += 1;
+        self.events.insert((at, self.events_added), event);
+    }
+}
