@@ -76,6 +76,8 @@ impl SyntaxFallback {
                 return self.on_first_acquire(capabilities, request, syntax, may_resend, reply);
             }
             Step::Send(syntax) | Step::Check(syntax) => syntax,
+            // With the rejection of an earlier syntax as its reply, a release would not be sent again.
+            Step::Probe if reply.is_err() => return Next::Done(reply),
             Step::Probe => {
                 capabilities.learn_from_probe(&reply);
                 if capabilities.has_delifeq() != Some(true) {

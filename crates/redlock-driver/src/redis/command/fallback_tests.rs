@@ -46,6 +46,14 @@ fn unknown_reply_to_a_probe_ends_the_fallback() {
 }
 
 #[test]
+fn probe_without_a_reply_is_no_rejection() {
+    let replies = [error("NOPERM", "no right to run 'eval'"), broken()];
+    let (sent, outcome) = play(&mut Capabilities::default(), &extend(1, 10), &replies);
+    assert_eq!(sent, ["EVAL", "DELIFEQ"]);
+    assert_eq!(outcome, Some(broken()));
+}
+
+#[test]
 fn server_that_rejects_everything_gets_each_syntax_once() {
     for (command, expected) in [
         (delete(1, 10), &["EVAL", "DELIFEQ", "DELEX", "EVALSHA"][..]),
