@@ -140,3 +140,12 @@ async fn many_distant_clients_get_each_item_once() {
     assert_eq!(ids, Vec::from_iter(0..256));
     assert_eq!(numbers(&queue(&url, "distant", |settings| settings)).await, [0; 4]);
 }
+
+#[tokio::test]
+async fn more_adds_at_once_than_a_node_takes_all_arrive() {
+    let fixture = Fixture::new();
+    let queue = Claims::new(&manager(fixture.node.url()), &*fixture.name).unwrap();
+    let ids: Vec<_> = (0..5_000).map(|id| id.to_string()).collect();
+    let added = join_all(ids.iter().map(|id| queue.add(id, ""))).await;
+    assert!(added.into_iter().all(|added| added == Ok(Added::New)));
+}

@@ -1,5 +1,6 @@
 //! Leases in tokio's paused time, on nodes in memory. Hours of renewals take milliseconds.
 
+mod close;
 mod lease;
 mod lock_all;
 mod locks;
