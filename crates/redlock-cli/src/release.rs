@@ -35,7 +35,7 @@ pub(crate) fn run(args: &ReleaseArgs) -> Result<Code, Failure> {
             Verdict::Unknown => {
                 let failed =
                     statuses.iter().filter_map(|node| Some((&*node.node, &**node.key.as_ref().err()?)));
-                return Err(too_few_replies(&args.resource, failed));
+                return Err(too_few_replies(&format!("{} was not released", args.resource), failed));
             }
         };
         print(&format!("{resource} {reason}\n"));
@@ -74,13 +74,13 @@ fn delete(nodes: &[NodeConfig], limit: Duration, resource: &str, token: &str) ->
         return Ok(replies.iter().filter_map(|node| node.reply.as_ref().ok()).sum());
     }
     let failed = replies.iter().filter_map(|node| Some((&*node.node, &**node.reply.as_ref().err()?)));
-    Err(too_few_replies(resource, failed))
+    Err(too_few_replies(&format!("{resource} is not known to be released"), failed))
 }
 
 /// Creates the error for too few replies. `failed` has the nodes without a reply, and the reasons.
-fn too_few_replies<'a>(resource: &str, failed: impl Iterator<Item = (&'a str, &'a str)>) -> Failure {
+fn too_few_replies<'a>(outcome: &str, failed: impl Iterator<Item = (&'a str, &'a str)>) -> Failure {
     let reasons: Vec<String> = failed.map(|(node, reason)| format!("Redis at {node}: {reason}")).collect();
-    Failure::new(Code::UNREACHABLE, format!("{resource} was not released: {}", reasons.join("; ")))
+    Failure::new(Code::UNREACHABLE, format!("{outcome}: {}", reasons.join("; ")))
 }
 
 const COMPARE_AND_DELETE: &str = "\
