@@ -39,7 +39,7 @@ impl<R: Runtime> Queue<R> {
         let (keys, token) = ([&**items, ready, later, claimed, failed], command.intent.token());
         let arguments = [self.attempts.into(), proposal].map(|number| number.to_string());
         let arguments = arguments.each_ref().map(String::as_bytes);
-        let reply = self.scripts.send(&scripts::CLAIM, &keys, &arguments, command).await;
+        let reply = self.scripts.send(&scripts::CLAIM, &keys, &arguments, command, false).await;
         let now = self.scripts.runtime().now();
         let until = now.saturating_add(ttl.as_duration());
         let nothing = || self.tokens.on_reply(now, until, token, None);
@@ -72,12 +72,17 @@ impl<R: Runtime> Queue<R> {
         };
         let Keys { items, ready, later, claimed, added, .. } = &self.keys;
         let reply = match end {
-            End::Complete => self.scripts.send(&scripts::COMPLETE, &[items, claimed], &[], command).await,
+            End::Complete => {
+                self.scripts.send(&scripts::COMPLETE, &[items, claimed], &[], command, false).await
+            }
             End::GiveBack { delay, counted } => {
                 let delay = delay.as_millis().to_string();
                 let counted: &[u8] = if counted { b"1" } else { b"0" };
                 let keys = [&**items, ready, later, claimed, added];
-                self.scripts.send(&scripts::GIVE_BACK, &keys, &[delay.as_bytes(), counted], command).await
+                let is_dropped = accepted.is_none();
+                self.scripts
+                    .send(&scripts::GIVE_BACK, &keys, &[delay.as_bytes(), counted], command, is_dropped)
+                    .await
             }
         };
         if let (Some(accepted), Ok(Reply::Int(ended))) = (accepted, &reply) {
@@ -88,7 +93,9 @@ impl<R: Runtime> Queue<R> {
     }
 
     async fn prolong(&self, command: &Command) -> Result<Reply, Fault> {
-        self.scripts.send(&scripts::PROLONG, &[&self.keys.items, &self.keys.claimed], &[], command).await
+        self.scripts
+            .send(&scripts::PROLONG, &[&self.keys.items, &self.keys.claimed], &[], command, false)
+            .await
     }
 }
 

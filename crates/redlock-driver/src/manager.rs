@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, Weak};
 
 use futures_channel::oneshot;
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use redlock_core::{Config, ConfigError, Error, LeaseSpec};
 
@@ -164,8 +165,8 @@ impl<R: Runtime> Manager<R> {
     /// Releases all leases, waits until their keys are deleted, and closes the connections.
     ///
     /// It waits for the reply of each node to each delete, also to those that are sent again because their connection
-    /// broke. That takes at most one operation timeout, and at most one second for a node that is down. Keys that are
-    /// not deleted by then expire with their ttl.
+    /// broke. That takes at most one operation timeout, and at most one second for leases on a node that is down.
+    /// Keys that are not deleted by then expire with their ttl.
     ///
     /// Leases that are still held are lost with [`LossReason::Closed`](redlock_core::LossReason::Closed). Acquires in
     /// progress end as cancelled, and later ones fail with [`Error::Closed`]. All clones are closed too, and so are
@@ -190,6 +191,8 @@ impl<R: Runtime> Manager<R> {
         let (sender, closed) = oneshot::channel();
         let finish = async move {
             let settled = async {
+                // The first poll ends the pause of a node that is down. The end of a claim may wait for that.
+                nodes.iter().for_each(|node| _ = node.settled().now_or_never());
                 // In this order: the last deletes are known when the last lease has ended.
                 join_all(idle).await;
                 join_all(nodes.iter().map(Node::settled)).await;

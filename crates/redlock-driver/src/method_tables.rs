@@ -133,6 +133,7 @@ mod tests {
             ("AnyLock", include_str!("locks/any.rs"), any_lock_methods!()),
         ];
         for (name, source, table) in types {
+            let source = source.replace("#[doc(hidden)]\n    pub ", "");
             let methods: Vec<&str> = source
                 .lines()
                 .filter_map(|line| line.strip_prefix("    pub "))

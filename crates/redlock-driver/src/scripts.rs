@@ -16,7 +16,7 @@ use redlock_core::{Cause, CauseKind, Command, Config, ConfigError, Error, Fault,
 use crate::manager::Manager;
 use crate::node::Node;
 use crate::runtime::{Runtime, fork, timeout};
-use crate::transport::{Description, KeyState, KeyWatch, Request, Transport};
+use crate::transport::{Description, KeyState, KeyWatch, Request, SendOptions, Transport};
 
 impl<R: Runtime> Manager<R> {
     /// Returns a way to run scripts. `None` if the manager has several nodes, or a node that is not a Redis server.
@@ -80,15 +80,19 @@ impl<R: Runtime> ScriptRunner<R> {
 
     /// Runs a script in the role of a lease's command, and returns the reply, however late. The token and the ttl of
     /// the command come before `arguments`. A script in the role of a delete runs again until its reply is final.
+    /// An `urgent` one does not wait for the test of an idle connection, because the program may be about to end.
     pub fn send(
         &self,
         script: &'static LuaScript,
         keys: &[&str],
         arguments: &[&[u8]],
         command: &Command,
+        urgent: bool,
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static + use<R> {
         let Request { role, token, ttl, deadline, .. } = command.clone().into();
-        let request = Request { role, token, ttl, ..Request::script(&script.0, keys, arguments, deadline) };
+        let options = SendOptions { urgent, ..SendOptions::default() };
+        let request =
+            Request { role, token, ttl, ..Request::script(&script.0, keys, arguments, deadline, options) };
         self.node.send_and_wait(&request).map(error_as_fault)
     }
 
@@ -100,7 +104,11 @@ impl<R: Runtime> ScriptRunner<R> {
         arguments: &[&[u8]],
         deadline: Instant,
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static + use<R> {
-        let request = Request::script(&script.0, keys, arguments, deadline);
+        let options = SendOptions {
+            patience: deadline.saturating_since(self.runtime().now()),
+            ..SendOptions::default()
+        };
+        let request = Request::script(&script.0, keys, arguments, deadline, options);
         let (runtime, node) = (self.runtime().clone(), self.node.clone());
         async move {
             loop {

@@ -7,12 +7,12 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_channel::oneshot;
-use futures_util::future::join_all;
+use futures_util::future::{Either, join_all, select};
 use futures_util::poll;
 use redlock_core::{Cause, CauseKind, Fault, Instant, Reply};
 
 use super::io::Connection;
-use super::machine::NodeMachine;
+use super::machine::{NodeMachine, UNMANAGED_PATIENCE};
 use super::pipeline::{Batch, CallResult};
 use crate::runtime::{AnyRuntime, OnDrop, Runtime as _, fork, lock, timeout};
 use crate::transport::{Request, SendOptions};
@@ -51,8 +51,11 @@ impl<C: Connection> UnmanagedConnection<C> {
                 machine.send(now, request, sender, SendOptions::default());
                 machine.poll_write(now)
             });
-            this.execute(batch).await;
-            reply.await.unwrap_or(Err(CLOSED))
+            // The reply may be that of a repetition, while this call still hangs.
+            match select(pin!(this.execute(batch)), reply).await {
+                Either::Left(((), reply)) => reply.await.unwrap_or(Err(CLOSED)),
+                Either::Right((reply, _)) => reply.unwrap_or(Err(CLOSED)),
+            }
         }
     }
 
@@ -118,7 +121,7 @@ impl<C: Connection> UnmanagedConnection<C> {
                 std::iter::from_fn(|| machine.poll_write(now)).collect()
             });
             let calls = join_all(batches.into_iter().map(|batch| self.execute(Some(batch))));
-            timeout::timeout_at(&runtime, runtime.now().saturating_add(LONGEST_CALL), calls).await;
+            timeout::timeout_at(&runtime, runtime.now().saturating_add(UNMANAGED_PATIENCE), calls).await;
         });
     }
 }
@@ -126,9 +129,6 @@ impl<C: Connection> UnmanagedConnection<C> {
 const CLOSED: Fault = Fault::Unknown(Cause::new(CauseKind::Closed));
 
 const OVERDUE: Duration = Duration::from_secs(1);
-
-/// How long the repetition of a release waits for its reply.
-const LONGEST_CALL: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {
@@ -270,7 +270,7 @@ mod tests {
         }
         after(100).await;
         assert_eq!(server.calls(0).len(), 4, "one of the two again");
-        after(70_000).await;
+        after(75_000).await;
         assert!(Arc::clone(&node).settled().now_or_never().is_some());
     }
 }

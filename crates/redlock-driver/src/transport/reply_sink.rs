@@ -21,7 +21,7 @@ pub(crate) trait ReplySink: Send + Sync {
 pub(crate) struct RequestId(pub(crate) u64);
 
 /// Says how soon a request is to be written and answered.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SendOptions {
     /// Another request is about to follow, which may share a packet with this one.
     pub(crate) more_follows: bool,

@@ -8,6 +8,7 @@ use redlock_core::{
 };
 
 use super::description::{self, Description};
+use super::reply_sink::SendOptions;
 
 /// A request to one node. Connections handle it by its [`Role`], and encode it by its [`Description`].
 ///
@@ -35,6 +36,8 @@ pub(crate) struct Details {
     pub(crate) delayed: Option<DelayedRelease>,
     /// Set if the script is that of another crate.
     pub(crate) arguments: Option<Vec<Vec<u8>>>,
+    /// How such a script is sent. A lease passes this beside its request.
+    pub(crate) options: SendOptions,
 }
 
 /// What a request does with its token.
@@ -71,7 +74,7 @@ impl Request {
             Intent::CompareAndDelete { .. } => (Role::Release, [&DELETE, &DELETE_ALL], None, None),
         };
         let details = (is_several || fence.is_some() || delayed.is_some())
-            .then(|| Arc::new(Details { fence, extras, delayed, arguments: None }));
+            .then(|| Arc::new(Details { fence, extras, delayed, ..Details::default() }));
         let description = if is_several { several } else { one };
         Self { id, node, deadline, role, description, key, token, ttl, details }
     }
@@ -82,11 +85,12 @@ impl Request {
         keys: &[&str],
         arguments: &[&[u8]],
         deadline: Instant,
+        options: SendOptions,
     ) -> Self {
         let keys: Arc<[Arc<str>]> = keys.iter().copied().map(Arc::from).collect();
         let key = keys.first().cloned().unwrap_or_default();
         let arguments = Some(arguments.iter().map(|argument| argument.to_vec()).collect());
-        let mut details = Details { arguments, ..Details::default() };
+        let mut details = Details { arguments, options, ..Details::default() };
         details.extras.resources = Some(keys);
         let (id, node, details) = (CommandId::new(0), NodeId::new(0), Some(Arc::new(details)));
         Self { id, node, deadline, role: Role::Other, description, key, token: None, ttl: None, details }

@@ -105,6 +105,13 @@ impl<S> NodeMachine<S> {
     #[inline]
     pub(super) fn on_use(&mut self, now: Instant, request: &Request, urgent: bool) {
         match (&self.phase, &mut self.current) {
+            _ if self.is_unmanaged => {}
+            // A queue has no other node to go on with.
+            (Phase::Down(_), _) if request.is_script() => {
+                if let Dial::At(at) = self.dial {
+                    self.dial_at(now, at.min(now.saturating_add(SCRIPT_PAUSE)));
+                }
+            }
             (Phase::Idle, _) => {
                 self.phase = Phase::Connecting;
                 self.dial_at(now, now);
@@ -274,3 +281,6 @@ const LEAD: Duration = Duration::from_millis(100);
 /// A connection in use is replaced after this time, because its address may lead to another server by then, and its
 /// credentials may expire.
 const LIFETIME: Duration = Duration::from_secs(30);
+
+/// The longest pause before the next dial once a script has failed because the node is down.
+const SCRIPT_PAUSE: Duration = Duration::from_millis(50);

@@ -15,6 +15,7 @@ mod timeouts;
 #[cfg(test)]
 pub(super) use self::connections::MOST_RETIRED;
 pub(super) use self::node::{NodeMachine, Output, Reason};
+pub(super) use self::requests::UNMANAGED_PATIENCE;
 
 #[cfg(test)]
 mod tests;

@@ -29,7 +29,7 @@ use crate::transport::RequestId;
 pub(crate) struct NodeMachine<S> {
     pub(super) phase: Phase,
     pub(super) dial: Dial,
-    /// The user keeps the one connection alive. It is never replaced, and requests have no timeouts.
+    /// The user keeps the one connection alive. It is never tested or replaced.
     pub(super) is_unmanaged: bool,
     /// The connection that is in use or being tested.
     pub(super) current: Option<Pipeline<S>>,

@@ -34,7 +34,10 @@ impl<S> NodeMachine<S> {
         let is_release = entry.request.role == Role::Release;
         let request = &mut entry.request;
         self.releases.on_request(request);
-        if !self.is_unmanaged {
+        // On a user's connection, only a worker needs a release repeated before the user's own timeout.
+        if self.is_unmanaged && !(is_release && request.is_script()) {
+            entry.patience = UNMANAGED_PATIENCE;
+        } else {
             if now >= request.deadline {
                 if !is_release {
                     return Err(Cause::new(CauseKind::Timeout));
@@ -49,8 +52,13 @@ impl<S> NodeMachine<S> {
             }
             self.on_use(now, &entry.request, options.urgent);
         }
-        // Releases have a higher limit, because they clean up after a server has stalled.
-        let limit = if is_release { MAX_UNANSWERED } else { MOST_UNANSWERED };
+        let limit = match entry.request.role {
+            // They clean up after a server has stalled.
+            Role::Release => MAX_UNANSWERED,
+            Role::Acquire | Role::Extend => MOST_UNANSWERED,
+            // They must leave room for renewals.
+            Role::Other => MOST_UNANSWERED / 2,
+        };
         match &self.phase {
             Phase::Down(cause) => Err(cause.clone()),
             Phase::Closed => Err(Cause::new(CauseKind::Closed)),
@@ -185,3 +193,6 @@ impl<S> NodeMachine<S> {
 
 /// How long the reply to a release may take that is sent after its deadline.
 pub(super) const RELEASE_PATIENCE: Duration = Duration::from_secs(1);
+
+/// How long the reply to a repeated release may take on a user's connection.
+pub(crate) const UNMANAGED_PATIENCE: Duration = Duration::from_secs(10);

@@ -97,8 +97,7 @@ impl<S> NodeMachine<S> {
             let next = match (&self.phase, &mut self.current) {
                 (Phase::Up, _) if now < not_before => not_before,
                 (Phase::Up, Some(connection)) if has_room => {
-                    let timeout =
-                        if self.is_unmanaged { give_up_at } else { now.saturating_add(RELEASE_PATIENCE) };
+                    let timeout = now.saturating_add(entry.patience.max(RELEASE_PATIENCE));
                     entry.timeout = Some(timeout);
                     connection.push(entry);
                     self.wake_at(timeout);

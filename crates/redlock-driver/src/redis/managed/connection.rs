@@ -65,7 +65,8 @@ impl<R: Connect> ManagedConnection<R> {
         async move {
             let (sender, reply) = oneshot::channel();
             let sink = Arc::new(OneReply(Mutex::new(Some(sender))));
-            let sent = this.send(this.0.runtime.now(), request, sink, SendOptions::default());
+            let options = request.details.as_ref().map(|details| details.options).unwrap_or_default();
+            let sent = this.send(this.0.runtime.now(), request, sink, options);
             let id = sent.map_err(|_| Fault::NotExecuted(no_runtime()))?;
             let cancel = OnDrop::new(|| this.cancel(id));
             let reply = reply.await;

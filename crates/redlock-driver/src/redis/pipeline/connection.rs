@@ -186,6 +186,8 @@ impl<S> Pipeline<S> {
                 let not_sent = result.at_once && error.is_connection_dropped();
                 let reply = match command::error_reply(&error) {
                     Err(Fault::Unknown(cause)) if not_sent => Err(Fault::NotExecuted(cause)),
+                    // It is the error of one of the commands. The others may have been executed.
+                    Ok(_) if commands > 1 => Err(UNEXPECTED),
                     reply => reply,
                 };
                 (Err(reply), command::breaks_connection(&error))

@@ -109,7 +109,13 @@ impl<S> Entry<S> {
         // A worker must learn whether its item is completed. A lease needs the fault at once, to decide at quorum.
         let sink = self.sink.take_if(|_| self.request.is_script());
         let (repeat, doubt) = (self.repeat.take(), self.doubt.clone());
-        Self { repeat, doubt, is_retry: true, ..Self::new(self.id, self.request.clone(), sink) }
+        Self {
+            repeat,
+            doubt,
+            patience: self.patience,
+            is_retry: true,
+            ..Self::new(self.id, self.request.clone(), sink)
+        }
     }
 }
 

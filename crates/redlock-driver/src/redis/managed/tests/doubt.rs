@@ -46,3 +46,15 @@ async fn node_that_goes_down_keeps_the_doubt() {
         assert!(matches!(sent.await.unwrap(), Err(Fault::Unknown(_))), "{request:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn one_error_for_a_whole_batch_leaves_all_of_it_unknown() {
+    let (server, node) = rig([]);
+    let sent = [1, 2].map(|token| tokio::spawn(node.send_and_wait(&fenced(token, 100))));
+    settle().await;
+    server.reply(0, 0, Ok(Value::Int(1)));
+    server.reply(0, 1, error_reply("LOADING").extract_error());
+    for sent in sent {
+        assert!(matches!(sent.await.unwrap(), Err(Fault::Unknown(_))));
+    }
+}

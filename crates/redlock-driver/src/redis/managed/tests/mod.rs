@@ -10,6 +10,7 @@ mod idle;
 mod limits;
 mod moved_address;
 mod pending_deletes;
+mod queues;
 mod replicas;
 mod resent_deletes;
 mod restart_guard;

@@ -1,0 +1,77 @@
+//! What the scripts of a queue need of a node, beyond what leases need.
+
+use redlock_core::{Config, Instant};
+
+use super::*;
+use crate::manager::Manager;
+use crate::node::{IntoNode, Node};
+use crate::redis::io::Connect as _;
+use crate::scripts::{LuaScript, ScriptRunner};
+
+static SCRIPT: LuaScript = LuaScript::new("return 1");
+
+fn runner(server: &FakeServer, node: impl IntoNode<FakeServer>) -> ScriptRunner<FakeServer> {
+    Manager::single_on(server.clone(), node, Config::default()).unwrap().script_runner().unwrap()
+}
+
+async fn run(runner: &ScriptRunner<FakeServer>, role: &Request, urgent: bool) -> Sent {
+    let (command, _) = role.to_command();
+    let sent = tokio::spawn(runner.send(&SCRIPT, &["k"], &[], &command, urgent));
+    settle().await;
+    sent
+}
+
+#[tokio::test(start_paused = true)]
+async fn urgent_script_does_not_wait_for_the_test() {
+    let server = FakeServer::new([]);
+    server.test_idle();
+    let runner = runner(&server, FakeServer::client());
+    run(&runner, &fenced(1, 100), false).await;
+    server.reply(0, 0, Ok(Value::Int(1)));
+    after(5_000).await;
+    run(&runner, &delete(1, 6_000), true).await;
+    assert_eq!(server.calls(0), ["EVAL 01", "EVALSHA 01"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn repeated_end_has_as_much_time_as_the_first_and_its_reply_counts() {
+    for is_users in [false, true] {
+        let server = FakeServer::new([]);
+        let runner = match is_users {
+            true => {
+                runner(&server, Node::connection("own", server.connect(&FakeServer::client()).await.unwrap()))
+            }
+            false => runner(&server, FakeServer::client()),
+        };
+        let sent = run(&runner, &delete(1, 5_000), false).await;
+        after(9_000).await;
+        assert_eq!(server.calls(0).len() + server.calls(1).len(), 2);
+        server.reply(usize::from(!is_users), usize::from(is_users), Ok(Value::Int(1)));
+        settle().await;
+        assert_eq!(sent.now_or_never().unwrap().unwrap(), Ok(Reply::Int(1)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn burst_of_calls_leaves_room_for_renewals() {
+    let server = FakeServer::new([]);
+    let runner = runner(&server, FakeServer::client());
+    for _ in 0..MOST_UNANSWERED {
+        tokio::spawn(runner.call(&SCRIPT, &["k"], &[], Instant::from_epoch(Duration::from_secs(1))));
+    }
+    settle_all().await;
+    run(&runner, &extend(1, 1_000), false).await;
+    assert_eq!(server.calls(0).last().unwrap(), "EVAL 01");
+}
+
+#[tokio::test(start_paused = true)]
+async fn script_shortens_the_pause_of_a_node_that_is_down() {
+    let server = FakeServer::new(vec![Dial::Refuse; 1_000]);
+    let runner = runner(&server, FakeServer::client());
+    for _ in 0..20 {
+        let before = server.dialled();
+        assert_eq!(run(&runner, &fenced(1, 10_000), false).await.await.unwrap(), down());
+        after(50).await;
+        assert!(server.dialled() > before);
+    }
+}
