@@ -15,6 +15,8 @@ const QUIET: &[&str] = &[
     "managers_get_similar_shares",
     // A sentinel must reply to the only attempt within 500 ms.
     "credentials_of_sentinels_and_primary_may_differ",
+    // A queue must have left the old primary after 2 s.
+    "busy_queue_loses_no_add_from_two_seconds_after_a_planned_failover",
     // It counts late replies, and its 128 callers would slow down other tests.
     "frozen_node_under_load_uses_bounded_resources",
 ];
