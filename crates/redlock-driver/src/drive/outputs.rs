@@ -11,7 +11,7 @@ use crate::Runtime;
 use crate::contention::Permit;
 use crate::node::Node;
 use crate::runtime::{TimerKey, TimerTarget, fork};
-use crate::transport::{ReplySink, Request, RequestId, SendOptions};
+use crate::transport::{ReplySink, Request, RequestId, Role, SendOptions};
 
 impl<R: Runtime> LeaseInner<R> {
     /// Passes an input to the machine, with one reading of the clock, and carries out its outputs.
@@ -83,7 +83,10 @@ impl<R: Runtime> LeaseInner<R> {
             .then(|| Box::new(Traced { node, intent: command.intent.name(), sent: now }));
         state.in_flight.push(InFlight { id, node, request: None, traced });
         let (extras, delayed) = (state.machine.extras(&command), state.machine.delayed_release(&command));
-        let request = Request::new(command, extras, delayed);
+        let mut request = Request::new(command, extras, delayed);
+        request.is_repair = self.spec.config().repair()
+            && request.role == Role::Acquire
+            && state.machine.state() != LeaseState::Acquiring;
         // A delete must not overtake its acquire.
         if state.unsent.iter().any(|unsent| unsent.node == node) {
             state.unsent.push(request);

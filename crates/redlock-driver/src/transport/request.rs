@@ -20,6 +20,8 @@ pub(crate) struct Request {
     pub(crate) node: NodeId,
     pub(crate) deadline: Instant,
     pub(crate) role: Role,
+    /// An earlier acquire may have stored the token of this one.
+    pub(crate) is_repair: bool,
     pub(crate) description: &'static Description,
     /// The first of the keys.
     pub(crate) key: Arc<str>,
@@ -76,7 +78,7 @@ impl Request {
         let details = (is_several || fence.is_some() || delayed.is_some())
             .then(|| Arc::new(Details { fence, extras, delayed, ..Details::default() }));
         let description = if is_several { several } else { one };
-        Self { id, node, deadline, role, description, key, token, ttl, details }
+        Self { id, node, deadline, role, is_repair: false, description, key, token, ttl, details }
     }
 
     /// Makes a request that runs the script of another crate.
@@ -93,7 +95,18 @@ impl Request {
         let mut details = Details { arguments, options, ..Details::default() };
         details.extras.resources = Some(keys);
         let (id, node, details) = (CommandId::new(0), NodeId::new(0), Some(Arc::new(details)));
-        Self { id, node, deadline, role: Role::Other, description, key, token: None, ttl: None, details }
+        Self {
+            id,
+            node,
+            deadline,
+            role: Role::Other,
+            is_repair: false,
+            description,
+            key,
+            token: None,
+            ttl: None,
+            details,
+        }
     }
 
     /// Returns the command for a node that is not a Redis server.

@@ -21,7 +21,7 @@ use crate::transport::{Request, Role};
 pub(super) struct PendingReleases<S> {
     /// Each with the end of its pause.
     pub(super) waiting: VecDeque<(Instant, Entry<S>)>,
-    /// The tokens whose acquire the node has certainly not executed. A lease sends its releases to every node, but
+    /// The tokens whose only acquire the node has certainly not executed. A lease sends its releases to every node, but
     /// these leave nothing behind if they fail.
     refused: BTreeSet<Token>,
     longest_ttl: Duration,
@@ -49,7 +49,7 @@ impl<S> PendingReleases<S> {
     pub(super) fn needs_repeat(&mut self, answer: &Answer<S>) -> bool {
         let entry = answer.entry();
         let Some(token) = entry.request.token else { return false };
-        if entry.request.role == Role::Acquire && answer.is_not_executed() {
+        if entry.request.role == Role::Acquire && !entry.request.is_repair && answer.is_not_executed() {
             if self.refused.len() >= MOST_UNANSWERED {
                 // Then some releases are sent again without need, which does no harm.
                 self.refused.clear();
@@ -83,3 +83,20 @@ impl<S> PendingReleases<S> {
 
 /// How much longer than its ttl a key can exist: a command may reach the server late, and the ttl counts from then.
 const MARGIN: Duration = Duration::from_secs(60);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::redis::command::NOT_EXECUTED;
+    use crate::redis::testing::{delete, set};
+
+    #[test]
+    fn release_is_repeated_after_a_refused_repair_but_not_after_a_refused_acquire() {
+        let refused = |request| Entry::new(Default::default(), request, Some(())).answer(Err(NOT_EXECUTED));
+        for is_repair in [false, true] {
+            let mut releases = PendingReleases::new();
+            assert!(!releases.needs_repeat(&refused(Request { is_repair, ..set(1, 10) })));
+            assert_eq!(releases.needs_repeat(&refused(delete(1, 10))), is_repair);
+        }
+    }
+}
