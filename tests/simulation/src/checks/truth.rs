@@ -132,21 +132,23 @@ impl State {
                     && lease.ended_at.is_some_and(|at| at < call.begun + u64::from(is_only_caller))
             })
         };
-        let has_refused = |node| {
-            let keeps_order = self.scenario.clients[call.client].connection != ConnectionKind::Own
-                && !self.was_ever_disturbed(call.client, node);
-            let mut refusals =
-                self.acquires_of(call).filter(|command| command.node == node && !command.is_done);
-            refusals.any(|command| !keeps_order || !command.found.iter().all(is_released))
-        };
-        let mut reports = failure.quorum.nodes.iter().enumerate();
-        if let Some((node, _)) =
-            reports.find(|(node, report)| report.outcome == Outcome::No && !has_refused(*node))
-        {
-            let message =
-                format_args!("node {node} has no other lease, and client {} is told: {failure}", call.client);
-            self.require("taken", false, message);
-        }
+        let outcome = |node: usize| &failure.quorum.nodes[node].outcome;
+        let refusals =
+            |node| self.acquires_of(call).filter(move |command| command.node == node && !command.is_done);
+        let invented =
+            self.count_nodes(|node| *outcome(node) == Outcome::No && refusals(node).next().is_none());
+        let outdated = self.count_nodes(|node| {
+            *outcome(node) == Outcome::No
+                && self.scenario.clients[call.client].connection != ConnectionKind::Own
+                && !self.was_ever_disturbed(call.client, node)
+                && refusals(node).all(|command| command.found.iter().all(is_released))
+        });
+        // An acquire is not sent again behind the release if the other nodes have decided the attempt.
+        let against = self.count_nodes(|node| !matches!(outcome(node), Outcome::Yes | Outcome::NotAwaited));
+        let is_decided = against - outdated > self.scenario.nodes - self.scenario.quorum();
+        let message =
+            format_args!("a node has no other lease, and client {} is told: {failure}", call.client);
+        self.require("taken", invented == 0 && (outdated == 0 || is_decided), message);
     }
 
     fn check_reason(&mut self, call: &Call, failure: &NotAcquired) {
