@@ -20,6 +20,7 @@
 //!
 //! - `aio`: nodes behind connections of the `redis` crate's `aio` module, which compiles only together with one of its runtime
 //!   features.
+//! - `conformance`: the checks that the crate `redlock-conformance` exports.
 //! - `smol-io`: timers and connections for async-std, smol and similar runtimes.
 //! - `rustls`: checks, before a connection over TLS is opened, that rustls has a crypto provider.
 
@@ -27,7 +28,6 @@
 
 mod acquire;
 #[cfg(feature = "conformance")]
-#[doc(hidden)]
 pub mod conformance;
 mod contention;
 mod drive;
