@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use redlock_driver::{Error, FencingToken, Lease, LockLost, Lost, Runtime};
 
-use crate::Item;
+use crate::item::Item;
 use crate::queue::Queue;
 use crate::time::within;
 use crate::tokens::End;

@@ -11,10 +11,12 @@ use redlock_driver::{
 };
 
 use crate::claim::Claim;
+use crate::error::Error;
+use crate::item::MAX_PAYLOAD;
 use crate::keys::Keys;
 use crate::queue::{ClaimTransport, Queue, unexpected};
+use crate::scripts;
 use crate::time::spawned;
-use crate::{Error, MAX_PAYLOAD, scripts};
 
 /// A queue whose items are claimed by one worker at a time. Cheap to clone.
 ///

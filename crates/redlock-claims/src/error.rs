@@ -3,7 +3,7 @@
 use redlock_driver::{ConfigError, Error as LeaseError, Fault};
 use thiserror::Error as ThisError;
 
-use crate::MAX_PAYLOAD;
+use crate::item::MAX_PAYLOAD;
 
 /// An error of an operation on a queue.
 #[derive(Clone, Debug, PartialEq, ThisError)]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::Error;
+use crate::error::Error;
 
 /// The names of the keys. They share a hash tag, so that a cluster keeps them in one slot.
 #[derive(Debug)]

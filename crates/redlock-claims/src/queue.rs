@@ -8,7 +8,7 @@ use redlock_driver::{
     Transport, Ttl,
 };
 
-use crate::Item;
+use crate::item::Item;
 use crate::keys::Keys;
 use crate::scripts;
 use crate::tokens::{End, Ending, Tokens};

@@ -2,9 +2,12 @@
 
 use redlock_driver::{Reply, Runtime};
 
+use crate::claims::Claims;
+use crate::error::Error;
+use crate::item::Item;
 use crate::keys::Keys;
 use crate::queue::unexpected;
-use crate::{Claims, Error, Item, scripts};
+use crate::scripts;
 
 impl<R: Runtime> Claims<R> {
     /// Returns items that were set aside because they have used up their attempts, the oldest first. At most `most` of

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use redlock_driver::{Instant, Token};
 
-use crate::Item;
+use crate::item::Item;
 
 /// What to do with the item when its claim ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,8 +9,10 @@ use std::time::Duration;
 use futures_util::future::{Either, pending, select};
 use redlock_driver::{Error as LeaseError, Instant, KeyChanges, Runtime};
 
+use crate::claim::Claim;
+use crate::claims::Claims;
+use crate::error::Error;
 use crate::time::{sleep_until, spawned, within};
-use crate::{Claim, Claims, Error};
 
 impl<R: Runtime> Claims<R> {
     /// Claims the next item, and waits for one for at most `patience`. Returns `None` if there was none.

@@ -4,7 +4,8 @@ use alloc::boxed::Box;
 use alloc::format;
 use core::time::Duration;
 
-use crate::{Cause, CauseKind, Fault, Instant, Intent};
+use crate::command::{Cause, CauseKind, Fault, Intent};
+use crate::time::Instant;
 
 /// Refuses acquires at a node whose server was restarted, until the leases that it may have forgotten have expired. The
 /// author of Redlock calls this a delayed restart; here the client does it.
@@ -139,7 +140,8 @@ impl Quarantine {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Token, Ttl};
+    use crate::config::Ttl;
+    use crate::token::Token;
     use alloc::string::ToString;
 
     const GUARD: Duration = Duration::from_secs(30);

@@ -7,7 +7,7 @@ use core::time::Duration;
 use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use crate::Instant;
+use crate::time::Instant;
 
 /// Decides how one client acquires several locks: all of them, or none.
 ///

@@ -5,7 +5,10 @@ use alloc::vec::Vec;
 use core::slice;
 use core::time::Duration;
 
-use crate::{Config, ConfigError, Error, Instant, Ttl, quorum};
+use crate::config::{Config, ConfigError, Ttl};
+use crate::error::Error;
+use crate::quorum;
+use crate::time::Instant;
 
 /// The resource, nodes and settings of a lease. A clone shares them and only increments a reference count.
 ///

@@ -11,9 +11,9 @@ use redlock_core::{Error, Instant, LeaseMachine, LeaseSpec, Token};
 use crate::contention::{AcquireMode, Contention, ContentionRecorder, ReleaseWatch, WaitQueue, Yield};
 use crate::drive::{Context, LeaseInner, Operation};
 use crate::lease::Lease;
-use crate::runtime::{LeaseSeed, RandomPool, fork, timeout};
+use crate::node::Node;
+use crate::runtime::{LeaseSeed, RandomPool, Runtime, fork, timeout};
 use crate::transport::MANAGER_LEN;
-use crate::{Node, Runtime};
 
 /// The state that the callers of one manager share while they acquire leases.
 pub(crate) struct Acquirer<R> {

@@ -13,8 +13,8 @@ use futures_util::future::Shared;
 use redlock_core::{ConfigError, Error, FencingToken, LeaseMachine, LockLost, LossReason, Token};
 use thiserror::Error as ThisError;
 
-use crate::Runtime;
 use crate::drive::{LeaseInner, Operation};
+use crate::runtime::Runtime;
 
 /// A lease that was acquired. It ends when it is released or dropped, when a quorum of nodes reports that it is gone,
 /// or when the local clock reaches the end of its validity.

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use redlock_core::{Config, ConfigBuilder, ConfigError, Error, FencingUnsupported, LeaseSpec, Renewal};
 
-use crate::Runtime;
 use crate::acquire::Acquirer;
 use crate::contention::AcquireMode;
 use crate::lease::{Lease, RunError};
 use crate::node::hash_slot;
+use crate::runtime::Runtime;
 
 /// Acquires leases on a resource, or on several at once, any number of times and from any task. Cheap to clone.
 ///

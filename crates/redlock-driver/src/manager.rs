@@ -13,8 +13,8 @@ use crate::contention::Fairness;
 use crate::drive::{Context, Counters, LeaseRegistry, Stats};
 use crate::lock::Lock;
 use crate::locks::AnyLock;
-use crate::runtime::{AnyRuntime, OnDrop, fork, lock, timeout};
-use crate::{IntoNode, Node, Runtime};
+use crate::node::{IntoNode, Node};
+use crate::runtime::{AnyRuntime, OnDrop, Runtime, fork, lock, timeout};
 
 /// A set of nodes and the settings for their leases. Cheap to clone; all clones share the connections.
 ///

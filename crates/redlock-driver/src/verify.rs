@@ -12,9 +12,9 @@ use redlock_core::{
 
 use crate::lease::Lease;
 use crate::manager::Manager;
-use crate::runtime::{fork, timeout};
+use crate::node::Node;
+use crate::runtime::{Runtime, fork, timeout};
 use crate::topology::{NodeFacts, TopologyReport, Trial, Tried};
-use crate::{Node, Runtime};
 
 impl<R: Runtime> Manager<R> {
     /// Checks whether the nodes are suitable for leases, and returns the problems and risks. Takes at most `limit`.

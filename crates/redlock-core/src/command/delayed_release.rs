@@ -2,7 +2,9 @@
 
 use core::time::Duration;
 
-use crate::{Instant, Token, Ttl};
+use crate::config::Ttl;
+use crate::time::Instant;
+use crate::token::Token;
 
 /// A release before the end of [`hold_at_least`](crate::ConfigBuilder::hold_at_least). The keys stay until then, with
 /// another token, so that a late renewal cannot change their ttl.

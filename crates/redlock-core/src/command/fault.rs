@@ -4,7 +4,7 @@ use alloc::borrow::Cow;
 use alloc::sync::Arc;
 use core::fmt;
 
-use crate::printable;
+use crate::text::printable;
 
 /// Replaces the reply of a command that got no usable one.
 ///

@@ -2,7 +2,10 @@
 
 use alloc::sync::Arc;
 
-use crate::{CommandId, Instant, NodeId, Token, Ttl};
+use crate::config::Ttl;
+use crate::id::{CommandId, NodeId};
+use crate::time::Instant;
+use crate::token::Token;
 
 /// One command to one node. The driver sends it and passes the reply, with the same [`id`](Self::id), to
 /// [`LeaseMachine::handle_reply`](crate::LeaseMachine::handle_reply). Some need [extras](crate::LeaseMachine::extras).

@@ -7,7 +7,8 @@ use core::str;
 
 use super::error_codes::{ErrorClass, Written, meaning};
 use super::intent::Kind;
-use crate::{Cause, CauseKind, Fault, FencingToken, Intent};
+use crate::command::{Cause, CauseKind, Fault, Intent};
+use crate::token::FencingToken;
 
 /// A reply of a node, in the types of the Redis protocol (RESP2 and RESP3).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -206,7 +207,8 @@ const fn type_name(reply: &Reply) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Token, Ttl};
+    use crate::config::Ttl;
+    use crate::token::Token;
     use alloc::sync::Arc;
     use alloc::vec;
     use proptest::prelude::*;

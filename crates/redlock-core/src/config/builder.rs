@@ -4,7 +4,7 @@ use core::num::NonZeroU32;
 use core::time::Duration;
 
 use super::settings::{check_ttl, guard_for};
-use crate::{Config, ConfigError, DriftFactor, Renewal, Ttl};
+use crate::config::{Config, ConfigError, DriftFactor, Renewal, Ttl};
 
 const MIN_DURATION: Duration = Duration::from_millis(1);
 

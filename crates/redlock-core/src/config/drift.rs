@@ -3,7 +3,8 @@
 use alloc::format;
 use core::time::Duration;
 
-use crate::{ConfigError, Instant, Ttl};
+use crate::config::{ConfigError, Ttl};
+use crate::time::Instant;
 
 /// Added to every drift, as in the Redlock description. Expiry in Redis is precise to 1 ms, and short ttls would have
 /// no margin otherwise.

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use thiserror::Error;
 
-use crate::printable;
+use crate::text::printable;
 
 /// A setting that cannot work, with its value and the bound that it violates. No command was sent.
 #[derive(Clone, Debug, PartialEq, Error)]

@@ -3,7 +3,7 @@
 use core::num::NonZeroU32;
 use core::time::Duration;
 
-use crate::{ConfigError, DriftFactor, Ttl};
+use crate::config::{ConfigError, DriftFactor, Ttl};
 
 const DEFAULT_TTL: Ttl = match Ttl::from_millis(30_000) {
     Some(ttl) => ttl,

@@ -3,7 +3,7 @@
 use core::num::NonZeroU64;
 use core::time::Duration;
 
-use crate::ConfigError;
+use crate::config::ConfigError;
 
 /// The time to live of a lease's keys: a non-zero whole number of milliseconds.
 ///

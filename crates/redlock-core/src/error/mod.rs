@@ -8,7 +8,7 @@ use thiserror::Error;
 
 pub use quorum::{NodeReport, Obstacle, Operation, Outcome, QuorumError};
 
-use crate::ConfigError;
+use crate::config::ConfigError;
 
 /// An error of an operation on a lease.
 #[derive(Clone, Debug, PartialEq, Error)]

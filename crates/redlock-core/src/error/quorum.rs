@@ -7,7 +7,9 @@ use core::time::Duration;
 
 use thiserror::Error;
 
-use crate::{CauseKind, Fault, NodeId, printable};
+use crate::command::{CauseKind, Fault};
+use crate::id::NodeId;
+use crate::text::printable;
 
 /// An operation did not reach its quorum. Contains the reply of each node.
 ///
@@ -193,7 +195,8 @@ impl fmt::Display for Millis {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Cause, CauseKind, NotAcquired, NotAcquiredReason};
+    use crate::command::{Cause, CauseKind};
+    use crate::error::{NotAcquired, NotAcquiredReason};
     use alloc::string::ToString;
     use alloc::vec;
 

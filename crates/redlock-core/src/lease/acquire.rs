@@ -6,10 +6,11 @@ use super::attempt_report::{AttemptFailure, AttemptReport};
 use super::nodes::{Tally, Verdict, VoteState, common_number};
 use super::outbox::Broadcast;
 use super::phase::{Acquiring, Attempt, MIN_PAUSE, Pause, Phase, Stage};
-use crate::{
-    AlreadyHeld, CommandId, Event, Instant, LeaseMachine, LossReason, NodeId, NotAcquired, NotAcquiredReason,
-    Obstacle, Operation, Patience, Vote,
-};
+use crate::command::Vote;
+use crate::error::{AlreadyHeld, LossReason, NotAcquired, NotAcquiredReason, Obstacle, Operation};
+use crate::id::{CommandId, NodeId};
+use crate::lease::{Event, LeaseMachine, Patience};
+use crate::time::Instant;
 
 /// Requests that start and cancel an acquire.
 impl LeaseMachine {

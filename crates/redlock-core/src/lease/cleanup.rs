@@ -5,7 +5,9 @@
 use alloc::collections::VecDeque;
 
 use super::nodes::{NO_COMMAND, PendingWrite};
-use crate::{CommandId, Fault, Instant, NodeId, Vote};
+use crate::command::{Fault, Vote};
+use crate::id::{CommandId, NodeId};
+use crate::time::Instant;
 
 /// How many attempts the log keeps for each node. One more, and the oldest entry of that node is dropped.
 const MAX_PER_NODE: usize = 8;
@@ -192,7 +194,7 @@ impl CleanupEntry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Cause, CauseKind};
+    use crate::command::{Cause, CauseKind};
 
     const ACQUIRE: CommandId = CommandId::new(1);
     const DELETE: CommandId = CommandId::new(2);

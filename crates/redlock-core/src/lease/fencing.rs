@@ -1,6 +1,8 @@
 //! Gives the driver what commands need besides their fields: above all the fencing numbers that they propose.
 
-use crate::{Command, CommandExtras, Instant, Intent, LeaseMachine};
+use crate::command::{Command, CommandExtras, Intent};
+use crate::lease::LeaseMachine;
+use crate::time::Instant;
 
 impl LeaseMachine {
     /// Tells the machine what the wall clock shows at `now`, in microseconds since 1970. Call it before each
@@ -44,7 +46,11 @@ impl LeaseMachine {
 mod tests {
     use super::super::proposer::LARGEST_PROPOSAL;
     use super::*;
-    use crate::{Config, FencingToken, LeaseSpec, Output, Patience, Token, Vote};
+    use crate::command::Vote;
+    use crate::config::Config;
+    use crate::lease::{Output, Patience};
+    use crate::spec::LeaseSpec;
+    use crate::token::{FencingToken, Token};
     use alloc::vec::Vec;
     use core::time::Duration;
 

@@ -6,11 +6,12 @@ use core::time::Duration;
 use super::nodes::{NodeState, Verdict, VoteState, quorum_ttl};
 use super::outbox::Broadcast;
 use super::phase::{Held, MIN_PAUSE, Phase};
-use crate::command::Kind;
-use crate::{
-    CommandId, Error, Event, ExtendError, Instant, LeaseMachine, LockLost, LossReason, NodeId, NotHeld,
-    Operation, QuorumError, Ttl, Vote,
-};
+use crate::command::{Kind, Vote};
+use crate::config::Ttl;
+use crate::error::{Error, ExtendError, LockLost, LossReason, NotHeld, Operation, QuorumError};
+use crate::id::{CommandId, NodeId};
+use crate::lease::{Event, LeaseMachine};
+use crate::time::Instant;
 
 /// The request.
 impl LeaseMachine {

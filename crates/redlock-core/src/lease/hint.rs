@@ -7,7 +7,9 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use super::nodes::{NodeState, Tally, VoteState};
 use super::phase::{Attempt, MIN_PAUSE, Pause, Phase};
-use crate::{Instant, LeaseMachine, NodeId};
+use crate::id::NodeId;
+use crate::lease::LeaseMachine;
+use crate::time::Instant;
 
 /// The longest time for which hints are ignored after a first split vote. It is long compared with the time between
 /// contenders that were woken by the same release, and short compared with a pause.
@@ -114,7 +116,12 @@ mod tests {
     use core::time::Duration;
 
     use super::*;
-    use crate::{Command, CommandId, Config, LeaseSpec, Output, Patience, Reply, Token};
+    use crate::command::{Command, Reply};
+    use crate::config::Config;
+    use crate::id::CommandId;
+    use crate::lease::{Output, Patience};
+    use crate::spec::LeaseSpec;
+    use crate::token::Token;
 
     const LATER: Instant = Instant::from_epoch(Duration::from_millis(20));
 

@@ -55,7 +55,13 @@ mod tests {
     use core::time::Duration;
 
     use super::*;
-    use crate::{CommandId, Config, Instant, LeaseSpec, Output, Patience, Reply, Token};
+    use crate::command::Reply;
+    use crate::config::Config;
+    use crate::id::CommandId;
+    use crate::lease::{Output, Patience};
+    use crate::spec::LeaseSpec;
+    use crate::time::Instant;
+    use crate::token::Token;
 
     #[test]
     fn only_the_release_among_queued_commands_is_delayed() {

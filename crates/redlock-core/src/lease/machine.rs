@@ -13,10 +13,13 @@ use super::outbox::{Broadcast, Outbox};
 use super::output::IgnoredByEq;
 use super::phase::{MIN_PAUSE, Phase};
 use super::proposer::Proposer;
-use crate::command::{Kind, interpret_kind};
-use crate::{
-    CommandId, Fault, FencingToken, Instant, LeaseSpec, LossReason, MachineStats, Output, Reply, Token, Vote,
-};
+use crate::command::{Fault, Kind, Reply, Vote, interpret_kind};
+use crate::error::LossReason;
+use crate::id::CommandId;
+use crate::lease::{MachineStats, Output};
+use crate::spec::LeaseSpec;
+use crate::time::Instant;
+use crate::token::{FencingToken, Token};
 
 /// Decides when a lease is held, as a pure state machine without clock, socket, thread or Redis client. It returns the
 /// commands to send, and takes in the replies.
@@ -329,7 +332,8 @@ impl LeaseMachine {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Config, Patience};
+    use crate::config::Config;
+    use crate::lease::Patience;
 
     #[test]
     fn max_outputs_is_two_commands_per_node_and_two_events() {

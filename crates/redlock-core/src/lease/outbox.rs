@@ -6,11 +6,14 @@ use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 
-use crate::command::Kind;
-use crate::{
-    Command, CommandId, Event, FencingToken, Instant, Intent, LeaseSpec, LossReason, NodeId, Output,
-    ReleaseOutcome, Token, Ttl,
-};
+use crate::command::{Command, Intent, Kind};
+use crate::config::Ttl;
+use crate::error::{LossReason, ReleaseOutcome};
+use crate::id::{CommandId, NodeId};
+use crate::lease::{Event, Output};
+use crate::spec::LeaseSpec;
+use crate::time::Instant;
+use crate::token::{FencingToken, Token};
 
 /// How many entries one request or input usually adds: an event, and the commands that follow it. Failures add more,
 /// but they allocate a report as well.
@@ -167,7 +170,7 @@ fn intent(spec: &LeaseSpec, kind: Kind, token: Token, ttl: Ttl) -> Intent {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Config;
+    use crate::config::Config;
 
     #[test]
     fn entry_is_at_most_32_bytes() {

@@ -3,9 +3,10 @@
 use core::hash::{Hash, Hasher};
 use core::num::NonZeroU32;
 
-use crate::{
-    Command, ExtendError, FencingToken, Instant, LossReason, NotAcquired, QuorumError, ReleaseOutcome,
-};
+use crate::command::Command;
+use crate::error::{ExtendError, LossReason, NotAcquired, QuorumError, ReleaseOutcome};
+use crate::time::Instant;
+use crate::token::FencingToken;
 
 /// The next thing for the driver to do.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

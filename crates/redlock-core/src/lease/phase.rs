@@ -4,7 +4,10 @@ use alloc::boxed::Box;
 use core::time::Duration;
 
 use super::attempt_report::{AttemptFailure, AttemptReport};
-use crate::{Instant, LossReason, TimerKind, Ttl};
+use crate::config::Ttl;
+use crate::error::LossReason;
+use crate::lease::TimerKind;
+use crate::time::Instant;
 
 /// The shortest pause between two attempts or two renewals. It keeps a `retry_delay` of zero from making a busy loop.
 /// No attempt starts with less time than this.

@@ -5,7 +5,9 @@
 
 use core::time::Duration;
 
-use crate::{Instant, LeaseSpec, Vote};
+use crate::command::Vote;
+use crate::spec::LeaseSpec;
+use crate::time::Instant;
 
 /// The largest number that is proposed: the clock of a day in the year 2112.
 ///

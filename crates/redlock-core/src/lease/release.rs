@@ -5,11 +5,11 @@ use super::early_end::{EarlyEnd, delay};
 use super::nodes::{KeyBefore, KeyState, NodeState, PendingWrite, ReleaseView, VoteState};
 use super::outbox::Broadcast;
 use super::phase::Phase;
-use crate::command::{Kind, interpret_kind};
-use crate::{
-    CommandId, Event, ExtendError, Fault, Instant, LeaseMachine, NodeId, NotHeld, Operation, ReleaseOutcome,
-    Reply, Vote,
-};
+use crate::command::{Fault, Kind, Reply, Vote, interpret_kind};
+use crate::error::{ExtendError, NotHeld, Operation, ReleaseOutcome};
+use crate::id::{CommandId, NodeId};
+use crate::lease::{Event, LeaseMachine};
+use crate::time::Instant;
 
 /// The request.
 impl LeaseMachine {

@@ -1,7 +1,8 @@
 //! Tells the driver when the machine needs the time next.
 
 use super::phase::Phase;
-use crate::{Instant, LeaseMachine, TimerKind};
+use crate::lease::{LeaseMachine, TimerKind};
+use crate::time::Instant;
 
 impl LeaseMachine {
     /// Returns when to call [`handle_timeout`](Self::handle_timeout) next, and for which timer.
@@ -50,7 +51,12 @@ mod tests {
     use core::time::Duration;
 
     use super::*;
-    use crate::{CommandId, Config, LeaseSpec, Output, Patience, Reply, Token};
+    use crate::command::Reply;
+    use crate::config::Config;
+    use crate::id::CommandId;
+    use crate::lease::{Output, Patience};
+    use crate::spec::LeaseSpec;
+    use crate::token::Token;
 
     #[test]
     fn expiry_comes_first_among_timers_at_the_same_time() {

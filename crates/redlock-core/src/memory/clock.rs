@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use crate::Instant;
+use crate::time::Instant;
 
 /// A reading of a node's clock, in nanoseconds. Signed, because a clock can be set back to before the driver's epoch.
 pub(super) type Reading = i128;

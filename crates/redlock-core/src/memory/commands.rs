@@ -4,7 +4,9 @@ use alloc::sync::Arc;
 
 use super::clock::{Reading, after};
 use super::keyspace::Keyspace;
-use crate::{CommandExtras, Intent, Reply, ServerError, Token, Ttl};
+use crate::command::{CommandExtras, Intent, Reply, ServerError};
+use crate::config::Ttl;
+use crate::token::Token;
 
 /// Executes `intent` at `now` on the node's clock.
 pub(super) fn execute(
@@ -114,8 +116,10 @@ impl Server<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::MemoryNode;
-    use crate::{Command, CommandId, DelayedRelease, Instant, NodeId, Pttl};
+    use crate::command::{Command, DelayedRelease};
+    use crate::id::{CommandId, NodeId};
+    use crate::memory::{MemoryNode, Pttl};
+    use crate::time::Instant;
     use core::time::Duration;
 
     const OURS: Token = Token::from_bytes([1; Token::LEN]);

@@ -5,7 +5,9 @@ use core::time::Duration;
 
 use super::keyspace::Keyspace;
 use super::node::{NEVER, PendingReply};
-use crate::{Cause, CauseKind, Fault, Instant, MemoryNode};
+use crate::command::{Cause, CauseKind, Fault};
+use crate::memory::MemoryNode;
+use crate::time::Instant;
 
 /// # Faults
 /// Each fault stays until it is switched off. Methods without a `now` do not execute the requests that are due: to

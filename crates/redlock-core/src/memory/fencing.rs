@@ -3,7 +3,9 @@
 use alloc::format;
 
 use super::commands::Server;
-use crate::{Reply, ServerError, Token, Ttl};
+use crate::command::{Reply, ServerError};
+use crate::config::Ttl;
+use crate::token::Token;
 
 /// The smallest number that a double cannot tell from the next one. See
 /// [`FENCED_ACQUIRE_WITH_PROPOSAL`](crate::script::FENCED_ACQUIRE_WITH_PROPOSAL).
@@ -96,7 +98,9 @@ fn is_positive_integer(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{CommandExtras, Instant, Intent, MemoryNode, Pttl};
+    use crate::command::{CommandExtras, Intent};
+    use crate::memory::{MemoryNode, Pttl};
+    use crate::time::Instant;
     use core::time::Duration;
 
     const OURS: Token = Token::from_bytes([1; Token::LEN]);

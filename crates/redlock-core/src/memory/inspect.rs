@@ -3,7 +3,8 @@
 use core::time::Duration;
 
 use super::clock::{after, between};
-use crate::{Instant, MemoryNode};
+use crate::memory::MemoryNode;
+use crate::time::Instant;
 
 /// The remaining time to live of a key, as `PTTL` returns it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

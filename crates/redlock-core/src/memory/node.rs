@@ -8,7 +8,9 @@ use super::clock::NodeClock;
 use super::commands;
 use super::keyspace::Keyspace;
 use super::run::Run;
-use crate::{Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, Instant, Intent, Reply, Token};
+use crate::command::{Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, Intent, Reply};
+use crate::time::Instant;
+use crate::token::Token;
 
 /// Models one Redis server. It executes the four intents as Redis 7 does, on keys in memory, and can simulate the
 /// faults of a server and of the network.

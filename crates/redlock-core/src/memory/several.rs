@@ -4,7 +4,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::commands::Server;
-use crate::{Intent, Reply, ServerError};
+use crate::command::{Intent, Reply, ServerError};
 
 impl Server<'_> {
     /// Runs the script that does the same as the intent with all of these keys.
@@ -52,7 +52,11 @@ impl Server<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{CommandExtras, Instant, MemoryNode, Token, Ttl};
+    use crate::command::CommandExtras;
+    use crate::config::Ttl;
+    use crate::memory::MemoryNode;
+    use crate::time::Instant;
+    use crate::token::Token;
 
     const OURS: Token = Token::from_bytes([1; Token::LEN]);
     const THEIRS: Token = Token::from_bytes([2; Token::LEN]);

@@ -1,9 +1,11 @@
 //! Tests the queue and the simulated faults. The intents are tested in commands.rs.
 
-use crate::{
-    Cause, CauseKind, Command, CommandId, Fault, Instant, Intent, MemoryNode, NodeId, Pttl, Reply, Token,
-    Ttl, Vote, interpret,
-};
+use crate::command::{Cause, CauseKind, Command, Fault, Intent, Reply, Vote, interpret};
+use crate::config::Ttl;
+use crate::id::{CommandId, NodeId};
+use crate::memory::{MemoryNode, Pttl};
+use crate::time::Instant;
+use crate::token::Token;
 use alloc::vec::Vec;
 use core::time::Duration;
 use proptest::prelude::*;

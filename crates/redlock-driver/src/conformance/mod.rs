@@ -17,7 +17,9 @@ pub use report::{Report, Violation};
 pub use run::Check;
 pub use time::{EARLY, LATE};
 
-use crate::{Connect, Runtime, Transport};
+use crate::redis::Connect;
+use crate::runtime::Runtime;
+use crate::transport::Transport;
 
 /// Runs all [`checks`] in order.
 ///

@@ -11,7 +11,7 @@ use futures_util::FutureExt as _;
 
 use super::outcome::{Failure, Outcome};
 use super::{Report, Violation, watchdog};
-use crate::Runtime;
+use crate::runtime::Runtime;
 
 /// A check of one thing that a runtime must do.
 pub struct Check<R> {

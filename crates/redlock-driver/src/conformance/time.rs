@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::{Either, select};
 
 use super::outcome::{Failure, Outcome};
-use crate::Runtime;
+use crate::runtime::Runtime;
 
 /// How much too early a sleep may end: one tick of a timer with a resolution of 1 ms, and the rounding of such a clock.
 pub const EARLY: Duration = Duration::from_millis(2);

@@ -7,8 +7,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 
 use super::contenders::Contenders;
-use crate::Runtime;
-use crate::runtime::timeout;
+use crate::runtime::{Runtime, timeout};
 use crate::transport::{KeyState, KeyWatch, ValueDigest};
 
 /// Turns the states of a key into the event that it may have been released.

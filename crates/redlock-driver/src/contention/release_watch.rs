@@ -11,9 +11,9 @@ use redlock_core::{Instant, LeaseSpec, NodeId, Token};
 use super::contenders::Contenders;
 use super::fairness::{Contention, yield_time};
 use super::node_watch::{NodeWatch, WatchEvent};
-use crate::runtime::timeout;
+use crate::node::Node;
+use crate::runtime::{Runtime, timeout};
 use crate::transport::ValueDigest;
-use crate::{Node, Runtime};
 
 /// Watches the key of one caller.
 ///

@@ -12,8 +12,7 @@ use futures_channel::oneshot;
 use futures_util::future::{Either, select};
 use redlock_core::{Config, Error, Instant, Patience};
 
-use crate::Runtime;
-use crate::runtime::{fork, lock, timeout};
+use crate::runtime::{Runtime, fork, lock, timeout};
 
 /// Gives a [`Permit`] to one caller for each resource. Only that caller asks the nodes; the others wait without asking.
 ///

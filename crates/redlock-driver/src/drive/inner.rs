@@ -18,9 +18,8 @@ use super::in_flight::InFlight;
 use super::registry::Context;
 use super::trace;
 use super::waiters::{Notification, Operation, Waiters};
-use crate::Runtime;
 use crate::contention::{Contention, ContentionRecorder, Permit, ReleaseWatch};
-use crate::runtime::{TimerDriver, TimerKey, lock};
+use crate::runtime::{Runtime, TimerDriver, TimerKey, lock};
 use crate::transport::Request;
 
 /// The state machine of a lease behind a mutex, and the futures that wait for its events.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use super::inner::LeaseInner;
-use crate::Runtime;
 use crate::contention::{Contention, ReleaseWatch};
+use crate::runtime::Runtime;
 
 /// Watches the key of a lease until the lease is acquired or given up.
 pub(super) async fn run<R: Runtime>(lease: Arc<LeaseInner<R>>) {

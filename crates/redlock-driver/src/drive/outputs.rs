@@ -7,10 +7,9 @@ use redlock_core::{Cause, CauseKind, Command, CommandId, Event, Fault, Instant, 
 use super::in_flight::{InFlight, Traced};
 use super::inner::{KeyWatcher, LeaseInner, State};
 use super::{key_watcher, trace};
-use crate::Runtime;
 use crate::contention::Permit;
 use crate::node::Node;
-use crate::runtime::{TimerKey, TimerTarget, fork};
+use crate::runtime::{Runtime, TimerKey, TimerTarget, fork};
 use crate::transport::{ReplySink, Request, RequestId, Role, SendOptions};
 
 impl<R: Runtime> LeaseInner<R> {

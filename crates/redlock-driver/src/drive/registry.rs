@@ -8,8 +8,8 @@ use redlock_core::Error;
 
 use super::stats::Counters;
 use crate::contention::Fairness;
-use crate::runtime::{TimerDriver, TimerTarget, lock};
-use crate::{Node, Runtime};
+use crate::node::Node;
+use crate::runtime::{Runtime, TimerDriver, TimerTarget, lock};
 
 /// The state that the leases of a manager share.
 pub(crate) struct Context<R> {

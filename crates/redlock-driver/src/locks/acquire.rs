@@ -11,9 +11,9 @@ use redlock_core::{
 
 use super::error::PartError;
 use super::leases::Leases;
-use crate::Runtime;
 use crate::lease::Lease;
 use crate::lock::Lock;
+use crate::runtime::Runtime;
 
 /// Acquires the leases of all locks, of which there must be at least one.
 ///

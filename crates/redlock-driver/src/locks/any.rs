@@ -10,9 +10,9 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use redlock_core::{Config, ConfigBuilder, ConfigError, Error, NotAcquired, Renewal};
 
-use crate::Runtime;
 use crate::lease::{Lease, RunError};
 use crate::lock::Lock;
+use crate::runtime::Runtime;
 
 /// Acquires a lease on one of several resources, whichever is free. [`Lease::resource`] says which. Cheap to clone.
 ///

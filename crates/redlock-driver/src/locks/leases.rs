@@ -12,8 +12,8 @@ use futures_util::future::{Either, join_all, select};
 use redlock_core::{Error, LockLost};
 
 use super::error::PartError;
-use crate::Runtime;
 use crate::lease::Lease;
+use crate::runtime::Runtime;
 
 /// The leases of several locks, held together. They count as held while each of them is.
 ///

@@ -14,8 +14,8 @@ use redlock_core::{AlreadyHeld, ConfigError, Error};
 pub use self::any::AnyLock;
 pub use self::error::{LocksRunError, PartError};
 pub use self::leases::Leases;
-use crate::Runtime;
 use crate::lock::Lock;
+use crate::runtime::Runtime;
 
 /// Acquires the leases of several locks: all of them, or none. Cheap to clone.
 ///

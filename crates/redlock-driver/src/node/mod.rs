@@ -28,10 +28,9 @@ use self::user_transport::UserTransport;
 use crate::redis::io::AnyConnection;
 use crate::redis::{Connect, Connection, Endpoint, ManagedConnection, UnmanagedConnection, node_name};
 use crate::runtime::fork::{ProcessLocal, in_this_process};
-use crate::runtime::{AnyRuntime, Clock};
+use crate::runtime::{AnyRuntime, Clock, Runtime};
 use crate::topology::{self, ServerReport};
-use crate::transport::{KeyWatch, NodeFeatures, ReplySink, Request, RequestId, SendOptions};
-use crate::{Runtime, Transport};
+use crate::transport::{KeyWatch, NodeFeatures, ReplySink, Request, RequestId, SendOptions, Transport};
 
 /// One node of a lease: a Redis server, a logical Redis behind your own connection, or a server in memory.
 ///

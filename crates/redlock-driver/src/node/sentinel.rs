@@ -57,7 +57,7 @@ impl fmt::Debug for SentinelNode {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Node;
+    use crate::node::Node;
 
     fn refusal(node: SentinelNode) -> String {
         node.resolve().unwrap_err().to_string()

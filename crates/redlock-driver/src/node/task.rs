@@ -11,10 +11,9 @@ use redlock_core::{Cause, Fault, Instant, Reply};
 
 use super::connection::NodeConnection;
 use super::memory::{GuardedMemory, MemoryServer};
-use crate::Runtime;
 use crate::redis::io::AnyConnection;
 use crate::redis::{Connection, UnmanagedConnection};
-use crate::runtime::{AnyRuntime, fork, lock};
+use crate::runtime::{AnyRuntime, Runtime, fork, lock};
 use crate::transport::{KeyWatch, NodeFeatures, ReplySink, Request, RequestId, SendOptions};
 
 /// A node that replies to a command through a future.

@@ -10,8 +10,7 @@ use futures_util::stream::{BoxStream, Stream as _};
 use redlock_core::{Cause, CommandExtras, Fault, Reply};
 
 use super::task::FutureNode;
-use crate::Transport;
-use crate::transport::{KeyState, KeyWatch, NodeFeatures, Request, ValueDigest};
+use crate::transport::{KeyState, KeyWatch, NodeFeatures, Request, Transport, ValueDigest};
 
 /// Passes commands to a user's transport.
 pub(super) struct UserTransport<T>(Arc<T>);

@@ -7,9 +7,10 @@ use futures_util::stream::{Stream, unfold};
 use redlock_core::{CauseKind, Command, Config, ConfigBuilder, ConfigError, Error};
 
 use super::*;
+use crate::manager::Manager;
+use crate::node::{MemoryServer, Node};
 use crate::redis::testing::FakeServer;
 use crate::topology::{FindingKind, Severity};
-use crate::{Manager, MemoryServer, Node};
 
 /// A transport to a server in memory, which reports changes and numbers each acquire.
 #[derive(Clone)]

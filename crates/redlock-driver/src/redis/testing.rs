@@ -13,9 +13,8 @@ use redlock_core::{Command, CommandId, DelayedRelease, Instant, Intent, NodeId, 
 use super::command::PackedPipeline;
 use super::connect::node_name;
 use super::io::{Connect, Connection, PushSender};
-use crate::runtime::lock;
+use crate::runtime::{NotRunning, Runtime, lock};
 use crate::transport::Request;
-use crate::{NotRunning, Runtime};
 
 /// A command on key `k`, with a deadline in milliseconds after the fake's epoch.
 pub(super) fn command(intent: Intent, deadline: u64) -> Request {

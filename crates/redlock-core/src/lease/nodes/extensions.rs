@@ -2,7 +2,9 @@
 
 use alloc::vec::Vec;
 
-use crate::{CommandId, NodeId, Ttl, Vote};
+use crate::command::Vote;
+use crate::config::Ttl;
+use crate::id::{CommandId, NodeId};
 
 /// How many extensions may be without a reply at one node. One more, and the machine stops waiting for the oldest:
 /// from then on it counts as one that the node may execute at any time.

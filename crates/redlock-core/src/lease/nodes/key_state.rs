@@ -1,6 +1,6 @@
 //! Describes our key at one node, and the command that may still put it there.
 
-use crate::CommandId;
+use crate::id::CommandId;
 
 /// Stands where no command is pending, so that two states with the same meaning are equal.
 pub(crate) const NO_COMMAND: CommandId = CommandId::new(0);

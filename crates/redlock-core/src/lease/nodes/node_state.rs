@@ -4,7 +4,9 @@ use super::extensions::{Extension, Extensions};
 use super::key_state::{KeyState, NO_COMMAND, PendingWrite};
 use super::release_view::ReleaseView;
 use super::vote_state::VoteState;
-use crate::{CommandId, Fault, NodeId, Ttl, Vote};
+use crate::command::{Fault, Vote};
+use crate::config::Ttl;
+use crate::id::{CommandId, NodeId};
 
 /// One node's reply in the current round, and what is known of our key there.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -168,7 +170,7 @@ impl NodeState {
 mod tests {
     use super::super::extensions::MAX_PENDING;
     use super::*;
-    use crate::{Cause, CauseKind};
+    use crate::command::{Cause, CauseKind};
 
     /// The state of one node and its extensions.
     struct Node {

@@ -2,7 +2,7 @@
 
 use super::key_state::PendingWrite;
 use super::vote_state::VoteState;
-use crate::{Fault, Vote};
+use crate::command::{Fault, Vote};
 
 /// The state of our key at one node during a release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

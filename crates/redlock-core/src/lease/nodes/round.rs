@@ -4,9 +4,13 @@ use core::time::Duration;
 
 use super::node_state::NodeState;
 use super::vote_state::VoteState;
-use crate::{
-    FencingToken, Instant, LeaseSpec, NodeId, NodeReport, Operation, Outcome, QuorumError, Ttl, quorum,
-};
+use crate::config::Ttl;
+use crate::error::{NodeReport, Operation, Outcome, QuorumError};
+use crate::id::NodeId;
+use crate::quorum;
+use crate::spec::LeaseSpec;
+use crate::time::Instant;
+use crate::token::FencingToken;
 
 /// The current round, or the last one.
 ///
@@ -141,7 +145,7 @@ pub(crate) fn quorum_ttl(nodes: &[NodeState]) -> Option<Ttl> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::CommandId;
+    use crate::id::CommandId;
     use alloc::vec::Vec;
 
     fn round(votes: &[Option<VoteState>]) -> (Round, Vec<NodeState>) {

@@ -2,7 +2,10 @@
 
 use alloc::boxed::Box;
 
-use crate::{CommandId, Fault, FencingToken, Ttl, Vote};
+use crate::command::{Fault, Vote};
+use crate::config::Ttl;
+use crate::id::CommandId;
+use crate::token::FencingToken;
 
 /// The reply of one node in the current round, or the command that has none yet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -7,7 +7,7 @@ use redis::{Client, Cmd, RedisError, RedisResult, Value, cmd, from_redis_value};
 
 use super::super::outcome::{During as _, Failure, Outcome};
 use super::super::time::by;
-use crate::{Connect, Connection};
+use crate::redis::{Connect, Connection};
 
 /// The runtime and the address of the server.
 pub(super) struct Bench<R> {

@@ -12,7 +12,7 @@ use super::super::key::key;
 use super::super::outcome::{During as _, Failure, Outcome, must, should};
 use super::super::time::{by, ms, timed, yield_now};
 use super::bench::{Bench, GENEROUS, ask, echo, flat, is_text, number, slow};
-use crate::{Connect, Connection};
+use crate::redis::{Connect, Connection};
 
 /// Polls many calls in order for the first time, and then waits for them in reverse order.
 pub(super) async fn keeps_order<R: Connect>(bench: Bench<R>) -> Outcome {

@@ -8,7 +8,7 @@ use super::super::key::key;
 use super::super::outcome::{During as _, Failure, Outcome, must};
 use super::super::time::{by, ms, pause};
 use super::bench::{Bench, GENEROUS, ask, echo, id, slow};
-use crate::Connect;
+use crate::redis::Connect;
 
 /// The server closes a connection that has calls without a reply.
 pub(super) async fn ends_calls_when_cut<R: Connect>(bench: Bench<R>) -> Outcome {

@@ -11,7 +11,7 @@ use redis::{Client, cmd, from_redis_value};
 use super::super::outcome::{During as _, Failure, Outcome, must, should};
 use super::super::time::{by, ms, pause};
 use super::bench::{Bench, GENEROUS, ask, echo, id, is_text};
-use crate::{Connect, Connection};
+use crate::redis::{Connect, Connection};
 
 pub(super) async fn dials_and_calls<R: Connect>(bench: Bench<R>) -> Outcome {
     let connection = bench.connect().await?;

@@ -1,11 +1,13 @@
 //! Checks that a lease works at the server.
 
 use redis::{Value, cmd};
+use redlock_core::{Config, Error};
 
 use super::super::key::key;
 use super::super::outcome::{During as _, Outcome, must, should};
 use super::bench::{Bench, LONG, ask};
-use crate::{Config, Connect, Error, Manager};
+use crate::manager::Manager;
+use crate::redis::Connect;
 
 pub(super) async fn carries_a_lease<R: Connect>(bench: Bench<R>) -> Outcome {
     let (key, fence) = (key()?, key()?);
@@ -17,7 +19,7 @@ pub(super) async fn carries_a_lease<R: Connect>(bench: Bench<R>) -> Outcome {
     let value = ask(&watcher, cmd("GET").arg(&key)).await.during("GET")?;
     let token = Value::BulkString(lease.token().to_hex().as_str().into());
     must(value == token, format_args!("the key of a lease did not have the token for its value"))?;
-    let number = lease.fencing_token().map(crate::FencingToken::get);
+    let number = lease.fencing_token().map(redlock_core::FencingToken::get);
     must(number == Some(1), format_args!("the first fencing token was {number:?}"))?;
     let refused = lock.acquire().await;
     let taken = matches!(&refused, Err(Error::NotAcquired(failure)) if failure.is_taken());

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use super::Check;
 use super::outcome::Outcome;
-use crate::Connect;
+use crate::redis::Connect;
 use bench::Bench;
 
 pub(super) fn checks<R: Connect>(url: &str) -> Vec<Check<R>> {

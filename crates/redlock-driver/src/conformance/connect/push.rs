@@ -10,7 +10,7 @@ use super::super::key::key;
 use super::super::outcome::{During as _, Failure, Outcome, must};
 use super::super::time::by;
 use super::bench::{Bench, GENEROUS, ask, id};
-use crate::{Connect, PushSender};
+use crate::redis::{Connect, PushSender};
 
 /// Another client changes a key that was read, and then closes the connection.
 pub(super) async fn hears_of_changes<R: Connect>(bench: Bench<R>) -> Outcome {

@@ -5,9 +5,14 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
+use redlock_core::{Config, ConfigBuilder};
+
 use super::super::outcome::{During as _, Outcome, should};
 use super::super::time::{LATE, eventually, ms, pause, poll_once};
-use crate::{Config, ConfigBuilder, Lock, Manager, MemoryServer, Runtime};
+use crate::lock::Lock;
+use crate::manager::Manager;
+use crate::node::MemoryServer;
+use crate::runtime::Runtime;
 
 /// New nodes for one try of a check.
 pub(super) struct Bench<R> {

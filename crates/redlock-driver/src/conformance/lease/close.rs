@@ -1,9 +1,12 @@
 //! Checks of managers that are closed.
 
+use redlock_core::{Error, LossReason, Renewal};
+
 use super::super::outcome::{During as _, Failure, Outcome, should};
 use super::super::time::{EARLY, LATE, by, ms, timed};
 use super::bench::Bench;
-use crate::{Error, LossReason, MemoryServer, Renewal, Runtime};
+use crate::node::MemoryServer;
+use crate::runtime::Runtime;
 
 pub(super) async fn manager_closes<R: Runtime>(runtime: R) -> Outcome {
     let bench = Bench::new(runtime, 3, |settings| settings)?;

@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use futures_channel::oneshot;
 use futures_util::future::{join, join_all};
+use redlock_core::Error;
 
 use super::super::outcome::{During as _, Failure, Outcome, must, should};
 use super::super::time::{LATE, ms, pause, timed, yield_now};
 use super::bench::Bench;
-use crate::{Error, Lock, Runtime};
+use crate::lock::Lock;
+use crate::runtime::Runtime;
 
 pub(super) async fn goes_to_the_one_who_waits<R: Runtime>(runtime: R) -> Outcome {
     let bench = Bench::new(runtime, 3, |settings| settings.attempts(3).retry_delay(ms(10)))?;

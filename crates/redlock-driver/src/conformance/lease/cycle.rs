@@ -5,7 +5,7 @@ use futures_channel::oneshot;
 use super::super::outcome::{During as _, Failure, Outcome, should};
 use super::super::time::{by, eventually, ms, pause};
 use super::bench::{Bench, LONG};
-use crate::Runtime;
+use crate::runtime::Runtime;
 
 pub(super) async fn is_acquired_extended_and_released<R: Runtime>(runtime: R) -> Outcome {
     for nodes in [1, 3, 5] {
@@ -28,7 +28,7 @@ pub(super) async fn is_acquired_extended_and_released<R: Runtime>(runtime: R) ->
     let fenced = bench.lock().fencing("fence");
     for number in 1..=3 {
         let lease = fenced.acquire().await.during("acquiring a lease with a fencing token")?;
-        let token = lease.fencing_token().map(crate::FencingToken::get);
+        let token = lease.fencing_token().map(redlock_core::FencingToken::get);
         should(token == Some(number), format_args!("the fencing token number {number} is {token:?}"))?;
         lease.release().await.during("releasing a lease with a fencing token")?;
     }

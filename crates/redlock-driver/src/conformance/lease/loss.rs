@@ -6,11 +6,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_channel::oneshot;
 use futures_util::future::{join, join_all};
+use redlock_core::{LockLost, LossReason};
 
 use super::super::outcome::{During as _, Outcome, must, should};
 use super::super::time::{LATE, by, ms};
 use super::bench::Bench;
-use crate::{Lease, LockLost, LossReason, MemoryServer, Runtime};
+use crate::lease::Lease;
+use crate::node::MemoryServer;
+use crate::runtime::Runtime;
 
 pub(super) async fn ends_at_its_deadline<R: Runtime>(runtime: R) -> Outcome {
     let bench = Bench::new(runtime, 3, |settings| settings.ttl(ms(100)))?;

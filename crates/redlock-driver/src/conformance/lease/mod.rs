@@ -10,7 +10,7 @@ mod restart;
 mod silence;
 
 use super::Check;
-use crate::Runtime;
+use crate::runtime::Runtime;
 
 /// The demand of checks that use all methods of the runtime. If the checks of each method pass and one of these fails,
 /// the cause is rarely a single method.

@@ -1,11 +1,12 @@
 //! Checks of nodes that go down and come back.
 
 use futures_util::future::join;
+use redlock_core::{Error, LockLost, LossReason};
 
 use super::super::outcome::{During as _, Failure, Outcome, must, should};
 use super::super::time::{by, eventually, ms, pause};
 use super::bench::{Bench, LONG, RESOURCE};
-use crate::{Error, LockLost, LossReason, Runtime};
+use crate::runtime::Runtime;
 
 pub(super) async fn refusing_node_comes_back<R: Runtime>(runtime: R) -> Outcome {
     let bench = Bench::new(runtime, 3, |settings| settings.attempts(1))?;

@@ -1,9 +1,12 @@
 //! Checks of nodes that do not reply, or are down.
 
+use redlock_core::{Error, NotAcquiredReason};
+
 use super::super::outcome::{During as _, Outcome, should};
 use super::super::time::{EARLY, LATE, ms, timed};
 use super::bench::{Bench, LONG};
-use crate::{Error, MemoryServer, NotAcquiredReason, Runtime};
+use crate::node::MemoryServer;
+use crate::runtime::Runtime;
 
 pub(super) async fn silent_quorum_times_out<R: Runtime>(runtime: R) -> Outcome {
     let timeout = ms(60);

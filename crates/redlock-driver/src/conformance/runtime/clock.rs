@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::super::outcome::{During as _, Failure, Outcome, must, should};
 use super::super::time::{EARLY, ms, pause};
-use crate::{Runtime, SuspendAwareClock};
+use crate::runtime::{Runtime, SuspendAwareClock};
 
 pub(super) async fn never_goes_back<R: Runtime>(runtime: R) -> Outcome {
     let mut last = runtime.now();

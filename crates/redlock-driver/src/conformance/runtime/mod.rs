@@ -5,7 +5,7 @@ mod sleep;
 mod task;
 
 use super::Check;
-use crate::Runtime;
+use crate::runtime::Runtime;
 
 pub(super) fn checks<R: Runtime>() -> Vec<Check<R>> {
     vec![

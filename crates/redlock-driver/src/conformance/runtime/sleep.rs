@@ -7,10 +7,11 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::future::{Either, select};
 use futures_util::stream::FuturesUnordered;
+use redlock_core::Instant;
 
 use super::super::outcome::{Failure, Outcome, must, should};
 use super::super::time::{EARLY, LATE, ms, pause, poll_once, timed};
-use crate::{Instant, Runtime};
+use crate::runtime::Runtime;
 
 pub(super) async fn is_never_early_and_not_late<R: Runtime>(runtime: R) -> Outcome {
     for span in [ms(1), Duration::from_micros(2_700), ms(10), ms(50)] {

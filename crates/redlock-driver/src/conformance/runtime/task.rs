@@ -11,10 +11,11 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
+use redlock_core::Instant;
 
 use super::super::outcome::{During as _, Failure, Outcome, must};
 use super::super::time::{LATE, by, eventually, ms, pause, yield_now};
-use crate::{Instant, NotRunning, Runtime, SuspendAwareClock};
+use crate::runtime::{NotRunning, Runtime, SuspendAwareClock};
 
 pub(super) async fn spawn_does_not_wait<R: Runtime>(runtime: R) -> Outcome {
     let returned = Arc::new(AtomicBool::new(false));

@@ -12,10 +12,12 @@ use std::time::Duration;
 
 use futures_channel::oneshot::{Receiver, Sender, channel};
 use redis::{Client, Cmd, Parser, RedisError, RedisResult, Value};
+use redlock_core::Instant;
 
 use super::wrong::{Kind, Wrong};
 use crate::conformance::time::yield_now;
-use crate::{Connect, Connection, Instant, NotRunning, PushSender, Runtime};
+use crate::redis::{Connect, Connection, PushSender};
+use crate::runtime::{NotRunning, Runtime};
 
 /// The fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

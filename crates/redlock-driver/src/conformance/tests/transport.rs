@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{Stream, unfold};
-use redlock_core::{Cause, CauseKind, CommandExtras, DelayedRelease};
+use redlock_core::{Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, Intent, Reply, Ttl};
 
 use super::wrong::{Kind, Wrong};
 use crate::conformance::{Check, check_transport, transport_checks};
-use crate::{Command, Fault, Intent, IntoNode as _, MemoryServer, Node, Reply, Transport, Ttl};
+use crate::node::{IntoNode as _, MemoryServer, Node};
+use crate::transport::Transport;
 
 /// The fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,12 +6,16 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use redlock_core::{CommandExtras, DelayedRelease, Vote, interpret};
+use redlock_core::{
+    Command, CommandExtras, CommandId, DelayedRelease, Fault, Intent, NodeId, Reply, Token, Ttl, Vote,
+    interpret,
+};
 
 use super::super::key::FENCE;
 use super::super::outcome::{During as _, Failure, Outcome};
 use super::super::time::{LATE, by, ms};
-use crate::{Command, CommandId, Fault, Intent, NodeId, Reply, Runtime, Token, Transport, Ttl};
+use crate::runtime::Runtime;
+use crate::transport::Transport;
 
 pub(super) struct Bench<R, T> {
     pub(super) runtime: R,

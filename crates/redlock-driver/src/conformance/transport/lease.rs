@@ -3,13 +3,16 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use redlock_core::Vote;
+use redlock_core::{Command, Config, Error, Fault, Reply, Vote};
 
 use super::super::key::{FENCE, key};
 use super::super::outcome::{During as _, Outcome, must, should};
 use super::super::time::{LATE, eventually};
 use super::bench::{Bench, GENEROUS, LONG, set, token};
-use crate::{Command, Config, Error, Fault, Manager, Node, Reply, Runtime, Transport};
+use crate::manager::Manager;
+use crate::node::Node;
+use crate::runtime::Runtime;
+use crate::transport::Transport;
 
 pub(super) async fn carries_a_lease<R: Runtime, T: Transport>(bench: Bench<R, T>) -> Outcome {
     let config =

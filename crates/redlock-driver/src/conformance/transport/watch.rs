@@ -9,7 +9,8 @@ use super::super::key::key;
 use super::super::outcome::{Failure, Outcome, must};
 use super::super::time::by;
 use super::bench::{Bench, GENEROUS, LONG, delete, set, token};
-use crate::{Runtime, Transport};
+use crate::runtime::Runtime;
+use crate::transport::Transport;
 
 /// Passes if the transport cannot watch keys.
 pub(super) async fn reports_changes<R: Runtime, T: Transport>(bench: Bench<R, T>) -> Outcome {

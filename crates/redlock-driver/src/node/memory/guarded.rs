@@ -6,8 +6,7 @@ use std::time::Duration;
 use redlock_core::{Fault, Quarantine};
 
 use super::server::MemoryServer;
-use crate::Runtime;
-use crate::runtime::lock;
+use crate::runtime::{Runtime, lock};
 use crate::transport::Request;
 
 /// A server in memory that does not vote for some time after a restart. It follows the same rule as connections to real

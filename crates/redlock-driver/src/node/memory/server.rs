@@ -11,8 +11,7 @@ use std::time::Duration;
 
 use redlock_core::{Fault, Instant, MemoryNode, Pttl, Reply};
 
-use crate::Runtime;
-use crate::runtime::lock;
+use crate::runtime::{Runtime, lock};
 use crate::transport::Request;
 
 /// Simulates a Redis server in this process, for tests and demonstrations. Its keys and faults are those of a

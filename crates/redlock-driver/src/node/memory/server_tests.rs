@@ -1,7 +1,7 @@
 //! Tests of the server in memory.
 
 use super::*;
-use crate::NotRunning;
+use crate::runtime::NotRunning;
 use crate::transport::Request;
 use futures_util::future::{join_all, select};
 use futures_util::task::noop_waker;

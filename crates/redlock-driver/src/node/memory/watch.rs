@@ -7,8 +7,7 @@ use std::task::{Context, Poll};
 use redlock_core::{Instant, Pttl};
 
 use super::server::{MemoryServer, Shared};
-use crate::Runtime;
-use crate::runtime::lock;
+use crate::runtime::{Runtime, lock};
 use crate::transport::{KeyState, KeyWatch, ValueDigest};
 
 /// Reports each state of a key. The server has no task: each call that may change a key wakes all watches, and each

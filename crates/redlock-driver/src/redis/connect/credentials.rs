@@ -10,9 +10,8 @@ use futures_util::{Stream, StreamExt as _, stream};
 use redis::{BasicAuth, Client, RedisError, RedisResult, StreamingCredentialsProvider};
 use redlock_core::{Cause, CauseKind, Instant};
 
-use crate::Runtime;
 use crate::redis::command::{self, NO_CREDENTIALS};
-use crate::runtime::{lock, timeout};
+use crate::runtime::{Runtime, lock, timeout};
 
 /// Makes a provider of credentials from a function, which is called for each new connection.
 ///

@@ -7,8 +7,8 @@ use redlock_core::{Cause, Instant};
 
 use super::sentinel::{PrimaryAddr, Sentinels};
 use super::server::Server;
-use crate::Runtime;
 use crate::redis::io::{Connect, PushSender};
+use crate::runtime::Runtime;
 
 /// The server to which a node opens its connections.
 #[derive(Clone, Debug)]

@@ -18,9 +18,8 @@ use redlock_core::{Cause, CauseKind, ConfigError, Instant, printable};
 
 use super::address::node_name;
 use super::server::{CONNECT_TIMEOUT, Server};
-use crate::Runtime;
 use crate::redis::io::{Connect, Connection, PushSender};
-use crate::runtime::timeout;
+use crate::runtime::{Runtime, timeout};
 
 /// The sentinels of one primary. Clones share what they learn.
 #[derive(Clone)]

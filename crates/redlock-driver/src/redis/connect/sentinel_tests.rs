@@ -4,8 +4,8 @@ use redis::RedisResult;
 use tokio::task::JoinHandle;
 
 use super::*;
-use crate::Runtime;
 use crate::redis::testing::{Dial, FakeConnection, FakeServer};
+use crate::runtime::Runtime;
 
 #[path = "sentinel_watch_tests.rs"]
 mod watching;

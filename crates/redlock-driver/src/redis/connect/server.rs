@@ -10,9 +10,9 @@ use redlock_core::{Cause, CauseKind, Instant};
 
 use super::address::node_name;
 use super::credentials::Login;
-use crate::Runtime;
 use crate::redis::command;
 use crate::redis::io::{Connect, PushSender};
+use crate::runtime::Runtime;
 
 /// One server: its address, and perhaps a provider of credentials. Clones share the provider's state.
 #[derive(Clone)]

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use futures_util::future::{BoxFuture, join_all};
 
 use super::push::PushSender;
-use crate::Runtime;
 use crate::redis::command::PackedPipeline;
+use crate::runtime::Runtime;
 
 /// The most commands that are in flight on one connection at any time.
 pub const MAX_UNANSWERED: usize = 4 * MOST_UNANSWERED;

@@ -16,8 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::dial::{dial_settings, without_names};
 use super::push::PushSender;
 use super::stream::StreamConnection;
-use crate::Runtime;
-use crate::runtime::{fork, timeout};
+use crate::runtime::{Runtime, fork, timeout};
 
 /// Does the handshake for `client` on `stream`, and returns the connection.
 ///

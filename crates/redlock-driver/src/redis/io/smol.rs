@@ -17,7 +17,7 @@ use tokio_util::compat::{Compat, FuturesAsyncReadCompatExt as _};
 use super::dial::{AdapterConnection, dial, dial_settings};
 use super::handshake::{handshake, happy_eyeballs, listen, set_tcp_options};
 use super::push::PushSender;
-use crate::Runtime;
+use crate::runtime::Runtime;
 
 /// Waits until `deadline` on the clock of `runtime`, or a little longer.
 pub fn sleep_until<R: Runtime>(

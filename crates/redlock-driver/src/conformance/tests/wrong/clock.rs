@@ -3,8 +3,9 @@ use std::panic::resume_unwind;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use redlock_core::Instant;
+
 use super::{Kind, Wrong};
-use crate::Instant;
 
 thread_local! {
     static EPOCH: Cell<Option<tokio::time::Instant>> = const { Cell::new(None) };

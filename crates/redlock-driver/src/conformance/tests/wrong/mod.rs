@@ -11,8 +11,9 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, ThreadId};
 
 use futures_util::future::Shared;
+use redlock_core::Instant;
 
-use crate::{Instant, NotRunning, Runtime};
+use crate::runtime::{NotRunning, Runtime};
 
 /// The fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,10 +7,11 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use redlock_core::Instant;
 use tokio::time::sleep;
 
 use super::{Kind, State, Wrong};
-use crate::{Instant, Runtime as _};
+use crate::runtime::Runtime as _;
 
 type Sleep = Pin<Box<dyn Future<Output = ()> + Send>>;
 

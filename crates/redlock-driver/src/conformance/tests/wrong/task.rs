@@ -13,7 +13,7 @@ use futures_util::FutureExt as _;
 use tokio::runtime::Handle;
 
 use super::{Kind, State, Wrong};
-use crate::NotRunning;
+use crate::runtime::NotRunning;
 
 type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 

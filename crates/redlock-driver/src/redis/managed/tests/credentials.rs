@@ -5,9 +5,8 @@ use std::sync::Mutex;
 use redis::{BasicAuth, RedisResult};
 
 use super::*;
-use crate::Runtime as _;
 use crate::redis::{Server, credentials_fn};
-use crate::runtime::lock;
+use crate::runtime::{Runtime as _, lock};
 
 /// A node whose provider of credentials returns this password.
 fn rig_with(

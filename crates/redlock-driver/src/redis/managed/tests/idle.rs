@@ -3,7 +3,7 @@
 use redlock_core::Config;
 
 use super::*;
-use crate::Manager;
+use crate::manager::Manager;
 
 /// Whether this is the command that tests an idle connection: a delete of a token that no lease has.
 fn is_test_command(call: &str) -> bool {

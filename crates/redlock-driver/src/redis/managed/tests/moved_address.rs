@@ -5,7 +5,8 @@ use std::time::Duration;
 use redlock_core::{Config, LossReason, Renewal};
 
 use super::*;
-use crate::{Manager, Runtime as _};
+use crate::manager::Manager;
+use crate::runtime::Runtime as _;
 
 /// Replies to all commands that have arrived. The first connection leads to the server that has the key of the lease,
 /// and the others to one that does not.
