@@ -1,20 +1,30 @@
-//! Checks that no folder of the driver imports from a folder above it.
+//! Checks that no published crate imports through its root, and that no folder of the driver imports from a folder
+//! above it.
 
 mod folders;
 mod names;
+mod root;
 mod tokens;
 
 use std::fs;
 use std::path::Path;
 
 use self::names::{Sources, imports};
-use crate::cargo::workspace_root;
+use crate::cargo::{Workspace, workspace_root};
 
 /// Checks the imports. The error names each one that breaks a rule.
 pub(crate) fn check() -> Result<(), String> {
-    let mut sources = Sources::new();
-    read(&workspace_root().join("crates/redlock-driver/src"), "", &mut sources)?;
-    let errors = folders::check(&imports(&sources, "lib.rs")?);
+    let mut errors = Vec::new();
+    for package in Workspace::read()?.published() {
+        let mut sources = Sources::new();
+        read(&workspace_root().join(format!("crates/{package}/src")), "", &mut sources)?;
+        let root = if sources.contains_key("lib.rs") { "lib.rs" } else { "main.rs" };
+        let mut found = root::check(&sources, root);
+        if package == "redlock-driver" {
+            found.extend(folders::check(&imports(&sources, root)?));
+        }
+        errors.extend(found.into_iter().map(|error| format!("{package}: {error}")));
+    }
     if errors.is_empty() { Ok(()) } else { Err(errors.join("\n")) }
 }
 

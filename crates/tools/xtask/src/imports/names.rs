@@ -149,7 +149,7 @@ fn after_item<'t, 'a>(tokens: &'t [&'a str]) -> &'t [&'a str] {
 }
 
 /// Returns the paths in the tree of an import, and the name that each gets.
-fn imported<'a>(tree: &[&'a str]) -> Vec<(Vec<&'a str>, &'a str)> {
+pub(super) fn imported<'a>(tree: &[&'a str]) -> Vec<(Vec<&'a str>, &'a str)> {
     let mut paths = Vec::new();
     let mut words: Vec<&str> = Vec::new();
     // The number of words before each open group.
