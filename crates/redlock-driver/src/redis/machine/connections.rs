@@ -116,7 +116,9 @@ impl<S> NodeMachine<S> {
                 self.phase = Phase::Connecting;
                 self.dial_at(now, now);
             }
-            (Phase::Up, Some(connection)) if now >= self.idle_at && !urgent && connection.is_idle() => {
+            (Phase::Up, Some(connection))
+                if now >= self.idle_at && !urgent && self.waiting.is_empty() && connection.is_idle() =>
+            {
                 connection.push(Entry::new(RequestId::default(), request.to_probe(), None));
                 self.phase =
                     Phase::Testing { until: now.saturating_add(CONNECT_TIMEOUT), dial_failure: None };
@@ -202,6 +204,9 @@ impl<S> NodeMachine<S> {
             return self.go_down(now, Cause::with_detail(CauseKind::Unreachable, detail));
         }
         self.failures += u32::from(has_failed);
+        if let Some(deadline) = self.waiting.iter().map(|entry| entry.request.deadline).min() {
+            self.wake_at(deadline);
+        }
         self.dial_at(now, now);
     }
 

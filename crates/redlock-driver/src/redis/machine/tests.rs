@@ -188,7 +188,12 @@ impl World {
             self.machine.handle_timeout(self.now());
         }
         assert!(self.machine.next_timeout().is_none_or(|at| at > self.now()));
-        let is_late = self.machine.waiting.iter().any(|entry| entry.request.deadline <= self.now());
+        let ends = self
+            .machine
+            .waiting
+            .iter()
+            .map(|it| it.timeout.filter(|_| self.machine.is_up()).unwrap_or(it.request.deadline));
+        let is_late = ends.min().is_some_and(|end| end <= self.now());
         assert!(!is_late || self.machine.is_unmanaged, "a request waits beyond its deadline");
     }
 
@@ -300,4 +305,15 @@ fn pending_releases_are_bounded_and_end_when_their_keys_must_have_expired() {
         machine.handle_timeout(at(now));
         assert_eq!(machine.releases.waiting.len(), left);
     }
+}
+
+/// The task may get no processor between the end of the dial and its first write.
+#[test]
+fn request_that_has_its_connection_is_written_also_after_its_deadline() {
+    let at = |millis| Instant::from_epoch(Duration::from_millis(millis));
+    let mut machine = NodeMachine::new(None);
+    machine.send(at(0), set(1, 100), (), SendOptions::default());
+    machine.on_dialled(at(99), None);
+    machine.handle_timeout(at(101));
+    assert!(machine.replies.is_empty() && machine.poll_write(at(101)).is_some());
 }

@@ -26,7 +26,10 @@ impl<S> NodeMachine<S> {
         self.close_finished();
         // Nearly all requests are answered long before their timeout. So no order of timeouts is kept for them.
         let written = self.current.iter().chain(&self.retired).flat_map(Pipeline::entries);
-        let waiting = self.waiting.iter().map(|entry| entry.request.deadline);
+        let waiting = self
+            .waiting
+            .iter()
+            .filter_map(|it| if self.is_up() { it.timeout } else { Some(it.request.deadline) });
         self.timer = written.filter_map(|entry| entry.timeout).chain(waiting).min();
         if let Phase::Testing { until, dial_failure: Some(_) } = self.phase {
             self.wake_at(until);
@@ -37,20 +40,20 @@ impl<S> NodeMachine<S> {
         self.send_pending_releases(now);
     }
 
-    /// Fails the requests that were not written by their deadline.
+    /// Fails the requests that have no connection by their deadline.
     pub(super) fn expire_waiting(&mut self, now: Instant) {
-        let is_up = self.is_up();
-        let cause = || match is_up {
-            true => Cause::new(CauseKind::Timeout),
-            false => Cause::with_detail(CauseKind::Timeout, "still connecting"),
-        };
+        if self.is_up() {
+            return;
+        }
+        let cause = || Cause::with_detail(CauseKind::Timeout, "still connecting");
         self.fail_waiting(now, |request| (now >= request.deadline).then(|| Fault::NotExecuted(cause())));
     }
 
     /// Repeats the releases that have no reply in time, and replaces the connection in use if it has stalled.
     fn expire_written(&mut self, now: Instant) {
-        let (mut copies, mut is_stalled) = (Vec::new(), false);
         let is_replaceable = self.is_up() && !self.is_unmanaged;
+        let is_late = |entry: &Entry<S>| entry.timeout.is_some_and(|timeout| now >= timeout);
+        let (mut copies, mut is_stalled) = (Vec::new(), is_replaceable && self.waiting.iter().any(is_late));
         let current = self.current.iter_mut().map(|connection| (connection, is_replaceable));
         for (connection, is_replaceable) in self.retired.iter_mut().map(|it| (it, false)).chain(current) {
             for entry in connection.entries_mut() {
