@@ -299,7 +299,8 @@ pub async fn commands_for_a_stalled_server_are_bounded<R: Adapter>() {
     join_all((0..16).map(ask)).await;
     nodes[0].thaw();
     wait_until_idle(&manager).await;
-    assert_eq!(nodes[0].keys(), Vec::<String>::new());
+    // A lease ends when its deletes have failed, and the node repeats them. No key expires in this time.
+    eventually::<R>("all keys are deleted", LONG / 2, || nodes[0].keys().is_empty()).await;
     let ran = nodes[0].command_calls("set") - before;
     assert!(ran <= 16 * 4, "{ran} of {} calls ran after all", calls.get());
 }
