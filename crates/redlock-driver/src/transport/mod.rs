@@ -100,6 +100,17 @@ pub trait Transport: Send + Sync + 'static {
         None::<Empty<_>>
     }
 
+    /// Puts a caller into the line of those that wait for a key. Returns `None` if the node keeps no such line.
+    ///
+    /// The stream says whether the caller is the first: once it has joined, and after each change. Only the first asks for
+    /// the key. The stream must end if it cannot tell, and the caller then asks after each `retry_delay`. It is polled
+    /// within a task of the runtime. Dropping it leaves the line.
+    #[doc(hidden)]
+    fn join_line(&self, key: &Arc<str>) -> Option<impl Stream<Item = bool> + Send + 'static> {
+        let _ = key;
+        None::<Empty<_>>
+    }
+
     /// Whether the node numbers all acquires without a counter that the user names. A manager with this single node then
     /// sends [`FencedAcquire`](redlock_core::Intent::FencedAcquire) for each lease, so that all leases have a fencing token.
     /// Ignore the name of the counter.
