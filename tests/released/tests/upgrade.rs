@@ -21,32 +21,41 @@ const TURNS: usize = 10;
 #[test]
 #[ignore = "needs the released program: cargo xtask upgrade"]
 fn old_and_new_take_turns_on_one_node() {
-    take_turns(&shared_primaries(1));
+    take_turns(&shared_primaries(1), 1, 4);
 }
 
 #[test]
 #[ignore = "needs the released program: cargo xtask upgrade"]
 fn old_and_new_take_turns_on_three_nodes() {
-    take_turns(&shared_primaries(3));
+    take_turns(&shared_primaries(3), 1, 4);
 }
 
-fn take_turns(nodes: &[Primary]) {
-    // Several resources, because commands for several leases can share a request.
-    let resources = [(); 4].map(|()| unique("turns"));
+#[test]
+#[ignore = "needs the released program: cargo xtask upgrade"]
+fn eight_old_and_eight_new_take_turns() {
+    for count in [1, 3] {
+        take_turns(&shared_primaries(count), 8, 1);
+    }
+}
+
+/// Lets pairs of an old and a new program contend. With several resources, their commands can share a request.
+fn take_turns(nodes: &[Primary], pairs: usize, resources: usize) {
+    let resources: Vec<_> = (0..resources).map(|_| unique("turns")).collect();
     let witness = Witness::new();
-    let (mut old, mut new) = programs(nodes);
-    for (program, name) in [(&mut old, "old"), (&mut new, "new")] {
+    let mut all: Vec<Program> = (0..pairs).flat_map(|_| <[_; 2]>::from(programs(nodes))).collect();
+    for (program, name) in all.iter_mut().zip(["old", "new"].iter().cycle()) {
         program.tell(&format!("contend {name} {} {}", witness.path.display(), resources.join(" ")));
     }
     wait_until("both programs have acquired each resource often", Duration::from_secs(300), || {
-        assert!(old.is_running() && new.is_running(), "a program has ended, see above");
+        assert!(all.iter_mut().all(Program::is_running), "a program has ended, see above");
         let report = witness.report();
         resources.iter().all(|resource| {
             let turns = |name| report.turns.get(&(resource.clone(), name)).copied().unwrap_or_default();
-            turns("old") >= TURNS && turns("new") >= TURNS
+            turns("old") >= TURNS * pairs && turns("new") >= TURNS * pairs
         })
     });
-    for mut program in [old, new] {
+    println!("{pairs} of each on {} nodes, leases: {:?}", nodes.len(), witness.report().leases);
+    for mut program in all {
         assert_eq!(program.ask("stop"), "done");
         program.finish();
     }

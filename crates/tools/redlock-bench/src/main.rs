@@ -18,6 +18,7 @@ mod instructions;
 mod measure;
 mod options;
 mod subject;
+mod waiting;
 mod workers;
 
 use blocking::Blocking;
@@ -37,6 +38,7 @@ fn main() -> Result<(), Failure> {
     match arguments.split_first() {
         Some((role, arguments)) if role == worker_process::ROLE => worker_process::main(arguments),
         Some((role, arguments)) if role == instructions::ROLE => instructions::main(arguments),
+        Some((role, arguments)) if role == waiting::relay::ROLE => waiting::relay::main(arguments),
         _ => run(&Options::parse(&arguments)?),
     }
 }
@@ -54,6 +56,9 @@ fn run(options: &Options) -> Result<(), Failure> {
             Group::Cycles => cycles(options)?,
             Group::HandOver => hand_overs(options)?,
             Group::Contention => contentions(options)?,
+            Group::Waiting => waiting::growth::run(options)?,
+            Group::Faults => waiting::faults::run(options)?,
+            Group::Sites => waiting::sites::run(options)?,
             Group::Fencing => fencing(options)?,
             Group::Blocking => blocking(options)?,
             Group::Core if options.wants(group, "rounds", false) => {

@@ -8,6 +8,9 @@ pub(crate) enum Group {
     Cycles,
     HandOver,
     Contention,
+    Waiting,
+    Faults,
+    Sites,
     Fencing,
     Blocking,
     Held,
@@ -15,10 +18,13 @@ pub(crate) enum Group {
 }
 
 impl Group {
-    pub(crate) const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 10] = [
         Self::Cycles,
         Self::HandOver,
         Self::Contention,
+        Self::Waiting,
+        Self::Faults,
+        Self::Sites,
         Self::Fencing,
         Self::Blocking,
         Self::Held,
@@ -30,6 +36,9 @@ impl Group {
             Self::Cycles => "cycles",
             Self::HandOver => "hand-over",
             Self::Contention => "contention",
+            Self::Waiting => "waiting",
+            Self::Faults => "faults",
+            Self::Sites => "sites",
             Self::Fencing => "fencing",
             Self::Blocking => "blocking",
             Self::Held => "held",
@@ -126,9 +135,9 @@ mod tests {
         assert!(wants("--only held", Group::Held, "10000 leases", true));
         assert!(!wants("--only held", Group::Cycles, "alone, 1 node", false));
         assert!(wants("--only alone", Group::Cycles, "alone, 1 node", false));
-        assert!(!wants("--only contention", Group::Contention, "8 processes, 60 s", true));
-        assert!(!wants("--only processes", Group::Contention, "8 processes, 60 s", true));
-        assert!(wants("--only 60 --long", Group::Contention, "8 processes, 60 s", true));
-        assert!(!wants("--only 60 --long", Group::Contention, "8 processes, 1 node", false));
+        assert!(!wants("--only contention", Group::Contention, "8 tasks, 60 s", true));
+        assert!(!wants("--only tasks", Group::Contention, "8 tasks, 60 s", true));
+        assert!(wants("--only 60 --long", Group::Contention, "8 tasks, 60 s", true));
+        assert!(!wants("--only 60 --long", Group::Contention, "8 tasks, 1 node", false));
     }
 }

@@ -16,6 +16,10 @@ use crate::failure::Failure;
 /// The ttl of every lease.
 pub(crate) const TTL: Duration = Duration::from_secs(30);
 
+/// The release of the bare commands.
+pub(crate) const COMPARE_AND_DELETE: &str =
+    "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0";
+
 #[derive(Clone)]
 pub(crate) enum Subject {
     Baseline(Arc<Baseline>),
@@ -110,9 +114,7 @@ pub(crate) struct Baseline {
 
 impl Baseline {
     async fn connect(urls: &[String]) -> Result<Self, Failure> {
-        let release = Script::new(
-            "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0",
-        );
+        let release = Script::new(COMPARE_AND_DELETE);
         let mut nodes = Vec::with_capacity(urls.len());
         for url in urls {
             let config = redis::AsyncConnectionConfig::new().set_response_timeout(None);

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::cargo::{cargo, execute};
+use crate::cargo::{Workspace, cargo, execute};
 use crate::servers;
 
 /// Builds and runs `redlock-bench`, which parses the options and starts its own servers.
@@ -15,16 +15,11 @@ pub(crate) fn run(options: &[String]) -> Result<(), String> {
     }
     let servers = servers::provide()?;
     println!("{}", servers.description);
-    // `cargo run` builds one program only, but that program runs the others of the package.
-    for task in ["build", "run"] {
-        let mut command = cargo(&[task, "--release", "--locked", "--package", "redlock-bench"]);
-        if let Some(program) = &servers.program {
-            command.env("REDLOCK_REDIS_SERVER", program);
-        }
-        if task == "run" {
-            command.arg("--").args(options);
-        }
-        execute(&mut command)?;
+    // The bench runs the other programs of its package, and `redlock`.
+    execute(&mut cargo(&["build", "--release", "--locked", "-p", "redlock-bench", "-p", "redlock-cli"]))?;
+    let mut command = Command::new(Workspace::read()?.target_directory().join("release/redlock-bench"));
+    if let Some(program) = &servers.program {
+        command.env("REDLOCK_REDIS_SERVER", program);
     }
-    Ok(())
+    execute(command.args(options))
 }

@@ -19,6 +19,8 @@ pub struct Witness {
 pub struct Report {
     /// How often a program acquired a resource right after the other program.
     pub turns: BTreeMap<(String, &'static str), usize>,
+    /// How many leases each program had.
+    pub leases: BTreeMap<String, usize>,
     /// Whether the leases have fencing tokens.
     pub fenced: bool,
 }
@@ -69,6 +71,7 @@ fn read(lines: &str) -> Report {
             continue;
         }
         assert_eq!(resource.at_work.replace(program), None, "two at once: {line}");
+        *report.leases.entry((*program).to_owned()).or_default() += 1;
         if resource.last.is_some_and(|last| last != *program) {
             let program = if *program == "old" { "old" } else { "new" };
             *report.turns.entry(((*name).to_owned(), program)).or_default() += 1;

@@ -46,7 +46,7 @@ impl HandOver {
         } else {
             in_one_thread(within_one_process(servers))?
         };
-        let sent = command_count::sent(servers)?.saturating_sub(measured.sent_before);
+        let sent = command_count::executed(servers)?.saturating_sub(measured.sent_before);
         measured.print(self.name, sent);
         Ok(())
     }
@@ -95,7 +95,7 @@ async fn within_one_process(servers: &[Server]) -> Result<Measured, Failure> {
     for _ in 0..WARM_UP {
         lock.acquire().await?.release().await?;
     }
-    let mut measured = Measured { sent_before: command_count::sent(servers)?, ..Measured::default() };
+    let mut measured = Measured { sent_before: command_count::executed(servers)?, ..Measured::default() };
     let mut lease = lock.acquire().await?;
     let started = Instant::now();
     while !measured.is_complete(started) {
@@ -130,7 +130,7 @@ fn between_processes(servers: &[Server]) -> Result<Measured, Failure> {
     for process in [&mut holder, &mut waiter] {
         process.read_time("ready ")?;
     }
-    let mut measured = Measured { sent_before: command_count::sent(servers)?, ..Measured::default() };
+    let mut measured = Measured { sent_before: command_count::executed(servers)?, ..Measured::default() };
     holder.send("acquire")?;
     holder.read_time("acquired ")?;
     let started = Instant::now();

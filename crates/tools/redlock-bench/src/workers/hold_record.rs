@@ -1,11 +1,9 @@
 //! Records when each worker held the lease, and summarises the records of all workers.
 
-use std::fmt;
-use std::str::FromStr;
+use std::ops::Range;
 use std::time::Duration;
 
 use crate::failure::Failure;
-use crate::measure::monotonic;
 
 /// When a worker requested, acquired and released the lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,37 +22,16 @@ impl HoldRecord {
     }
 }
 
-impl fmt::Display for HoldRecord {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [requested, acquired, released] =
-            [self.requested, self.acquired, self.released].map(|time| time.as_nanos());
-        write!(f, "{} {requested} {acquired} {released}", self.worker)
-    }
-}
-
-impl FromStr for HoldRecord {
-    type Err = Failure;
-
-    fn from_str(line: &str) -> Result<Self, Failure> {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let [worker, requested, acquired, released] = words.as_slice() else {
-            return Err(format!("not a record: {line:?}").into());
-        };
-        Ok(Self {
-            worker: worker.parse()?,
-            requested: monotonic::parse(requested)?,
-            acquired: monotonic::parse(acquired)?,
-            released: monotonic::parse(released)?,
-        })
-    }
-}
-
 /// The records of all workers, summarised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Summary {
     pub(crate) acquisitions: usize,
     /// Acquisitions by another worker than the one before.
     pub(crate) changes: usize,
+    /// Acquisitions at which no other worker had been waiting since before this worker's previous one.
+    pub(crate) in_order: usize,
+    /// The longest time without a holder.
+    pub(crate) longest_idle: Duration,
     /// Includes waits that the end of the test cut short, so that a worker that starves is noticed.
     pub(crate) longest_wait: Duration,
     pub(crate) least_wins: usize,
@@ -62,20 +39,34 @@ pub(crate) struct Summary {
 }
 
 impl Summary {
-    /// Summarises the records of all workers. `workers` is their number.
+    /// Summarises the acquisitions within `span`. `workers` is the number of workers.
     ///
     /// # Errors
     /// If two workers held the lease at the same time.
-    pub(crate) fn of(mut records: Vec<HoldRecord>, workers: usize) -> Result<Self, Failure> {
+    pub(crate) fn of(
+        mut records: Vec<HoldRecord>,
+        workers: usize,
+        span: Range<Duration>,
+    ) -> Result<Self, Failure> {
         let longest_wait =
             records.iter().map(|record| record.acquired.saturating_sub(record.requested)).max();
-        records.retain(HoldRecord::was_acquired);
         records.sort_unstable_by_key(|record| record.acquired);
+        let counts = |record: &HoldRecord| record.was_acquired() && span.contains(&record.acquired);
+        let (mut in_order, mut previous) = (0, vec![Duration::ZERO; workers]);
+        for (at, record) in records.iter().enumerate() {
+            let previous = std::mem::replace(&mut previous[record.worker], record.acquired);
+            let overtook = records[at + 1..].iter().any(|later| later.requested < previous);
+            in_order += usize::from(counts(record) && !overtook);
+        }
+        records.retain(counts);
+        let freed = [span.start].into_iter().chain(records.iter().map(|record| record.released));
+        let taken = records.iter().map(|record| record.acquired).chain([span.end]);
+        let longest_idle = freed.zip(taken).map(|(freed, taken)| taken.saturating_sub(freed)).max();
         let mut changes = 0;
         for (earlier, later) in records.iter().zip(records.iter().skip(1)) {
             changes += usize::from(earlier.worker != later.worker);
             if later.acquired < earlier.released {
-                return Err(format!("two holders at once: {earlier} and {later}").into());
+                return Err(format!("two holders at once: {earlier:?} and {later:?}").into());
             }
         }
         let wins = |worker| records.iter().filter(|record| record.worker == worker).count();
@@ -83,6 +74,8 @@ impl Summary {
         Ok(Self {
             acquisitions: records.len(),
             changes,
+            in_order,
+            longest_idle: longest_idle.unwrap_or_default(),
             longest_wait: longest_wait.unwrap_or_default(),
             least_wins: wins.iter().min().copied().unwrap_or_default(),
             most_wins: wins.iter().max().copied().unwrap_or_default(),
@@ -99,12 +92,7 @@ mod tests {
         HoldRecord { worker, requested, acquired, released }
     }
 
-    #[test]
-    fn record_is_parsed_from_its_text() {
-        let record = record(3, [1, 20, 300]);
-        assert_eq!(record.to_string().parse::<HoldRecord>().unwrap(), record);
-        assert!("3 1 20".parse::<HoldRecord>().is_err());
-    }
+    const SPAN: Range<Duration> = Duration::ZERO..Duration::from_millis(12);
 
     #[test]
     fn records_are_summarised_in_order_of_acquisition() {
@@ -115,7 +103,8 @@ mod tests {
             record(0, [4, 7, 8]),
             record(2, [0, 9, 9]),
         ];
-        let summary = Summary::of(records, 3).unwrap();
+        let summary = Summary::of(records, 3, SPAN).unwrap();
+        assert_eq!((summary.in_order, summary.longest_idle), (2, Duration::from_millis(4)));
         assert_eq!((summary.acquisitions, summary.changes), (4, 2));
         assert_eq!((summary.least_wins, summary.most_wins), (0, 3));
         assert_eq!(
@@ -127,7 +116,7 @@ mod tests {
 
     #[test]
     fn two_holders_at_once_are_an_error() {
-        let error = Summary::of(vec![record(0, [0, 1, 5]), record(1, [0, 4, 6])], 2).unwrap_err();
+        let error = Summary::of(vec![record(0, [0, 1, 5]), record(1, [0, 4, 6])], 2, SPAN).unwrap_err();
         assert!(error.to_string().starts_with("two holders at once"), "{error}");
     }
 }

@@ -4,21 +4,21 @@
 //! | --- | --- |
 //! | `acquire` | `acquired NANOS`, the time after it |
 //! | `release` | `released NANOS`, the time before it |
-//! | `contend LIBRARY WORKER FROM UNTIL`, the times in nanoseconds | a line for each [`HoldRecord`], then `done` |
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use redlock_tokio::Lease;
 use tokio::io::AsyncBufReadExt as _;
 
-use super::contention_worker::{MAX_WAIT, Worker};
-use super::hold_record::HoldRecord;
+use super::contention_worker::MAX_WAIT;
 use crate::failure::Failure;
 use crate::measure::monotonic::{self, now};
 use crate::measure::runtime::in_one_thread;
-use crate::subject::{self, Kind};
+use crate::subject;
 
 /// A child process, as its parent sees it. It ends with its parent.
 #[derive(Debug)]
@@ -61,16 +61,8 @@ impl WorkerProcess {
         monotonic::parse(nanos)
     }
 
-    /// Reads the reply to `contend`.
-    pub(crate) fn read_records(&mut self) -> Result<Vec<HoldRecord>, Failure> {
-        let mut records = Vec::new();
-        loop {
-            let line = self.read_line()?;
-            if line.trim() == DONE {
-                return Ok(records);
-            }
-            records.push(line.parse()?);
-        }
+    pub(crate) fn signal(&self, signal: Signal) -> Result<(), Failure> {
+        Ok(kill(Pid::from_raw(self.child.id().try_into()?), signal)?)
     }
 }
 
@@ -102,27 +94,16 @@ async fn handle_commands(urls: &[String], resource: &str) -> Result<(), Failure>
     let mut commands = tokio::io::BufReader::new(tokio::io::stdin()).lines();
     println!("ready 0");
     while let Some(command) = commands.next_line().await? {
-        match (command.split(' ').collect::<Vec<_>>().as_slice(), lease.take()) {
-            (["acquire"], None) => {
+        match (command.as_str(), lease.take()) {
+            ("acquire", None) => {
                 let acquired = lock.acquire_within(MAX_WAIT).await?;
                 println!("acquired {}", now()?.as_nanos());
                 lease = Some(acquired);
             }
-            (["release"], Some(held)) => {
+            ("release", Some(held)) => {
                 let started = now()?;
                 held.release().await?;
                 println!("released {}", started.as_nanos());
-            }
-            (["contend", library, id, from, until], None) => {
-                let worker = if *library == Kind::Rslock.name() {
-                    Worker::rslock(urls, resource).await?
-                } else {
-                    Worker::redlock(lock.clone())
-                };
-                let (from, until) = (monotonic::parse(from)?, monotonic::parse(until)?);
-                let records = worker.contend(id.parse()?, from, until).await?;
-                let lines: String = records.iter().map(|record| format!("{record}\n")).collect();
-                println!("{lines}{DONE}");
             }
             _ => return Err(format!("unexpected command: {command:?}").into()),
         }
@@ -132,4 +113,3 @@ async fn handle_commands(urls: &[String], resource: &str) -> Result<(), Failure>
 
 /// The first argument of a child process.
 pub(crate) const ROLE: &str = "worker";
-const DONE: &str = "done";

@@ -1,0 +1,39 @@
+//! Measures clients that wait for one resource, each with connections of its own, as separate processes have.
+
+pub(crate) mod faults;
+pub(crate) mod growth;
+mod plot;
+pub(crate) mod relay;
+pub(crate) mod sites;
+
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+
+use self::relay::Zones;
+use crate::failure::Failure;
+use crate::subject::Kind;
+use crate::workers::contention_worker::Worker;
+
+/// How long a client holds each lease.
+const HOLD: Duration = Duration::from_millis(5);
+
+/// Returns the resource of a subject.
+fn resource(kind: Kind) -> String {
+    format!("waiting:{}", kind.name())
+}
+
+/// Connects clients, a few at a time.
+async fn connect(kind: Kind, zones: &Zones, clients: usize) -> Result<Vec<Worker>, Failure> {
+    let connect = async |id| Worker::connect(kind, &zones.urls(id), &resource(kind), id).await;
+    stream::iter(0..clients).map(connect).buffered(32).try_collect().await
+}
+
+/// Raises the limit of open files to two connections from each client to each node. Call it before relays start.
+fn allow_connections(clients: usize, nodes: usize) -> Result<(), Failure> {
+    let needed = (2 * clients * (nodes + 1) + 256) as u64;
+    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    setrlimit(Resource::RLIMIT_NOFILE, soft.max(needed), hard)
+        .map_err(|_| format!("{clients} clients need {needed} open files, and the limit is {hard}").into())
+}

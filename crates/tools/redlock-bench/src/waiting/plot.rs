@@ -1,0 +1,78 @@
+//! Draws the rate and the cost of leases over the number of clients, as SVG.
+
+use std::fmt::{self, Write as _};
+
+use crate::subject::Kind;
+
+/// What was measured for one subject and number of clients.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Point {
+    pub(super) kind: Kind,
+    pub(super) clients: usize,
+    /// Leases a second.
+    pub(super) rate: f64,
+    /// Commands for each lease.
+    pub(super) commands: f64,
+}
+
+/// Returns a picture with two panels and a legend.
+pub(super) fn draw(points: &[Point]) -> Result<String, fmt::Error> {
+    let mut svg = String::from(
+        "<svg xmlns='http://www.w3.org/2000/svg' width='760' height='320' font-family='sans-serif' font-size='13'>\n\
+         <rect width='760' height='320' fill='white'/>\n",
+    );
+    let rates = ["0", "50", "100", "150", "200"];
+    panel(&mut svg, 60.0, "Leases a second", &rates, points, |point| point.rate / 50.0)?;
+    let costs = ["10", "100", "1,000", "10,000", "100,000"];
+    panel(&mut svg, 450.0, "Commands for each lease", &costs, points, |point| point.commands.log10() - 1.0)?;
+    for (x, (_, name, colour)) in [460.0, 350.0, 240.0].into_iter().zip(SERIES) {
+        writeln!(svg, "<circle cx='{x}' cy='301' r='5' fill='{colour}'/>")?;
+        text(&mut svg, (x + 10.0, 305.0), "start", name)?;
+    }
+    Ok(svg + "</svg>\n")
+}
+
+/// Draws one panel. `height` is in steps from one label to the next.
+fn panel(
+    svg: &mut String,
+    left: f64,
+    title: &str,
+    labels: &[&str],
+    points: &[Point],
+    height: impl Fn(&Point) -> f64,
+) -> fmt::Result {
+    // From 8 to 1,024 clients.
+    let x = |point: &Point| left + 40.0 * ((point.clients as f64).log2() - 3.0);
+    let y = |steps: f64| 236.0 - 48.0 * steps;
+    text(svg, (left + 140.0, 22.0), "middle", title)?;
+    text(svg, (left + 140.0, 276.0), "middle", "waiting clients")?;
+    for (step, label) in (0_u8..).zip(labels) {
+        let y = y(step.into());
+        writeln!(svg, "<path d='M{left} {y} h280' stroke='#ddd'/>")?;
+        text(svg, (left - 10.0, y + 4.0), "end", label)?;
+    }
+    for (kind, _, colour) in SERIES {
+        let mut line = String::new();
+        for point in points.iter().filter(|point| point.kind == kind) {
+            let (x, y) = (x(point), y(height(point)));
+            write!(line, "{x:.0},{y:.0} ")?;
+            writeln!(svg, "<circle cx='{x:.0}' cy='{y:.0}' r='3.5' fill='{colour}'/>")?;
+            if kind == Kind::Redlock {
+                text(svg, (x, 256.0), "middle", &point.clients.to_string())?;
+            }
+        }
+        writeln!(svg, "<polyline points='{}' fill='none' stroke='{colour}' stroke-width='2'/>", line.trim())?;
+    }
+    Ok(())
+}
+
+fn text(svg: &mut String, (x, y): (f64, f64), anchor: &str, text: &str) -> fmt::Result {
+    writeln!(svg, "<text x='{x:.0}' y='{y:.0}' text-anchor='{anchor}'>{text}</text>")
+}
+
+/// The last is drawn on top.
+const SERIES: [(Kind, &str, &str); 3] = [
+    (Kind::Rslock, "rslock", "#e69f00"),
+    (Kind::Baseline, "bare line", "#999999"),
+    (Kind::Redlock, "redlock", "#0072b2"),
+];

@@ -1,0 +1,114 @@
+//! Delays the bytes to and from a server, for thousands of connections.
+//!
+//! The relay of the tests has threads for each connection. This one has a single thread, in a child process, so that
+//! its sockets do not count towards the clients' limit of open files.
+
+use std::io::{self, BufRead as _, BufReader};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use redlock_tests::harness::Server;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::tcp::{ReadHalf, WriteHalf};
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
+
+use crate::failure::Failure;
+use crate::measure::runtime::in_one_thread;
+use crate::measure::servers::urls;
+
+/// Zones with one node each. A client reaches the nodes of other zones through relays.
+pub(super) struct Zones {
+    near: Vec<String>,
+    far: Vec<String>,
+    relays: Vec<Child>,
+}
+
+impl Zones {
+    /// Starts relays that delay bytes by `millis` each way, and by up to 1 ms more. With 0, all nodes are near.
+    pub(super) fn start(servers: &[Server], millis: u64) -> Result<Self, Failure> {
+        let mut zones = Self { near: urls(servers), far: urls(servers), relays: Vec::new() };
+        for (server, url) in servers.iter().zip(&mut zones.far).filter(|_| millis > 0) {
+            let mut relay = Command::new(std::env::current_exe()?)
+                .args([ROLE, server.address(), &millis.to_string()])
+                .stdin(Stdio::piped())
+                .stdout(Stdio::piped())
+                .spawn()?;
+            let output = BufReader::new(relay.stdout.take().ok_or("a relay without a pipe")?);
+            zones.relays.push(relay);
+            *url = output.lines().next().ok_or("a relay has not started")??;
+        }
+        Ok(zones)
+    }
+
+    /// Returns the addresses of the nodes for a client. Clients are spread over three zones at least.
+    pub(super) fn urls(&self, client: usize) -> Vec<String> {
+        let (mut urls, zone) = (self.far.clone(), client % self.far.len().max(3));
+        if let Some(url) = urls.get_mut(zone) {
+            url.clone_from(&self.near[zone]);
+        }
+        urls
+    }
+}
+
+impl Drop for Zones {
+    fn drop(&mut self) {
+        for relay in &mut self.relays {
+            // Closes its input first, which ends it.
+            let _ = relay.wait();
+        }
+    }
+}
+
+/// Runs the child: prints its URL, and relays until its parent closes the pipe.
+pub(crate) fn main(arguments: &[String]) -> Result<(), Failure> {
+    let [target, millis] = arguments else { return Err("a relay needs an address and a delay".into()) };
+    let (target, delay) = (target.parse()?, Duration::from_millis(millis.parse()?));
+    in_one_thread(async {
+        let socket = TcpSocket::new_v4()?;
+        socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
+        let listener = socket.listen(4096)?;
+        println!("redis://{}/", listener.local_addr()?);
+        let mut input = tokio::io::stdin();
+        loop {
+            tokio::select! {
+                client = listener.accept() => drop(tokio::spawn(serve(client?.0, target, delay))),
+                _ = input.read_u8() => return Ok(()),
+            }
+        }
+    })
+}
+
+async fn serve(mut client: TcpStream, target: SocketAddr, delay: Duration) -> io::Result<()> {
+    let mut server = TcpStream::connect(target).await?;
+    client.set_nodelay(true)?;
+    server.set_nodelay(true)?;
+    let ((requests, to_client), (replies, to_server)) = (client.split(), server.split());
+    let (sent, received) = tokio::join!(copy(requests, to_server, delay), copy(replies, to_client, delay));
+    sent.and(received)
+}
+
+async fn copy(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, delay: Duration) -> io::Result<()> {
+    let (sender, mut delayed) = mpsc::channel(64);
+    let read = async move {
+        let mut buffer = [0; 4096];
+        while let Ok(length @ 1..) = from.read(&mut buffer).await {
+            if sender.send((Instant::now() + delay, buffer[..length].to_vec())).await.is_err() {
+                break;
+            }
+        }
+    };
+    let write = async move {
+        while let Some((due, bytes)) = delayed.recv().await {
+            sleep_until(due).await;
+            to.write_all(&bytes).await?;
+        }
+        to.shutdown().await
+    };
+    tokio::join!(read, write).1
+}
+
+/// The first argument of a child process.
+pub(crate) const ROLE: &str = "relay";
