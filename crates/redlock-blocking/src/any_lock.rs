@@ -54,6 +54,13 @@ impl AnyLock {
         Self { lock: self.lock.fencing(key), ..self }
     }
 
+    /// Takes a fencing token from a counter that several resources share. Acquires of the others cannot make this one
+    /// fail. On several nodes, leases on different resources may get equal tokens.
+    #[must_use]
+    pub fn shared_fencing(self, key: impl Into<Arc<str>>) -> Self {
+        Self { lock: self.lock.shared_fencing(key), ..self }
+    }
+
     /// Changes any of the settings.
     #[must_use]
     pub fn configure(self, change: impl FnOnce(ConfigBuilder) -> ConfigBuilder) -> Self {

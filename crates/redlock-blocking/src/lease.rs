@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_driver::{Error, FencingToken, LockLost, RunError, Token};
+use redlock_driver::{Error, FencingToken, LockLost, RunError, Ticket, Token};
 
 use crate::background::{BackgroundThread, wait};
 use crate::close_on_drop::CloseOnDrop;
@@ -100,6 +100,16 @@ impl Lease {
     /// - [`Error::NoRuntime`] in a forked child. The parent still holds the lease.
     pub fn release(self) -> Result<(), Error> {
         wait(|| self.lease.release())
+    }
+
+    /// Ends the lease here, and keeps the resource locked for `span`, starting now. Within that time another process can
+    /// [take it over](crate::Lock::take_over) with the ticket.
+    ///
+    /// # Errors
+    /// Those of [`extend`](Self::extend), and [`Error::Config`] for a lease on several resources, or with
+    /// `hold_at_least`. After any error the lease is released.
+    pub fn hand_over(self, span: Duration) -> Result<Ticket, Error> {
+        wait(|| self.lease.hand_over(span))
     }
 
     pub(crate) fn run_and_release<T>(self, work: impl FnOnce(&Self) -> T) -> Result<T, RunError<T>> {

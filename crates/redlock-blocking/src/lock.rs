@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_driver::{Config, ConfigBuilder, Error, Renewal, RunError};
+use redlock_driver::{Config, ConfigBuilder, Error, Renewal, RunError, Ticket};
 
 use crate::background::{BackgroundThread, wait};
 use crate::close_on_drop::CloseOnDrop;
@@ -43,10 +43,17 @@ impl Lock {
         Self { lock: self.lock.hold_at_least(span), ..self }
     }
 
-    /// Takes a fencing token with each lease: a number that is larger than all before.
+    /// Takes a fencing token with each lease: a number that is larger than those of earlier holders.
     #[must_use]
     pub fn fencing(self, key: impl Into<Arc<str>>) -> Self {
         Self { lock: self.lock.fencing(key), ..self }
+    }
+
+    /// Takes a fencing token from a counter that several resources share. Acquires of the others cannot make this one
+    /// fail. On several nodes, leases on different resources may get equal tokens.
+    #[must_use]
+    pub fn shared_fencing(self, key: impl Into<Arc<str>>) -> Self {
+        Self { lock: self.lock.shared_fencing(key), ..self }
     }
 
     /// Changes any of the settings.
@@ -85,6 +92,18 @@ impl Lock {
     /// As for [`acquire`](Self::acquire).
     pub fn acquire_within(&self, patience: Duration) -> Result<Lease, Error> {
         wait(|| self.lock.acquire_within(patience)).map(|lease| self.lease(lease))
+    }
+
+    /// Takes over a lease that was [handed over](Lease::hand_over), with one attempt and the settings of this lock. Two
+    /// callers with one ticket never both hold the lease. A free resource is not acquired.
+    ///
+    /// # Errors
+    /// - [`Error::LockLost`] if the ticket was used, its span is over, or it is for another resource.
+    /// - [`Error::NotAcquired`] if too few nodes replied, or they refuse scripts. The ticket may be used up.
+    /// - [`Error::Config`] for several resources, `hold_at_least`, or a transport of your own.
+    /// - The others of [`acquire`](Self::acquire).
+    pub fn take_over(&self, ticket: &Ticket) -> Result<Lease, Error> {
+        wait(|| self.lock.take_over(ticket)).map(|lease| self.lease(lease))
     }
 
     /// Acquires a lease, runs `work`, and releases the lease, whatever the work returns.

@@ -58,11 +58,14 @@ mod quorum;
 mod settlement;
 mod spec;
 mod text;
+mod ticket;
 mod time;
 mod token;
 
 #[doc(hidden)]
 pub use command::ErrorClass;
+#[doc(hidden)]
+pub use command::Override;
 pub use command::{
     Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, Intent, Reply, ServerError, Vote,
     interpret, script,
@@ -80,5 +83,6 @@ pub use quorum::quorum;
 pub use settlement::{Settlement, SettlementStep};
 pub use spec::LeaseSpec;
 pub use text::printable;
+pub use ticket::{ParseTicketError, Ticket};
 pub use time::Instant;
 pub use token::{FencingToken, Token, TokenHex};

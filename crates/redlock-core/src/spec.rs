@@ -35,6 +35,8 @@ struct Parts {
     /// All resources, if there are several.
     several: Option<Arc<[Arc<str>]>>,
     fence: Option<Arc<str>>,
+    /// Whether different fencing numbers are settled in a second step.
+    is_shared: bool,
     nodes: Arc<[Arc<str>]>,
     config: Config,
     derived: Derived,
@@ -88,7 +90,15 @@ impl LeaseSpec {
             }
         }
         let derived = Derived::from(&config);
-        Ok(Self(Arc::new(Parts { resource, several: None, fence: None, nodes, config, derived })))
+        Ok(Self(Arc::new(Parts {
+            resource,
+            several: None,
+            fence: None,
+            is_shared: false,
+            nodes,
+            config,
+            derived,
+        })))
     }
 
     /// Describes a lease on another resource, with the same nodes and settings. It takes no fencing token.
@@ -100,7 +110,13 @@ impl LeaseSpec {
         if resource.is_empty() {
             return Err(ConfigError::Empty { field: "resource" });
         }
-        Ok(Self(Arc::new(Parts { resource, several: None, fence: None, ..(*self.0).clone() })))
+        Ok(Self(Arc::new(Parts {
+            resource,
+            several: None,
+            fence: None,
+            is_shared: false,
+            ..(*self.0).clone()
+        })))
     }
 
     /// Describes one lease on all these resources, with the same nodes and settings. A node grants all of them or none. It
@@ -154,6 +170,19 @@ impl LeaseSpec {
         }
         Arc::make_mut(&mut self.0).fence = Some(key);
         Ok(self)
+    }
+
+    /// Settles different fencing numbers in a second step, instead of repeating the attempt. The driver must heed
+    /// `LeaseMachine::override_of`. For our own crates, and not part of the API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_shared_counter(mut self) -> Self {
+        Arc::make_mut(&mut self.0).is_shared = true;
+        self
+    }
+
+    pub(crate) fn shares_counter(&self) -> bool {
+        self.0.is_shared
     }
 
     /// Returns the resource, which is also the lock's key in Redis. Of several resources it is the first by name.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_channel::oneshot;
 use futures_util::future::{Either, select};
-use redlock_core::{Error, Instant, LeaseMachine, LeaseSpec, Token};
+use redlock_core::{ConfigError, Error, Instant, LeaseMachine, LeaseSpec, Ticket, Token};
 
 use crate::contention::{AcquireMode, Contention, ContentionRecorder, ReleaseWatch, WaitQueue, Yield};
 use crate::drive::{Context, LeaseInner, Operation};
@@ -45,6 +45,13 @@ impl<R: Runtime> Acquirer<R> {
         self.context.nodes.iter().all(Node::supports_extras)
     }
 
+    /// Fails unless all nodes can run the scripts of this feature.
+    pub(crate) fn require_redis(&self, feature: &'static str) -> Result<(), ConfigError> {
+        let reason = "it needs Redis, and a node is etcd or a transport of your own";
+        let supported = self.context.nodes.iter().all(|node| node.features().supports_overrides);
+        supported.then_some(()).ok_or(ConfigError::Unsupported { feature, reason })
+    }
+
     /// Whether each lease has a fencing token, although its user names no counter.
     pub(crate) const fn always_fences(&self) -> bool {
         self.always_fences
@@ -58,7 +65,31 @@ impl<R: Runtime> Acquirer<R> {
     /// Acquires a lease. `hold_at_least` applies to it from [`Lease::into_use`] on.
     pub(crate) async fn acquire(&self, spec: LeaseSpec, mode: AcquireMode) -> Result<Lease<R>, Error> {
         self.context.check_process()?;
-        let acquired = self.try_acquire(spec, mode).await;
+        self.explain(self.try_acquire(spec, mode).await).await
+    }
+
+    /// Takes over a lease. It waits behind no other caller, because those wait for the end of this lease.
+    pub(crate) async fn take_over(&self, spec: LeaseSpec, ticket: &Ticket) -> Result<Lease<R>, Error> {
+        self.context.check_process()?;
+        self.require_redis("take_over")?;
+        self.explain(self.try_take_over(spec, ticket).await).await
+    }
+
+    async fn try_take_over(&self, spec: LeaseSpec, ticket: &Ticket) -> Result<Lease<R>, Error> {
+        let runtime = &self.context.runtime;
+        let (token, jitter_seed) =
+            self.token(self.random.next(runtime.now(), |bytes| runtime.fill_with_random(bytes))?)?;
+        let machine = LeaseMachine::new(spec, token, jitter_seed);
+        let recorder = ContentionRecorder::new(Contention::None);
+        let lease = LeaseInner::new(Arc::clone(&self.context), machine, None, recorder, None);
+        lease.register()?;
+        let handle = Lease::new(Arc::clone(&lease));
+        lease.take_over(ticket).await?;
+        Ok(handle)
+    }
+
+    /// Tells a closed manager from a runtime that stops.
+    async fn explain(&self, acquired: Result<Lease<R>, Error>) -> Result<Lease<R>, Error> {
         if matches!(acquired, Err(Error::NoRuntime)) && self.context.leases.is_closed() {
             // Closing ends a lease as a runtime does that stops.
             return Err(Error::Closed);

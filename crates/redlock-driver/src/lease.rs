@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use futures_util::FutureExt as _;
 use futures_util::future::Shared;
-use redlock_core::{ConfigError, Error, FencingToken, LeaseMachine, LockLost, LossReason, Token};
+use redlock_core::{ConfigError, Error, FencingToken, LeaseMachine, LockLost, LossReason, Ticket, Token};
 use thiserror::Error as ThisError;
 
 use crate::drive::{LeaseInner, Operation};
@@ -182,6 +182,35 @@ impl<R: Runtime> Lease<R> {
         self.result_of(Operation::Release).await
     }
 
+    /// Ends the lease here, and keeps the resource locked for `span`, starting now. Within that time another process can
+    /// [take it over](crate::Lock::take_over) with the ticket. Closing the manager does not free the resource.
+    ///
+    /// ```
+    /// # use redlock_driver::{Lease, Runtime};
+    /// # async fn example<R: Runtime>(lease: Lease<R>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let ticket = lease.hand_over(std::time::Duration::from_secs(60)).await?;
+    /// let message = ticket.to_string(); // send it with the job
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// The span is a ttl, so a restart guard must cover it. `max_hold` does not limit it.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the lease is released.
+    ///
+    /// # Errors
+    /// After any error the lease is released in the background.
+    /// - Those of [`extend`](Self::extend). A node does not count for a span longer than the ttl if a renewal there has
+    ///   no reply, because that renewal could still shorten the span.
+    /// - [`Error::Config`] for a lease on several resources, or with `hold_at_least`.
+    pub async fn hand_over(self, span: Duration) -> Result<Ticket, Error> {
+        self.inner.check_process()?;
+        self.inner.prepare_hand_over(span)?;
+        self.result_of(Operation::Extend).await?;
+        self.inner.hand_over()
+    }
+
     /// Runs `work` while the lease is held, and releases the lease, whatever the work returns.
     pub(crate) async fn run_and_release<T>(
         self,
@@ -231,7 +260,7 @@ impl<R: Runtime> fmt::Debug for Lease<R> {
 /// Resolves when its lease is lost, with the reason. Clones can be awaited in any task, and do not keep the lease
 /// alive.
 ///
-/// It stays pending forever if the lease is released, because that is not a loss. If the handle of the lease is dropped
+/// It stays pending forever if the lease is released or handed over, because that is not a loss. If the handle of the lease is dropped
 /// or the manager is closed, it resolves with [`LossReason::Closed`].
 #[must_use = "a future does nothing unless it is awaited"]
 pub struct Lost<R> {

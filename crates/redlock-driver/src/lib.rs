@@ -71,8 +71,8 @@ pub mod shared_api {
     pub use redlock_core::{
         AlreadyHeld, Cause, CauseKind, Config, ConfigBuilder, ConfigError, Error, Fault, FencingToken,
         FencingUnsupported, Instant, LockLost, LossReason, MemoryNode, NodeId, NodeReport, NotAcquired,
-        NotAcquiredReason, NotHeld, Obstacle, Operation, Outcome, Pttl, QuorumError, Renewal, Token,
-        TokenHex, Ttl, printable,
+        NotAcquiredReason, NotHeld, Obstacle, Operation, Outcome, ParseTicketError, Pttl, QuorumError,
+        Renewal, Ticket, Token, TokenHex, Ttl, printable,
     };
 
     pub use redis::{BasicAuth, StreamingCredentialsProvider};

@@ -5,7 +5,9 @@ use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_core::{Config, ConfigBuilder, ConfigError, Error, FencingUnsupported, LeaseSpec, Renewal};
+use redlock_core::{
+    Config, ConfigBuilder, ConfigError, Error, FencingUnsupported, LeaseSpec, Renewal, Ticket,
+};
 
 use crate::acquire::Acquirer;
 use crate::contention::AcquireMode;
@@ -25,6 +27,7 @@ pub struct Lock<R> {
     /// All resources, if there are several.
     several: Option<Arc<[Arc<str>]>>,
     fencing: Option<Arc<str>>,
+    shares_counter: bool,
     builder: ConfigBuilder,
     /// Built from the fields above.
     spec: Result<LeaseSpec, Error>,
@@ -36,7 +39,16 @@ impl<R: Runtime> Lock<R> {
         let builder = defaults.config().to_builder();
         let spec = defaults.for_resource(Arc::clone(&resource)).map_err(Error::from);
         let spec = if acquirer.always_fences() { spec.and_then(always_fenced) } else { spec };
-        Self { acquirer, defaults, resource, several: None, fencing: None, builder, spec }
+        Self {
+            acquirer,
+            defaults,
+            resource,
+            several: None,
+            fencing: None,
+            shares_counter: false,
+            builder,
+            spec,
+        }
     }
 
     /// Makes a lock for all of these resources together.
@@ -89,8 +101,8 @@ impl<R: Runtime> Lock<R> {
         self.configure(|settings| settings.hold_at_least(span))
     }
 
-    /// Takes a fencing token with each lease: a number that is larger than all before. The resource that the lease
-    /// protects remembers the largest token that it has seen, and refuses smaller ones.
+    /// Takes a fencing token with each lease: a number that is larger than those of earlier holders. The resource that
+    /// the lease protects remembers the largest token that it has seen, and refuses smaller ones.
     ///
     /// ```
     /// # use redlock_driver::{Lock, Runtime};
@@ -105,9 +117,23 @@ impl<R: Runtime> Lock<R> {
     /// exist, so every node must persist its counter and never evict it.
     ///
     /// On one node the tokens are small numbers. On several they have 16 digits, because they follow the clock.
+    ///
+    /// For a counter that several resources share, use [`shared_fencing`](Self::shared_fencing).
     #[must_use]
     pub fn fencing(mut self, key: impl Into<Arc<str>>) -> Self {
-        self.fencing = Some(key.into());
+        (self.fencing, self.shares_counter) = (Some(key.into()), false);
+        self.rebuild_spec()
+    }
+
+    /// Takes a fencing token from a counter that other resources use too. On one node it is the same as
+    /// [`fencing`](Self::fencing).
+    ///
+    /// On several nodes, acquires of other resources cannot make this one fail. It takes one or two round trips, within
+    /// one operation timeout. Tokens of one resource grow from holder to holder, also if some use `fencing`. Leases on
+    /// different resources that are acquired at the same time may get equal tokens.
+    #[must_use]
+    pub fn shared_fencing(mut self, key: impl Into<Arc<str>>) -> Self {
+        (self.fencing, self.shares_counter) = (Some(key.into()), true);
         self.rebuild_spec()
     }
 
@@ -150,6 +176,10 @@ impl<R: Runtime> Lock<R> {
         let nodes = spec.nodes().len();
         if (nodes > 1 || spec.config().fencing_by_clock()) && !self.acquirer.supports_extras() {
             return Err(FencingUnsupported { nodes }.into());
+        }
+        if self.shares_counter && nodes > 1 {
+            self.acquirer.require_redis("shared_fencing on several nodes")?;
+            spec = spec.with_shared_counter();
         }
         let spec = spec.with_fencing(Arc::clone(fencing))?;
         let resource_slot = hash_slot(self.resource.as_bytes());
@@ -266,6 +296,33 @@ impl<R: Runtime> Lock<R> {
         self.acquirer.acquire(self.spec.clone()?, AcquireMode::Within(patience)).await.map(Lease::into_use)
     }
 
+    /// Takes over a lease that was [handed over](Lease::hand_over), with one attempt. The new lease has the settings of
+    /// this lock, a new token, and a new fencing token as from [`shared_fencing`](Self::shared_fencing).
+    ///
+    /// ```
+    /// # use redlock_driver::{Lock, Runtime};
+    /// # async fn example<R: Runtime>(lock: Lock<R>, message: &str) -> Result<(), Box<dyn std::error::Error>> {
+    /// let lease = lock.take_over(&message.parse()?).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// Two callers with one ticket never both hold the lease. Success within the span shows that no other client has
+    /// acquired the resource in between. A free resource is not acquired.
+    ///
+    /// # Cancel safety
+    /// A call that is dropped or fails may use up the ticket, and so free the resource.
+    ///
+    /// # Errors
+    /// - [`Error::LockLost`] if the nodes do not have the ticket: it was used, its span is over, or it is for another
+    ///   resource.
+    /// - [`Error::NotAcquired`] if too few nodes replied, or they refuse scripts.
+    /// - [`Error::Config`] for several resources, `hold_at_least`, etcd, or a transport of your own.
+    /// - The others of [`acquire`](Self::acquire).
+    pub async fn take_over(&self, ticket: &Ticket) -> Result<Lease<R>, Error> {
+        self.acquirer.take_over(self.spec.clone()?, ticket).await.map(Lease::into_use)
+    }
+
     /// Acquires a lease, runs `work` while it is held, and releases the lease, whatever the work returns.
     ///
     /// ```
@@ -360,6 +417,7 @@ impl<R> Clone for Lock<R> {
             resource: Arc::clone(&self.resource),
             several: self.several.clone(),
             fencing: self.fencing.clone(),
+            shares_counter: self.shares_counter,
             builder: self.builder.clone(),
             spec: self.spec.clone(),
         }

@@ -126,8 +126,8 @@ impl<R: Runtime> Manager<R> {
     /// taken, none is held while the caller waits. So callers never wait for each other in a circle, whatever order they name
     /// the resources in. A resource that is given twice counts once.
     ///
-    /// Tokens of [`fencing`](Lock::fencing) are in order for all locks that use the same counter. So use one counter for all
-    /// locks that have any of these resources.
+    /// Fencing tokens are in order only if they come from the same counter. So use
+    /// [`shared_fencing`](Lock::shared_fencing) with one counter for all locks that have any of these resources.
     ///
     /// On a Redis Cluster, the names must share a `{tag}`. For resources of several managers or slots, hold their locks
     /// together with [`Locks`](crate::Locks).

@@ -35,10 +35,12 @@ macro_rules! lock_methods {
 | [`auto_renew(renewal)`](redlock_driver::Lock::auto_renew) | renews the lease automatically while it is held |
 | [`hold_at_least(span)`](redlock_driver::Lock::hold_at_least) | keeps the resource locked for this long, also if the lease is released before |
 | [`fencing(key)`](redlock_driver::Lock::fencing) | takes a fencing token with each lease |
+| [`shared_fencing(key)`](redlock_driver::Lock::shared_fencing) | does so from a counter that several resources share |
 | [`configure(change)`](redlock_driver::Lock::configure) | changes any of the settings |
 | [`acquire().await`](redlock_driver::Lock::acquire) | acquires a lease, with the configured number of attempts |
 | [`try_acquire().await`](redlock_driver::Lock::try_acquire) | acquires a lease with one attempt |
 | [`acquire_within(patience).await`](redlock_driver::Lock::acquire_within) | acquires a lease with as many attempts as fit into this time |
+| [`take_over(ticket).await`](redlock_driver::Lock::take_over) | takes over a lease that another process has handed over |
 | [`run(work).await`](redlock_driver::Lock::run) | acquires a lease, runs the work while it is held, and releases it |
 | [`resource()`](redlock_driver::Lock::resource), [`resources()`](redlock_driver::Lock::resources), [`config()`](redlock_driver::Lock::config) | the resources and the settings |
 "
@@ -59,6 +61,7 @@ macro_rules! lease_methods {
 | [`fencing_token()`](redlock_driver::Lease::fencing_token) | the fencing token; the protected resource should refuse older ones |
 | [`extend(ttl).await`](redlock_driver::Lease::extend) | sets the ttl of the lease, starting now |
 | [`release().await`](redlock_driver::Lease::release) | releases the lease, and returns whether that worked |
+| [`hand_over(span).await`](redlock_driver::Lease::hand_over) | keeps the resource locked for another process, and returns the ticket for it |
 | [`resource()`](redlock_driver::Lease::resource), [`resources()`](redlock_driver::Lease::resources), [`token()`](redlock_driver::Lease::token) | the keys in Redis, and their value |
 "
     };
@@ -108,6 +111,7 @@ macro_rules! any_lock_methods {
 | [`ttl(duration)`](redlock_driver::AnyLock::ttl) | sets the time after which a lease expires if it is not renewed |
 | [`auto_renew(renewal)`](redlock_driver::AnyLock::auto_renew) | renews the lease automatically while it is held |
 | [`fencing(key)`](redlock_driver::AnyLock::fencing) | takes a fencing token with each lease |
+| [`shared_fencing(key)`](redlock_driver::AnyLock::shared_fencing) | does so from a counter that several resources share |
 | [`configure(change)`](redlock_driver::AnyLock::configure) | changes any of the settings |
 | [`acquire().await`](redlock_driver::AnyLock::acquire) | acquires a lease on one of the resources, with the configured number of attempts |
 | [`try_acquire().await`](redlock_driver::AnyLock::try_acquire) | does so with one attempt for each resource |

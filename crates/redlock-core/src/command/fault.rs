@@ -68,6 +68,8 @@ pub enum CauseKind {
     /// The server refuses scripts and has no command that compares and deletes, so a lease could not be released. It
     /// was not acquired. The detail is the server's error.
     NoScripts,
+    /// The node has granted the key or its extension, but that cannot count towards the majority. The detail says why.
+    NotCounted,
 }
 
 impl Cause {
@@ -167,6 +169,7 @@ impl fmt::Display for Cause {
             CauseKind::UnexpectedReply => "unexpected reply",
             CauseKind::Overloaded => "too many unanswered commands",
             CauseKind::Closed => "connection closed",
+            CauseKind::NotCounted => "granted, but not counted",
             CauseKind::Quarantined => "in quarantine",
             CauseKind::NoScripts => {
                 "the server does not allow scripts, without which a lease can be neither extended nor given back"

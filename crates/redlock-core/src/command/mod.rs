@@ -5,6 +5,7 @@ mod error_codes;
 mod extras;
 mod fault;
 mod intent;
+mod overrides;
 mod reply;
 pub mod script;
 
@@ -13,6 +14,7 @@ pub use error_codes::ErrorClass;
 pub use extras::CommandExtras;
 pub use fault::{Cause, CauseKind, Fault};
 pub use intent::{Command, Intent};
+pub use overrides::Override;
 pub use reply::{Reply, ServerError, Vote, interpret};
 
 pub(crate) use intent::Kind;

@@ -4,8 +4,8 @@
 //! that can fail before its first write, provided that the user may call all of its commands. The scripts use only the
 //! keys that they are given.
 
-/// Raises the counter at the last key to `ARGV[3]`, or by 1 if it has reached that. Its new value is then `number`.
-macro_rules! raise_counter {
+/// Reads the counter at the last key into `counter`, and `ARGV[3]` into `number`.
+macro_rules! read_counter {
     () => {
         "\
 local fence = KEYS[#KEYS]
@@ -13,6 +13,16 @@ local counter, number = redis.call('GET', fence) or '0', ARGV[3]
 if counter ~= '0' and not string.find(counter, '^[1-9]%d*$') then
   return redis.error_reply('ERR the fencing counter is not a positive integer')
 end
+"
+    };
+}
+
+/// Raises the counter at the last key to `ARGV[3]`, or by 1 if it has reached that. Its new value is then `number`.
+macro_rules! raise_counter {
+    () => {
+        concat!(
+            read_counter!(),
+            "\
 if #counter > #number or #counter == #number and counter >= number then
   number = #counter > 16 and counter or string.format('%.0f', tonumber(counter) + 1)
 end
@@ -21,6 +31,7 @@ if #number > 16 or #number == 16 and number >= '9007199254740992' then
 end
 redis.call('SET', fence, number)
 "
+        )
     };
 }
 
@@ -150,3 +161,45 @@ for _, key in ipairs(KEYS) do
 end
 return all
 ";
+
+/// Raises the fencing counter to at least a number, if all keys hold the token. Keys and arguments are those of
+/// [`FENCED_ACQUIRE_ALL`]; the ttl is not used. The reply is 1 if all keys hold the token, otherwise 0.
+///
+/// It writes also if the counter is large enough, so that a `WAIT` behind it covers the number.
+#[doc(hidden)]
+pub const RAISE_COUNTER: &str = concat!(
+    "\
+for i = 1, #KEYS - 1 do
+  if redis.pcall('GET', KEYS[i]) ~= ARGV[1] then return 0 end
+end
+",
+    read_counter!(),
+    "\
+if #counter > #number or #counter == #number and counter > number then number = counter end
+redis.call('SET', fence, number)
+return 1
+"
+);
+
+/// Sets the lock if its value begins with the token of a ticket. `KEYS[1]` lock, `ARGV[1]` new token, `ARGV[2]` ttl in
+/// milliseconds, `ARGV[3]` token of the ticket. The reply is `OK` or nil.
+#[doc(hidden)]
+pub const TAKE_OVER: &str = "\
+local value = redis.pcall('GET', KEYS[1])
+if type(value) ~= 'string' or string.sub(value, 1, 40) ~= ARGV[3] then return false end
+return redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])
+";
+
+/// Does what [`FENCED_ACQUIRE_WITH_PROPOSAL`] does, if the value of the lock begins with `ARGV[4]`, the token of a ticket.
+#[doc(hidden)]
+pub const FENCED_TAKE_OVER: &str = concat!(
+    "\
+local value = redis.pcall('GET', KEYS[1])
+if type(value) ~= 'string' or string.sub(value, 1, 40) ~= ARGV[4] then return 0 end
+",
+    raise_counter!(),
+    "\
+redis.call('PSETEX', KEYS[1], ARGV[2], ARGV[1])
+return number
+"
+);

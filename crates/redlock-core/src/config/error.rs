@@ -137,4 +137,12 @@ pub enum ConfigError {
         /// Another one, in another slot.
         second: Box<str>,
     },
+    /// A feature does not work with this lock or these nodes.
+    #[error("{feature} cannot be used here: {reason}")]
+    Unsupported {
+        /// The method or setting.
+        feature: &'static str,
+        /// What prevents it.
+        reason: &'static str,
+    },
 }

@@ -144,9 +144,11 @@ pub enum NotAcquiredReason {
     /// The caller cancelled the request, or the manager was closed.
     #[error("cancelled")]
     Cancelled,
-    /// A majority said yes, but gave different fencing numbers, also when it was asked again. Another client or a node
-    /// that is out of reach now and then can cause this. The resource is free, as far as the nodes know.
-    #[error("granted, but the nodes gave different fencing numbers")]
+    /// A majority said yes, but gave different fencing numbers, also when it was asked again. The resource is free, as
+    /// far as the nodes know. The usual cause is a counter that other resources use too: `shared_fencing` is for that.
+    #[error(
+        "granted, but the nodes gave different fencing numbers (if resources share the counter, use shared_fencing)"
+    )]
     FencingDisagreement,
 }
 

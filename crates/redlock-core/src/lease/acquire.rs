@@ -21,7 +21,7 @@ impl LeaseMachine {
     /// attempt comes after `retry_delay` plus 0 to 50 % of it, or sooner: see [`handle_hint`](Self::handle_hint).
     ///
     /// With fencing, the quorum must have given the same number. If it gave different ones, the attempt is repeated at
-    /// once, up to two times. Repetitions are not among the attempts of [`Patience::Attempts`].
+    /// once, up to two times. With [`Patience::Attempts`], repetitions are part of their attempt and share its timeout.
     ///
     /// # Errors
     /// [`AlreadyHeld`] while a lease is held or another request is unfinished. A lost lease can be requested again.
@@ -32,6 +32,7 @@ impl LeaseMachine {
                 Phase::Lost(_) => machine.start_cleanup(false),
                 Phase::Acquiring(_) | Phase::Held(_) | Phase::Releasing => return Err(AlreadyHeld),
             }
+            machine.end_take_over();
             machine.phase = Phase::Acquiring(Acquiring {
                 patience,
                 scheduled_attempts: 0,
@@ -100,7 +101,7 @@ impl LeaseMachine {
             (Stage::Attempting(Attempt::Hinted { retry_at, .. }), _) => Some(retry_at),
             // The first attempt may last longer than the patience, and so may its repetitions.
             (_, Patience::Until(end)) => Some(end.max(self.round.deadline)),
-            (_, Patience::Attempts(_)) => None,
+            (_, Patience::Attempts(_)) => Some(self.round.deadline),
         };
         if !acquiring.may_repeat(self.now, end) {
             return false;
@@ -116,7 +117,7 @@ impl LeaseMachine {
         // A reply is useless after the validity would have ended.
         let valid_until = self.spec.valid_until(self.now, self.spec.config().ttl());
         let deadline = self.now.saturating_add(self.spec.operation_timeout()).min(valid_until);
-        let is_cut_short = end.is_some_and(|end| end < deadline) && self.has_time_limit();
+        let is_cut_short = end.is_some_and(|end| end < deadline) && self.may_be_last();
         let earlier = is_cut_short.then(|| Box::new(self.final_report()));
         let Phase::Acquiring(acquiring) = &mut self.phase else { return };
         acquiring.attempts = acquiring.attempts.saturating_add(1);
@@ -163,8 +164,8 @@ impl LeaseMachine {
         }
     }
 
-    fn decide_acquire(&mut self) {
-        match self.round.verdict(&self.nodes, self.now) {
+    pub(super) fn decide_acquire(&mut self) {
+        match self.judge_attempt() {
             Verdict::Pending => {}
             Verdict::Failed => self.fail_attempt(AttemptFailure::NoQuorum),
             Verdict::Disagreed => self.fail_attempt(AttemptFailure::Disagreed),
@@ -194,7 +195,7 @@ impl LeaseMachine {
         }
         if failure == AttemptFailure::Disagreed {
             self.stats.0.fencing_disagreements += 1;
-            if self.repeat_attempt() {
+            if !self.takes_second_step() && self.repeat_attempt() {
                 return;
             }
         }
@@ -281,6 +282,11 @@ impl LeaseMachine {
         self.phase = Phase::Idle;
         self.forget_hints();
         self.outbox.push_event(Event::AcquireFailed(failure));
+    }
+
+    /// Whether the acquire may end with a round that has less than its operation timeout.
+    const fn may_be_last(&self) -> bool {
+        self.has_time_limit() || matches!(&self.phase, Phase::Acquiring(Acquiring { repetitions: 1.., .. }))
     }
 
     const fn has_time_limit(&self) -> bool {

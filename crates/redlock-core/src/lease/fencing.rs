@@ -1,6 +1,6 @@
 //! Gives the driver what commands need besides their fields: above all the fencing numbers that they propose.
 
-use crate::command::{Command, CommandExtras, Intent};
+use crate::command::{Command, CommandExtras, Intent, Override};
 use crate::lease::LeaseMachine;
 use crate::time::Instant;
 
@@ -39,6 +39,15 @@ impl LeaseMachine {
             _ => None,
         };
         CommandExtras { proposal, resources }
+    }
+
+    /// Returns what the node must do in place of this command. Call it when the command is taken from the machine. For
+    /// our own crates, and not part of the API.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn override_of(&self, command: &Command) -> Option<Override> {
+        self.overrides.as_ref()?.of(command)
     }
 }
 

@@ -62,10 +62,12 @@ impl LeaseMachine {
             renew_at: None,
             failures: 0,
             queued: None,
+            prepares_hand_over: false,
         };
         let valid_until = held.end();
         self.keep_until = config.hold_at_least().map(|span| self.now.saturating_add(span));
         self.phase = Phase::Held(held);
+        self.end_take_over();
         self.schedule_renewal(ttl);
         self.outbox.push_event(Event::Acquired { valid_until, fencing: self.fencing, attempt });
     }
@@ -150,9 +152,16 @@ impl LeaseMachine {
 
     pub(super) fn on_extension_reply(&mut self, position: usize, id: CommandId, vote: Vote) {
         let Some(extension) = self.extensions.on_reply(position, &vote) else { return };
+        let is_too_short = extension.guaranteed_ttl < extension.ttl && self.needs_whole_ttl();
         if let Some(node) = self.nodes.get_mut(extension.node.index()) {
             node.on_extension_reply(&extension, &vote);
-            node.set_vote(id, VoteState::new(vote, extension.guaranteed_ttl));
+            let vote = match vote {
+                Vote::Yes(_) if is_too_short => {
+                    VoteState::not_counted("an earlier, shorter extension may still take effect")
+                }
+                vote => VoteState::new(vote, extension.guaranteed_ttl),
+            };
+            node.set_vote(id, vote);
         }
         self.decide_extension();
     }

@@ -11,6 +11,7 @@ use super::early_end::EarlyEnd;
 use super::nodes::{Extensions, NodeState, PendingWrite, Round};
 use super::outbox::{Broadcast, Outbox};
 use super::output::IgnoredByEq;
+use super::overrides::Overrides;
 use super::phase::{MIN_PAUSE, Phase};
 use super::proposer::Proposer;
 use crate::command::{Fault, Kind, Reply, Vote, interpret_kind};
@@ -85,6 +86,7 @@ pub struct LeaseMachine {
     /// Until when the resource stays locked, also if the lease ends before.
     pub(super) keep_until: Option<Instant>,
     pub(super) early_end: Option<Box<EarlyEnd>>,
+    pub(super) overrides: Option<Box<Overrides>>,
     pub(super) proposer: Proposer,
     pub(super) phase: Phase,
     pub(super) round: Round,
@@ -129,6 +131,7 @@ impl LeaseMachine {
             fencing: None,
             keep_until: None,
             early_end: None,
+            overrides: None,
             proposer: Proposer::for_lease(&spec),
             phase: Phase::Idle,
             round: Round::new(),
@@ -206,6 +209,8 @@ impl LeaseMachine {
             self.on_extension_reply(position, id, vote);
         } else if let Some(position) = self.cleanup.find(id) {
             self.on_cleanup_reply(position, id, reply);
+        } else if let Some(index) = self.awaits_raise(id) {
+            self.on_raise_reply(index, interpret_kind(Kind::CompareAndPexpire, reply));
         } else if id.get() < self.outbox.next_id() {
             self.stats.0.stale_replies += 1;
         } else {

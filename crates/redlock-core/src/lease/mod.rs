@@ -3,8 +3,10 @@
 mod acquire;
 mod attempt_report;
 mod cleanup;
+mod disagreement;
 mod early_end;
 mod fencing;
+mod hand_over;
 mod held;
 mod hint;
 mod hold_at_least;
@@ -12,6 +14,7 @@ mod machine;
 mod nodes;
 mod outbox;
 mod output;
+mod overrides;
 mod phase;
 mod proposer;
 mod release;

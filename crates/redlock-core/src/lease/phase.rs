@@ -18,7 +18,7 @@ pub(super) const MIN_PAUSE: Duration = Duration::from_millis(1);
 /// A repetition proposes more than every number that a node has reported. So it fails only if a node that had not
 /// replied is further ahead, or if other clients take numbers at the same time. The second repetition covers the first
 /// case. In the other one, a pause helps as after a split vote.
-const MAX_REPETITIONS: u8 = 2;
+pub(super) const MAX_REPETITIONS: u8 = 2;
 
 /// The phase of a lease.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -163,6 +163,7 @@ pub(super) struct Held {
     pub(super) failures: u32,
     /// An extension that waits for the current round to end.
     pub(super) queued: Option<Ttl>,
+    pub(super) prepares_hand_over: bool,
 }
 
 impl Held {

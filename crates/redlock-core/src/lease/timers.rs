@@ -14,6 +14,7 @@ impl LeaseMachine {
             Phase::Held(held) if held.end() == at => held.end_kind(),
             _ if self.round.live && self.round.deadline == at => TimerKind::OperationTimeout,
             Phase::Acquiring(acquiring) if acquiring.due() == Some(at) => acquiring.due_kind(),
+            Phase::Acquiring(_) if self.repetition_due() == Some(at) => TimerKind::Retry,
             Phase::Held(held) if held.renewal(self.round.live) == Some(at) => TimerKind::Renewal,
             Phase::Idle | Phase::Acquiring(_) | Phase::Held(_) | Phase::Lost(_) | Phase::Releasing => {
                 TimerKind::Forget
@@ -29,7 +30,9 @@ impl LeaseMachine {
             at = earliest(at, self.round.deadline);
         }
         match &self.phase {
-            Phase::Acquiring(acquiring) => acquiring.due().map_or(at, |due| earliest(at, due)),
+            Phase::Acquiring(acquiring) => {
+                acquiring.due().or_else(|| self.repetition_due()).map_or(at, |due| earliest(at, due))
+            }
             Phase::Held(held) => {
                 let renewal = held.renewal(self.round.live);
                 earliest(renewal.map_or(at, |renewal| earliest(at, renewal)), held.end())

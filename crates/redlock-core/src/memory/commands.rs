@@ -4,9 +4,19 @@ use alloc::sync::Arc;
 
 use super::clock::{Reading, after};
 use super::keyspace::Keyspace;
-use crate::command::{CommandExtras, Intent, Reply, ServerError};
+use crate::command::{CommandExtras, Intent, Override, Reply, ServerError};
 use crate::config::Ttl;
 use crate::token::Token;
+
+/// Which script a command runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Script {
+    /// That of its intent.
+    OfIntent,
+    /// A delayed release, which leaves this value in the keys.
+    DelayedRelease(Token),
+    Override(Override),
+}
 
 /// Executes `intent` at `now` on the node's clock.
 pub(super) fn execute(
@@ -16,13 +26,18 @@ pub(super) fn execute(
     key: &str,
     intent: &Intent,
     extras: &CommandExtras,
-    replacement: Option<Token>,
+    script: Script,
 ) -> Reply {
     let mut server = Server { keys, now, read_only };
-    if let (Some(replacement), Intent::CompareAndPexpire { token, ttl }) = (replacement, intent) {
-        let one = [Arc::from(key)];
-        let keys = extras.resources.as_deref().unwrap_or(&one);
-        return server.delayed_release(keys, *token, *ttl, replacement).unwrap_or_else(Reply::Error);
+    let all_keys = || extras.resources.clone().unwrap_or_else(|| [key.into()].into());
+    if let Script::Override(overridden) = script {
+        return server
+            .execute_override(&all_keys(), intent, extras.proposal, overridden)
+            .unwrap_or_else(Reply::Error);
+    }
+    if let (Script::DelayedRelease(replacement), Intent::CompareAndPexpire { token, ttl }) = (script, intent)
+    {
+        return server.delayed_release(&all_keys(), *token, *ttl, replacement).unwrap_or_else(Reply::Error);
     }
     if let Some(resources) = &extras.resources {
         return server.execute_on_all(resources, intent, extras.proposal).unwrap_or_else(Reply::Error);

@@ -51,10 +51,7 @@ impl Server<'_> {
 
     /// Raises the counter to `proposal`, or by 1 if it has reached that, and returns its new value.
     pub(super) fn raise_counter(&mut self, fence: &str, proposal: u64) -> Result<Reply, ServerError> {
-        let counter = self.value(fence).unwrap_or("0");
-        if counter != "0" && !is_positive_integer(counter) {
-            return Err(ServerError::new("ERR", "the fencing counter is not a positive integer"));
-        }
+        let counter = self.counter(fence)?;
         // Digits that are no `u64` are too large a number.
         let next = counter.parse().unwrap_or(u64::MAX).saturating_add(1);
         let number = next.max(proposal);
@@ -66,6 +63,15 @@ impl Server<'_> {
         let text = format!("{number}");
         self.keys.put(fence, text.as_str().into(), None);
         Ok(Reply::Text(text.into_bytes().into()))
+    }
+
+    /// Returns the digits of the counter.
+    pub(super) fn counter(&self, fence: &str) -> Result<&str, ServerError> {
+        let counter = self.value(fence).unwrap_or("0");
+        if counter != "0" && !is_positive_integer(counter) {
+            return Err(ServerError::new("ERR", "the fencing counter is not a positive integer"));
+        }
+        Ok(counter)
     }
 
     /// Runs `INCR`. A missing counter counts as zero, and an existing one keeps its expiry.

@@ -7,6 +7,7 @@ mod fencing;
 mod inspect;
 mod keyspace;
 mod node;
+mod overrides;
 mod run;
 mod several;
 

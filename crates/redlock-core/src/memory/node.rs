@@ -5,12 +5,13 @@ use alloc::sync::Arc;
 use core::time::Duration;
 
 use super::clock::NodeClock;
-use super::commands;
+use super::commands::{self, Script};
 use super::keyspace::Keyspace;
 use super::run::Run;
-use crate::command::{Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, Intent, Reply};
+use crate::command::{
+    Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, Intent, Override, Reply,
+};
 use crate::time::Instant;
-use crate::token::Token;
 
 /// Models one Redis server. It executes the four intents as Redis 7 does, on keys in memory, and can simulate the
 /// faults of a server and of the network.
@@ -68,8 +69,7 @@ pub(super) struct Request {
     pub(super) key: Arc<str>,
     pub(super) intent: Intent,
     pub(super) extras: CommandExtras,
-    /// The value that a delayed release leaves in the keys.
-    pub(super) replacement: Option<Token>,
+    pub(super) script: Script,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -121,7 +121,7 @@ impl MemoryNode {
         extras: &CommandExtras,
     ) -> Reply {
         self.run_until(now);
-        self.execute_now(now, key, intent, extras, None)
+        self.execute_now(now, key, intent, extras, Script::OfIntent)
     }
 
     /// Does what [`execute`](Self::execute) does, for a [delayed release](crate::LeaseMachine::delayed_release). The keys
@@ -134,7 +134,13 @@ impl MemoryNode {
         release: DelayedRelease,
     ) -> Reply {
         self.run_until(now);
-        self.execute_now(now, &command.key, &command.intent, extras, Some(release.replacement))
+        self.execute_now(
+            now,
+            &command.key,
+            &command.intent,
+            extras,
+            Script::DelayedRelease(release.replacement),
+        )
     }
 
     /// Sends a command to the node. [`poll`](Self::poll) returns its reply together with `ticket`. The reply may come
@@ -161,7 +167,7 @@ impl MemoryNode {
         command: &Command,
         extras: &CommandExtras,
     ) -> Result<(), Fault> {
-        self.queue_request(now, ticket, command, extras, None)
+        self.queue_request(now, ticket, command, extras, Script::OfIntent)
     }
 
     /// Does what [`submit`](Self::submit) does, for a [delayed release](crate::LeaseMachine::delayed_release). The keys
@@ -177,7 +183,34 @@ impl MemoryNode {
         extras: &CommandExtras,
         release: DelayedRelease,
     ) -> Result<(), Fault> {
-        self.queue_request(now, ticket, command, extras, Some(release.replacement))
+        self.queue_request(now, ticket, command, extras, Script::DelayedRelease(release.replacement))
+    }
+
+    /// Does what [`execute`](Self::execute) does, for a command with an override. Not part of the API.
+    #[doc(hidden)]
+    pub fn execute_override(
+        &mut self,
+        now: Instant,
+        key: &str,
+        intent: &Intent,
+        extras: &CommandExtras,
+        overridden: Override,
+    ) -> Reply {
+        self.run_until(now);
+        self.execute_now(now, key, intent, extras, Script::Override(overridden))
+    }
+
+    /// Does what [`submit`](Self::submit) does, for a command with an override. Not part of the API.
+    #[doc(hidden)]
+    pub fn submit_override(
+        &mut self,
+        now: Instant,
+        ticket: u64,
+        command: &Command,
+        extras: &CommandExtras,
+        overridden: Override,
+    ) -> Result<(), Fault> {
+        self.queue_request(now, ticket, command, extras, Script::Override(overridden))
     }
 
     fn queue_request(
@@ -186,7 +219,7 @@ impl MemoryNode {
         ticket: u64,
         command: &Command,
         extras: &CommandExtras,
-        replacement: Option<Token>,
+        script: Script,
     ) -> Result<(), Fault> {
         self.run_until(now);
         if self.faults.refusing {
@@ -202,8 +235,7 @@ impl MemoryNode {
         let due = now.saturating_add(self.faults.request_delay);
         let position = self.requests.partition_point(|request| request.due <= due);
         let (key, intent) = (Arc::clone(&command.key), command.intent.clone());
-        self.requests
-            .insert(position, Request { due, ticket, key, intent, extras: extras.clone(), replacement });
+        self.requests.insert(position, Request { due, ticket, key, intent, extras: extras.clone(), script });
         Ok(())
     }
 
@@ -233,8 +265,8 @@ impl MemoryNode {
             self.resume(now);
         }
         while let Some(request) = self.next_request(now) {
-            let Request { due, key, intent, extras, replacement, .. } = &request;
-            let reply = self.execute_now(*due, key, intent, extras, *replacement);
+            let Request { due, key, intent, extras, script, .. } = &request;
+            let reply = self.execute_now(*due, key, intent, extras, *script);
             if !self.faults.loses_replies {
                 self.queue_reply(request, reply);
             }
@@ -262,9 +294,9 @@ impl MemoryNode {
         key: &str,
         intent: &Intent,
         extras: &CommandExtras,
-        replacement: Option<Token>,
+        script: Script,
     ) -> Reply {
         let reading = self.clock.read(now);
-        commands::execute(&mut self.keys, reading, self.faults.read_only, key, intent, extras, replacement)
+        commands::execute(&mut self.keys, reading, self.faults.read_only, key, intent, extras, script)
     }
 }

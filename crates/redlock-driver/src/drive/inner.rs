@@ -207,6 +207,15 @@ impl<R: Runtime> LeaseInner<R> {
 
     /// Starts to acquire the lease, whose validity counts from `now`.
     pub(crate) fn acquire(self: &Arc<Self>, now: Instant, patience: Patience) -> Result<(), Error> {
+        self.start_acquire(now, |machine, now| Ok(machine.acquire(now, patience)?))
+    }
+
+    /// Starts a request of the machine that ends as an acquire does.
+    pub(super) fn start_acquire(
+        self: &Arc<Self>,
+        now: Instant,
+        request: impl FnOnce(&mut LeaseMachine, Instant) -> Result<(), Error>,
+    ) -> Result<(), Error> {
         let asked = self.input_locked(self.lock(), now, |state, now| {
             if state.settled {
                 return Err(Error::NoRuntime);
@@ -214,7 +223,7 @@ impl<R: Runtime> LeaseInner<R> {
             if self.spec.fencing_key().is_some() {
                 state.machine.set_wall_clock(now, self.runtime().wall_clock_micros());
             }
-            state.machine.acquire(now, patience)?;
+            request(&mut state.machine, now)?;
             state.waiters.start(Operation::Acquire);
             Ok(())
         });
@@ -222,12 +231,20 @@ impl<R: Runtime> LeaseInner<R> {
     }
 
     pub(crate) fn extend(self: &Arc<Self>, ttl: Duration) -> Result<(), Error> {
+        self.start_extension(|machine, now| machine.extend(now, ttl))
+    }
+
+    /// Starts a request of the machine that ends as an extension does.
+    pub(super) fn start_extension(
+        self: &Arc<Self>,
+        request: impl FnOnce(&mut LeaseMachine, Instant) -> Result<(), Error>,
+    ) -> Result<(), Error> {
         self.input(|state, now| {
             // The machine may have the result already, and the caller not.
             if state.machine.state() == LeaseState::Held && state.waiters.is_pending(Operation::Extend) {
                 return Err(Error::ExtensionPending);
             }
-            let extended = state.machine.extend(now, ttl);
+            let extended = request(&mut state.machine, now);
             extended.map_err(|error| state.waiters.loss_error().unwrap_or(error))?;
             state.waiters.start(Operation::Extend);
             Ok(())

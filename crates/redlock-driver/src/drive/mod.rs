@@ -1,5 +1,6 @@
 //! Runs the state machine of one lease: passes replies and the time to it, and carries out its outputs.
 
+mod hand_over;
 mod in_flight;
 mod inner;
 mod key_watcher;

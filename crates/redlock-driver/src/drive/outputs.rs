@@ -82,7 +82,11 @@ impl<R: Runtime> LeaseInner<R> {
             .then(|| Box::new(Traced { node, intent: command.intent.name(), sent: now }));
         state.in_flight.push(InFlight { id, node, request: None, traced });
         let (extras, delayed) = (state.machine.extras(&command), state.machine.delayed_release(&command));
+        let overridden = state.machine.override_of(&command);
         let mut request = Request::new(command, extras, delayed);
+        if let Some(overridden) = overridden {
+            request.set_override(overridden);
+        }
         request.is_repair = self.spec.config().repair()
             && request.role == Role::Acquire
             && state.machine.state() != LeaseState::Acquiring;

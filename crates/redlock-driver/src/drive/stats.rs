@@ -25,6 +25,8 @@ pub struct Stats {
     pub lost: u64,
     /// Leases that ended without a release, because the handle was dropped or the manager closed.
     pub given_up: u64,
+    /// Leases that were handed over. One that is taken over counts as acquired.
+    pub handed_over: u64,
     /// Successful releases.
     pub released: u64,
     /// Releases of a lease that had already ended.
@@ -53,6 +55,7 @@ pub(crate) struct Counters {
     renewals_failed: AtomicU64,
     lost: AtomicU64,
     given_up: AtomicU64,
+    handed_over: AtomicU64,
     released: AtomicU64,
     already_expired: AtomicU64,
     not_released: AtomicU64,
@@ -81,6 +84,10 @@ impl Counters {
         counter.fetch_add(1, Ordering::Relaxed);
     }
 
+    pub(crate) fn count_hand_over(&self) {
+        self.handed_over.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Adds the counters of a lease that has ended.
     pub(crate) fn add(&self, machine: MachineStats) {
         let add = |counter: &AtomicU64, count| {
@@ -106,6 +113,7 @@ impl Counters {
             renewals_failed: read(&self.renewals_failed),
             lost: read(&self.lost),
             given_up: read(&self.given_up),
+            handed_over: read(&self.handed_over),
             released: read(&self.released),
             already_expired: read(&self.already_expired),
             not_released: read(&self.not_released),

@@ -69,10 +69,20 @@ impl<R: Runtime> AnyLock<R> {
     /// Takes a fencing token with each lease, as [`Lock::fencing`] does. All resources share the counter at `key`. An
     /// ordinary lock on one of them must use the same counter. The key must not be one of the resources, and on a
     /// cluster it must be in the slot of each.
+    ///
+    /// On several nodes, prefer [`shared_fencing`](Self::shared_fencing).
     #[must_use]
     pub fn fencing(self, key: impl Into<Arc<str>>) -> Self {
         let key = key.into();
         self.map(|lock| lock.fencing(Arc::clone(&key)))
+    }
+
+    /// Does what [`fencing`](Self::fencing) does, but acquires of the other resources cannot make this one fail. See
+    /// [`Lock::shared_fencing`].
+    #[must_use]
+    pub fn shared_fencing(self, key: impl Into<Arc<str>>) -> Self {
+        let key = key.into();
+        self.map(|lock| lock.shared_fencing(Arc::clone(&key)))
     }
 
     /// Changes any of the settings.

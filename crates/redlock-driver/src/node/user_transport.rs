@@ -34,6 +34,7 @@ impl<T: Transport> FutureNode for UserTransport<T> {
     fn features(&self) -> NodeFeatures {
         NodeFeatures {
             supports_extras: self.0.supports_extras(),
+            supports_overrides: false,
             always_fences: self.0.always_fences(),
             min_ttl: self.0.min_ttl(),
         }

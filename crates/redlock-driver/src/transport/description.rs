@@ -71,6 +71,10 @@ pub(super) static FENCED: Description = Description::acquire(script::FENCED_ACQU
 pub(super) static FENCED_WITH_PROPOSAL: Description =
     Description::acquire(script::FENCED_ACQUIRE_WITH_PROPOSAL, SCRIPT, is_zero);
 pub(super) static FENCED_ALL: Description = Description::acquire(script::FENCED_ACQUIRE_ALL, TEXT, names_key);
+pub(super) static RAISE_COUNTER: Description = Description::new(script::RAISE_COUNTER);
+// A take-over is rare, and its text saves it from `NOSCRIPT`. It finds no key that a release could free.
+pub(super) static TAKE_OVER: Description = Description::with(script::TAKE_OVER, TEXT);
+pub(super) static FENCED_TAKE_OVER: Description = Description::with(script::FENCED_TAKE_OVER, TEXT);
 pub(super) static EXTEND: Description = Description::with(script::COMPARE_AND_PEXPIRE, SCRIPT_OR_SET);
 pub(super) static EXTEND_ALL: Description = Description::with(script::COMPARE_AND_PEXPIRE_ALL, TEXT);
 pub(crate) static DELETE: Description = Description::with(script::COMPARE_AND_DELETE, SCRIPT_OR_DELETE);

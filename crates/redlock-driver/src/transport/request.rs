@@ -4,7 +4,8 @@ use std::slice;
 use std::sync::Arc;
 
 use redlock_core::{
-    Command, CommandExtras, CommandId, DelayedRelease, Fault, Instant, Intent, NodeId, Quarantine, Token, Ttl,
+    Command, CommandExtras, CommandId, DelayedRelease, Fault, Instant, Intent, NodeId, Override, Quarantine,
+    Token, Ttl,
 };
 
 use super::description::{self, Description};
@@ -13,7 +14,7 @@ use super::reply_sink::SendOptions;
 /// A request to one node. Connections handle it by its [`Role`], and encode it by its [`Description`].
 ///
 /// Its script gets the keys and then the fencing counter as `KEYS`. `ARGV` are the token, the ttl, the proposal, the
-/// replacement and the arguments, as far as the request has them.
+/// replacement, the ticket and the arguments, as far as the request has them.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Request {
     pub(crate) id: CommandId,
@@ -36,6 +37,7 @@ pub(crate) struct Details {
     pub(crate) fence: Option<Arc<str>>,
     pub(crate) extras: CommandExtras,
     pub(crate) delayed: Option<DelayedRelease>,
+    pub(crate) overridden: Option<Override>,
     /// Set if the script is that of another crate.
     pub(crate) arguments: Option<Vec<Vec<u8>>>,
     /// How such a script is sent. A lease passes this beside its request.
@@ -47,7 +49,7 @@ pub(crate) struct Details {
 pub(crate) enum Role {
     /// Stores it. The release of the token must not come first.
     Acquire,
-    /// Changes how long it stays. Replies 1, or 0 if the token is not there.
+    /// Changes how long it stays, or its fencing counter. Replies 1, or 0 if the token is not there.
     Extend,
     /// Removes it for good, and so can be executed twice without harm. Replies as `Extend` does.
     Release,
@@ -79,6 +81,23 @@ impl Request {
             .then(|| Arc::new(Details { fence, extras, delayed, ..Details::default() }));
         let description = if is_several { several } else { one };
         Self { id, node, deadline, role, is_repair: false, description, key, token, ttl, details }
+    }
+
+    /// Turns the request for an acquire into that for its override.
+    pub(crate) fn set_override(&mut self, overridden: Override) {
+        let details = Arc::make_mut(self.details.get_or_insert_default());
+        details.overridden = Some(overridden);
+        (self.role, self.description) = match overridden {
+            Override::RaiseCounter(number) => {
+                details.extras.proposal = Some(number.get());
+                (Role::Extend, &description::RAISE_COUNTER)
+            }
+            Override::TakeOver(_) if details.fence.is_some() => {
+                details.extras.proposal.get_or_insert(0);
+                (Role::Acquire, &description::FENCED_TAKE_OVER)
+            }
+            Override::TakeOver(_) => (Role::Acquire, &description::TAKE_OVER),
+        };
     }
 
     /// Makes a request that runs the script of another crate.
@@ -115,7 +134,7 @@ impl Request {
         let token = self.token.unwrap_or(NO_TOKEN);
         let intent = match (self.role, self.ttl, fence) {
             (_, None, _) => Intent::CompareAndDelete { token },
-            (Role::Acquire, Some(ttl), Some(fence)) => Intent::FencedAcquire { fence, token, ttl },
+            (_, Some(ttl), Some(fence)) => Intent::FencedAcquire { fence, token, ttl },
             (Role::Acquire, Some(ttl), None) => Intent::SetNxPx { token, ttl },
             (_, Some(ttl), _) => Intent::CompareAndPexpire { token, ttl },
         };
@@ -151,6 +170,15 @@ impl Request {
 
     pub(crate) fn delayed(&self) -> Option<DelayedRelease> {
         self.details.as_ref()?.delayed
+    }
+
+    pub(crate) fn overridden(&self) -> Option<Override> {
+        self.details.as_ref()?.overridden
+    }
+
+    /// Returns the token that a take-over replaces.
+    pub(crate) fn ticket(&self) -> Option<Token> {
+        if let Override::TakeOver(ticket) = self.overridden()? { Some(ticket) } else { None }
     }
 
     /// Whether this runs the script of another crate.

@@ -1,9 +1,11 @@
 //! Leases in tokio's paused time, on nodes in memory. Hours of renewals take milliseconds.
 
 mod close;
+mod hand_over;
 mod lease;
 mod lock_all;
 mod locks;
 mod queue;
+mod shared_fencing;
 mod verdict;
 mod wake_on_release;

@@ -107,15 +107,14 @@ impl Client {
 }
 
 /// Returns the longest time that an acquire may take: a full operation timeout for each attempt, and the longest pause
-/// between two. Hints do not make it longer. With fencing tokens from several nodes, an attempt may be repeated twice.
+/// between two. Hints do not make it longer.
 fn longest_acquire(setup: &Setup, client: usize) -> u8 {
     let plan = &setup.plans[client];
     match plan.time_limit {
         Some(span) => span.max(setup.timeout),
         None => {
             let pause = (3 * plan.pause).div_ceil(2).max(1);
-            let rounds = if setup.fenced && setup.nodes > 1 { 3 } else { 1 };
-            plan.attempts * (rounds * setup.timeout + pause) - pause
+            plan.attempts * (setup.timeout + pause) - pause
         }
     }
 }

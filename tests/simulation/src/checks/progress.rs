@@ -14,9 +14,7 @@ impl State {
 
     /// Checks an acquire that has just ended.
     pub(crate) fn check_acquire_duration(&mut self, call: &Call) {
-        // Each repetition after different fencing numbers has a timeout of its own.
-        let rounds = if call.is_fenced && self.scenario.nodes > 1 { 3 } else { 1 };
-        let attempt = rounds * millis(call.config.operation_timeout());
+        let attempt = millis(call.config.operation_timeout());
         let more = match (call.kind, call.mode) {
             // It first asks for one resource after the other, however long the caller wants to wait.
             (LockKind::LockAny, _) => call.resources.len() as u64 * attempt,

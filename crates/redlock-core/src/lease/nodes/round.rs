@@ -120,12 +120,7 @@ impl Round {
 
 /// Returns the fencing number that most nodes gave, and how many of them gave it. `None` without fencing.
 pub(crate) fn common_number(nodes: &[NodeState]) -> Option<(FencingToken, usize)> {
-    let numbers = || {
-        nodes.iter().filter_map(|node| match node.vote {
-            VoteState::Fenced(number) => Some(number),
-            _ => None,
-        })
-    };
+    let numbers = || nodes.iter().filter_map(|node| node.vote.number());
     let count = |number: FencingToken| numbers().filter(|other| *other == number).count();
     numbers().map(|number| (number, count(number))).max_by_key(|(_, count)| *count)
 }

@@ -2,7 +2,7 @@
 
 use alloc::boxed::Box;
 
-use crate::command::{Fault, Vote};
+use crate::command::{Cause, CauseKind, Fault, Vote};
 use crate::config::Ttl;
 use crate::id::CommandId;
 use crate::token::FencingToken;
@@ -31,6 +31,17 @@ impl VoteState {
             Vote::No => Self::No,
             Vote::Fault(fault) => Self::Fault(Box::new(fault)),
         }
+    }
+
+    /// Returns the vote of a node whose yes cannot count.
+    #[cold]
+    pub(crate) fn not_counted(why: &str) -> Self {
+        Self::Fault(Box::new(Fault::Unknown(Cause::with_detail(CauseKind::NotCounted, why))))
+    }
+
+    /// Returns the fencing number for which the node counts.
+    pub(crate) const fn number(&self) -> Option<FencingToken> {
+        if let Self::Fenced(number) = self { Some(*number) } else { None }
     }
 
     /// Whether the node said yes, with or without a fencing number.

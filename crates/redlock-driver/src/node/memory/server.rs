@@ -235,11 +235,14 @@ impl State {
     fn submit(&mut self, now: Instant, request: &Request) -> u64 {
         self.last_ticket += 1;
         let (command, extras) = request.to_command();
-        let submitted = match request.delayed() {
-            Some(release) => {
+        let submitted = match (request.overridden(), request.delayed()) {
+            (Some(overridden), _) => {
+                self.node.submit_override(now, self.last_ticket, &command, &extras, overridden)
+            }
+            (None, Some(release)) => {
                 self.node.submit_delayed_release(now, self.last_ticket, &command, &extras, release)
             }
-            None => self.node.submit_with_extras(now, self.last_ticket, &command, &extras),
+            (None, None) => self.node.submit_with_extras(now, self.last_ticket, &command, &extras),
         };
         let waiting = match submitted {
             Ok(()) => Waiting::ForAnswer(None),

@@ -22,7 +22,9 @@ pub(crate) fn encode(request: &Request, syntax: Syntax, out: &mut PackedPipeline
             let (keys, details) = (request.keys(), request.details.as_deref());
             let fence = details.and_then(|details| details.fence.as_ref());
             let proposal = details.and_then(|details| details.extras.proposal).map(Decimal::of);
-            let first = [token, ttl, proposal.as_deref(), replacement];
+            let ticket = request.ticket().map(|token| token.to_hex());
+            let ticket = ticket.as_ref().map(|token| token.as_bytes());
+            let first = [token, ttl, proposal.as_deref(), replacement.or(ticket)];
             let last = details.and_then(|details| details.arguments.as_deref()).unwrap_or_default();
             let counts = [keys.len() + fence.iter().len(), first.iter().flatten().count() + last.len()];
             begin_script(request.description, syntax, counts, out);

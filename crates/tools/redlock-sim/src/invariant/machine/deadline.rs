@@ -59,10 +59,7 @@ impl Deadline {
         let deadline = match kind {
             RequestKind::Acquire(Patience::Attempts(attempts)) => {
                 let pause = (config.retry_delay() * 3 / 2).max(Duration::from_millis(1));
-                // An attempt is repeated up to two times if the nodes give different fencing numbers.
-                let fenced = machine.spec().fencing_key().is_some() && machine.spec().nodes().len() > 1;
-                let longest = if fenced { 3 * timeout } else { timeout };
-                machine_time.saturating_add(longest + (longest + pause) * (attempts.max(1) - 1))
+                machine_time.saturating_add(timeout + (timeout + pause) * (attempts.max(1) - 1))
             }
             RequestKind::Acquire(Patience::Until(end)) => soonest.max(end),
             RequestKind::Extend => soonest.saturating_add(timeout),

@@ -1,0 +1,16 @@
+//! Describes the commands for which there is no `Intent`.
+
+use crate::token::{FencingToken, Token};
+
+/// What a node must do in place of an acquire, with the keys, token and ttl of that command. For our own crates, and not
+/// part of the API.
+///
+/// `Intent` and `Output` cannot grow, because programs match on all of their variants. A machine has such commands only
+/// if its driver has asked for shared fencing or a take-over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Override {
+    /// If all keys have the token, raise the fencing counter to at least this number.
+    RaiseCounter(FencingToken),
+    /// Acquire the key only if it has this token, which is that of a ticket.
+    TakeOver(Token),
+}

@@ -1,0 +1,109 @@
+//! Handles an attempt that a quorum has granted with different fencing numbers.
+//!
+//! It is either repeated, or settled in a second step. That step takes the largest number of the quorum, and raises the
+//! counter of each node that gave less, provided that the node still has our key. `docs/fencing.md` has the proof.
+
+use super::nodes::{Tally, Verdict, VoteState};
+use super::outbox::Broadcast;
+use super::overrides::SecondStep;
+use super::phase::{MAX_REPETITIONS, Phase};
+use super::proposer::LARGEST_PROPOSAL;
+use crate::command::{Cause, CauseKind, Fault, Kind, Vote};
+use crate::id::CommandId;
+use crate::lease::LeaseMachine;
+use crate::time::Instant;
+use crate::token::FencingToken;
+
+/// The largest number to which a counter is raised. One node whose counter is close to the end must not take the others
+/// there. Counters that a wrong clock has left at the largest proposal are far below it.
+const LARGEST_RAISE: u64 = LARGEST_PROPOSAL + LARGEST_PROPOSAL / 2;
+
+impl LeaseMachine {
+    /// Decides the current attempt, and sends the commands of the second step that are due.
+    pub(super) fn judge_attempt(&mut self) -> Verdict {
+        let verdict = self.round.verdict(&self.nodes, self.now);
+        if self.proposer.proposal.is_none() || matches!(verdict, Verdict::Won | Verdict::Failed) {
+            verdict
+        } else if self.takes_second_step() {
+            self.raise_counters();
+            self.round.verdict(&self.nodes, self.now)
+        } else if self.repetition_due().is_some_and(|due| self.now >= due) {
+            Verdict::Disagreed
+        } else {
+            verdict
+        }
+    }
+
+    /// Whether different numbers are settled in a second step. A take-over cannot be repeated: its ticket is used up.
+    pub(super) fn takes_second_step(&self) -> bool {
+        self.spec.shares_counter() || self.is_taking_over()
+    }
+
+    /// Returns when to stop waiting for a node that could still end a disagreement: after a third of the time, so that
+    /// a repetition has the rest. After half of the time, that node is the better chance.
+    pub(super) fn repetition_due(&self) -> Option<Instant> {
+        self.proposer.proposal?;
+        let Phase::Acquiring(acquiring) = &self.phase else { return None };
+        let differs = self.round.live && Tally::of(&self.nodes).yes >= self.spec.quorum();
+        if !differs || acquiring.repetitions >= MAX_REPETITIONS || self.takes_second_step() {
+            return None;
+        }
+        let started = self.round.started;
+        let time = self.round.deadline.saturating_since(started);
+        (self.now <= started.saturating_add(time / 2)).then(|| started.saturating_add(time / 3))
+    }
+
+    /// Returns the node at which the current attempt waits for the reply to this command of its second step.
+    pub(super) fn awaits_raise(&self, id: CommandId) -> Option<usize> {
+        self.second_step().filter(|step| self.round.live && step.ids.contains(&id.get()))?;
+        self.nodes.iter().position(|node| node.vote == VoteState::Pending(id))
+    }
+
+    pub(super) fn on_raise_reply(&mut self, index: usize, vote: Vote) {
+        let number = self.second_step().map(|step| step.number);
+        let (Some(number), Some(node)) = (number, self.nodes.get_mut(index)) else { return };
+        node.vote = match vote {
+            Vote::Yes(_) => VoteState::Fenced(number),
+            Vote::No => VoteState::not_counted("the key was gone before the fencing counter could be raised"),
+            Vote::Fault(fault) => VoteState::Fault(fault.into()),
+        };
+        self.decide_acquire();
+    }
+
+    fn second_step(&self) -> Option<&SecondStep> {
+        self.overrides.as_ref()?.second_step.as_ref().filter(|step| step.attempt == self.attempt)
+    }
+
+    /// Asks each node that gave less than the chosen number to raise its counter. Its vote is pending again.
+    fn raise_counters(&mut self) {
+        let Some(mut step) = self.second_step().cloned().or_else(|| self.begin_second_step()) else { return };
+        let raise =
+            Broadcast { deadline: self.round.deadline, kind: Kind::FencedAcquire, ..self.broadcast() };
+        for (node, next) in self.nodes.iter_mut().zip(0_u8..) {
+            let Some(given) = node.vote.number().filter(|given| *given != step.number) else { continue };
+            node.vote = if given > step.number {
+                // An earlier holder may have got the chosen number from this node.
+                VoteState::not_counted("its fencing number is larger than the one that was chosen")
+            } else if self.now < raise.deadline {
+                VoteState::Pending(self.outbox.push_commands(Broadcast {
+                    next,
+                    end: next.saturating_add(1),
+                    ..raise
+                }))
+            } else {
+                VoteState::Fault(Fault::Unknown(Cause::new(CauseKind::Timeout)).into())
+            };
+        }
+        step.ids.end = self.outbox.next_id();
+        self.overrides.get_or_insert_default().second_step = Some(step);
+    }
+
+    /// Chooses the largest number, if a quorum has given one.
+    fn begin_second_step(&self) -> Option<SecondStep> {
+        let usable = |number: &FencingToken| number.get() <= LARGEST_RAISE;
+        let numbers = || self.nodes.iter().filter_map(|node| node.vote.number()).filter(usable);
+        let number = numbers().max().filter(|_| numbers().count() >= self.spec.quorum())?;
+        let first = self.outbox.next_id();
+        Some(SecondStep { attempt: self.attempt, number, ids: first..first })
+    }
+}

@@ -1,0 +1,51 @@
+//! Executes the commands that have an [`Override`].
+
+use alloc::string::ToString;
+use alloc::sync::Arc;
+
+use super::commands::Server;
+use crate::command::{Intent, Override, Reply, ServerError};
+
+impl Server<'_> {
+    /// Runs `RAISE_COUNTER`, `TAKE_OVER` or `FENCED_TAKE_OVER`.
+    pub(super) fn execute_override(
+        &mut self,
+        keys: &[Arc<str>],
+        intent: &Intent,
+        proposal: Option<u64>,
+        overridden: Override,
+    ) -> Result<Reply, ServerError> {
+        match (overridden, intent, keys) {
+            (Override::RaiseCounter(number), Intent::FencedAcquire { fence, token, .. }, _) => {
+                if !keys.iter().all(|key| self.value(key) == Some(token.to_hex().as_str())) {
+                    return Ok(Reply::Int(0));
+                }
+                let counter = self.counter(fence)?;
+                let is_smaller = counter.parse().is_ok_and(|counter: u64| counter < number.get());
+                let raised = if is_smaller { number.to_string().into() } else { counter.into() };
+                self.check_writable()?;
+                self.keys.put(fence, raised, None);
+                Ok(Reply::Int(1))
+            }
+            (
+                Override::TakeOver(ticket),
+                Intent::SetNxPx { token, ttl } | Intent::FencedAcquire { token, ttl, .. },
+                [key],
+            ) => {
+                let has_ticket =
+                    self.value(key).is_some_and(|value| value.starts_with(ticket.to_hex().as_str()));
+                let reply = match (intent, has_ticket) {
+                    (Intent::FencedAcquire { fence, .. }, true) => {
+                        self.raise_counter(fence, proposal.unwrap_or_default())?
+                    }
+                    (Intent::FencedAcquire { .. }, false) => return Ok(Reply::Int(0)),
+                    (_, true) => Reply::Ok,
+                    (_, false) => return Ok(Reply::Nil),
+                };
+                self.psetex(key, *token, *ttl)?;
+                Ok(reply)
+            }
+            _ => Err(ServerError::new("ERR", "there is no script for this command")),
+        }
+    }
+}
