@@ -1,18 +1,14 @@
-//! Acquires a lease: waits in the queue, lets other managers go first, and starts the state machine.
+//! Acquires a lease: waits in the queue, and starts the state machine.
 
-use std::pin::pin;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
-use futures_channel::oneshot;
-use futures_util::future::{Either, select};
-use redlock_core::{ConfigError, Error, Instant, LeaseMachine, LeaseSpec, Ticket, Token};
+use redlock_core::{ConfigError, Error, LeaseMachine, LeaseSpec, Ticket, Token};
 
-use crate::contention::{AcquireMode, Contention, ContentionRecorder, ReleaseWatch, WaitQueue, Yield};
+use crate::contention::{AcquireMode, WaitQueue};
 use crate::drive::{Context, LeaseInner, Operation};
 use crate::lease::Lease;
 use crate::node::Node;
-use crate::runtime::{LeaseSeed, RandomPool, Runtime, fork, timeout};
+use crate::runtime::{LeaseSeed, RandomPool, Runtime, timeout};
 use crate::transport::MANAGER_LEN;
 
 /// The state that the callers of one manager share while they acquire leases.
@@ -80,8 +76,7 @@ impl<R: Runtime> Acquirer<R> {
         let (token, jitter_seed) =
             self.token(self.random.next(runtime.now(), |bytes| runtime.fill_with_random(bytes))?)?;
         let machine = LeaseMachine::new(spec, token, jitter_seed);
-        let recorder = ContentionRecorder::new(Contention::None);
-        let lease = LeaseInner::new(Arc::clone(&self.context), machine, None, recorder, None);
+        let lease = LeaseInner::new(Arc::clone(&self.context), machine, None, None);
         lease.register()?;
         let handle = Lease::new(Arc::clone(&lease));
         lease.take_over(ticket).await?;
@@ -110,66 +105,25 @@ impl<R: Runtime> Acquirer<R> {
         let now = begun.saturating_add(waited);
         let (token, jitter_seed) =
             self.token(self.random.next(now, |bytes| runtime.fill_with_random(bytes))?)?;
-        // A caller without a permit has no time to let others go first.
-        let queued = permit.as_ref().map(|_| !waited.is_zero());
-        let (watch, yielded) = self.yield_to_others(queued, [begun, now], mode, &spec, token).await?;
-        let waited = waited.saturating_add(yielded);
-        let contention = watch.as_deref().map_or(Contention::None, ReleaseWatch::contention);
-        let recorder = ContentionRecorder::new(contention);
+        // A caller without a permit, or with one attempt, has no time to let others go first.
+        let may_wait = permit.is_some() && waited < mode.max_queue_time(config);
+        let start = || self.context.recent.start(spec.resource(), now, config.retry_delay());
+        let start = may_wait.then(start).flatten();
+        let pauses = start.is_some();
         let machine = LeaseMachine::new(spec.clone(), token, jitter_seed);
-        let lease = LeaseInner::new(Arc::clone(&self.context), machine, permit, recorder, watch);
+        let lease = LeaseInner::new(Arc::clone(&self.context), machine, permit, start);
         lease.register()?;
         // From here on, dropping this future drops the lease, which deletes its keys.
         let handle = Lease::new(Arc::clone(&lease));
         // The validity starts here. An earlier reading of the clock is safe too, and saves a reading.
         let now = if waited.is_zero() { begun } else { runtime.now() };
-        lease.acquire(now, mode.remaining_patience(config, begun, waited))?;
+        lease.acquire(now, mode.remaining_patience(config, begun, waited), pauses)?;
         lease.result_of(Operation::Acquire).await.unwrap_or(Err(Error::NoRuntime))?;
         Ok(handle)
     }
 
-    /// Lets other managers go first if a caller of this one has just held the lease. Returns what was seen of them, and
-    /// how long that took. The wait runs in a task of the runtime, so this future may be polled anywhere.
-    async fn yield_to_others(
-        &self,
-        queued: Option<bool>,
-        [begun, now]: [Instant; 2],
-        mode: AcquireMode,
-        spec: &LeaseSpec,
-        token: Token,
-    ) -> Result<(Option<Box<ReleaseWatch<R>>>, Duration), Error> {
-        let (runtime, config) = (&self.context.runtime, spec.config());
-        // Not longer than the longest pause between two attempts.
-        let longest = config.retry_delay().saturating_mul(3) / 2;
-        let end = begun.saturating_add(mode.max_queue_time(config)).min(now.saturating_add(longest));
-        let wait = queued.and_then(|queued| {
-            self.context.fairness.yield_before_acquire(spec.resource(), queued, now, config.retry_delay())
-        });
-        let Some(wait) = wait.filter(|_| now < end) else { return Ok((None, Duration::ZERO)) };
-        let nodes = Arc::clone(&self.context.nodes);
-        let mut watch = Box::new(ReleaseWatch::new(runtime.clone(), nodes, spec, spec.resource(), token));
-        let (mut sender, waited) = oneshot::channel();
-        let clock = runtime.clone();
-        let task = async move {
-            let others = async {
-                match wait {
-                    Yield::ToOthers(expected, until) => watch.yield_to_others(expected, until.min(end)).await,
-                    Yield::Until(until) => timeout::sleep_until(&clock, until.min(end)).await,
-                }
-            };
-            if let Either::Right(_) = select(pin!(others), sender.cancellation()).await {
-                // The caller has dropped its future.
-                return;
-            }
-            let _ = sender.send(watch);
-        };
-        fork::spawn(runtime, task).map_err(|_| Error::NoRuntime)?;
-        let watch = waited.await.map_err(|oneshot::Canceled| Error::NoRuntime)?;
-        Ok((Some(watch), runtime.now().saturating_since(now)))
-    }
-
-    /// Makes the token of a lease, and the seed of its jitter. All tokens of a manager begin alike, so that other managers
-    /// can count their contenders; the other 12 bytes are random for each lease.
+    /// Makes the token of a lease, and the seed of its jitter. All tokens of a manager begin alike, so that it can tell its
+    /// own keys from those of others; the other 12 bytes are random for each lease.
     fn token(&self, seed: LeaseSeed) -> Result<(Token, u64), Error> {
         let id = match self.id.get() {
             Some(id) => *id,

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use redlock_core::{Config, ConfigError, Error, LeaseSpec};
 
 use crate::acquire::Acquirer;
-use crate::contention::Fairness;
+use crate::contention::{Lines, RecentLeases};
 use crate::drive::{Context, Counters, LeaseRegistry, Stats};
 use crate::lock::Lock;
 use crate::locks::AnyLock;
@@ -99,7 +99,8 @@ impl<R: Runtime> Manager<R> {
         let names: Arc<[_]> = nodes.iter().map(|node| Arc::clone(node.name())).collect();
         let spec = LeaseSpec::new("resource", names, config)?;
         let (leases, counters) = (LeaseRegistry::new(), Counters::default());
-        let context = Context { runtime, nodes, leases, counters, fairness: Fairness::default() };
+        let (lines, recent) = (Lines::new(&nodes), RecentLeases::default());
+        let context = Context { runtime, nodes, leases, counters, lines, recent };
         let context = Arc::new(context);
         let acquirer = Arc::new(Acquirer::new(Arc::clone(&context)));
         Ok(Self { inner: Arc::new(Inner { context, spec, acquirer, dependents: Mutex::default() }) })
@@ -186,6 +187,7 @@ impl<R: Runtime> Manager<R> {
         idle.extend(contexts.iter().map(|context| context.leases.close()));
         contexts.push(Arc::clone(&self.inner.context));
         let nodes: Vec<_> = contexts.iter().flat_map(|context| context.nodes.iter().cloned()).collect();
+        let lines: Vec<_> = contexts.iter().map(|context| Arc::clone(&context.lines)).collect();
         let stop = OnDrop::new(move || contexts.iter().for_each(|context| stop(context)));
         let (runtime, limit) = (self.runtime().clone(), self.config().operation_timeout());
         let (sender, closed) = oneshot::channel();
@@ -196,6 +198,7 @@ impl<R: Runtime> Manager<R> {
                 // In this order: the last deletes are known when the last lease has ended.
                 join_all(idle).await;
                 join_all(nodes.iter().map(Node::settled)).await;
+                join_all(lines.iter().map(|lines| lines.left(&runtime))).await;
             };
             let _ = timeout::timeout_at(&runtime, runtime.now().saturating_add(limit), settled).await;
             drop(stop);
@@ -235,6 +238,10 @@ impl<R: Runtime> Manager<R> {
 
     pub(crate) fn runtime(&self) -> &R {
         &self.inner.context.runtime
+    }
+
+    pub(crate) fn lines(&self) -> &Arc<Lines> {
+        &self.inner.context.lines
     }
 
     pub(crate) fn nodes(&self) -> &Arc<[Node]> {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::task::{Poll, ready};
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, Stream, StreamExt as _};
 use redlock_core::{Cause, CauseKind, Command, Config, ConfigError, Error, Fault, Instant, Reply};
 
 use crate::manager::Manager;
@@ -130,6 +130,13 @@ impl<R: Runtime> ScriptRunner<R> {
                 }
             }
         }
+    }
+
+    /// Joins the line of the managers that wait for a key. The stream says whether this one is the first, and may repeat
+    /// that. It ends if there is no line. Dropping it leaves the line, and closing the manager waits for that.
+    pub fn join_line(&self, key: &Arc<str>) -> impl Stream<Item = bool> + Send + Unpin + 'static + use<R> {
+        let ticket = self.parent.lines().join(self.runtime(), key, self.parent.config().operation_timeout());
+        ticket.map(|place| place.is_first)
     }
 
     /// Watches a key, if the node can report its changes.

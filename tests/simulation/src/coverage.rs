@@ -54,6 +54,7 @@ listed! {
         DeleteWithoutScript,
         AcquireBehindItsRelease,
         WokenByRelease,
+        ServedInOrder,
     }
 }
 

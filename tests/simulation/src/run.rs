@@ -6,7 +6,7 @@ use tokio::time::timeout;
 
 use crate::choices::{Choices, Millis, duration, millis};
 use crate::clients::caller::Caller;
-use crate::clients::recovery::{acquire_free_resource, hand_over};
+use crate::clients::recovery::{acquire_free_resource, hand_over, wait_in_line};
 use crate::coverage::{Situation, counted};
 use crate::scenario::{Feature, Scenario};
 use crate::world::faults::disturb_nodes;
@@ -51,6 +51,7 @@ async fn phases(world: World, mut choices: Choices) {
     if let [(_, from), (client, to), ..] = &open[..] {
         hand_over(&world, from, *client, to).await;
     }
+    wait_in_line(&world, &open, &mut choices).await;
 
     for (client, manager) in open {
         if choices.one_in(2) {

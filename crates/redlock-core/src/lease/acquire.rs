@@ -27,22 +27,7 @@ impl LeaseMachine {
     /// [`AlreadyHeld`] while a lease is held or another request is unfinished. A lost lease can be requested again.
     pub fn acquire(&mut self, now: Instant, patience: Patience) -> Result<(), AlreadyHeld> {
         self.input(now, |machine| {
-            match machine.phase {
-                Phase::Idle => {}
-                Phase::Lost(_) => machine.start_cleanup(false),
-                Phase::Acquiring(_) | Phase::Held(_) | Phase::Releasing => return Err(AlreadyHeld),
-            }
-            machine.end_take_over();
-            machine.phase = Phase::Acquiring(Acquiring {
-                patience,
-                scheduled_attempts: 0,
-                attempts: 0,
-                stage: Stage::Attempting(Attempt::Scheduled),
-                failure: AttemptFailure::NoQuorum,
-                earlier: None,
-                repetitions: 0,
-                final_attempt: false,
-            });
+            machine.begin_acquire(patience)?;
             machine.begin_attempt(Attempt::Scheduled);
             Ok(())
         })
@@ -76,16 +61,39 @@ impl LeaseMachine {
 }
 
 impl LeaseMachine {
+    #[inline]
+    pub(super) fn begin_acquire(&mut self, patience: Patience) -> Result<(), AlreadyHeld> {
+        match self.phase {
+            Phase::Idle => {}
+            Phase::Lost(_) => self.start_cleanup(false),
+            Phase::Acquiring(_) | Phase::Held(_) | Phase::Releasing => return Err(AlreadyHeld),
+        }
+        self.end_take_over();
+        self.phase = Phase::Acquiring(Acquiring {
+            patience,
+            scheduled_attempts: 0,
+            attempts: 0,
+            stage: Stage::Attempting(Attempt::Scheduled),
+            failure: AttemptFailure::NoQuorum,
+            earlier: None,
+            repetitions: 0,
+            final_attempt: false,
+            skip_until: Instant::EPOCH,
+        });
+        Ok(())
+    }
+
     pub(super) fn begin_attempt(&mut self, attempt: Attempt) {
         let Phase::Acquiring(acquiring) = &mut self.phase else { return };
         acquiring.stage = Stage::Attempting(attempt);
         acquiring.repetitions = 0;
         let end = match (attempt, acquiring.patience) {
+            _ if acquiring.attempts == 0 => None,
             // It must end before the next scheduled attempt is due.
             (Attempt::Hinted { retry_at, .. }, _) => Some(retry_at),
             // All attempts but the first must end with the patience.
-            (Attempt::Scheduled, Patience::Until(end)) if acquiring.attempts > 0 => Some(end),
-            (Attempt::Scheduled, Patience::Until(_) | Patience::Attempts(_)) => None,
+            (Attempt::Scheduled, Patience::Until(end)) => Some(end),
+            (Attempt::Scheduled, Patience::Attempts(_)) => None,
         };
         if attempt == Attempt::Scheduled {
             acquiring.scheduled_attempts = acquiring.scheduled_attempts.saturating_add(1);
@@ -156,8 +164,16 @@ impl LeaseMachine {
             Stage::Attempting(_) => self.decide_acquire(),
             Stage::Pausing(pause) if self.now >= pause.retry_at => match acquiring.patience {
                 // No node could reply in the time that is left, and the last attempt's replies say more.
-                Patience::Until(end) if end.saturating_since(self.now) < MIN_PAUSE => self.report_failure(),
-                Patience::Until(_) | Patience::Attempts(_) => self.begin_attempt(Attempt::Scheduled),
+                Patience::Until(end)
+                    if acquiring.attempts > 0 && end.saturating_since(self.now) < MIN_PAUSE =>
+                {
+                    self.report_failure();
+                }
+                Patience::Until(_) | Patience::Attempts(_) => {
+                    if !self.skip_attempt(pause) {
+                        self.begin_attempt(Attempt::Scheduled);
+                    }
+                }
             },
             Stage::Reporting(at) if self.now >= at => self.report_failure(),
             Stage::Pausing(_) | Stage::Reporting(_) => {}

@@ -18,6 +18,7 @@ mod overrides;
 mod phase;
 mod proposer;
 mod release;
+mod skip;
 mod timers;
 
 pub use machine::{LeaseMachine, LeaseState};

@@ -58,6 +58,8 @@ pub(super) struct Acquiring {
     pub(super) repetitions: u8,
     /// The next attempt comes shortly before the patience ends, and none follows it.
     pub(super) final_attempt: bool,
+    /// Attempts that are due before this instant are left out.
+    pub(super) skip_until: Instant,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -1,17 +1,17 @@
 //! Decides which caller asks the nodes next when several want one resource.
 //!
 //! - Callers of one manager queue up ([`WaitQueue`]). Only the first of them asks the nodes.
-//! - A caller whose key is taken is woken when it is released ([`ReleaseWatch`]).
-//! - After a release, other managers get the chance to acquire the resource first ([`Fairness`]).
+//! - Managers wait in a line at one node ([`Lines`]). The first of them is woken when the key is released ([`Waiter`]).
+//! - A manager that asks again right after its own lease lets the others go first ([`RecentLeases`]).
+//!
+//! None of this decides who holds a lease. If it fails, that costs time and nothing else.
 
-mod contenders;
-mod fairness;
-mod node_watch;
-mod recorder;
-mod release_watch;
+mod line;
+mod recent;
 mod wait_queue;
+mod waiter;
 
-pub(crate) use self::fairness::{Contention, Fairness, Yield};
-pub(crate) use self::recorder::ContentionRecorder;
-pub(crate) use self::release_watch::ReleaseWatch;
+pub(crate) use self::line::Lines;
+pub(crate) use self::recent::{Contention, RecentLeases, Start};
 pub(crate) use self::wait_queue::{AcquireMode, Permit, WaitQueue};
+pub(crate) use self::waiter::{Advice, Votes, Waiter};

@@ -10,15 +10,13 @@ use futures_channel::oneshot;
 use futures_util::FutureExt as _;
 use futures_util::future::Shared;
 use futures_util::task::AtomicWaker;
-use redlock_core::{
-    Error, FencingToken, Instant, LeaseMachine, LeaseSpec, LeaseState, LossReason, NodeId, Patience,
-};
+use redlock_core::{Error, FencingToken, Instant, LeaseMachine, LeaseSpec, LeaseState, LossReason, Patience};
 
 use super::in_flight::InFlight;
 use super::registry::Context;
 use super::trace;
 use super::waiters::{Notification, Operation, Waiters};
-use crate::contention::{Contention, ContentionRecorder, Permit, ReleaseWatch};
+use crate::contention::{Permit, Start, Votes};
 use crate::runtime::{Runtime, TimerDriver, TimerKey, lock};
 use crate::transport::Request;
 
@@ -33,13 +31,13 @@ pub(crate) struct LeaseInner<R> {
     /// Set when the lease is registered with the timer.
     pub(super) timer_key: OnceLock<TimerKey>,
     pub(super) spec: LeaseSpec,
-    pub(super) state: Mutex<State<R>>,
+    pub(super) state: Mutex<State>,
     /// Whether the lease has changed since the key watcher last looked. Set before `watcher` is woken.
     changed: AtomicBool,
     watcher: AtomicWaker,
 }
 
-pub(super) struct State<R> {
+pub(super) struct State {
     pub(super) machine: LeaseMachine,
     pub(super) waiters: Waiters,
     pub(super) in_flight: Vec<InFlight>,
@@ -53,14 +51,15 @@ pub(super) struct State<R> {
     pub(super) deadline: Option<Instant>,
     /// Passed on when the lease has ended.
     pub(super) permit: Option<Permit>,
-    pub(super) recorder: ContentionRecorder,
-    /// What was seen of other managers before the first attempt, until the key watcher takes it over.
-    pub(super) release_watch: Option<Box<ReleaseWatch<R>>>,
+    /// What the key watcher does before the first attempt.
+    pub(super) start: Option<Start>,
+    /// The lease was acquired, and the manager has not noted its end.
+    pub(super) was_held: bool,
     lost: Option<Shared<oneshot::Receiver<LossReason>>>,
-    /// A pause between attempts has begun that the key watcher does not know of.
-    pub(super) paused: bool,
+    /// A failed attempt that the key watcher does not know of.
+    pub(super) failed: Option<Votes>,
     /// How many nodes the key watcher watches.
-    watched: usize,
+    pub(super) watched: usize,
     pub(super) watcher: KeyWatcher,
     /// The timer was asked to call [`on_runtime`](crate::runtime::TimerTarget::on_runtime), and that has not ended.
     pub(super) needs_runtime: bool,
@@ -81,7 +80,7 @@ pub(super) enum KeyWatcher {
     Running,
 }
 
-impl<R> State<R> {
+impl State {
     fn abandon(&mut self, now: Instant) {
         if !self.in_use {
             self.machine.cancel_hold_at_least();
@@ -94,20 +93,18 @@ impl<R> State<R> {
     /// of the acquire.
     pub(super) fn notifies_watcher(&self) -> bool {
         self.watcher == KeyWatcher::Running
-            && (self.paused
+            && (self.failed.is_some()
                 || self.machine.state() != LeaseState::Acquiring
                 || self.machine.watched().count() > self.watched)
     }
 }
 
 impl<R: Runtime> LeaseInner<R> {
-    /// `release_watch` is what was seen of other managers before the first attempt.
     pub(crate) fn new(
         context: Arc<Context<R>>,
         machine: LeaseMachine,
         permit: Option<Permit>,
-        recorder: ContentionRecorder,
-        release_watch: Option<Box<ReleaseWatch<R>>>,
+        start: Option<Start>,
     ) -> Arc<Self> {
         Arc::new(Self {
             timer: context.leases.timer(&context.runtime),
@@ -123,10 +120,10 @@ impl<R: Runtime> LeaseInner<R> {
                 now: Instant::EPOCH,
                 deadline: None,
                 permit,
-                recorder,
-                release_watch,
+                start,
+                was_held: false,
                 lost: None,
-                paused: false,
+                failed: None,
                 watched: 0,
                 watcher: KeyWatcher::Stopped,
                 needs_runtime: false,
@@ -206,8 +203,14 @@ impl<R: Runtime> LeaseInner<R> {
     }
 
     /// Starts to acquire the lease, whose validity counts from `now`.
-    pub(crate) fn acquire(self: &Arc<Self>, now: Instant, patience: Patience) -> Result<(), Error> {
-        self.start_acquire(now, |machine, now| Ok(machine.acquire(now, patience)?))
+    pub(crate) fn acquire(
+        self: &Arc<Self>,
+        now: Instant,
+        patience: Patience,
+        pauses: bool,
+    ) -> Result<(), Error> {
+        let acquire = if pauses { LeaseMachine::acquire_after_pause } else { LeaseMachine::acquire };
+        self.start_acquire(now, |machine, now| Ok(acquire(machine, now, patience)?))
     }
 
     /// Starts a request of the machine that ends as an acquire does.
@@ -222,6 +225,9 @@ impl<R: Runtime> LeaseInner<R> {
             }
             if self.spec.fencing_key().is_some() {
                 state.machine.set_wall_clock(now, self.runtime().wall_clock_micros());
+            }
+            if let Some(Start::InLine(key)) = &state.start {
+                state.taken = self.spec.resources().iter().position(|it| it == key).unwrap_or(0);
             }
             request(&mut state.machine, now)?;
             state.waiters.start(Operation::Acquire);
@@ -305,20 +311,20 @@ impl<R: Runtime> LeaseInner<R> {
     }
 
     /// Marks the lease as settled, and ends everything that waits for it.
-    pub(super) fn settle(&self, mut state: MutexGuard<'_, State<R>>) {
+    pub(super) fn settle(&self, mut state: MutexGuard<'_, State>) {
         if std::mem::replace(&mut state.settled, true) {
             return;
         }
         let stats = state.machine.stats();
         self.context.counters.add(stats);
         let in_flight = std::mem::take(&mut state.in_flight);
-        let (permit, release_watch) = (state.permit.take(), state.release_watch.take());
+        let permit = state.permit.take();
         let notifications = state.waiters.cancel_all();
         state.lost = None;
         drop(state);
         // Outside the lock, because this runs wakers.
         notifications.into_iter().flatten().for_each(Notification::send);
-        drop((permit, release_watch));
+        drop(permit);
         self.notify_watcher();
         for InFlight { node, request, .. } in in_flight {
             if let (Some(node), Some(request)) = (self.context.nodes.get(node.index()), request) {
@@ -332,7 +338,7 @@ impl<R: Runtime> LeaseInner<R> {
         }
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, State<R>> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
         lock(&self.state)
     }
 }
@@ -348,49 +354,5 @@ impl<R: Runtime> LeaseInner<R> {
     pub(super) fn poll_changed(&self, cx: &TaskContext<'_>) -> bool {
         self.watcher.register(cx.waker());
         self.changed.swap(false, Ordering::AcqRel)
-    }
-
-    /// The nodes whose key is to be watched, none during an attempt, and whether an attempt has ended since the last call.
-    /// `None` if the lease does not wait any more.
-    pub(super) fn watched_nodes(&self, contention: Option<Contention>) -> Option<(Vec<NodeId>, bool)> {
-        let mut state = self.lock();
-        if let Some(contention) = contention {
-            state.recorder.record(contention);
-        }
-        let has_failed = std::mem::take(&mut state.paused);
-        if state.settled || state.machine.state() != LeaseState::Acquiring {
-            state.watcher = KeyWatcher::Stopped;
-            return None;
-        }
-        let nodes: Vec<_> = state.machine.watched().collect();
-        state.watched = nodes.len();
-        Some((nodes, has_failed))
-    }
-
-    /// The key may have been released at a node.
-    pub(super) fn on_key_released(self: &Arc<Self>, node: NodeId, contention: Contention) {
-        self.input(|state, now| {
-            state.recorder.record(contention);
-            state.machine.handle_hint(now, node);
-        });
-    }
-
-    pub(super) fn release_watch(&self) -> ReleaseWatch<R> {
-        let (token, nodes) = (self.machine(LeaseMachine::token), Arc::clone(&self.context.nodes));
-        ReleaseWatch::new(self.runtime().clone(), nodes, &self.spec, self.awaited(), token)
-    }
-
-    /// The resource that the lease waits for.
-    fn awaited(&self) -> &Arc<str> {
-        let taken = self.lock().taken;
-        self.spec.resources().get(taken).unwrap_or_else(|| self.spec.resource())
-    }
-
-    pub(super) fn is_awaited(&self, key: &Arc<str>) -> bool {
-        self.spec.resources().len() == 1 || key == self.awaited()
-    }
-
-    pub(super) fn take_release_watch(&self) -> Option<Box<ReleaseWatch<R>>> {
-        self.lock().release_watch.take()
     }
 }

@@ -7,20 +7,20 @@ use redlock_core::{Cause, CauseKind, Command, CommandId, Event, Fault, Instant, 
 use super::in_flight::{InFlight, Traced};
 use super::inner::{KeyWatcher, LeaseInner, State};
 use super::{key_watcher, trace};
-use crate::contention::Permit;
+use crate::contention::{Permit, Votes};
 use crate::node::Node;
 use crate::runtime::{Runtime, TimerKey, TimerTarget, fork};
 use crate::transport::{ReplySink, Request, RequestId, Role, SendOptions};
 
 impl<R: Runtime> LeaseInner<R> {
     /// Passes an input to the machine, with one reading of the clock, and carries out its outputs.
-    pub(super) fn input<T>(self: &Arc<Self>, input: impl FnOnce(&mut State<R>, Instant) -> T) -> T {
+    pub(super) fn input<T>(self: &Arc<Self>, input: impl FnOnce(&mut State, Instant) -> T) -> T {
         let state = self.lock();
         let now = self.runtime().now();
         self.input_locked(state, now, input).0
     }
 
-    pub(super) fn input_unless_settled(self: &Arc<Self>, input: impl FnOnce(&mut State<R>, Instant)) {
+    pub(super) fn input_unless_settled(self: &Arc<Self>, input: impl FnOnce(&mut State, Instant)) {
         let state = self.lock();
         if !state.settled {
             let now = self.runtime().now();
@@ -31,9 +31,9 @@ impl<R: Runtime> LeaseInner<R> {
     /// The same with a reading of the clock that the caller has. Also returns whether this woke a caller.
     pub(super) fn input_locked<'a, T>(
         self: &'a Arc<Self>,
-        mut state: MutexGuard<'a, State<R>>,
+        mut state: MutexGuard<'a, State>,
         now: Instant,
-        input: impl FnOnce(&mut State<R>, Instant) -> T,
+        input: impl FnOnce(&mut State, Instant) -> T,
     ) -> (T, bool) {
         // Another thread may have been faster with a later reading.
         let now = now.max(state.now);
@@ -44,7 +44,7 @@ impl<R: Runtime> LeaseInner<R> {
 
     /// Carries out the outputs of the machine one by one. If another thread is doing that, it takes over these too, so that
     /// commands keep their order. Returns whether this woke a caller.
-    pub(super) fn drive<'a>(self: &'a Arc<Self>, mut state: MutexGuard<'a, State<R>>) -> bool {
+    pub(super) fn drive<'a>(self: &'a Arc<Self>, mut state: MutexGuard<'a, State>) -> bool {
         let mut woke = false;
         if state.driving {
             return woke;
@@ -72,10 +72,10 @@ impl<R: Runtime> LeaseInner<R> {
     /// on five.
     fn send<'a>(
         self: &'a Arc<Self>,
-        mut state: MutexGuard<'a, State<R>>,
+        mut state: MutexGuard<'a, State>,
         command: Command,
         more_follows: &mut Option<bool>,
-    ) -> MutexGuard<'a, State<R>> {
+    ) -> MutexGuard<'a, State> {
         let now = state.now;
         let Command { id, node, .. } = command;
         let traced = trace::logs_replies()
@@ -122,11 +122,15 @@ impl<R: Runtime> LeaseInner<R> {
 
     fn dispatch_event<'a>(
         self: &'a Arc<Self>,
-        mut state: MutexGuard<'a, State<R>>,
+        mut state: MutexGuard<'a, State>,
         event: &Event,
         woke: &mut bool,
-    ) -> MutexGuard<'a, State<R>> {
-        state.paused |= matches!(event, Event::AttemptFailed { .. });
+    ) -> MutexGuard<'a, State> {
+        match event {
+            Event::AttemptFailed { cause, .. } => state.failed = Some(Votes::of(&cause.quorum)),
+            Event::Acquired { .. } => state.was_held = true,
+            _ => {}
+        }
         self.context.counters.count(event);
         let notification = state.waiters.on_event(event);
         let is_logged = trace::is_enabled();
@@ -145,22 +149,26 @@ impl<R: Runtime> LeaseInner<R> {
     }
 
     /// Sets the next deadline, starts the key watcher if the lease has to wait, and passes the permit on if it has ended.
-    fn after_outputs(self: &Arc<Self>, mut state: MutexGuard<'_, State<R>>) {
+    fn after_outputs(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
         let (lease_state, now) = (state.machine.state(), state.now);
-        state.recorder.on_state(&self.context.fairness, self.spec.resource(), lease_state, now);
+        if lease_state != LeaseState::Held && std::mem::take(&mut state.was_held) {
+            self.context.recent.on_end(self.spec.resource(), now);
+        }
         if state.settled || state.machine.is_settled() {
             return self.settle(state);
         }
         let is_acquiring = lease_state == LeaseState::Acquiring;
         let notifies_watcher = state.notifies_watcher();
-        if state.watcher == KeyWatcher::Stopped && is_acquiring && state.paused {
+        if state.watcher == KeyWatcher::Stopped
+            && is_acquiring
+            && (state.failed.is_some() || state.start.is_some())
+        {
             state.watcher = KeyWatcher::Requested;
         }
         let needs_runtime = state.needs_runtime();
         let asks_timer = needs_runtime && !std::mem::replace(&mut state.needs_runtime, needs_runtime);
         let deadline = state.next_deadline();
         let permit = state.permit_to_pass_on();
-        let release_watch = if is_acquiring { None } else { state.release_watch.take() };
         drop(state);
         // Outside the lock, because this runs wakers.
         if let (Some(deadline), Some(key)) = (deadline, self.timer_key.get()) {
@@ -172,7 +180,7 @@ impl<R: Runtime> LeaseInner<R> {
         if notifies_watcher {
             self.notify_watcher();
         }
-        drop((permit, release_watch));
+        drop(permit);
     }
 
     /// Sends the next of the commands that had to wait for a task of the runtime.
@@ -207,7 +215,7 @@ impl<R: Runtime> Drop for DriveGuard<'_, R> {
     }
 }
 
-impl<R> State<R> {
+impl State {
     /// Notes that the node has taken a command, if that has no reply yet.
     fn on_sent(&mut self, id: CommandId, request: RequestId) {
         if let Some(command) = self.in_flight.iter_mut().rfind(|command| command.id == id) {
@@ -276,7 +284,7 @@ impl<R: Runtime> TimerTarget for LeaseInner<R> {
     fn on_deadline(self: Arc<Self>) {
         let (now, mut state) = (self.runtime().now(), self.lock());
         state.deadline = None;
-        let is_due = |state: &State<R>| state.machine.next_timeout().is_some_and(|(at, _)| at <= now);
+        let is_due = |state: &State| state.machine.next_timeout().is_some_and(|(at, _)| at <= now);
         let misses_replies = is_due(&state) && !state.in_flight.is_empty();
         drop(state);
         if misses_replies {

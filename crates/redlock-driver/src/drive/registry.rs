@@ -7,7 +7,7 @@ use futures_channel::oneshot;
 use redlock_core::Error;
 
 use super::stats::Counters;
-use crate::contention::Fairness;
+use crate::contention::{Lines, RecentLeases};
 use crate::node::Node;
 use crate::runtime::{Runtime, TimerDriver, TimerTarget, lock};
 
@@ -17,7 +17,8 @@ pub(crate) struct Context<R> {
     pub(crate) nodes: Arc<[Node]>,
     pub(crate) leases: LeaseRegistry<R>,
     pub(crate) counters: Counters,
-    pub(crate) fairness: Fairness,
+    pub(crate) lines: Arc<Lines>,
+    pub(crate) recent: RecentLeases,
 }
 
 impl<R> Context<R> {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
 use redlock_core::{Cause, Fault, Instant, Reply};
 
 use crate::redis::io::AnyConnection;
@@ -37,6 +38,10 @@ pub(super) trait NodeConnection: Send + Sync {
     fn close(&self);
 
     fn watch(&self, key: &Arc<str>) -> Option<Box<dyn KeyWatch>>;
+
+    fn join_line(&self, _: &Arc<str>) -> Option<BoxStream<'static, bool>> {
+        None
+    }
 
     /// `None` if the node has a runtime already.
     fn on(&self, _: &AnyRuntime) -> Option<Arc<dyn NodeConnection>> {

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
 use redlock_core::{
     Cause, CauseKind, Command, CommandExtras, ConfigError, DelayedRelease, Fault, Instant, Reply, printable,
 };
@@ -204,6 +205,11 @@ impl Node {
     /// Watches a key, if the node can report its changes.
     pub(crate) fn watch(&self, key: &Arc<str>) -> Option<Box<dyn KeyWatch>> {
         self.connection.get()?.watch(key)
+    }
+
+    /// Joins the line for a key, if the node has steps of its own for that. See [`Transport::join_line`].
+    pub(crate) fn join_line(&self, key: &Arc<str>) -> Option<BoxStream<'static, bool>> {
+        self.connection.get()?.join_line(key)
     }
 
     /// Whether the node is a Redis server, as far as this process can tell.

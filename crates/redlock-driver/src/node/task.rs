@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_channel::oneshot;
 use futures_util::future::{AbortHandle, Abortable, BoxFuture};
+use futures_util::stream::BoxStream;
 use redlock_core::{Cause, Fault, Instant, Reply};
 
 use super::connection::NodeConnection;
@@ -41,6 +42,10 @@ pub(super) trait FutureNode: Send + Sync + 'static {
     }
 
     fn watch(&self, _: &Arc<str>) -> Option<Box<dyn KeyWatch>> {
+        None
+    }
+
+    fn join_line(&self, _: &Arc<str>) -> Option<BoxStream<'static, bool>> {
         None
     }
 
@@ -156,6 +161,10 @@ impl NodeConnection for TaskNode {
         self.node.watch(key)
     }
 
+    fn join_line(&self, key: &Arc<str>) -> Option<BoxStream<'static, bool>> {
+        self.node.join_line(key)
+    }
+
     fn on(&self, runtime: &AnyRuntime) -> Option<Arc<dyn NodeConnection>> {
         let node = self.node.on(runtime).unwrap_or_else(|| Arc::clone(&self.node));
         Some(Self::of(node, Some(runtime.clone())))
@@ -209,6 +218,10 @@ impl<R: Runtime> FutureNode for (R, MemoryServer) {
         Some(Box::new(self.1.watch(&self.0, key)))
     }
 
+    fn join_line(&self, key: &Arc<str>) -> Option<BoxStream<'static, bool>> {
+        Some(Box::pin(self.1.join_line(key)))
+    }
+
     fn guarded(&self, guard: Duration) -> Option<Arc<dyn FutureNode>> {
         Some(Arc::new(GuardedMemory::new(self.0.clone(), self.1.clone(), guard)))
     }
@@ -228,6 +241,10 @@ impl<R: Runtime> FutureNode for GuardedMemory<R> {
 
     fn watch(&self, key: &Arc<str>) -> Option<Box<dyn KeyWatch>> {
         Some(Box::new(self.server().watch(self.runtime(), key)))
+    }
+
+    fn join_line(&self, key: &Arc<str>) -> Option<BoxStream<'static, bool>> {
+        Some(Box::pin(self.server().join_line(key)))
     }
 
     fn guarded(&self, guard: Duration) -> Option<Arc<dyn FutureNode>> {

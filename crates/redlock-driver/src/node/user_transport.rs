@@ -44,6 +44,10 @@ impl<T: Transport> FutureNode for UserTransport<T> {
         Some(Box::new(StreamWatch(Box::pin(self.0.watch(key)?))))
     }
 
+    fn join_line(&self, key: &Arc<str>) -> Option<BoxStream<'static, bool>> {
+        Some(Box::pin(self.0.join_line(key)?))
+    }
+
     fn guarded(&self, _: Duration) -> Option<Arc<dyn FutureNode>> {
         self.0.never_forgets().then(|| Arc::new(Self(Arc::clone(&self.0))) as _)
     }

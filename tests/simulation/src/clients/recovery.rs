@@ -1,9 +1,11 @@
 //! Checks that managers work again after the faults have ended.
 
-use futures_util::future::join;
-use redlock_driver::{Config, Lock, Manager};
+use std::time::Duration;
 
-use crate::choices::duration;
+use futures_util::future::{join, join_all};
+use redlock_driver::{Config, Lock, Manager, Renewal};
+
+use crate::choices::{Choices, duration};
 use crate::coverage::Situation;
 use crate::scenario::ConnectionKind;
 use crate::world::handle::{World, pause};
@@ -66,6 +68,49 @@ pub(crate) async fn hand_over(
         pause(timeout).await;
     }
     world.state().require("wake", false, format_args!("no release wakes client {client}"));
+}
+
+/// Checks that clients are served in the order in which they came, also behind dead waiters and one that gives up.
+pub(crate) async fn wait_in_line(world: &World, open: &[(usize, Manager<Simulated>)], choices: &mut Choices) {
+    let (scenario, timeout) = (&world.scenario, world.scenario.timeout);
+    let can_join = |(client, _): &&(usize, _)| scenario.clients[*client].connection != ConnectionKind::Own;
+    let lock = |(_, manager): &(_, _)| plain_lock(world, manager).auto_renew(Renewal::ThirdOfTtl);
+    let locks: Vec<_> = open.iter().take(4).filter(can_join).map(lock).collect();
+    let ([holder, waiters @ ..], 3.., true) = (&locks[..], locks.len(), scenario.has_scripts) else { return };
+    let (dead, gives_up) = (choices.one_of(&[0, 1, 20]), choices.within(0..=5));
+    world.state().note(format_args!("clients wait in a line, {dead} dead ones among them"));
+    // A manager avoids a node for this long after a refusal.
+    pause(10_000).await;
+    let lease = holder.acquire().await;
+    let release = async {
+        pause(4 * timeout).await;
+        drop(lease);
+        world.now()
+    };
+    let wait = async |(place, lock): (u64, &Lock<Simulated>)| {
+        pause((place + 1) * timeout).await;
+        (0..dead).for_each(|_| world.state().add_dead_waiter());
+        let patience = if place == gives_up { (3 - place) * timeout - timeout / 4 } else { 60_000 };
+        let lease = tokio::time::timeout(duration(patience), lock.acquire_within(Duration::MAX)).await;
+        let served = lease.is_ok().then(|| world.now());
+        pause(1).await;
+        served
+    };
+    let (released, served) = join(release, join_all((0..).zip(waiters).map(wait))).await;
+    let times: Vec<_> = [released].into_iter().chain(served.into_iter().flatten()).collect();
+    let idle = if dead > 0 { 1_700 } else { 0 } + 2 * timeout;
+    let is_right = times.len() == locks.len() - usize::from(gives_up < waiters.len() as u64)
+        && times.windows(2).all(|pair| (pair[0]..=pair[0] + idle).contains(&pair[1]));
+    world.state().require(
+        "line",
+        is_right,
+        format_args!("the release and the waiters' leases were at {times:?}"),
+    );
+    world.count(Situation::ServedInOrder.name());
+    pause(timeout).await;
+    let mut state = world.state();
+    let left: usize = state.servers.iter().map(|server| server.lines.keys(state.instant()).count()).sum();
+    state.require("line", left == 0 || dead > 0, format_args!("{left} keys of the line are left"));
 }
 
 /// Makes a lock whose leases neither end early nor stay after their release.

@@ -57,6 +57,7 @@ impl State {
     fn restart(&mut self, node: usize, at: Millis) {
         let server = &mut self.servers[node];
         server.memory.restart_with_data();
+        server.lines.restart_empty();
         server.scripts.clear();
         (server.down_until, server.started_at) = (at, Some(at));
         self.cut_all(node);

@@ -3,6 +3,7 @@
 pub(crate) mod faults;
 pub(crate) mod handle;
 pub(crate) mod history;
+mod line;
 mod link;
 mod network;
 pub(crate) mod protocol;

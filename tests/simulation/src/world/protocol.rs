@@ -12,6 +12,8 @@ use crate::coverage::listed;
 listed! {
     /// The scripts of the library. No Lua runs here: `MemoryNode` does what they do.
     Script {
+        Line,
+        Nothing,
         Set,
         SetAll,
         Fenced,
@@ -54,6 +56,8 @@ impl Script {
 
 /// All scripts but the one for joined deletes, whose text is private.
 const PUBLIC: &[(Script, &str)] = &[
+    (Script::Line, super::line::SCRIPT),
+    (Script::Nothing, "return 0"),
     (Script::Set, script::SET_NX_PX),
     (Script::SetAll, script::SET_ALL_NX_PX),
     (Script::Fenced, script::FENCED_ACQUIRE),

@@ -7,6 +7,7 @@ use redlock_core::{Command, CommandExtras, CommandId, DelayedRelease, Intent, No
 use redlock_tests::harness::bulk;
 
 use super::history::{Executed, Role};
+use super::line::is_line_key;
 use super::link::{Event, Link, SentCommand};
 use super::protocol::{Script, encode, parse_token};
 use super::state::State;
@@ -82,6 +83,9 @@ impl State {
                 }
                 self.count(script.name());
                 let (keys, arguments) = rest.split_at(keys.parse().unwrap());
+                if script == Script::Line {
+                    return self.run_line_script(node, keys[0], arguments);
+                }
                 encode(&self.apply(source, script, keys, arguments))
             }
             _ => panic!("the simulated server does not know this command: {words:?}"),
@@ -104,6 +108,12 @@ impl State {
         if let Some(keys) = &mut self.links[link].tracked {
             keys.insert(key.to_owned());
         }
+        if is_line_key(key) {
+            return self.servers[node]
+                .lines
+                .get(self.instant(), key)
+                .map_or_else(|| encode(&Reply::Nil), bulk);
+        }
         let Some((token, expires_at)) = self.lock_at(node, key) else { return encode(&Reply::Nil) };
         self.schedule(expires_at, Event::Expire(node, key.to_owned()));
         bulk(token.to_hex().as_str())
@@ -115,6 +125,8 @@ impl State {
         let ttl = || Ttl::from_millis(arguments[1].parse().unwrap()).expect("a ttl is not zero");
         let mut extras = CommandExtras::default();
         let (role, intent) = match script {
+            Script::Nothing => return Reply::Int(0),
+            Script::Line => unreachable!("it changes no lock"),
             Script::JoinedDeletes => return self.delete_each(source, keys, arguments),
             Script::Set | Script::SetAll => (Role::Acquire, Intent::SetNxPx { token, ttl: ttl() }),
             Script::Fenced | Script::FencedWithProposal | Script::FencedAll => {

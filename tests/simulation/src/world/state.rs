@@ -47,6 +47,8 @@ pub(crate) struct State {
 #[derive(Default)]
 pub(crate) struct Server {
     pub(crate) memory: MemoryNode,
+    /// The keys of waiting lines.
+    pub(crate) lines: MemoryNode,
     pub(crate) started_at: Option<Millis>,
     /// When it has last lost its locks.
     pub(crate) emptied_at: Option<Millis>,

@@ -1,6 +1,7 @@
 //! Redis servers in this process, for tests and demonstrations.
 
 mod guarded;
+mod line;
 mod server;
 mod watch;
 

@@ -53,6 +53,8 @@ pub(super) struct State {
     waiting: BTreeMap<u64, Waiting>,
     /// Wakers of the watches. They are woken after each call that may have changed a key.
     pub(super) watching: BTreeMap<u64, Waker>,
+    /// The callers that wait in a line, by key and number.
+    pub(super) lines: BTreeMap<(Arc<str>, u64), Waker>,
 }
 
 enum Waiting {

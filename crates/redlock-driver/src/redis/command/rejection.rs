@@ -28,6 +28,8 @@ impl Rejection {
         };
         let says = |text| error.code() == "ERR" && begins(error.message(), text);
         match error.class() {
+            // A user may have the right to a lock, and none to its waiting line. That says nothing about scripts.
+            ErrorClass::Forbidden if role == Role::Other && is_about_key(error.message()) => None,
             ErrorClass::Forbidden => Some(Self::Forbidden),
             ErrorClass::NoScript => Some(Self::Unknown),
             ErrorClass::Other if says("unknown command") || says("syntax error") => Some(Self::Unknown),

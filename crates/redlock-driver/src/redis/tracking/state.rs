@@ -94,9 +94,10 @@ impl<C> State<C> {
         self.watches > 0
     }
 
-    /// Adds a subscriber for a key, unless there are too many.
-    pub(super) fn subscribe(&mut self, key: &Arc<str>) -> Option<Arc<Subscriber>> {
-        if self.watches >= MOST_WATCHES || matches!(self.phase, Phase::Closed) {
+    /// Adds a subscriber for a key, unless there are too many, or there will be no connection soon.
+    pub(super) fn subscribe(&mut self, now: Instant, key: &Arc<str>) -> Option<Arc<Subscriber>> {
+        let backs_off = matches!(self.phase, Phase::BackingOff(until) if now < until);
+        if self.watches >= MOST_WATCHES || backs_off || matches!(self.phase, Phase::Closed) {
             return None;
         }
         self.watches += 1;

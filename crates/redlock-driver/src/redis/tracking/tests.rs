@@ -29,6 +29,13 @@ async fn see(watch: &mut Box<dyn KeyWatch>) -> Option<KeyState> {
     state
 }
 
+async fn watch_once(tracking: &Arc<TrackingConnection<FakeServer>>) {
+    match tracking.watch(&"k".into()) {
+        Some(watch) => _ = see(&mut (Box::new(watch) as _)).await,
+        None => tokio::time::sleep(Duration::from_millis(2)).await,
+    }
+}
+
 fn okay() -> RedisResult<Value> {
     Ok(Value::Okay)
 }
@@ -123,7 +130,7 @@ async fn refusal_is_remembered_for_a_minute() {
     );
     assert_eq!(see(&mut refused).await, Some(KeyState::Ended));
     tokio::time::sleep(REFUSED - Duration::from_secs(1)).await;
-    assert_eq!(see(&mut watch(&tracking, "k")).await, Some(KeyState::Ended));
+    assert!(tracking.watch(&"k".into()).is_none());
     assert_eq!((server.dialled(), server.dropped()), (1, 1));
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(see(&mut watch(&tracking, "k")).await, None);
@@ -143,6 +150,23 @@ async fn loading_server_has_not_refused() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn key_that_cannot_be_read_ends_only_its_own_watch() {
+    for line in ["-WRONGTYPE Operation against a key\r\n", "-NOPERM No permissions to access a key\r\n"] {
+        let server = FakeServer::new([]);
+        let tracking = tracking(&server);
+        let mut first = connected(&server, &tracking).await;
+        server.reply(0, 1, text("a"));
+        assert!(see(&mut first).await.is_some());
+        let mut second = watch(&tracking, "other");
+        assert_eq!(see(&mut second).await, None);
+        server.reply(0, 2, error(line.as_bytes()));
+        assert_eq!(see(&mut second).await, Some(KeyState::Ended));
+        server.invalidate(0, Some("k"));
+        assert_eq!((see(&mut first).await, server.dropped()), (Some(KeyState::Changed), 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn failed_read_closes_the_connection() {
     let server = FakeServer::new([]);
     let tracking = tracking(&server);
@@ -158,7 +182,7 @@ async fn failures_back_off() {
     let tracking = tracking(&server);
     // A caller that starts a new watch each millisecond.
     for _ in 0..60_000 {
-        see(&mut watch(&tracking, "k")).await;
+        watch_once(&tracking).await;
     }
     assert!((10..100).contains(&server.dialled()), "{}", server.dialled());
 }
@@ -169,7 +193,7 @@ async fn short_connections_count_as_failures() {
     let tracking = tracking(&server);
     let mut broken = 0;
     for _ in 0..60_000 {
-        see(&mut watch(&tracking, "k")).await;
+        watch_once(&tracking).await;
         if server.dialled() > broken {
             server.reply(broken, 0, okay());
             tokio::time::sleep(Duration::from_millis(1)).await;

@@ -38,9 +38,10 @@ enum Step {
 }
 
 impl<R: Connect> TrackingConnection<R> {
-    /// Watches a key; `None` if there are too many watches, or the connection is closed.
+    /// Watches a key; `None` if there are too many watches, or there will be no connection soon.
     pub(crate) fn watch(self: &Arc<Self>, key: &Arc<str>) -> Option<impl KeyWatch + 'static + use<R>> {
-        let subscriber = lock(&self.state).subscribe(key)?;
+        let now = self.runtime.now();
+        let subscriber = lock(&self.state).subscribe(now, key)?;
         Some(TrackedKey { tracking: Arc::clone(self), key: Arc::clone(key), subscriber, step: Step::Read })
     }
 }
@@ -88,7 +89,9 @@ impl<R: Connect> KeyWatch for TrackedKey<R> {
                         Err(cause) => Err(cause),
                     };
                     let state = state.unwrap_or_else(|cause| {
-                        self.tracking.on_disconnect(generation, &cause);
+                        if !is_about_one_key(&cause) {
+                            self.tracking.on_disconnect(generation, &cause);
+                        }
                         KeyState::Ended
                     });
                     self.step =
@@ -108,6 +111,15 @@ impl<R: Connect> KeyWatch for TrackedKey<R> {
                 Step::Ended => return Poll::Ready(KeyState::Ended),
             }
         }
+    }
+}
+
+/// Whether other keys can still be read after this failure.
+fn is_about_one_key(cause: &Cause) -> bool {
+    match cause.code() {
+        Some("WRONGTYPE" | "MOVED" | "ASK") => true,
+        Some("NOPERM") => cause.detail().is_some_and(command::is_about_key),
+        _ => false,
     }
 }
 

@@ -6,16 +6,15 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 
-use super::contenders::Contenders;
 use crate::runtime::{Runtime, timeout};
-use crate::transport::{KeyState, KeyWatch, ValueDigest};
+use crate::transport::{KeyState, KeyWatch, ManagerDigest, ValueDigest};
 
 /// Turns the states of a key into the event that it may have been released.
 ///
 /// The first change of a held key is reported as a release without reading the key, which saves a round trip. If the next read
 /// shows the same holder, the change was a renewal. From then on the key is read before a change is reported, so that a
 /// renewal costs one read and no attempt. A change is also read first if the key was free before (another manager has taken
-/// it), if it was ours, and while other managers are to go first.
+/// it), or if it was ours.
 pub(super) struct NodeWatch<R> {
     runtime: R,
     watch: Box<dyn KeyWatch>,
@@ -48,23 +47,19 @@ impl<R: Runtime> NodeWatch<R> {
         }
     }
 
-    /// Returns the next event. Contenders may have to go first.
-    pub(super) fn poll(&mut self, contenders: &mut Contenders, cx: &mut Context<'_>) -> Poll<WatchEvent> {
+    /// Returns the next event.
+    pub(super) fn poll(&mut self, us: ManagerDigest, cx: &mut Context<'_>) -> Poll<WatchEvent> {
         while let Poll::Ready(state) = self.watch.poll_state(cx) {
             (self.report_in, self.repeat_after) = (None, SHORTEST_REPEAT);
             let reports_change = std::mem::take(&mut self.reports_next_change);
             match state {
-                KeyState::Free => match contenders.yield_time() {
-                    None => return Poll::Ready(self.report()),
-                    Some(yield_time) => self.report_after(yield_time),
-                },
+                KeyState::Free => return Poll::Ready(self.report()),
                 KeyState::Held(digest) => {
                     let renews = self.holder.replace(digest) == Some(digest);
                     // A key of ours is left from a failed attempt and about to be deleted.
-                    self.reports_next_change = !renews && contenders.contain(digest.manager());
-                    contenders.observe(digest.manager());
+                    self.reports_next_change = !renews && digest.manager() != us;
                 }
-                KeyState::Changed if reports_change && contenders.yield_time().is_none() => {
+                KeyState::Changed if reports_change => {
                     return Poll::Ready(WatchEvent::Released);
                 }
                 KeyState::Changed => {}
@@ -80,14 +75,10 @@ impl<R: Runtime> NodeWatch<R> {
     /// Reports a free key, and again from time to time while it stays free. That costs no command: the node reports when the
     /// key is taken.
     fn report(&mut self) -> WatchEvent {
-        self.report_after(self.repeat_after);
+        let (runtime, duration) = (self.runtime.clone(), self.repeat_after);
+        self.report_in = Some(async move { timeout::sleep(&runtime, duration).await }.boxed());
         self.repeat_after = self.repeat_after.saturating_mul(2).min(LONGEST_REPEAT);
         WatchEvent::Released
-    }
-
-    fn report_after(&mut self, duration: Duration) {
-        let runtime = self.runtime.clone();
-        self.report_in = Some(async move { timeout::sleep(&runtime, duration).await }.boxed());
     }
 }
 

@@ -1,0 +1,114 @@
+//! Puts a manager into the line of those that wait for a resource. One node keeps the line.
+
+mod script;
+mod ticket;
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use redlock_core::{Cause, CauseKind, Instant, NodeId};
+use tracing::debug;
+
+use self::script::ScriptTicket;
+use self::ticket::PlaceSender;
+pub(crate) use self::ticket::{LineTicket, Place};
+use crate::node::{Node, hash_slot};
+use crate::runtime::{OnDrop, Runtime, fork, lock, timeout};
+
+/// Chooses the node for each ticket of a manager, and runs a task for it.
+pub(crate) struct Lines {
+    /// Sorted by name, so that all managers choose the same node, whatever the order of their lists.
+    nodes: Vec<LineNode>,
+    tickets: AtomicUsize,
+}
+
+struct LineNode {
+    id: NodeId,
+    node: Node,
+    /// After a failure, the node gets no new ticket before this instant.
+    avoid_until: Mutex<Instant>,
+}
+
+impl Lines {
+    pub(crate) fn new(nodes: &[Node]) -> Arc<Self> {
+        let new = |(id, node): (u8, &Node)| LineNode {
+            id: NodeId::new(id),
+            node: node.clone(),
+            avoid_until: Mutex::new(Instant::EPOCH),
+        };
+        let mut nodes: Vec<_> = (0..=u8::MAX).zip(nodes).map(new).collect();
+        nodes.sort_by(|one, other| one.node.name().cmp(other.node.name()));
+        Arc::new(Self { nodes, tickets: AtomicUsize::new(0) })
+    }
+
+    /// Joins the line for a key. If its node fails, the ticket moves to the end of the line at the next node.
+    /// `operation_timeout` is that of the leases on the same connections.
+    pub(crate) fn join<R: Runtime>(
+        self: &Arc<Self>,
+        runtime: &R,
+        key: &Arc<str>,
+        operation_timeout: Duration,
+    ) -> LineTicket {
+        let (mut places, ticket) = ticket::channel();
+        let (lines, others) = (Arc::clone(self), self.tickets.fetch_add(1, Ordering::AcqRel));
+        let counted = OnDrop::new(move || _ = lines.tickets.fetch_sub(1, Ordering::AcqRel));
+        if others >= MAX_TICKETS {
+            return ticket;
+        }
+        let (lines, clock, key) = (Arc::clone(self), runtime.clone(), Arc::clone(key));
+        let task = async move {
+            let _counted = counted;
+            let (last, first) =
+                lines.nodes.split_at(usize::from(hash_slot(key.as_bytes())) % lines.nodes.len().max(1));
+            for node in first.iter().chain(last) {
+                if places.is_dropped() || clock.now() < *lock(&node.avoid_until) {
+                    continue;
+                }
+                places.node = node.id;
+                if let Err(cause) = node.keep_ticket(&clock, &key, operation_timeout, &mut places).await {
+                    debug!(node = %node.node.name(), %cause, "waiting line unavailable");
+                    *lock(&node.avoid_until) = clock.now().saturating_add(pause_after(&cause));
+                }
+            }
+        };
+        // Without a runtime the task is dropped, which ends the ticket.
+        let _ = fork::spawn(runtime, task);
+        ticket
+    }
+
+    /// Resolves when the manager has left all lines.
+    pub(crate) async fn left(&self, runtime: &impl Runtime) {
+        timeout::poll_until(runtime, || self.tickets.load(Ordering::Acquire) == 0).await;
+    }
+}
+
+impl LineNode {
+    /// Keeps a ticket until it is dropped. Returns at once if the node has no lines.
+    async fn keep_ticket<R: Runtime>(
+        &self,
+        runtime: &R,
+        key: &Arc<str>,
+        operation_timeout: Duration,
+        places: &mut PlaceSender,
+    ) -> Result<(), Cause> {
+        if let Some(mut line) = self.node.join_line(key) {
+            while let Some(is_first) = places.unless_dropped(line.next()).await {
+                places.send(is_first.ok_or_else(|| Cause::new(CauseKind::Disconnected))?);
+            }
+        } else if self.node.is_redis() && self.node.watch(key).is_some() {
+            ScriptTicket::new(runtime, &self.node, key, operation_timeout).run(places).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns how long a node gets no ticket after a failure.
+fn pause_after(cause: &Cause) -> Duration {
+    let is_refused = matches!(cause.code(), Some("ERR" | "NOPERM"));
+    Duration::from_secs(if is_refused { 10 } else { 1 })
+}
+
+/// The most lines in which a manager waits at a time. Each costs a command a second.
+const MAX_TICKETS: usize = 1_024;

@@ -1,0 +1,149 @@
+//! Keeps a ticket in the line at a Redis server.
+//!
+//! | key | value |
+//! | --- | --- |
+//! | the line | the numbers of the first and of the last ticket |
+//! | the line and `:7` | exists while the owner of ticket 7 renews it |
+//! | the line and `:7:first` | is set when ticket 7 becomes the first, which wakes its owner |
+//!
+//! All are strings, so the line needs no command that a lease does not need. Each call of the script passes over the
+//! tickets at the front that have expired.
+
+use std::future::{pending, poll_fn};
+use std::sync::Arc;
+use std::task::{Poll, ready};
+use std::time::Duration;
+
+use redlock_core::{Cause, CauseKind, Reply};
+
+use super::ticket::PlaceSender;
+use crate::node::Node;
+use crate::runtime::{Runtime, timeout};
+use crate::transport::{Description, KeyState, KeyWatch, Request, SendOptions};
+
+/// A ticket at one server.
+pub(super) struct ScriptTicket<'a, R> {
+    runtime: &'a R,
+    node: &'a Node,
+    line: String,
+    /// How long a reply may take before the connection counts as stalled.
+    patience: Duration,
+    /// 0 before the first reply.
+    number: i64,
+}
+
+impl<'a, R: Runtime> ScriptTicket<'a, R> {
+    pub(super) fn new(runtime: &'a R, node: &'a Node, resource: &str, patience: Duration) -> Self {
+        Self { runtime, node, line: line_key(resource), patience, number: 0 }
+    }
+
+    /// Joins the line, reports each place until the receiver is dropped, and leaves. After an error the ticket is left
+    /// to expire.
+    pub(super) async fn run(mut self, places: &mut PlaceSender) -> Result<(), Cause> {
+        let (mut watch, mut known) = (None, None);
+        loop {
+            let sent = self.runtime.now();
+            // Not cancelled, because leaving needs the number.
+            let [number, first, left] = self.call("stay").await?;
+            if number == first {
+                watch = None;
+            } else if number != self.number || watch.is_none() {
+                let key = Arc::from(format!("{}:{number}:first", self.line));
+                watch = Some(self.node.watch(&key));
+            }
+            self.number = number;
+            if known.replace((number, first)) != Some((number, first)) {
+                places.send(number == first);
+            }
+            // If the owner of the first ticket is dead, the next call must come right after its expiry.
+            let expires_in = Duration::from_millis(left.unsigned_abs().saturating_add(10));
+            let next = sent.saturating_add(RENEWAL).min(self.runtime.now().saturating_add(expires_in));
+            loop {
+                let woken = timeout::timeout_at(self.runtime, next, becomes_first(&mut watch));
+                match places.unless_dropped(woken).await {
+                    Some(None) => break,
+                    Some(Some(true)) => {
+                        (watch, known) = (None, Some((number, number)));
+                        places.send(true);
+                    }
+                    // A waiter that cannot be woken would delay all that are behind it.
+                    Some(Some(false)) => {
+                        return self.call("leave").await.and(Err(Cause::new(CauseKind::Disconnected)));
+                    }
+                    None => return self.call("leave").await.map(drop),
+                }
+            }
+        }
+    }
+
+    /// Returns the number of this ticket, that of the first one, and the milliseconds until that one expires.
+    async fn call(&self, action: &str) -> Result<[i64; 3], Cause> {
+        let deadline = self.runtime.now().saturating_add(REPLY_TIMEOUT);
+        let (ttl, number) = (TTL.as_millis().to_string(), self.number.to_string());
+        let arguments = [&*ttl, &number, action].map(str::as_bytes);
+        let options = SendOptions { patience: self.patience, ..SendOptions::default() };
+        let request = Request::script(&SCRIPT, &[&self.line], &arguments, deadline, options);
+        let reply = timeout::timeout_at(self.runtime, deadline, self.node.send_and_wait(&request)).await;
+        match reply.ok_or_else(|| Cause::new(CauseKind::Timeout))?.map_err(|fault| fault.cause().clone())? {
+            Reply::Array(numbers) => match numbers[..] {
+                [Reply::Int(number), Reply::Int(first), Reply::Int(left)] => Ok([number, first, left]),
+                _ => Err(Cause::new(CauseKind::UnexpectedReply)),
+            },
+            Reply::Error(error) => Err(error.into_script_fault().cause().clone()),
+            _ => Err(Cause::new(CauseKind::UnexpectedReply)),
+        }
+    }
+}
+
+/// Resolves to true when the watched key is set, and to false if the node reports nothing more.
+async fn becomes_first(watch: &mut Option<Option<Box<dyn KeyWatch>>>) -> bool {
+    // The ticket is the first already.
+    let Some(watch) = watch else { return pending().await };
+    let Some(watch) = watch else { return false };
+    poll_fn(|cx| {
+        loop {
+            match ready!(watch.poll_state(cx)) {
+                KeyState::Free => {}
+                // Reading it would cost a round trip. If the change was another one, the next renewal shows that.
+                state => return Poll::Ready(state != KeyState::Ended),
+            }
+        }
+    })
+    .await
+}
+
+/// Returns the name of the line. It begins with the resource, so the same access rules cover it. On a Cluster its tag
+/// puts all keys of the line into one slot, which is that of the resource unless that has unusual braces.
+fn line_key(resource: &str) -> String {
+    let tag = if resource.contains(['{', '}']) { "line" } else { resource };
+    format!("{resource}:redlock-line:{{{tag}}}")
+}
+
+static SCRIPT: Description = Description::new(include_str!("ticket.lua"));
+
+/// How long a dead waiter can delay the others.
+const TTL: Duration = Duration::from_millis(1_600);
+
+/// Less than a second, after which a connection counts as idle and is tested.
+const RENEWAL: Duration = Duration::from_millis(900);
+
+/// With [`RENEWAL`], how long a silent node can delay the waiters.
+const REPLY_TIMEOUT: Duration = Duration::from_millis(700);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hash_slot(key: &str) -> u16 {
+        crate::node::hash_slot(key.as_bytes())
+    }
+
+    #[test]
+    fn keys_of_a_line_have_one_slot() {
+        for (resource, is_usual) in [("a", true), ("{user}:7", true), ("a{b", false), ("a}b", false)] {
+            let line = line_key(resource);
+            assert_eq!(hash_slot(&line), hash_slot(&format!("{line}:7:first")), "{line}");
+            assert_eq!(hash_slot(&line) == hash_slot(resource), is_usual, "{line}");
+        }
+    }
+}

@@ -1,0 +1,36 @@
+local line, ttl, number, stays = KEYS[1], tonumber(ARGV[1]), tonumber(ARGV[2]), ARGV[3] == 'stay'
+local function ticket(n) return line .. string.format(':%d', n) end
+local first, last = string.match(redis.call('GET', line) or '1 0', '^(%d+) (%d+)$')
+if not first then return redis.error_reply('WRONGTYPE this key is not a waiting line') end
+first, last = tonumber(first), tonumber(last)
+
+if stays then
+  if number < first or number > last then
+    last = last + 1
+    number = last
+  end
+  redis.call('SET', ticket(number), 1, 'PX', ARGV[1])
+else
+  -- The server tracks a key that was read until it is written.
+  if number ~= first then redis.call('SET', ticket(number) .. ':first', 1, 'PX', ARGV[1]) end
+  redis.call('DEL', ticket(number), ticket(number) .. ':first')
+end
+
+local before, left = first, ttl
+while first <= last and not (stays and first == number) do
+  left = first == number and -2 or redis.pcall('PTTL', ticket(first))
+  -- The user may have no right to PTTL.
+  if type(left) ~= 'number' then left = redis.call('GET', ticket(first)) and ttl or -2 end
+  if left >= 0 then break end
+  first, left = first + 1, ttl
+  -- A longer search would block the server. Waiters that are passed over get new numbers.
+  if first - before >= 4096 then first = stays and number or last + 1 end
+end
+
+if first > last then
+  redis.call('DEL', line)
+else
+  redis.call('SET', line, string.format('%d %d', first, last), 'PX', ARGV[1])
+  if first ~= before then redis.call('SET', ticket(first) .. ':first', 1, 'PX', ARGV[1]) end
+end
+return {number, first, left}

@@ -1,0 +1,75 @@
+//! Passes the place in a line from the task that keeps it to the caller that waits.
+
+use std::pin::{Pin, pin};
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll};
+
+use futures_channel::oneshot;
+use futures_util::future::{Either, select};
+use futures_util::task::AtomicWaker;
+use futures_util::{FutureExt as _, Stream};
+use redlock_core::NodeId;
+
+use crate::runtime::lock;
+
+/// Where a manager waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Place {
+    /// The node that keeps the line.
+    pub(crate) node: NodeId,
+    pub(crate) is_first: bool,
+}
+
+/// Returns the place of a manager when it has joined a line, and again when the line has moved. It ends if no node keeps
+/// the line. Dropping it leaves the line.
+pub(crate) struct LineTicket {
+    latest: Arc<Latest>,
+    ended: oneshot::Receiver<()>,
+}
+
+/// The other end of a [`LineTicket`].
+pub(super) struct PlaceSender {
+    pub(super) node: NodeId,
+    latest: Arc<Latest>,
+    alive: oneshot::Sender<()>,
+}
+
+#[derive(Default)]
+struct Latest {
+    place: Mutex<Option<Place>>,
+    waker: AtomicWaker,
+}
+
+pub(super) fn channel() -> (PlaceSender, LineTicket) {
+    let (latest, (alive, ended)) = (Arc::<Latest>::default(), oneshot::channel());
+    (PlaceSender { node: NodeId::new(0), latest: Arc::clone(&latest), alive }, LineTicket { latest, ended })
+}
+
+impl PlaceSender {
+    pub(super) fn send(&self, is_first: bool) {
+        *lock(&self.latest.place) = Some(Place { node: self.node, is_first });
+        self.latest.waker.wake();
+    }
+
+    pub(super) fn is_dropped(&self) -> bool {
+        self.alive.is_canceled()
+    }
+
+    /// Returns the output of a future, or `None` if the ticket is dropped before.
+    pub(super) async fn unless_dropped<T>(&mut self, future: impl Future<Output = T>) -> Option<T> {
+        match select(self.alive.cancellation(), pin!(future)).await {
+            Either::Left(_) => None,
+            Either::Right((output, _)) => Some(output),
+        }
+    }
+}
+
+impl Stream for LineTicket {
+    type Item = Place;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Place>> {
+        self.latest.waker.register(cx.waker());
+        let place = lock(&self.latest.place).take();
+        place.map_or_else(|| self.ended.poll_unpin(cx).map(|_| None), |place| Poll::Ready(Some(place)))
+    }
+}
