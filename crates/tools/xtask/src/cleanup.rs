@@ -37,9 +37,14 @@ pub(crate) fn remove_on_exit(folder: &Path) -> io::Result<()> {
 
 /// Creates a temporary folder that is removed when this program ends.
 pub(crate) fn temporary_folder() -> Result<PathBuf, String> {
+    temporary_folder_in(&env::temp_dir())
+}
+
+/// Does the same in another place than the system's.
+pub(crate) fn temporary_folder_in(parent: &Path) -> Result<PathBuf, String> {
     static COUNT: AtomicU32 = AtomicU32::new(0);
     let count = COUNT.fetch_add(1, Ordering::Relaxed);
-    let folder = env::temp_dir().join(format!("redlock-xtask-{}-{count}", process::id()));
+    let folder = parent.join(format!("redlock-xtask-{}-{count}", process::id()));
     let created = remove_on_exit(&folder).and_then(|()| fs::create_dir_all(&folder));
     created.map(|()| folder).map_err(|error| format!("no temporary folder: {error}"))
 }

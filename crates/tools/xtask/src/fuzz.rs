@@ -50,7 +50,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     if !has_compiler() {
         return Err(format!("{NO_COMPILER}; install g++ or clang, or name one in CXX"));
     }
-    build(&targets)?;
+    execute(&mut build(&targets)?)?;
     targets.iter().try_for_each(|target| fuzz(target, options.seconds))
 }
 
@@ -61,9 +61,14 @@ pub(crate) fn smoke() -> Result<Smoke, String> {
         return Ok(Smoke::NotRun(NO_COMPILER));
     }
     let targets = targets()?;
-    build(&targets)?;
+    execute(&mut build(&targets)?)?;
     targets.iter().try_for_each(|target| fuzz(target, SMOKE_SECONDS))?;
     Ok(Smoke::Ran(format!("{} for {SMOKE_SECONDS} s each", targets.join(", "))))
+}
+
+/// Returns the command with which [`smoke`] builds, so that it can run earlier. `None` without a compiler.
+pub(crate) fn smoke_build() -> Result<Option<Command>, String> {
+    has_compiler().then(|| build(&targets()?)).transpose()
 }
 
 /// The result of [`smoke`].
@@ -89,12 +94,13 @@ fn targets() -> Result<Vec<String>, String> {
     Ok(names)
 }
 
-fn build(targets: &[String]) -> Result<(), String> {
+fn build(targets: &[String]) -> Result<Command, String> {
     let mut command = cargo(&["build", "--locked", "--package", "redlock-fuzz"]);
     command.args(PROFILE.iter().flat_map(|setting| ["--config", setting]));
     // With a target triple, cargo does not pass the flags to build scripts and macros.
     command.args(["--features", "libfuzzer", "--target", &host()?]).env("RUSTFLAGS", COVERAGE);
-    execute(command.args(targets.iter().flat_map(|target| ["--bin", target])))
+    command.args(targets.iter().flat_map(|target| ["--bin", target]));
+    Ok(command)
 }
 
 /// Runs a target that is built. It starts with the committed corpus and the inputs that earlier runs found.

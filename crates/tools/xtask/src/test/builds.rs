@@ -53,7 +53,7 @@ impl Build {
         // With the examples, dependencies have the same features as for the lints, and are not built again.
         command.args(["--lib", "--bins", "--examples"]).args(self.0);
         command.env("RUSTDOCFLAGS", "-D warnings");
-        Job::build(command)
+        Job::build(&command)
     }
 
     /// Builds and returns the tests. If `targets` is empty, builds the examples too.
@@ -71,7 +71,8 @@ impl Build {
         let mut command = cargo(&["test", "--locked", "--doc"]);
         command.args(self.0);
         environment.set_variables(&mut command);
-        Job::build(command)
+        // Examples run in real time, so they must not have the low priority of a build.
+        Job { name: show(&command), command, kind: Kind::Tests }
     }
 }
 

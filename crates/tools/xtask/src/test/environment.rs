@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-use std::{fs, io, thread};
+use std::{env, fs, io, thread};
 
+use crate::cargo::output;
 use crate::cleanup;
 
 /// The environment of tests that run on the same servers. Records which of them could not run.
@@ -17,7 +18,12 @@ pub(super) struct TestEnvironment {
 impl TestEnvironment {
     /// Tests start `program`. Without one, they find one themselves.
     pub(super) fn new(program: Option<PathBuf>, long: bool) -> Result<Self, String> {
-        Ok(Self { folder: cleanup::temporary_folder()?, program, long })
+        let parent = if env::var_os("TMPDIR").is_none() && is_memory_usable() {
+            MEMORY.into()
+        } else {
+            env::temp_dir()
+        };
+        Ok(Self { folder: cleanup::temporary_folder_in(&parent)?, program, long })
     }
 
     /// Sets the variables that tell tests which servers to start, and where.
@@ -58,6 +64,17 @@ impl TestEnvironment {
     fn not_run_file(&self) -> PathBuf {
         self.folder().join("not-run")
     }
+}
+
+/// A folder in memory, on Linux. On a disk to which a build writes, the `fsync` of a server can take seconds.
+const MEMORY: &str = "/dev/shm";
+
+/// Returns whether that folder may have programs, and has room for the logs of etcd. In a container it often has not.
+fn is_memory_usable() -> bool {
+    let mounts =
+        output(Command::new("findmnt").args(["-nb", "-o", "AVAIL,OPTIONS", MEMORY])).unwrap_or_default();
+    let room = mounts.lines().last().and_then(|mount| mount.split_whitespace().next()?.parse::<u64>().ok());
+    room > Some(4 << 30) && !mounts.contains("noexec")
 }
 
 /// Returns the lines of `names`, sorted and without duplicates. A test that asked for several servers has several

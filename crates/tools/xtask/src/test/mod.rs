@@ -90,13 +90,17 @@ fn lint_alone() -> Result<Vec<Job>, String> {
         let mut command = cargo(&["clippy", "--locked", "-p", package]);
         // The output is not a terminal, and cargo would print each package that it builds.
         command.args(["--quiet", "--", "-D", "warnings"]);
-        Job::build(command)
+        Job::build(&command)
     };
     Ok(Workspace::read()?.published_libraries().into_iter().map(lint).collect())
 }
 
 /// The test programs that take longest. They start first, so that none of them runs alone at the end.
 const LONGEST: [&str; 2] = ["real_servers", "black_box"];
+
+/// The folders whose tests only compute: they have no server and no real clock.
+const COMPUTING: [&str; 5] =
+    ["crates/redlock-core/", "crates/tools/redlock-sim/", "fuzz/", "tests/model/", "tests/simulation/"];
 
 /// The result of the tests.
 struct Tested {
@@ -106,7 +110,8 @@ struct Tested {
 }
 
 /// Builds all tests and examples, and runs the tests. Those that depend on the server also run on Valkey. Most tests
-/// wait for servers and timers, so the remaining lints and the documentation are built beside them.
+/// wait for servers and timers, so the fuzz targets, the remaining lints and the documentation are built beside
+/// them.
 fn run_tests(steps: &mut Steps, servers: &Servers, valkey: &Valkey, long: bool) -> Result<Tested, String> {
     let programs = steps.run("tests and examples built", || {
         let programs: Result<Vec<_>, _> = BUILDS.into_iter().map(|build| build.test_programs(&[])).collect();
@@ -122,6 +127,9 @@ fn run_tests(steps: &mut Steps, servers: &Servers, valkey: &Valkey, long: bool) 
         jobs.sort_by_key(|job| !LONGEST.iter().any(|name| job.name.contains(name)));
         quiet::set_apart(&mut jobs)?;
         quiet::check_names(&jobs)?;
+        let only_computes = |job: &&mut Job| COMPUTING.iter().any(|folder| job.name.starts_with(folder));
+        jobs.iter_mut().filter(only_computes).for_each(Job::set_computation);
+        jobs.extend(fuzz::smoke_build()?.as_ref().map(Job::build));
         jobs.extend(lint_alone()?);
         jobs.extend(BUILDS.into_iter().map(Build::document));
         jobs.extend(BUILDS.into_iter().map(|build| build.doc_tests(&environment)));

@@ -1,8 +1,8 @@
-//! The tests that need a quiet machine. They run first, one at a time, with nothing beside them.
+//! The tests that need a quiet machine. They run first, one at a time, beside only jobs with a low priority.
 
 use std::process::Command;
 
-use super::side_by_side::{Job, Kind};
+use super::side_by_side::{Job, Kind, in_environment_of};
 use crate::cargo::output;
 
 /// Parts of their names. Each adds its whole time to a run, and a test of the suite does so for each adapter.
@@ -15,6 +15,17 @@ const QUIET: &[&str] = &[
     "managers_get_similar_shares",
     // A sentinel must reply to the only attempt within 500 ms.
     "credentials_of_sentinels_and_primary_may_differ",
+    // A second signal counts as a repetition within 500 ms.
+    "does_not_interrupt_the_clean_up",
+    // A wait of a second or less must include replies, or a report of its progress.
+    "wait_for_a_held_resource_at_a_distance_ends_as_taken",
+    "all_resources_are_locked_while_the_command_runs",
+    "the_progress_line_is_erased_before_the_command_starts",
+    // Claims and delays of 300 ms or less. These tests are also released ones, which are never edited.
+    "known_id_keeps_its_payload",
+    "delayed_item_comes_when_it_is_due",
+    "item_that_kills_its_workers_is_set_aside",
+    "replaced_worker_can_change_nothing",
     // A queue must have left the old primary after 2 s.
     "busy_queue_loses_no_add_from_two_seconds_after_a_planned_failover",
     // It counts late replies, and its 128 callers would slow down other tests.
@@ -46,12 +57,7 @@ pub(super) fn check_names(jobs: &[Job]) -> Result<(), String> {
 }
 
 fn without_arguments(command: &Command) -> Command {
-    let mut copy = Command::new(command.get_program());
-    copy.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
-    if let Some(folder) = command.get_current_dir() {
-        copy.current_dir(folder);
-    }
-    copy
+    in_environment_of(command, command.get_program())
 }
 
 #[cfg(test)]

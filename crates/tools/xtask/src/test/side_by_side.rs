@@ -1,7 +1,8 @@
 //! Runs several test programs at a time, because most of them wait for servers and timers and use little processor
-//! time. Builds that the tests do not need run beside them.
+//! time. Builds that the tests do not need, and tests that only compute, get the time that is left.
 
 use std::collections::VecDeque;
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::num::NonZero;
 use std::path::{Path, PathBuf};
@@ -26,19 +27,42 @@ pub(super) struct Job {
 /// What may run at the same time as a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
-    /// Nothing. These jobs run first.
+    /// Only jobs with a low priority. These jobs run first.
     Alone,
-    /// Tests, but no other build, because cargo locks its folder.
+    /// No other build, because cargo locks its folder. It has a low priority.
     Build,
-    /// Other tests, and a build.
+    /// No other tests that only compute. It has a low priority.
+    Computation,
+    /// Other tests, and jobs with a low priority.
     Tests,
 }
 
 impl Job {
     /// A job for cargo.
-    pub(super) fn build(command: Command) -> Self {
-        Self { name: show(&command), command, kind: Kind::Build }
+    pub(super) fn build(command: &Command) -> Self {
+        Self { name: show(command), command: with_low_priority(command), kind: Kind::Build }
     }
+
+    /// Marks tests that keep a processor busy, and do not depend on real time.
+    pub(super) fn set_computation(&mut self) {
+        (self.command, self.kind) = (with_low_priority(&self.command), Kind::Computation);
+    }
+}
+
+fn with_low_priority(command: &Command) -> Command {
+    let mut nice = in_environment_of(command, "nice".as_ref());
+    nice.args(["-n", "19"]).arg(command.get_program()).args(command.get_args());
+    nice
+}
+
+/// Returns a command without arguments that has the variables and the folder of another.
+pub(super) fn in_environment_of(other: &Command, program: &OsStr) -> Command {
+    let mut command = Command::new(program);
+    command.envs(other.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    if let Some(folder) = other.get_current_dir() {
+        command.current_dir(folder);
+    }
+    command
 }
 
 /// Runs each job once, and prints its output when it ends. After a failure the other jobs still run, but a job that hangs
@@ -62,6 +86,9 @@ fn run_at_once(mut jobs: Vec<Job>, at_once: usize, limit: Duration, folder: &Pat
         let mut still_running = Vec::new();
         for mut program in running {
             let (status, taken) = (program.ended()?, program.started.elapsed());
+            // With a low priority, a job may hardly advance until the tests have ended.
+            let is_low = matches!(program.kind, Kind::Build | Kind::Computation);
+            let limit = if is_low { limit.saturating_mul(2) } else { limit };
             if status.is_none() && taken < limit {
                 still_running.push(program);
                 continue;
@@ -91,10 +118,9 @@ fn run_at_once(mut jobs: Vec<Job>, at_once: usize, limit: Duration, folder: &Pat
 fn next(waiting: &mut VecDeque<Job>, running: &[Running], at_once: usize) -> Option<Job> {
     let count = |kind| running.iter().filter(|job| job.kind == kind).count();
     let place = waiting.iter().position(|job| match job.kind {
-        Kind::Alone => running.is_empty(),
-        _ if count(Kind::Alone) > 0 => false,
-        Kind::Build => count(Kind::Build) == 0,
-        Kind::Tests => count(Kind::Tests) < at_once,
+        Kind::Alone => count(Kind::Alone) + count(Kind::Tests) == 0,
+        Kind::Build | Kind::Computation => count(job.kind) == 0,
+        Kind::Tests => count(Kind::Alone) == 0 && count(Kind::Tests) < at_once,
     })?;
     waiting.remove(place)
 }
@@ -220,16 +246,25 @@ mod tests {
     }
 
     #[test]
-    fn nothing_runs_beside_a_job_that_must_be_alone() {
+    fn no_tests_run_beside_a_job_that_must_be_alone() {
         let log = temporary_folder().unwrap().join("log");
         let job = |kind| {
             let script = format!("exec >>{}; echo {kind:?}; sleep 0.05; echo ends", log.display());
             Job { kind, ..shell("", &script) }
         };
-        let jobs = [Kind::Tests, Kind::Alone, Kind::Build, Kind::Alone].map(job);
+        let jobs = [Kind::Tests, Kind::Alone, Kind::Tests, Kind::Alone].map(job);
         run_two_at_a_time("alone", jobs.into()).unwrap();
         let log = fs::read_to_string(log).unwrap();
         assert!(log.starts_with("Alone\nends\nAlone\nends\n") && log.lines().count() == 8, "{log}");
+    }
+
+    #[test]
+    fn builds_and_computations_have_a_low_priority() {
+        let mut job = shell("low", "[ $(nice) -gt 0 ] && [ $KEPT$PWD = yes/ ]");
+        job.command.env("KEPT", "yes").current_dir("/");
+        let build = Job::build(&job.command);
+        job.set_computation();
+        assert_eq!(run_two_at_a_time("low", vec![build, job]), Ok(Count::default()));
     }
 
     #[test]
