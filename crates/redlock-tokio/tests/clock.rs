@@ -107,7 +107,7 @@ async fn single_node_with_its_clock_ahead_allows_two_holders_with_ordered_tokens
 fn clock_set_back_keeps_the_key_of_a_dead_holder() {
     for (count, clocks) in [(1, 1), (5, 2)] {
         let Some((nodes, [ours, theirs])) = servers_and_clients(count, clocks) else { return };
-        let ttl = Duration::from_secs(1);
+        let ttl = Duration::from_secs(3);
         let dying = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         dying.block_on(async {
             let lease = ours.lock("dead").ttl(ttl).acquire().await.unwrap();
@@ -125,7 +125,7 @@ fn clock_set_back_keeps_the_key_of_a_dead_holder() {
             wait_for("the keys last an hour longer", kept).await;
             let lock = theirs.lock("dead").ttl(ttl);
             assert!(is_taken(lock.acquire().await));
-            let patience = if count == 1 { ttl + Duration::from_secs(1) } else { HANG_LIMIT };
+            let patience = if count == 1 { ttl } else { HANG_LIMIT };
             let waited = lock.acquire_within(patience).await;
             let took = watch.elapsed();
             assert!(kept());

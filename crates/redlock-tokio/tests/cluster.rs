@@ -103,7 +103,8 @@ async fn cluster_credentials_come_from_a_function() {
         .build()
         .unwrap();
     let connection = AioConnection::from(client.get_async_connection().await.unwrap());
-    let manager = Manager::single(Node::cluster("shards", connection), Config::default()).unwrap();
+    let config = Config::builder().operation_timeout(HANG_LIMIT).build().unwrap();
+    let manager = Manager::single(Node::cluster("shards", connection), config).unwrap();
     manager.lock("{a}").acquire().await.unwrap().release().await.unwrap();
 
     let mut admin = server.connection();

@@ -11,9 +11,15 @@ use redlock_driver::{Command, Fault, Reply, Transport};
 use redlock_tests::harness::{HANG_LIMIT, Stopwatch, own_servers, shared_primaries, unique};
 use redlock_tokio::{AioConnection, Config, ConfigError, Error, Manager, MemoryServer, Node, Renewal, Tokio};
 
+fn config() -> Config {
+    Config::builder().operation_timeout(HANG_LIMIT).build().expect("valid settings")
+}
+
 async fn multiplexed(url: &str) -> MultiplexedConnection {
     let client = redis::Client::open(url).expect("a client");
-    client.get_multiplexed_async_connection().await.expect("a connection")
+    let settings =
+        redis::AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
+    client.get_multiplexed_async_connection_with_config(&settings).await.expect("a connection")
 }
 
 #[tokio::test]
@@ -24,7 +30,7 @@ async fn connections_of_the_redis_crate_work_as_nodes() {
         connections
             .push(Node::connection(node.address(), AioConnection::from(multiplexed(&node.url()).await)));
     }
-    let manager = Manager::redlock(connections, Config::default()).unwrap();
+    let manager = Manager::redlock(connections, config()).unwrap();
     let key = unique("own");
     let lease = manager.lock(key.as_str()).auto_renew(Renewal::ThirdOfTtl).acquire().await.unwrap();
     lease.extend(Duration::from_secs(60)).await.unwrap();
@@ -39,7 +45,10 @@ async fn connections_of_the_redis_crate_work_as_nodes() {
 async fn operation_timeout_holds_on_a_connection_manager() {
     let Some(servers) = own_servers(1) else { return };
     let client = redis::Client::open(servers[0].url()).unwrap();
-    let connection: AioConnection<ConnectionManager> = client.get_connection_manager().await.unwrap().into();
+    let settings =
+        redis::aio::ConnectionManagerConfig::new().set_connection_timeout(None).set_response_timeout(None);
+    let connection: AioConnection<ConnectionManager> =
+        client.get_connection_manager_with_config(settings).await.unwrap().into();
     let config = Config::builder().attempts(1).operation_timeout(HANG_LIMIT).build().unwrap();
     let manager = Manager::single(Node::connection("managed", connection), config).unwrap();
     let lock = manager.lock("managed").fencing("managed-fence");
@@ -62,7 +71,7 @@ async fn lock_and_fencing_key_must_share_a_cluster_slot() {
     let nodes = shared_primaries(1);
     let connection = multiplexed(&nodes[0].url()).await;
     let cluster = Node::cluster("shards", AioConnection::from(connection));
-    let manager = Manager::single(cluster, Config::default()).unwrap();
+    let manager = Manager::single(cluster, config()).unwrap();
     let (plain, fence) = (unique("orders"), unique("fence"));
     let refused = manager.lock(plain.as_str()).fencing(fence.as_str()).acquire().await.unwrap_err();
     assert!(matches!(refused, Error::Config(ConfigError::CrossSlot { .. })), "{refused}");

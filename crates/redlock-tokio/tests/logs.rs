@@ -5,7 +5,7 @@
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
-use redlock_tests::harness::FakeServer;
+use redlock_tests::harness::{FakeServer, HANG_LIMIT};
 use redlock_tokio::{Config, Manager, MemoryServer, Tokio};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
@@ -54,7 +54,8 @@ async fn control_characters_are_escaped_in_logs() {
     let log = Log::default();
     subscriber::set_global_default(log.clone()).unwrap();
 
-    let manager = Manager::single(MemoryServer::new(Tokio::default()), Config::default()).unwrap();
+    let config = Config::builder().operation_timeout(HANG_LIMIT).build().unwrap();
+    let manager = Manager::single(MemoryServer::new(Tokio::default()), config.clone()).unwrap();
     let lease = manager.lock(CONTROL).acquire().await.unwrap();
     assert_eq!(lease.resource(), CONTROL, "the name itself is not changed");
     let taken = manager.lock(CONTROL).try_acquire().await.unwrap_err();
@@ -62,7 +63,7 @@ async fn control_characters_are_escaped_in_logs() {
     lease.release().await.unwrap();
 
     let server = FakeServer::with_error("ERR no\u{1b}[2J\u{9b}2J");
-    let manager = Manager::single(server.url(), Config::default()).unwrap();
+    let manager = Manager::single(server.url(), config).unwrap();
     let refused = manager.lock(CONTROL).try_acquire().await.unwrap_err().to_string();
     assert!(refused.contains(r"ERR no\x1b[2J\u{9b}2J"), "{refused}");
     manager.close().await;

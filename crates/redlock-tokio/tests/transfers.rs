@@ -82,12 +82,16 @@ async fn process_with_four_tasks() {
     let [urls, prefix, count] =
         [URLS, PREFIX, COUNT].map(|name| env::var(name).expect("run by the other tests"));
     let urls: Vec<_> = urls.split(' ').collect();
+    let config = Config::builder().operation_timeout(HANG_LIMIT).build().unwrap();
     let manager = match urls[..] {
-        [url] => Manager::single(url, Config::default()),
-        _ => Manager::redlock(urls.iter().copied(), Config::default()),
+        [url] => Manager::single(url, config),
+        _ => Manager::redlock(urls.iter().copied(), config),
     };
     let (manager, count) = (manager.unwrap(), count.parse().unwrap());
-    let bank = redis::Client::open(urls[0]).unwrap().get_multiplexed_async_connection().await.unwrap();
+    let settings =
+        redis::AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
+    let client = redis::Client::open(urls[0]).unwrap();
+    let bank = client.get_multiplexed_async_connection_with_config(&settings).await.unwrap();
     let mut tasks = JoinSet::new();
     for _ in 0..TASKS {
         tasks.spawn(transfer(manager.clone(), bank.clone(), prefix.clone(), count));

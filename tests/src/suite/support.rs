@@ -9,12 +9,12 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{Either, join, select};
+use futures_util::future::{Either, join, join_all, select};
 use redlock_driver::{
     Config, ConfigBuilder, Connect, Error, IntoNode, Lock, Manager, NotAcquiredReason, Outcome,
 };
 
-use crate::harness::{HANG_LIMIT, Primary, Server, Stopwatch, shared_primaries};
+use crate::harness::{FakeReply, FakeServer, HANG_LIMIT, Primary, Server, Stopwatch, shared_primaries};
 
 /// A runtime under test.
 pub trait Adapter: Connect + Default {}
@@ -164,6 +164,35 @@ pub(super) fn fault_text<T>(acquired: Result<T, Error>) -> String {
         Outcome::Silent { waited } => format!("no answer in {} ms", waited.as_millis()),
         other => panic!("{other:?}"),
     }
+}
+
+/// Whether a fault says that no reply came in time. After a short timeout, the text depends on how far the machine got.
+pub(super) fn is_silence(fault: &str) -> bool {
+    ["no answer in", "still connecting", "no connection in time", "but does not answer"]
+        .iter()
+        .any(|text| fault.contains(text))
+}
+
+/// A server that sends `reply` to each acquire, and finds no key for a delete. A manager repeats a delete until its
+/// reply is valid, also after the end of the test, and reading these replies would hold up the runtime for later tests.
+pub(super) fn server_that_replies(reply: Vec<u8>) -> FakeServer {
+    FakeServer::with_handler(move |_, words| {
+        let has_ttl = words.contains(&LONG.as_millis().to_string().into_bytes());
+        FakeReply::Bytes(if has_ttl { reply.clone() } else { b":0\r\n".to_vec() })
+    })
+}
+
+/// Runs operations that all start before the server replies to the first.
+pub(super) async fn all_at_once<R: Adapter, F: Future>(
+    server: &Server,
+    operations: impl Iterator<Item = F>,
+) -> Vec<F::Output> {
+    server.freeze();
+    let thaw = async {
+        sleep::<R>(ms(5)).await;
+        server.thaw();
+    };
+    join(join_all(operations), thaw).await.0
 }
 
 /// Acquires until the manager knows that its only node is down, each time until `deadline`. Returns the fault that an

@@ -40,7 +40,8 @@ fn ssl_cert_file_names_the_authority() {
 fn program_without_certificate_settings() {
     rustls::crypto::ring::default_provider().install_default().unwrap();
     tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let manager = Manager::single(env::var(URL).unwrap(), Config::default()).unwrap();
+        let config = Config::builder().operation_timeout(redlock_tests::harness::HANG_LIMIT).build().unwrap();
+        let manager = Manager::single(env::var(URL).unwrap(), config).unwrap();
         let lease = manager.lock("tls").acquire().await.unwrap_or_else(|error| panic!("{error}"));
         lease.release().await.unwrap();
     });

@@ -107,7 +107,7 @@ async fn lease_ends_in_time_without_a_quorum() {
     assert!(lock.try_acquire().await.is_err());
     servers.restart(0);
     servers.restart(1);
-    let next = lock.acquire_within(HANG_LIMIT).await.unwrap();
+    let next = lock.configure(|_| patient()).acquire_within(HANG_LIMIT).await.unwrap();
     assert!(next.fencing_token() > token);
     next.release().await.unwrap();
 }

@@ -26,7 +26,7 @@ async fn full_database_refuses_leases_and_releases_them() {
 
 #[tokio::test]
 async fn token_of_authentication_is_renewed() {
-    let servers = EtcdCluster::builder().arg("--auth-token-ttl", "1").start(1);
+    let servers = EtcdCluster::builder().arg("--auth-token-ttl", "1").arg("--bcrypt-cost", "4").start(1);
     require_password(&servers);
     let manager = |user: Option<&str>| {
         let node = node(&servers);

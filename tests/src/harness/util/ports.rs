@@ -4,50 +4,72 @@
 //! from 49152 elsewhere). Otherwise a client could take the port of a server that is down for a moment. And a client
 //! that connects to such a port could get the same local port, and so be connected to itself, which TCP allows.
 
-use std::net::{Ipv4Addr, TcpListener};
-use std::process;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::ops::Range;
+use std::sync::Mutex;
+use std::{mem, process};
+
+use rustix::io::{FdFlags, fcntl_setfd};
+use rustix::net::{AddressFamily, SocketType, bind, socket, sockopt};
 
 /// An address of this machine (`127.0.0.1:port`) that refuses connections.
 ///
-/// No server or relay of this process gets its port.
+/// No server or relay of any test process gets its port.
 pub fn unused_address() -> String {
     format!("127.0.0.1:{}", free_port())
 }
 
-/// A free port. This process does not get it twice, but another process may take it first. Callers must then ask for
-/// another one.
+/// A free port. No test process gets it again while this one runs, but another program may take it first. Callers must
+/// then ask for another one.
 pub(crate) fn free_port() -> u16 {
-    listener().1
+    loop {
+        // It does not listen: a child that another thread starts now would keep it open, and it would accept clients.
+        let probe = socket(AddressFamily::INET, SocketType::STREAM, None).expect("a socket");
+        fcntl_setfd(&probe, FdFlags::CLOEXEC).expect("a flag of all sockets");
+        sockopt::set_socket_reuseaddr(&probe, true).expect("an option of all sockets");
+        let port = candidate();
+        if bind(&probe, &SocketAddr::from((Ipv4Addr::LOCALHOST, port))).is_ok() {
+            return port;
+        }
+    }
 }
 
 /// Listens on a free port.
 pub(crate) fn listener() -> (TcpListener, u16) {
-    for _ in 0..COUNT {
+    loop {
         let port = candidate();
         if let Ok(listener) = TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
             return (listener, port);
         }
     }
-    panic!("no free port among 127.0.0.1:{FIRST}..{}", u32::from(FIRST) + COUNT);
 }
 
-/// The next port to try. Each process starts at another place of the range, so that processes seldom try the same port.
+/// The next port to try.
 fn candidate() -> u16 {
-    let step = NEXT.fetch_add(1, Ordering::Relaxed);
-    // The factor spreads neighbouring process ids over the whole range.
-    let start = process::id().wrapping_mul(7919);
-    let offset = start.wrapping_add(step) % COUNT;
-    FIRST + u16::try_from(offset).expect("the range lies within the port numbers")
+    static RESERVED: Mutex<Range<u16>> = Mutex::new(0..0);
+    let mut reserved = RESERVED.lock().expect("ports are left");
+    if reserved.is_empty() {
+        *reserved = reserve();
+    }
+    reserved.next().expect("a block has ports")
 }
 
-static NEXT: AtomicU32 = AtomicU32::new(0);
+/// Reserves a block of ports until this process ends, by a UDP socket on the first of them. Otherwise a server of
+/// another test process could appear at an address that must refuse connections, such as that of a killed server.
+fn reserve() -> Range<u16> {
+    // Processes start at different blocks, so that the servers of one that has just ended have time to end too.
+    let blocks = (0..BLOCKS).cycle().skip(process::id() as usize % usize::from(BLOCKS)).take(BLOCKS.into());
+    let take = |port: &u16| UdpSocket::bind((Ipv4Addr::LOCALHOST, *port)).map(mem::forget).is_ok();
+    let first = blocks.map(|block| FIRST + block * BLOCK).find(take).expect("a free block of ports");
+    first..first + BLOCK
+}
 
 /// The first port of the range: above the well-known ports of databases and web servers.
 const FIRST: u16 = 20_000;
 
-/// The size of the range, which ends below 32768.
-const COUNT: u32 = 12_000;
+/// The size of a block, and their number. They end at 30000, because a shard of a cluster also uses its port + 10000.
+const BLOCK: u16 = 25;
+const BLOCKS: u16 = 400;
 
 /// How many ports a server may find taken by other processes before its start fails.
 pub(crate) const ATTEMPTS: usize = 20;
@@ -64,7 +86,7 @@ mod tests {
     fn ports_are_not_given_twice_and_lie_below_the_outgoing_ones() {
         let ports: BTreeSet<u16> = (0..100).map(|_| free_port()).collect();
         assert_eq!(ports.len(), 100);
-        assert!(ports.iter().all(|port| (20_000..32_000).contains(port)), "{ports:?}");
+        assert!(ports.iter().all(|port| (20_000..30_000).contains(port)), "{ports:?}");
     }
 
     #[test]

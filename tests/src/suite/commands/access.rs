@@ -9,7 +9,7 @@ use redis::ConnectionLike;
 use redlock_driver::{Error, Lock, Manager, Node};
 
 use crate::harness::{Capabilities, HANG_LIMIT, SentinelDeployment, Server, may_own_servers};
-use crate::suite::support::{Adapter, LONG, long_timeouts, ms, sleep, timed};
+use crate::suite::support::{Adapter, LONG, all_at_once, long_timeouts, ms, sleep, timed};
 
 /// The page that documents the rights. It is read at run time, because the package of this crate does not have it.
 static PAGE: LazyLock<String> = LazyLock::new(|| {
@@ -214,7 +214,7 @@ pub async fn joined_deletes_need_the_mget_right<R: Adapter>() {
             let locks: Vec<_> = (0..40).map(|number| manager.lock(format!("lock:{number}"))).collect();
             let leases = join_all(locks.iter().map(Lock::acquire)).await;
             let releases = leases.into_iter().map(|lease| lease.unwrap().release());
-            join_all(releases).await.into_iter().for_each(Result::unwrap);
+            all_at_once::<R, _>(&server, releases).await.into_iter().for_each(Result::unwrap);
             let left: usize = redis::cmd("DBSIZE").query(&mut server.connection()).unwrap();
             assert_eq!(left, 0, "{more}");
         }

@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 use redlock_driver::{Config, Error, Lease, LockLost, LossReason, Manager};
 
 use crate::harness::{Capabilities, FakeRedis, own_servers, shared_primaries};
-use crate::suite::support::{Adapter, key, long_timeouts, ms, redlock, sleep, wait_until_idle};
+use crate::suite::support::{Adapter, all_at_once, key, long_timeouts, ms, redlock, sleep, wait_until_idle};
 
 fn config() -> Config {
     // Some tests check the new ttl of an extended lease.
@@ -120,7 +120,7 @@ pub async fn concurrent_releases_get_their_own_results<R: Adapter>() {
         server.set_px(&name(17), "another client", ms(60_000));
         assert!(server.del(&name(27)));
         redis::cmd("RPUSH").arg(name(27)).arg("x").exec(&mut server.connection()).unwrap();
-        let ends = join_all(leases.into_iter().map(Lease::release)).await;
+        let ends = all_at_once::<R, _>(server, leases.into_iter().map(Lease::release)).await;
         for (number, end) in ends.into_iter().enumerate() {
             match (number, end) {
                 (7 | 17, Err(Error::LockLost(LockLost { reason: LossReason::Refused }))) => {}

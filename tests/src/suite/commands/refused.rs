@@ -66,7 +66,7 @@ pub async fn refused_scripts_are_replaced_by_compare_commands<R: Adapter>() {
 pub async fn refused_tracking_disables_only_wake_on_release<R: Adapter>() {
     for refusal in REFUSALS {
         let server = FakeRedis::refusing(Capabilities::OLD, refusal);
-        let config = Config::builder().ttl(ms(20_000)).retry_delay(ms(100)).build().unwrap();
+        let config = config().to_builder().retry_delay(ms(100)).build().unwrap();
         let [holder, waiter]: [Manager<R>; 2] =
             [(); 2].map(|()| Manager::single(server.url(), config.clone()).unwrap());
         let lease = holder.lock("lock").acquire().await.unwrap();

@@ -92,8 +92,7 @@ pub async fn name_with_a_new_address_is_followed<R: Adapter>() {
     let [old, new] = &servers[..] else { unreachable!() };
     for fenced in [false, true] {
         let name = Relay::start(old.address());
-        let manager: Manager<R> =
-            Manager::single(name.url(), config().to_builder().attempts(5).build().unwrap()).unwrap();
+        let manager: Manager<R> = Manager::single(name.url(), config()).unwrap();
         let mut lock = manager.lock(key("name"));
         if fenced {
             lock = lock.fencing(key("name-fence"));
@@ -102,7 +101,7 @@ pub async fn name_with_a_new_address_is_followed<R: Adapter>() {
         assert_eq!(name.connections(), 1);
         redis::cmd("REPLICAOF").arg("127.0.0.1").arg(new.port()).exec(&mut old.connection()).unwrap();
         name.set_target(new.address());
-        let lease = lock.acquire().await.unwrap();
+        let lease = lock.acquire_within(HANG_LIMIT).await.unwrap();
         assert!(manager.stats().attempts_failed > 0, "the first attempt reached the replica");
         assert_eq!(new.get(lease.resource()).as_deref(), Some(lease.token().to_hex().as_str()));
         lease.release().await.unwrap();

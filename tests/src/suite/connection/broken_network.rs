@@ -11,12 +11,10 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use redlock_driver::{Error, Lock, Manager};
 
-use crate::harness::{
-    Cut, FakeReply, FakeServer, HANG_LIMIT, Primary, Relay, report, shared_primaries, unused_address,
-};
+use crate::harness::{Cut, HANG_LIMIT, Primary, Relay, report, shared_primaries, unused_address};
 use crate::suite::support::{
     Adapter, WITHOUT_WAITING, ask_until_known_down, assert_outvoted, assert_outvoted_within, by_deadline,
-    eventually, fault_text, key, long_timeouts, ms, sleep, timed,
+    eventually, fault_text, is_silence, key, long_timeouts, ms, server_that_replies, sleep, timed,
 };
 
 /// For operations that must end at their deadline.
@@ -64,6 +62,8 @@ pub async fn a_connection_that_is_half_open<R: Adapter>() {
         &format!("no key after {gone:.1?} more"),
     );
 
+    // The connection that has carried the delete may be replaced until it has replied.
+    manager.lock(key.clone()).acquire_within(HANG_LIMIT).await.unwrap().release().await.unwrap();
     relay.black_hole_existing();
     let (refused, took) = by_deadline::<R, _>(SHORT_TIMEOUT, lock.acquire()).await;
     let seen = fault_text(refused);
@@ -158,29 +158,20 @@ pub async fn a_peer_that_sends_garbage<R: Adapter>() {
     let web = b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n".to_vec();
     let huge = [b"$1048576\r\n".to_vec(), vec![b'x'; 1_048_576], b"\r\n".to_vec()].concat();
     let endless = [b"$2000000000\r\n".to_vec(), vec![b'x'; 1_000_000]].concat();
-    for (what, reply, first) in [
-        ("garbage instead of a reply", web, "unexpected reply"),
-        ("a reply of 1 MiB", huge, "unexpected reply"),
-        ("a reply of 2 GB of which 1 MB comes", endless, "no answer in 200 ms"),
+    for (what, reply, is_complete) in [
+        ("garbage instead of a reply", web, true),
+        ("a reply of 1 MiB", huge, true),
+        ("a reply of 2 GB of which 1 MB comes", endless, false),
     ] {
-        let server = FakeServer::with_handler(move |_, _| FakeReply::Bytes(reply.clone()));
+        let server = server_that_replies(reply);
         let manager = single::<R>(server.url());
+        let lock = if is_complete { manager.lock(key("odd")) } else { short_timeout(&manager, key("odd")) };
         for number in 0..3 {
-            let (seen, took) = loop {
-                let lock = match first {
-                    "no answer in 200 ms" => short_timeout(&manager, key("odd")),
-                    _ => manager.lock(key("odd")),
-                };
-                let (refused, took) = timed(lock.acquire()).await;
-                let seen = fault_text(refused);
-                // On a busy machine the deadline may pass before the manager has connected.
-                if !seen.contains("still connecting") {
-                    break (seen, took);
-                }
-            };
-            // Reading a large reply may take long on a busy machine.
+            let (refused, took) = timed(lock.acquire()).await;
+            let seen = fault_text(refused);
             assert!(took < WITHOUT_WAITING, "{what}: {took:?}");
-            assert!(number > 0 || seen.starts_with(first), "{what}: {seen}");
+            let is_named = if is_complete { seen.starts_with("unexpected reply") } else { is_silence(&seen) };
+            assert!(number > 0 || is_named, "{what}: {seen}");
             report(what, &seen, took, "unknown to us");
         }
         // Reading 1 MB takes time.

@@ -2,8 +2,10 @@
 
 use redlock_driver::{Error, Manager};
 
-use crate::harness::{FakeReply, FakeServer};
-use crate::suite::support::{Adapter, WITHOUT_WAITING, fault_text, key, long_timeouts, ms, sleep, timed};
+use crate::harness::{FakeReply, FakeServer, HANG_LIMIT};
+use crate::suite::support::{
+    Adapter, WITHOUT_WAITING, fault_text, is_silence, key, long_timeouts, ms, server_that_replies, timed,
+};
 
 /// Nested values, up to the limit of the parser and beyond. A build without optimisation uses the most stack, and a
 /// stack overflow ends the process.
@@ -12,19 +14,12 @@ pub async fn deep_nesting_overflows_no_stack<R: Adapter>() {
     for shape in shapes {
         for depth in [1, 50, 98, 99, 100, 101, 1_000, 20_000] {
             let reply = format!("{}+OK\r\n", shape.repeat(depth)).into_bytes();
-            let server = FakeServer::with_handler(move |_, _| FakeReply::Bytes(reply.clone()));
-            // Some replies look incomplete, so the operation ends at its deadline.
-            let config = long_timeouts().operation_timeout(ms(300)).build().unwrap();
-            let manager: Manager<R> = Manager::single(server.url(), config).unwrap();
-            // On a busy machine a connect may time out.
-            let is_dialling = |acquired: &Result<_, Error>| {
-                acquired.as_ref().is_err_and(|error| error.to_string().contains("no connection in time"))
-            };
-            let (mut acquired, mut took) = timed(manager.lock(key("deep")).acquire()).await;
-            while is_dialling(&acquired) {
-                sleep::<R>(ms(20)).await;
-                (acquired, took) = timed(manager.lock(key("deep")).acquire()).await;
-            }
+            let server = server_that_replies(reply);
+            // A push message is no reply, so the operation may end at its deadline.
+            let is_push = shape.starts_with('>');
+            let config = long_timeouts().operation_timeout(if is_push { ms(300) } else { HANG_LIMIT });
+            let manager: Manager<R> = Manager::single(server.url(), config.build().unwrap()).unwrap();
+            let (acquired, took) = timed(manager.lock(key("deep")).acquire()).await;
             // An attribute before a reply is not part of it.
             if let Ok(lease) = &acquired {
                 assert!(shape.starts_with('|'), "{shape:?} {depth}: {lease:?}");
@@ -32,8 +27,8 @@ pub async fn deep_nesting_overflows_no_stack<R: Adapter>() {
             }
             let seen = fault_text(acquired);
             assert!(took < WITHOUT_WAITING, "{shape:?} {depth}: {took:?}");
-            let expected = ["unexpected reply", "no answer", "connection lost"];
-            assert!(expected.iter().any(|expected| seen.starts_with(expected)), "{shape:?} {depth}: {seen}");
+            let is_rejected = seen.starts_with("unexpected reply") || seen.starts_with("connection lost");
+            assert!(is_rejected || (is_push && is_silence(&seen)), "{shape:?} {depth}: {seen}");
         }
     }
 }

@@ -161,7 +161,7 @@ pub async fn delayed_set_leaves_no_key<R: Adapter>() {
     relay.hold_requests(false);
     eventually::<R>("the first command arrives", HANG_LIMIT, || nodes[0].command_calls("set") > sets).await;
     wait_until_idle(&manager).await;
-    assert_eq!(nodes[0].get("held-back"), None);
+    eventually::<R>("its key is deleted", HANG_LIMIT, || nodes[0].get("held-back").is_none()).await;
 }
 
 /// The command is executed and its reply lost. The attempt fails and its key is deleted; the next attempt, with a new
@@ -206,7 +206,8 @@ pub async fn half_open_connection_is_replaced<R: Adapter>() {
     let (lease, took) = timed(manager.lock(key("half-dead")).acquire()).await;
     assert!(took < WITHOUT_WAITING, "{took:?}");
     lease.unwrap().release().await.unwrap();
-    assert_eq!(relay.connections(), 2);
+    // The delete after the failed acquire has the short timeout too. If its reply is late, that takes a connection.
+    assert!((2..=3).contains(&relay.connections()), "{} connections", relay.connections());
 }
 
 pub async fn operation_timeout_holds_for_every_fault<R: Adapter>() {

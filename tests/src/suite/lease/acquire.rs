@@ -55,6 +55,9 @@ pub async fn acquire_without_a_quorum_fails_at_the_deadline<R: Adapter>() {
     let Some(nodes) = own_servers(3) else { return };
     let config = Config::builder().ttl(ms(1_000)).attempts(1).build().unwrap();
     let manager = redlock::<R, _>(urls(&nodes), config);
+    // Connects first, so that the deadline finds the commands sent.
+    drop(manager.lock("connect").configure(|_| long_timeouts()).acquire().await.unwrap());
+    wait_until_idle(&manager).await;
     nodes[1..].iter().for_each(|node| node.freeze());
     // The default operation timeout is a fifth of the ttl.
     let (refused, _) = by_deadline::<R, _>(ms(200), manager.lock("unreachable").acquire()).await;
@@ -64,7 +67,7 @@ pub async fn acquire_without_a_quorum_fails_at_the_deadline<R: Adapter>() {
     assert!(message.contains(nodes[1].address()) && message.contains("no answer in 200 ms"), "{message}");
     nodes[1..].iter().for_each(|node| node.thaw());
     wait_until_idle(&manager).await;
-    assert_eq!(nodes_with_key(&nodes, "unreachable"), 0);
+    eventually::<R>("no key is left", HANG_LIMIT, || nodes_with_key(&nodes, "unreachable") == 0).await;
 }
 
 pub async fn late_set_is_deleted<R: Adapter>() {
@@ -232,8 +235,8 @@ pub async fn waiting_caller_acquires_after_release_and_expiry<R: Adapter>() {
     let (next, ()) = futures_util::future::join(lock.acquire_within(HANG_LIMIT), release).await;
     let next = next.unwrap();
     // Then it expires, because a crashed process releases nothing.
-    next.extend(ms(600)).await.unwrap();
-    let (left, watch) = (next.valid_for(), Stopwatch::start());
+    next.extend(ms(1_500)).await.unwrap();
+    let (watch, left) = (Stopwatch::start(), next.valid_for());
     std::mem::forget(next);
     let next = lock.acquire_within(HANG_LIMIT).await.unwrap();
     assert!(watch.elapsed() >= left, "{:?} of {left:?}", watch.elapsed());

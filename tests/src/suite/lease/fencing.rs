@@ -41,13 +41,12 @@ pub async fn tokens_increase_on_independent_nodes<R: Adapter>() {
         let token = next_token(manager, &key, &fence).await;
         assert!(token > last, "{token} after {last}");
         last = token;
+        // The other manager has one attempt, which must not meet a key at a slow node.
+        wait_until_idle(manager).await;
     }
     // The tokens follow the clock, in microseconds.
     assert!(last > 1_700_000_000_000_000, "{last}");
-    for manager in &managers {
-        wait_until_idle(manager).await;
-    }
-    // A minority may be ahead, or may have refused the last acquire because it came before the delete of the one before.
+    // A minority may be ahead.
     let counter = |node: &Primary| node.get(&fence).unwrap().parse::<u64>().unwrap();
     assert!(nodes.iter().filter(|node| counter(node) >= last).count() >= 2);
     assert!(nodes.iter().all(|node| node.pttl(&fence) == -1), "a counter has no ttl");

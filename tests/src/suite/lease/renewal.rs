@@ -24,24 +24,23 @@ pub async fn renewal_ends_with_the_release<R: Adapter>() {
         }
         key
     };
+    let mut keys = Vec::new();
     for batch in 0..10 {
-        let keys = futures_util::future::join_all((0..50).map(|number| one(batch * 50 + number))).await;
-        let mut last = vec![[i64::MAX; 3]; keys.len()];
-        let watch = Stopwatch::start();
-        let mut gone = false;
-        // The last batch is watched for a second, the others until their keys are gone.
-        while !gone || (batch == 9 && watch.elapsed() < ms(1_000)) {
-            assert!(watch.elapsed() < HANG_LIMIT, "a key outlived its lease");
-            gone = true;
-            for (key, last) in keys.iter().zip(&mut last) {
-                for (node, last) in nodes.iter().zip(last) {
-                    let left = node.pttl(key);
-                    assert!(left <= *last, "the ttl of {key} rose from {last} to {left} after the release");
-                    *last = left;
-                    gone &= left == -2;
-                }
-            }
-            sleep::<R>(ms(20)).await;
+        keys.extend(futures_util::future::join_all((0..50).map(|number| one(batch * 50 + number))).await);
+    }
+    // A renewal may reach a slow node after the release has returned, but before its delete.
+    wait_until_idle(&manager).await;
+    let renewed = manager.stats().renewed;
+    sleep::<R>(ms(300)).await;
+    assert_eq!(manager.stats().renewed, renewed);
+    for node in &nodes {
+        let mut connection = node.connection();
+        for key in &keys {
+            assert_eq!(
+                redis::cmd("PTTL").arg(&**key).query(&mut connection),
+                Ok(-2),
+                "{key} outlived its lease"
+            );
         }
     }
     let stats = manager.stats();
@@ -93,7 +92,7 @@ pub async fn failed_extension_keeps_the_lease<R: Adapter>() {
     nodes[0].thaw();
     nodes[1].thaw();
     let watch = Stopwatch::start();
-    while let Err(failed) = lease.extend(ms(1_000)).await {
+    while let Err(failed) = lease.extend(ms(2_000)).await {
         assert!(matches!(failed, Error::NotExtended(_)), "{failed}");
         assert!(watch.elapsed() < HANG_LIMIT, "the extension still fails: {failed}");
         sleep::<R>(ms(20)).await;
@@ -128,10 +127,11 @@ pub async fn lease_expires_locally_when_the_quorum_is_gone<R: Adapter>() {
     let lost = lease.lost();
     nodes[0].kill();
     nodes[1].kill();
-    let left = lease.valid_for();
-    let (reason, taken) = by_deadline::<R, _>(left, lost).await;
+    let (watch, left) = (Stopwatch::start(), lease.valid_for());
+    let (reason, _) = by_deadline::<R, _>(left, lost).await;
     assert_eq!(reason, LossReason::Expired);
     assert!(!lease.is_valid());
+    let taken = watch.elapsed();
     assert!(taken + ms(5) > left, "still held while valid: {taken:?} of {left:?}");
 }
 

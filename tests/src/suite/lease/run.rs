@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use redlock_driver::{Error, LockLost, LossReason, Renewal, RunError};
 
-use crate::harness::{HANG_LIMIT, own_servers, shared_primaries};
+use crate::harness::{HANG_LIMIT, Stopwatch, own_servers, shared_primaries};
 use crate::suite::support::{
     Adapter, LONG, WITHOUT_WAITING, by_deadline, eventually, key, long_timeouts, ms, nodes_with_key, redlock,
     repeat_until_fast, sleep, timed, urls,
@@ -15,9 +15,10 @@ pub async fn run_stops_the_work_when_the_lease_expires<R: Adapter>() {
     let manager = redlock::<R, _>(urls(&nodes), long_timeouts().ttl(ms(400)).build().unwrap());
     // On a busy machine the lease may expire before the acquire returns.
     let lease = manager.lock(key("expires")).acquire_within(HANG_LIMIT).await.unwrap();
-    let left = lease.valid_for();
-    let (stopped, took) = by_deadline::<R, _>(left, lease.run(sleep::<R>(LONG))).await;
+    let (watch, left) = (Stopwatch::start(), lease.valid_for());
+    let (stopped, _) = by_deadline::<R, _>(left, lease.run(sleep::<R>(LONG))).await;
     assert_eq!(stopped.unwrap_err().reason, LossReason::Expired);
+    let took = watch.elapsed();
     assert!(took + ms(5) > left, "{took:?} of {left:?}");
 
     // Work that blocks its thread cannot be stopped. It still ends with an error.

@@ -9,7 +9,7 @@ use futures_util::future::join;
 use redlock_driver::{CauseKind, Config, Error, Fault, Lease, Manager, Outcome};
 
 use crate::harness::{HANG_LIMIT, Relay, Server, Stopwatch, may_own_servers};
-use crate::suite::support::{Adapter, key, long_timeouts, ms, redlock, sleep, urls};
+use crate::suite::support::{Adapter, is_silence, key, long_timeouts, ms, redlock, sleep, urls};
 
 /// The guard is 10 % longer than the ttl.
 fn config(ttl: Duration, guarded: bool) -> Config {
@@ -130,7 +130,7 @@ async fn acquire_with_info_right<R: Adapter>(protocol: &str) {
     let refused = loop {
         let refused = lock.try_acquire().await.unwrap_err();
         // On a busy machine the deadline may pass before the manager has connected.
-        if !refused.to_string().contains("still connecting") {
+        if !is_silence(&refused.to_string()) {
             break refused;
         }
     };

@@ -126,8 +126,7 @@ pub async fn demoted_primary_is_replaced<R: Adapter>() {
     }
     let deployment = SentinelDeployment::start();
     let node = Node::sentinel(sentinels(&deployment), SentinelDeployment::SERVICE);
-    let manager: Manager<R> =
-        Manager::single(node, config().to_builder().attempts(5).build().unwrap()).unwrap();
+    let manager: Manager<R> = Manager::single(node, config()).unwrap();
     let lease = manager.lock("held").acquire_within(HANG_LIMIT).await.unwrap();
     eventually::<R>("the replica has the key", HANG_LIMIT, || deployment.servers()[1].get("held").is_some())
         .await;
@@ -137,7 +136,7 @@ pub async fn demoted_primary_is_replaced<R: Adapter>() {
     let second = loop {
         let failed = manager.stats().attempts_failed;
         deployment.swap();
-        let second = manager.lock("second").acquire().await.unwrap();
+        let second = manager.lock("second").acquire_within(HANG_LIMIT).await.unwrap();
         if manager.stats().attempts_failed > failed {
             break second;
         }
@@ -165,8 +164,11 @@ pub async fn replaced_primary_is_left_before_its_demotion<R: Adapter>() {
     let lease = manager.lock("held").auto_renew(ms(200)).acquire_within(HANG_LIMIT).await.unwrap();
     eventually::<R>("the replica has the key", HANG_LIMIT, || new.get("held").is_some()).await;
     deployment.promote();
-    let left = new.pttl("held");
-    eventually::<R>("it is renewed at the new primary", HANG_LIMIT, || new.pttl("held") > left).await;
+    let mut left = i64::MAX;
+    eventually::<R>("it is renewed at the new primary", HANG_LIMIT, || {
+        std::mem::replace(&mut left, new.pttl("held")) < left
+    })
+    .await;
     assert!(deployment.is_primary(0), "the old primary is not demoted yet");
     assert!(lease.is_valid());
     lease.release().await.unwrap();

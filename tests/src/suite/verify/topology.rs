@@ -6,7 +6,7 @@ use redlock_driver::{Config, Manager};
 use crate::harness::{
     Cluster, Commands, FakeServer, HANG_LIMIT, Refusal, Server, Service, may_own_servers, unused_address,
 };
-use crate::suite::support::{Adapter, by_deadline, ms, redlock, urls};
+use crate::suite::support::{Adapter, by_deadline, long_timeouts, ms, redlock, urls};
 
 fn kinds(report: &TopologyReport) -> Vec<&FindingKind> {
     report.findings.iter().map(|finding| &finding.kind).collect()
@@ -64,7 +64,7 @@ pub async fn shards_of_one_cluster_are_found<R: Adapter>() {
     let names: Vec<&str> = finding.nodes.iter().map(AsRef::as_ref).collect();
     assert_eq!(names, shards.iter().map(|shard| shard.address()).collect::<Vec<_>>());
     // The error of an acquire explains it too.
-    let lock = redlock::<R, _>(urls(shards), Config::default()).lock("elsewhere");
+    let lock = redlock::<R, _>(urls(shards), long_timeouts().build().unwrap()).lock("elsewhere");
     let text = lock.try_acquire().await.unwrap_err().to_string();
     assert!(text.contains("MOVED") && text.contains("Node::cluster"), "{text}");
 }

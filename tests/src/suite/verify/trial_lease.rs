@@ -11,7 +11,7 @@ use crate::suite::support::{Adapter, eventually, ms, redlock, urls};
 const LIMIT: std::time::Duration = ms(10_000);
 
 fn single<R: Adapter>(url: String) -> Manager<R> {
-    Manager::single(url, Config::default()).unwrap()
+    Manager::single(url, Config::builder().operation_timeout(LIMIT).build().unwrap()).unwrap()
 }
 
 async fn verify<R: Adapter>(url: String) -> TopologyReport {

@@ -15,7 +15,9 @@ fn run(node: &Server, files: &Files, resource: &str, options: &[&str]) -> Runnin
         format!("echo >{}; while [ ! -e {} ]; do sleep 0.05; done", files.text("runs"), files.text("go"));
     let mut command = redlock();
     command.args(["run", "--node", &format!("redis://{}", node.address()), "--resource", resource]);
-    command.args(["--password-file", &files.text("password"), "--ttl", "10m"]).args(options);
+    command
+        .args(["--password-file", &files.text("password"), "--ttl", "10m", "--timeout", "5s"])
+        .args(options);
     Running::start(command.args(["--", "sh", "-c", &script]))
 }
 

@@ -65,7 +65,11 @@ fn a_redlock_frozen_within_the_ttl_keeps_the_lease() {
 fn a_frozen_command_keeps_its_lease() {
     let (nodes, urls) = shared(1);
     let (resource, files) = (unique("cli:stopped"), Files::new());
-    let script = format!("echo $$ >{}; sleep 0.2; exit 6", files.text("pid"));
+    let script = format!(
+        "echo $$ >{}; until [ -e {} ]; do sleep 0.02; done; exit 6",
+        files.text("pid"),
+        files.text("go")
+    );
     let mut running =
         Running::start(&mut run_script(&urls, &resource, &["--ttl", "2s", "--renew", "200ms"], &script));
     let pid = files.await_pid("pid");
@@ -73,5 +77,6 @@ fn a_frozen_command_keeps_its_lease() {
     thread::sleep(ms(2_500));
     assert!(is_anywhere(&resource, &nodes));
     crate::support::send(pid, Signal::CONT);
+    std::fs::write(files.path("go"), "").unwrap();
     assert_eq!(running.finish().code, 6);
 }

@@ -100,7 +100,7 @@ fn a_nested_run_with_the_same_resource_is_reported() {
     let (nodes, urls) = shared(1);
     let (resource, other) = (unique("cli:parent"), unique("cli:between"));
     let program = env!("CARGO_BIN_EXE_redlock");
-    let again = format!("{program} run --node {} --resource", urls[0]);
+    let again = format!("{program} run --node {} --timeout 60s --resource", urls[0]);
     for script in [
         format!("{again} {resource} -- true"),
         format!("{again} {other} -- {again} {resource} -- true"),
@@ -179,7 +179,12 @@ fn control_characters_in_server_errors_are_escaped() {
         &["check"],
         &["status", "--resource", "r"],
     ] {
-        let finished = Finished::of(redlock().args(words).env("REDLOCK_NODES", server.url()));
+        let finished = Finished::of(
+            redlock()
+                .args([words[0], "--timeout", "2s"])
+                .args(&words[1..])
+                .env("REDLOCK_NODES", server.url()),
+        );
         assert_ne!(finished.code, 0, "{words:?}");
         let all = format!("{}{}", finished.stdout, finished.stderr);
         assert!(all.contains(r"\x1b[2J"), "{words:?}: {finished:?}");

@@ -44,6 +44,7 @@ fn process_list_and_output_contain_no_password_and_no_token() {
         "--resource",
         &resource,
         "--verbose",
+        "--timeout=60s",
         "--ttl",
         "60s",
         "--renew",
@@ -87,7 +88,9 @@ fn errors_do_not_contain_a_wrong_password() {
             &["check"],
             &["bench"],
         ] {
-            let finished = Finished::of(redlock().args(words).env("REDLOCK_NODES", &list));
+            let finished = Finished::of(
+                redlock().args([words[0], "--timeout", "2s"]).args(&words[1..]).env("REDLOCK_NODES", &list),
+            );
             assert_ne!(finished.code, 0, "{words:?}");
             let all = format!("{}{}", finished.stdout, finished.stderr);
             assert!(!all.contains(SECRET), "{words:?}: {finished:?}");

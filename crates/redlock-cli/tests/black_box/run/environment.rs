@@ -78,12 +78,12 @@ fn nodes_and_password_come_from_the_environment_or_a_file() {
     let script = ["sh", "-c", "echo [$REDLOCK_PASSWORD][$REDLOCK_NODES]"];
 
     let mut command = redlock();
-    command.args(["run", "--resource", "r", "--"]).args(script);
+    command.args(["run", "--timeout=60s", "--resource", "r", "--"]).args(script);
     let finished = Finished::of(command.env("REDLOCK_NODES", &plain).env("REDLOCK_PASSWORD", stored));
     assert_eq!((finished.code, finished.stdout), (0, format!("[][{plain}]\n")), "{}", finished.stderr);
 
     let mut command = redlock();
-    command.args(["run", "--resource", "r", "--"]).args(script);
+    command.args(["run", "--timeout=60s", "--resource", "r", "--"]).args(script);
     let finished = Finished::of(command.env("REDLOCK_NODES", node.url()));
     assert_eq!((finished.code, finished.stdout.as_str()), (0, "[][]\n"), "{}", finished.stderr);
 
@@ -91,6 +91,7 @@ fn nodes_and_password_come_from_the_environment_or_a_file() {
         let mut command = redlock();
         command.args([
             "run",
+            "--timeout=60s",
             "--node",
             &plain,
             "--resource",
@@ -112,7 +113,8 @@ fn a_password_may_come_from_a_pipe() {
         return;
     }
     let node = Server::builder().password("sesame").start();
-    let options = ["--node", &format!("redis://{}", node.address()), "--password-file", "/dev/stdin"];
+    let options =
+        ["--node", &format!("redis://{}", node.address()), "--password-file", "/dev/stdin", "--timeout=60s"];
     for words in [
         &["run", "--resource", "r", "--", "true"][..],
         &["status", "--resource", "r"],

@@ -105,7 +105,11 @@ fn a_signal_while_nodes_are_frozen_leaves_no_key() {
 fn a_signal_that_redlock_inherits_as_ignored_is_ignored_by_the_command() {
     let (_, urls) = shared(1);
     let files = Files::new();
-    let script = format!("echo $$ >{}; sleep 0.5; exit 3", files.text("pid"));
+    let script = format!(
+        "echo $$ >{}; until [ -e {} ]; do sleep 0.02; done; exit 3",
+        files.text("pid"),
+        files.text("go")
+    );
     // `nohup` starts a program in this way.
     let inner = run_script(&urls, &unique("cli:nohup"), &[], &script);
     let mut command = std::process::Command::new("sh");
@@ -115,5 +119,6 @@ fn a_signal_that_redlock_inherits_as_ignored_is_ignored_by_the_command() {
     let child = files.await_pid("pid");
     running.signal(Signal::HUP);
     crate::support::send(child, Signal::HUP);
+    std::fs::write(files.path("go"), "").unwrap();
     assert_eq!(running.finish().code, 3);
 }

@@ -82,6 +82,7 @@ fn a_repeated_signal_while_waiting_leaves_no_key() {
         node.set_px(&resource, "another", ms(60_000));
     }
     let mut running = Running::start(&mut run_script(&urls, &resource, &["--wait", "forever"], "true"));
+    running.await_handler(Signal::TERM);
     thread::sleep(ms(300));
     running.signal(Signal::TERM);
     running.signal(Signal::TERM);
@@ -106,7 +107,7 @@ fn the_documented_unit_exits_with_a_success_status() {
     let mut running = Running::start(&mut run_script(&urls, &resource, &["--wait", "forever"], &script));
     files.await_pid("pid");
     let mut standby = Running::start(&mut run_script(&urls, &resource, &["--wait", "forever"], &script));
-    thread::sleep(ms(300));
+    standby.await_handler(Signal::TERM);
     for one in [&mut standby, &mut running] {
         one.signal(Signal::TERM);
         let finished = one.finish();
@@ -157,7 +158,7 @@ fn a_second_ctrl_c_on_a_terminal_kills() {
         format!("trap \"echo >>{}\" INT; echo begun; while :; do sleep 0.05; done", files.text("int"));
     let program = env!("CARGO_BIN_EXE_redlock");
     shell.type_in(&format!(
-        "{program} run --node {} --resource {resource} -- sh -c '{script}' | \
+        "{program} run --node {} --timeout 60s --resource {resource} -- sh -c '{script}' | \
          (trap '' INT; cat); echo code=${{PIPESTATUS[0]}}\n",
         urls[0]
     ));

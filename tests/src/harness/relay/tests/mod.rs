@@ -105,9 +105,12 @@ fn dropped_replies_affect_only_their_connection() {
     let mut affected = Client::connect_and_greet(&relay);
     let mut other = Client::connect_and_greet(&relay);
 
-    relay.drop_replies(true);
+    relay.hold_replies(true);
     affected.send("lost");
     echo.wait_for_lines(&["hello", "hello", "lost"]);
+    wait_until("the reply is at the relay", HANG_LIMIT, || relay.is_holding());
+    relay.drop_replies(true);
+    relay.hold_replies(false);
     affected.expect_silence();
     relay.drop_replies(false);
 
@@ -188,6 +191,7 @@ fn new_connections_in_the_black_hole_get_no_reply() {
     let (echo, relay) = echo_and_relay();
     relay.black_hole_new(true);
     let mut silent = Client::connect(&relay);
+    wait_until("it is accepted", HANG_LIMIT, || relay.connections() == 1);
     silent.send("lost");
     silent.expect_silence();
     relay.black_hole_new(false);
@@ -301,7 +305,8 @@ fn dropped_relay_closes_all_connections() {
     drop(relay);
     open.expect_end();
     silent.expect_end();
-    assert_eq!(TcpStream::connect(address).unwrap_err().kind(), ErrorKind::ConnectionRefused);
+    // A child that another test is starting has a copy of the listener for a moment.
+    wait_until("the port is closed", HANG_LIMIT, || TcpStream::connect(&address).is_err());
 }
 
 #[test]
