@@ -49,6 +49,8 @@ listed! {
         NotExtended,
         NotReleased,
         SpanPromised,
+        TakenOver,
+        TicketRefused,
         Repair,
         NoScript,
         DeleteWithoutScript,

@@ -77,6 +77,8 @@ listed! {
         LockAny,
         Locks,
         Fencing,
+        /// Leases are handed over, and any caller tries their tickets.
+        HandOver,
         Renewal,
         HoldAtLeast,
         Extend,
@@ -142,7 +144,7 @@ impl Scenario {
         };
         features.retain(|feature| !needed.contains(feature));
         features.extend(needed);
-        let needs_scripts = [Feature::LockAll, Feature::Fencing];
+        let needs_scripts = [Feature::LockAll, Feature::Fencing, Feature::HandOver];
         features.retain(|feature| has_scripts || !needs_scripts.contains(feature));
         let restart_guard = choices.one_in(4).then_some(3 * ttl);
         let mut node_faults = choices.some_of(NodeFault::ALL.iter().copied());

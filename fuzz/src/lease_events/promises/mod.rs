@@ -285,8 +285,9 @@ impl Promises {
             Event::AcquireFailed(failed) => {
                 self.pause_until = None;
                 let patience = self.acquiring.take().expect("failed without a request");
-                // The last attempt of a wait may be cut short. Then the reason is that of an earlier one.
-                let may_be_earlier = self.has_disagreed && matches!(patience, Patience::Until(_));
+                // The last attempt of a wait, and a repetition, may be cut short. Then the reason is that of an earlier one.
+                let may_be_earlier = self.has_disagreed
+                    && (self.repeated_in_a_row > 0 || matches!(patience, Patience::Until(_)));
                 if failed.reason == NotAcquiredReason::FencingDisagreement && !may_be_earlier {
                     self.check_disagreement(sent);
                 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use redlock_core::Config;
+use redlock_core::{Config, Token};
 
 use crate::choices::Millis;
 
@@ -15,6 +15,10 @@ pub(crate) struct Call {
     pub(crate) resources: Vec<Arc<str>>,
     pub(crate) config: Config,
     pub(crate) is_fenced: bool,
+    /// Whether different fencing numbers are settled in a second step.
+    pub(crate) is_shared: bool,
+    /// The token of the ticket, if the call is a take-over.
+    pub(crate) ticket: Option<Token>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

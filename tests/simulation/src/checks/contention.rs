@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use redlock_core::{Error, NotAcquiredReason};
+use redlock_core::Error;
 
 use super::call::{Call, LockKind, Mode, overlap};
 use super::progress::acquire_bound;
@@ -15,7 +15,7 @@ static IS_ON: LazyLock<bool> = LazyLock::new(|| std::env::var_os("REDLOCK_CONTEN
 impl State {
     /// Checks an acquire that has just ended, with this error or with a lease.
     pub(crate) fn check_contention(&mut self, call: &Call, error: Option<&Error>) {
-        if !*IS_ON {
+        if !*IS_ON || call.ticket.is_some() {
             return;
         }
         let (client, timeout) = (call.client, millis(call.config.operation_timeout()));
@@ -26,8 +26,6 @@ impl State {
             return;
         }
         if let Some(Error::NotAcquired(failure)) = error {
-            let agree = failure.reason != NotAcquiredReason::FencingDisagreement;
-            self.require("disagreement", agree, format_args!("client {client} is told: {failure}"));
             let mut in_the_way = self.acquires_of(call).flat_map(|command| &command.found);
             let has_winner = in_the_way.any(|token| {
                 self.history.grants(self.history.origin(*token)).count() >= self.scenario.quorum()

@@ -2,6 +2,7 @@
 
 pub(crate) mod call;
 mod contention;
+mod hand_over;
 mod progress;
 mod safety;
 mod truth;

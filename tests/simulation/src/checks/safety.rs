@@ -46,6 +46,7 @@ impl State {
             granted_at: granted_at.unwrap_or(self.now),
             received_at: self.now,
             ended_at: None,
+            is_offered: false,
             kept_until: 0,
         };
         self.history.leases.insert(token, lease);
@@ -89,7 +90,7 @@ impl State {
                     format_args!("node {node} is to keep {name} until {asked}, and its span ends at {end}");
                 self.require("span-too-long", asked <= end + 2 * timeout + 1_000, message);
             }
-            Role::Extend | Role::Delete => {}
+            Role::RaiseCounter | Role::Extend | Role::Delete => {}
         }
     }
 
@@ -100,6 +101,7 @@ impl State {
                 let Some((token, _)) = self.lock_at(node, resource) else { continue };
                 let may_stay = self.history.replaced.contains_key(&token)
                     || self.end_of_span(token) > Some(self.now)
+                    || self.history.tickets.iter().any(|(_, ticket)| ticket.token() == token)
                     || self.was_out_of_reach(node, token);
                 self.require(
                     "leftover",
@@ -174,7 +176,7 @@ impl State {
         );
     }
 
-    fn check_span(&mut self, token: Token) {
+    pub(super) fn check_span(&mut self, token: Token) {
         if let Some(lease) = self.history.leases.get(&token).filter(|lease| self.now < lease.kept_until) {
             self.require_majority("span", token, lease.kept_until);
         }

@@ -18,6 +18,7 @@ impl State {
             Error::Closed | Error::NotAcquired(NotAcquired { reason: NotAcquiredReason::Cancelled, .. }) => {
                 self.require_closed(call.client, error);
             }
+            Error::LockLost(_) if call.ticket.is_some() => self.check_ticket_refused(call),
             Error::NotAcquired(failure) => {
                 self.check_faults(call.client, call.begun, &failure.quorum);
                 self.check_votes(call, failure);
@@ -106,6 +107,7 @@ impl State {
                 }
                 // An attempt may have less time than a reply takes. `check_reason` judges what follows from that.
                 CauseKind::Timeout => true,
+                CauseKind::NotCounted => self.disturbed_nodes(client, since) > 0,
                 // An acquire that has failed at the other nodes is not sent again in another syntax.
                 CauseKind::NoScripts => !self.scenario.has_scripts,
                 CauseKind::Server if fault.cause().code() == Some("NOSCRIPT") => {
@@ -128,6 +130,7 @@ impl State {
         let is_released = |token: &Token| {
             self.history.leases.get(token).is_some_and(|lease| {
                 lease.client == call.client
+                    && !lease.is_offered
                     && lease.config.hold_at_least().is_none()
                     && lease.ended_at.is_some_and(|at| at < call.begun + u64::from(is_only_caller))
             })
@@ -139,6 +142,7 @@ impl State {
             self.count_nodes(|node| *outcome(node) == Outcome::No && refusals(node).next().is_none());
         let outdated = self.count_nodes(|node| {
             *outcome(node) == Outcome::No
+                && call.ticket.is_none()
                 && self.scenario.clients[call.client].connection != ConnectionKind::Own
                 && !self.was_ever_disturbed(call.client, node)
                 && refusals(node).all(|command| command.found.iter().all(is_released))
@@ -155,8 +159,10 @@ impl State {
         let spare = self.scenario.nodes - self.scenario.quorum();
         let refuses = |node: usize| failure.quorum.nodes[node].outcome == Outcome::No;
         let refusals = self.count_nodes(refuses);
-        let disturbed =
-            self.count_nodes(|node| !refuses(node) && self.is_disturbed(call.client, node, call.begun));
+        let is_not_counted = |node: usize| matches!(&failure.quorum.nodes[node].outcome, Outcome::Fault(it) if it.cause().kind() == CauseKind::NotCounted);
+        let disturbed = self.count_nodes(|node| {
+            is_not_counted(node) || !refuses(node) && self.is_disturbed(call.client, node, call.begun)
+        });
         let reason = match failure.reason {
             NotAcquiredReason::WaitedInVain { seen } => Obstacle::into(seen),
             reason => reason,
@@ -177,7 +183,9 @@ impl State {
             NotAcquiredReason::ExpiredWhileAcquiring => {
                 ("error", disturbed > 0 || call.kind == LockKind::Locks)
             }
-            NotAcquiredReason::FencingDisagreement => ("error", call.is_fenced && spare > 0),
+            NotAcquiredReason::FencingDisagreement => {
+                ("disagreement", call.is_fenced && !call.is_shared && spare > 0)
+            }
             _ => ("error", false),
         };
         let message =

@@ -30,10 +30,12 @@ enum Target {
 
 /// Changes some settings of a lock. The kinds of locks have the same methods, but no trait for them.
 macro_rules! configure {
-    ($caller:ident, $type:ident, $lock:expr, $is_fenced:expr) => {{
+    ($caller:ident, $type:ident, $lock:expr, $is_fenced:expr, $is_shared:expr) => {{
         let (mut lock, world, choices) = ($lock, &$caller.world, &mut $caller.choices);
         let scenario = &world.scenario;
-        if $is_fenced {
+        if $is_shared {
+            lock = counted!(world, $type::shared_fencing(lock, COUNTER));
+        } else if $is_fenced {
             lock = counted!(world, $type::fencing(lock, COUNTER));
         }
         if choices.one_in(6) {
@@ -103,6 +105,34 @@ impl Caller {
             // The last release may still be on its way.
             self.acquire(&target, Call { begun: self.world.now(), mode: Mode::TryAcquire, ..call }).await;
         }
+        if self.world.scenario.has(Feature::HandOver) {
+            self.take_over().await;
+        }
+    }
+
+    /// Tries the last ticket. Other callers may do the same, or have done so.
+    async fn take_over(&mut self) {
+        let Some((resource, ticket)) = self.world.state().history.tickets.last().cloned() else { return };
+        let (resources, is_fenced) = (vec![resource], self.uses(Feature::Fencing, 2));
+        let lock = configure!(self, Lock, self.lock(&resources), is_fenced, false);
+        let config = lock.config().unwrap().clone();
+        if config.hold_at_least().is_some() {
+            return;
+        }
+        let (client, begun, kind, mode) = (self.client, self.world.now(), LockKind::Lock, Mode::TryAcquire);
+        let call = Call {
+            client,
+            begun,
+            kind,
+            mode,
+            resources,
+            config,
+            is_fenced,
+            is_shared: is_fenced,
+            ticket: Some(ticket.token()),
+        };
+        let mut holder = Holder::new(self.world.clone(), call, self.number, self.choices.split());
+        holder.take(counted!(self.world, Lock::take_over(&lock, &ticket)).await).await;
     }
 
     async fn acquire(&mut self, target: &Target, call: Call) {
@@ -118,9 +148,10 @@ impl Caller {
     fn choose_call(&mut self) -> (Target, Call) {
         let (kind, resources) = self.choose_resources();
         let is_fenced = self.uses(Feature::Fencing, 2);
+        let is_shared = is_fenced && kind != LockKind::Locks && self.choices.one_in(2);
         let (target, config) = match kind {
             LockKind::Lock | LockKind::LockAll => {
-                let mut lock = configure!(self, Lock, self.lock(&resources), is_fenced);
+                let mut lock = configure!(self, Lock, self.lock(&resources), is_fenced, is_shared);
                 if self.uses(Feature::HoldAtLeast, 4) {
                     let span = duration(self.world.scenario.span(&mut self.choices));
                     lock = counted!(self.world, Lock::hold_at_least(lock, span));
@@ -129,7 +160,7 @@ impl Caller {
             }
             LockKind::LockAny => {
                 let lock = counted!(self.world, Manager::lock_any(&self.manager, resources.clone()));
-                let lock = configure!(self, AnyLock, lock, is_fenced);
+                let lock = configure!(self, AnyLock, lock, is_fenced, is_shared);
                 (Target::Any(lock.clone()), lock.config().cloned())
             }
             LockKind::Locks => {
@@ -142,7 +173,20 @@ impl Caller {
         let within = Mode::AcquireWithin(self.choices.within(0..=5 * self.world.scenario.timeout));
         let mode = self.choices.one_of(&[Mode::TryAcquire, Mode::Acquire, Mode::Run, within]);
         let (client, begun) = (self.client, self.world.now());
-        (target, Call { client, begun, kind, mode, resources, config: config.unwrap(), is_fenced })
+        (
+            target,
+            Call {
+                client,
+                begun,
+                kind,
+                mode,
+                resources,
+                config: config.unwrap(),
+                is_fenced,
+                is_shared,
+                ticket: None,
+            },
+        )
     }
 
     fn choose_resources(&mut self) -> (LockKind, Vec<Arc<str>>) {

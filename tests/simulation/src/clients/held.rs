@@ -8,8 +8,11 @@ use crate::coverage::counted;
 use crate::world::handle::World;
 use crate::world::runtime::Simulated;
 
-pub(super) trait Held: Send + Sync {
+pub(super) trait Held: Sized + Send + Sync {
     fn parts(&self) -> &[Lease<Simulated>];
+    fn into_lease(self) -> Option<Lease<Simulated>> {
+        None
+    }
     fn lost(&self, world: &World) -> impl Future<Output = Failure> + Send;
     fn run(&self, world: &World, work: impl Future<Output = ()> + Send) -> impl Future<Output = Done> + Send;
     fn extend(&self, world: &World, ttl: Duration) -> impl Future<Output = Done> + Send;
@@ -27,6 +30,10 @@ pub(super) struct Failure {
 impl Held for Lease<Simulated> {
     fn parts(&self) -> &[Self] {
         std::slice::from_ref(self)
+    }
+
+    fn into_lease(self) -> Option<Self> {
+        Some(self)
     }
 
     async fn lost(&self, world: &World) -> Failure {

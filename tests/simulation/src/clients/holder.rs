@@ -5,15 +5,16 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::future::{Either, select};
-use redlock_driver::{Error, Token};
+use redlock_driver::{Error, Lease, Token};
 
 use super::held::{Done, Failure, Held};
 use crate::checks::call::{Call, LockKind};
 use crate::choices::{Choices, Millis, duration, millis};
-use crate::coverage::{Situation, changed_settings};
+use crate::coverage::{Situation, changed_settings, counted};
 use crate::scenario::{ConnectionKind, Feature};
 use crate::world::handle::{World, pause};
 use crate::world::history::Short;
+use crate::world::runtime::Simulated;
 
 /// Follows one call from its acquire to its release.
 pub(super) struct Holder {
@@ -58,6 +59,14 @@ impl Holder {
         self.stop();
         if let Err(failure) = worked {
             self.fail(&failure);
+        }
+        let is_one = matches!(self.call.kind, LockKind::Lock | LockKind::LockAny);
+        if world.scenario.has(Feature::HandOver)
+            && is_one
+            && self.call.config.hold_at_least().is_none()
+            && self.choices.one_in(2)
+        {
+            return self.hand_over(held.into_lease().unwrap()).await;
         }
         if world.scenario.has(Feature::Drop) && self.choices.one_in(3) {
             self.note(format_args!("drops its lease"));
@@ -105,6 +114,9 @@ impl Holder {
             let (token, resources, fencing) = (lease.token(), lease.resources(), lease.fencing_token());
             self.note(format_args!("HOLDS {resources:?} as {} for {:?}", Short(token), lease.valid_for()));
             self.world.state().check_new_holder(&call, token, resources, fencing);
+            if let Some(ticket) = call.ticket {
+                self.world.state().check_taken_over(ticket, token);
+            }
             self.parts.push((token, 0));
         }
         self.read_validity(held);
@@ -140,13 +152,30 @@ impl Holder {
     }
 
     async fn extend(&mut self, held: &impl Held) {
+        let world = self.world.clone();
+        self.with_new_ttl(|ttl| held.extend(&world, duration(ttl))).await;
+    }
+
+    async fn hand_over(&mut self, lease: Lease<Simulated>) {
+        let (world, begun) = (self.world.clone(), self.world.now());
+        self.note(format_args!("hands over"));
+        world.state().history.leases.get_mut(&lease.token()).unwrap().is_offered = true;
+        self.with_new_ttl(|span| async move {
+            let ticket = counted!(world, Lease::hand_over(lease, duration(span))).await?;
+            world.state().check_handed_over(ticket, begun + span);
+            Ok(())
+        })
+        .await;
+    }
+
+    async fn with_new_ttl<F: Future<Output = Done>>(&mut self, extend: impl FnOnce(Millis) -> F) {
         let (begun, shortest) = (self.world.now(), self.world.scenario.ttl);
         let ttl = self.choices.within(shortest..=2 * shortest);
         self.note(format_args!("extends to {ttl} ms"));
         // A shorter ttl counts from the moment at which it is sent. The drift is at most a tenth and 3 ms.
         let least = begun + shortest * 9 / 10 - 3;
         self.parts.iter_mut().for_each(|(_, valid_until)| *valid_until = least.min(*valid_until));
-        let extended = held.extend(&self.world, duration(ttl)).await;
+        let extended = extend(ttl).await;
         // It may wait for a renewal first.
         self.world.state().check_duration(self.call.client, "extension", begun, 2 * self.timeout());
         if let Err(failure) = extended {

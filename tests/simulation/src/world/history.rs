@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use redlock_core::{Config, Token};
+use redlock_core::{Config, Ticket, Token};
 
 use crate::choices::Millis;
 
@@ -15,6 +15,8 @@ pub(crate) struct History {
     /// For each token that a delayed release has stored, the token of its lease.
     pub(crate) replaced: BTreeMap<Token, Token>,
     pub(crate) leases: BTreeMap<Token, LeaseRecord>,
+    /// The tickets of the leases that were handed over, with their resources.
+    pub(crate) tickets: Vec<(Arc<str>, Ticket)>,
     /// The fencing token of the last holder of each resource.
     pub(crate) fencing: BTreeMap<Arc<str>, u64>,
 }
@@ -37,6 +39,7 @@ pub(crate) struct Executed {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
     Acquire,
+    RaiseCounter,
     Extend,
     Delete,
     /// Keeps the keys for this long.
@@ -59,6 +62,8 @@ pub(crate) struct LeaseRecord {
     pub(crate) received_at: Millis,
     /// When the work of its caller ended.
     pub(crate) ended_at: Option<Millis>,
+    /// Whether its caller has tried to hand it over.
+    pub(crate) is_offered: bool,
     /// Until when the resources must stay locked after the release.
     pub(crate) kept_until: Millis,
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::LazyLock;
 
-use redlock_core::{Reply, Token, script};
+use redlock_core::{FencingToken, Override, Reply, Token, script};
 use redlock_tests::harness::bulk;
 
 use super::history::Short;
@@ -19,6 +19,9 @@ listed! {
         Fenced,
         FencedWithProposal,
         FencedAll,
+        RaiseCounter,
+        TakeOver,
+        FencedTakeOver,
         Extend,
         ExtendAll,
         Delete,
@@ -36,6 +39,18 @@ impl Script {
             "EVALSHA" => Some(Self::by_digest(&words[1])),
             _ => None,
         }
+    }
+
+    /// Returns what the script does in place of an acquire.
+    pub(super) fn overridden(self, arguments: &[&str]) -> Option<Override> {
+        Some(match self {
+            Self::RaiseCounter => {
+                Override::RaiseCounter(FencingToken::new(arguments[2].parse().unwrap()).unwrap())
+            }
+            Self::TakeOver => Override::TakeOver(parse_token(arguments[2]).unwrap()),
+            Self::FencedTakeOver => Override::TakeOver(parse_token(arguments[3]).unwrap()),
+            _ => return None,
+        })
     }
 
     fn by_text(text: &str) -> Self {
@@ -63,6 +78,9 @@ const PUBLIC: &[(Script, &str)] = &[
     (Script::Fenced, script::FENCED_ACQUIRE),
     (Script::FencedWithProposal, script::FENCED_ACQUIRE_WITH_PROPOSAL),
     (Script::FencedAll, script::FENCED_ACQUIRE_ALL),
+    (Script::RaiseCounter, script::RAISE_COUNTER),
+    (Script::TakeOver, script::TAKE_OVER),
+    (Script::FencedTakeOver, script::FENCED_TAKE_OVER),
     (Script::Extend, script::COMPARE_AND_PEXPIRE),
     (Script::ExtendAll, script::COMPARE_AND_PEXPIRE_ALL),
     (Script::Delete, script::COMPARE_AND_DELETE),

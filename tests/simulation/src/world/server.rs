@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use redlock_core::{Command, CommandExtras, CommandId, DelayedRelease, Intent, NodeId, Reply, Ttl};
+use redlock_core::{Command, CommandExtras, CommandId, DelayedRelease, Intent, NodeId, Override, Reply, Ttl};
 use redlock_tests::harness::bulk;
 
 use super::history::{Executed, Role};
@@ -128,11 +128,18 @@ impl State {
             Script::Nothing => return Reply::Int(0),
             Script::Line => unreachable!("it changes no lock"),
             Script::JoinedDeletes => return self.delete_each(source, keys, arguments),
-            Script::Set | Script::SetAll => (Role::Acquire, Intent::SetNxPx { token, ttl: ttl() }),
-            Script::Fenced | Script::FencedWithProposal | Script::FencedAll => {
+            Script::Set | Script::SetAll | Script::TakeOver => {
+                (Role::Acquire, Intent::SetNxPx { token, ttl: ttl() })
+            }
+            Script::Fenced
+            | Script::FencedWithProposal
+            | Script::FencedAll
+            | Script::FencedTakeOver
+            | Script::RaiseCounter => {
                 let fence = (*keys.split_off_last().unwrap()).into();
                 extras.proposal = (script != Script::Fenced).then(|| arguments[2].parse().unwrap());
-                (Role::Acquire, Intent::FencedAcquire { fence, token, ttl: ttl() })
+                let role = if script == Script::RaiseCounter { Role::RaiseCounter } else { Role::Acquire };
+                (role, Intent::FencedAcquire { fence, token, ttl: ttl() })
             }
             Script::Extend | Script::ExtendAll => {
                 (Role::Extend, Intent::CompareAndPexpire { token, ttl: ttl() })
@@ -155,6 +162,12 @@ impl State {
             let key = Arc::clone(&keys[0]);
             let command = Command { id: CommandId::new(0), node: NodeId::new(0), deadline: now, key, intent };
             memory.execute_delayed_release(now, &command, &extras, release)
+        } else if let Some(overridden) = script.overridden(arguments) {
+            if let Override::TakeOver(ticket) = overridden {
+                // A take-over that fails may free the resource.
+                self.history.leases.get_mut(&ticket).unwrap().kept_until = 0;
+            }
+            memory.execute_override(now, &keys[0], &intent, &extras, overridden)
         } else {
             memory.execute_with_extras(now, &keys[0], &intent, &extras)
         };
