@@ -61,6 +61,12 @@ impl AnyLock {
         Self { lock: self.lock.shared_fencing(key), ..self }
     }
 
+    /// Stores this text, the host, the process id and the time with each lease. See [`redlock_driver::Lock::label`].
+    #[must_use]
+    pub fn label(self, label: impl Into<Arc<str>>) -> Self {
+        Self { lock: self.lock.label(label), ..self }
+    }
+
     /// Changes any of the settings.
     #[must_use]
     pub fn configure(self, change: impl FnOnce(ConfigBuilder) -> ConfigBuilder) -> Self {

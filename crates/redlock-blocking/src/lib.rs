@@ -49,6 +49,7 @@
 mod any_lock;
 mod background;
 mod close_on_drop;
+mod holder_watch;
 mod lease;
 mod lock;
 mod lost;
@@ -56,6 +57,7 @@ mod manager;
 
 pub use any_lock::AnyLock;
 pub use background::BackgroundThread;
+pub use holder_watch::HolderWatch;
 pub use lease::Lease;
 pub use lock::Lock;
 pub use lost::{LeaseEnd, Lost};

@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use redlock_driver::topology::TopologyReport;
-use redlock_driver::{Config, ConfigError, Error, IntoNode, Stats};
+use redlock_driver::{Config, ConfigError, Error, Holder, IntoNode, Stats};
 
 use crate::any_lock::AnyLock;
 use crate::background::{BackgroundThread, wait};
 use crate::close_on_drop::CloseOnDrop;
+use crate::holder_watch::HolderWatch;
 use crate::lock::Lock;
 
 /// A set of nodes and the settings for their leases. Cheap to clone; all clones share the connections.
@@ -64,6 +65,19 @@ impl Manager {
     /// Makes a lock for one of these resources, whichever is free. Nothing is sent yet.
     pub fn lock_any(&self, resources: impl IntoIterator<Item = impl Into<Arc<str>>>) -> AnyLock {
         AnyLock::new(Arc::clone(&self.shared), self.shared.manager.lock_any(resources))
+    }
+
+    /// Reads who holds `resource`. The result is old when it arrives: use it for messages and routing only.
+    ///
+    /// # Errors
+    /// As for [`redlock_driver::Manager::holder`].
+    pub fn holder(&self, resource: impl Into<Arc<str>>) -> Result<Option<Holder>, Error> {
+        wait(|| self.shared.manager.holder(resource))
+    }
+
+    /// Reports what [`holder`](Self::holder) returns: first the present state, and then each change. Nothing is sent yet.
+    pub fn watch_holder(&self, resource: impl Into<Arc<str>>) -> HolderWatch {
+        HolderWatch::new(Arc::clone(&self.shared), self.shared.manager.watch_holder(resource))
     }
 
     /// The settings with which locks start.

@@ -50,6 +50,7 @@ extern crate std;
 mod command;
 mod config;
 mod error;
+mod holder;
 mod id;
 mod lease;
 mod memory;
@@ -72,9 +73,11 @@ pub use command::{
 };
 pub use config::{Config, ConfigBuilder, ConfigError, DriftFactor, Renewal, Ttl};
 pub use error::{
-    AlreadyHeld, Error, ExtendError, FencingUnsupported, LockLost, LossReason, NodeReport, NotAcquired,
-    NotAcquiredReason, NotHeld, Obstacle, Operation, Outcome, QuorumError, ReleaseOutcome,
+    AlreadyHeld, Error, ExtendError, FencingUnsupported, HolderUnknown, LockLost, LossReason, NodeReport,
+    NotAcquired, NotAcquiredReason, NotHeld, Obstacle, Operation, Outcome, QuorumError, ReleaseOutcome,
 };
+#[doc(hidden)]
+pub use holder::{HolderInfo, KeyReading, StoredValue, Verdict};
 pub use id::{CommandId, NodeId};
 pub use lease::{Event, LeaseMachine, LeaseState, MachineStats, Output, Patience, TimerKind};
 pub use memory::{MemoryNode, Pttl};
@@ -83,6 +86,8 @@ pub use quorum::quorum;
 pub use settlement::{Settlement, SettlementStep};
 pub use spec::LeaseSpec;
 pub use text::printable;
+#[doc(hidden)]
+pub use text::server_at;
 pub use ticket::{ParseTicketError, Ticket};
 pub use time::Instant;
 pub use token::{FencingToken, Token, TokenHex};

@@ -7,6 +7,7 @@ use core::time::Duration;
 
 use crate::config::{Config, ConfigError, Ttl};
 use crate::error::Error;
+use crate::holder::check_label;
 use crate::quorum;
 use crate::time::Instant;
 
@@ -37,6 +38,7 @@ struct Parts {
     fence: Option<Arc<str>>,
     /// Whether different fencing numbers are settled in a second step.
     is_shared: bool,
+    label: Option<Arc<str>>,
     nodes: Arc<[Arc<str>]>,
     config: Config,
     derived: Derived,
@@ -95,6 +97,7 @@ impl LeaseSpec {
             several: None,
             fence: None,
             is_shared: false,
+            label: None,
             nodes,
             config,
             derived,
@@ -183,6 +186,22 @@ impl LeaseSpec {
 
     pub(crate) fn shares_counter(&self) -> bool {
         self.0.is_shared
+    }
+
+    /// Adds a label, which the driver stores behind each token. The machine does not read it.
+    #[doc(hidden)]
+    pub fn with_label(mut self, label: Arc<str>) -> Result<Self, ConfigError> {
+        check_label(&label)?;
+        Arc::make_mut(&mut self.0).label = Some(label);
+        Ok(self)
+    }
+
+    /// Returns the label, if there is one.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn label(&self) -> Option<&Arc<str>> {
+        self.0.label.as_ref()
     }
 
     /// Returns the resource, which is also the lock's key in Redis. Of several resources it is the first by name.

@@ -29,6 +29,13 @@ pub fn printable(text: &str) -> Cow<'_, str> {
     Cow::Owned(escaped)
 }
 
+/// Names a node in a message: `Redis at a:6379`, or `etcd at a:2379` for the name `etcd://a:2379`.
+#[must_use]
+pub fn server_at(node: &str) -> String {
+    let (system, address) = node.strip_prefix("etcd://").map_or(("Redis", node), |members| ("etcd", members));
+    [system, " at ", &printable(address)].concat()
+}
+
 fn needs_escape(character: char) -> bool {
     character.is_control()
         || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')

@@ -48,6 +48,11 @@ impl<R: Runtime> Acquirer<R> {
         supported.then_some(()).ok_or(ConfigError::Unsupported { feature, reason })
     }
 
+    /// Fails unless all nodes store labels.
+    pub(crate) fn require_labels(&self) -> Result<(), ConfigError> {
+        self.context.nodes.iter().try_for_each(|node| node.features().require_holders("label"))
+    }
+
     /// Whether each lease has a fencing token, although its user names no counter.
     pub(crate) const fn always_fences(&self) -> bool {
         self.always_fences

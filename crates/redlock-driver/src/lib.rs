@@ -31,6 +31,7 @@ mod acquire;
 pub mod conformance;
 mod contention;
 mod drive;
+mod holder;
 mod lease;
 mod lock;
 mod locks;
@@ -59,6 +60,8 @@ pub use redis::io::{
 };
 pub use redis::{Connect, Connection, MAX_UNANSWERED, PackedPipeline, PushSender};
 pub use redlock_core::{Command, CommandExtras, CommandId, DelayedRelease, Intent, Reply, ServerError};
+#[doc(hidden)]
+pub use redlock_core::{HolderInfo, KeyReading, StoredValue, Verdict, server_at};
 pub use renamed::*;
 pub use runtime::{NotRunning, Runtime, SuspendAwareClock, catch_panic};
 #[doc(hidden)]
@@ -70,14 +73,15 @@ pub use transport::Transport;
 pub mod shared_api {
     pub use redlock_core::{
         AlreadyHeld, Cause, CauseKind, Config, ConfigBuilder, ConfigError, Error, Fault, FencingToken,
-        FencingUnsupported, Instant, LockLost, LossReason, MemoryNode, NodeId, NodeReport, NotAcquired,
-        NotAcquiredReason, NotHeld, Obstacle, Operation, Outcome, ParseTicketError, Pttl, QuorumError,
-        Renewal, Ticket, Token, TokenHex, Ttl, printable,
+        FencingUnsupported, HolderUnknown, Instant, LockLost, LossReason, MemoryNode, NodeId, NodeReport,
+        NotAcquired, NotAcquiredReason, NotHeld, Obstacle, Operation, Outcome, ParseTicketError, Pttl,
+        QuorumError, Renewal, Ticket, Token, TokenHex, Ttl, printable,
     };
 
     pub use redis::{BasicAuth, StreamingCredentialsProvider};
 
     pub use crate::drive::Stats;
+    pub use crate::holder::{Holder, HolderWatch};
     pub use crate::lease::RunError;
     pub use crate::locks::{LocksRunError, PartError};
     pub use crate::node::{Address, IntoNode, MemoryServer, Node, SentinelNode};

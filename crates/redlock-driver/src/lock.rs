@@ -28,6 +28,7 @@ pub struct Lock<R> {
     several: Option<Arc<[Arc<str>]>>,
     fencing: Option<Arc<str>>,
     shares_counter: bool,
+    label: Option<Arc<str>>,
     builder: ConfigBuilder,
     /// Built from the fields above.
     spec: Result<LeaseSpec, Error>,
@@ -46,6 +47,7 @@ impl<R: Runtime> Lock<R> {
             several: None,
             fencing: None,
             shares_counter: false,
+            label: None,
             builder,
             spec,
         }
@@ -137,6 +139,15 @@ impl<R: Runtime> Lock<R> {
         self.rebuild_spec()
     }
 
+    /// Stores this text, the host, the process id and the time with each lease, for
+    /// [`Manager::holder`](crate::Manager::holder). The text has at most 256 bytes and no control characters, and may be
+    /// empty. Each client that can read the key can read it.
+    #[must_use]
+    pub fn label(mut self, label: impl Into<Arc<str>>) -> Self {
+        self.label = Some(label.into());
+        self.rebuild_spec()
+    }
+
     /// Changes any of the settings.
     ///
     /// ```
@@ -169,6 +180,10 @@ impl<R: Runtime> Lock<R> {
         if let Some(resources) = &self.several {
             spec = spec.for_resources(&**resources)?;
             self.check_several(resources)?;
+        }
+        if let Some(label) = &self.label {
+            self.acquirer.require_labels()?;
+            spec = spec.with_label(Arc::clone(label))?;
         }
         let Some(fencing) = &self.fencing else {
             return if self.acquirer.always_fences() { always_fenced(spec) } else { Ok(spec) };
@@ -418,6 +433,7 @@ impl<R> Clone for Lock<R> {
             several: self.several.clone(),
             fencing: self.fencing.clone(),
             shares_counter: self.shares_counter,
+            label: self.label.clone(),
             builder: self.builder.clone(),
             spec: self.spec.clone(),
         }
@@ -430,6 +446,7 @@ impl<R> fmt::Debug for Lock<R> {
             .field("resource", &self.resource)
             .field("several", &self.several)
             .field("fencing", &self.fencing)
+            .field("label", &self.label)
             .field("settings", &self.builder)
             .finish_non_exhaustive()
     }

@@ -11,6 +11,7 @@ use redlock_core::{Config, ConfigError, Error, LeaseSpec};
 use crate::acquire::Acquirer;
 use crate::contention::{Lines, RecentLeases};
 use crate::drive::{Context, Counters, LeaseRegistry, Stats};
+use crate::holder::{Holder, HolderReader, HolderWatch};
 use crate::lock::Lock;
 use crate::locks::AnyLock;
 use crate::node::{IntoNode, Node};
@@ -149,6 +150,53 @@ impl<R: Runtime> Manager<R> {
     /// ```
     pub fn lock_any(&self, resources: impl IntoIterator<Item = impl Into<Arc<str>>>) -> AnyLock<R> {
         AnyLock::new(resources.into_iter().map(|resource| self.lock(resource)))
+    }
+
+    /// Reads who holds `resource`, with one `GET` at each node. Returns `None` if no value has a majority. Takes at most
+    /// one operation timeout.
+    ///
+    /// ```
+    /// # use redlock_driver::{Error, Manager, Runtime};
+    /// # async fn example<R: Runtime>(manager: Manager<R>) -> Result<(), Error> {
+    /// if let Some(holder) = manager.holder("leader").await? {
+    ///     println!("{:?} on {:?}", holder.label(), holder.host());
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// The result is old when it arrives, and may name a process that has crashed. Use it for messages and routing. Only
+    /// a lease permits work on the resource.
+    ///
+    /// # Errors
+    /// - [`Error::HolderUnknown`] if the nodes without a reply could complete a majority.
+    /// - [`Error::Config`] for an empty resource, and for a transport of your own.
+    /// - [`Error::Closed`] and [`Error::NoRuntime`], as for [`Lock::acquire`].
+    pub async fn holder(&self, resource: impl Into<Arc<str>>) -> Result<Option<Holder>, Error> {
+        self.holder_reader(resource.into()).in_task(async |reader| reader.read().await).await
+    }
+
+    /// Reports what [`holder`](Self::holder) returns: first the present state, and then each change. Nothing is sent yet.
+    ///
+    /// ```
+    /// # use redlock_driver::{Manager, Runtime};
+    /// # async fn example<R: Runtime>(manager: Manager<R>) {
+    /// let mut leader = manager.watch_holder("leader");
+    /// while let Some(state) = leader.next().await {
+    ///     match state {
+    ///         Ok(Some(holder)) => println!("the leader is {holder}"),
+    ///         Ok(None) => println!("there is no leader"),
+    ///         Err(error) => println!("{error}"),
+    ///     }
+    /// }
+    /// # }
+    /// ```
+    pub fn watch_holder(&self, resource: impl Into<Arc<str>>) -> HolderWatch {
+        HolderWatch::new(self.holder_reader(resource.into()))
+    }
+
+    fn holder_reader(&self, key: Arc<str>) -> HolderReader<R> {
+        HolderReader { context: Arc::clone(&self.inner.context), defaults: self.inner.spec.clone(), key }
     }
 
     /// The settings with which locks start.

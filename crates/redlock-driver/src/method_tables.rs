@@ -16,6 +16,8 @@ macro_rules! manager_methods {
 | [`lock(resource)`](redlock_driver::Manager::lock) | makes a lock for a resource |
 | [`lock_all(resources)`](redlock_driver::Manager::lock_all) | makes a lock for all of these resources together |
 | [`lock_any(resources)`](redlock_driver::Manager::lock_any) | makes a lock for one of several resources, whichever is free |
+| [`holder(resource).await`](redlock_driver::Manager::holder) | reads who holds a resource |
+| [`watch_holder(resource)`](redlock_driver::Manager::watch_holder) | reports who holds a resource, and each change |
 | [`config()`](redlock_driver::Manager::config) | the settings with which locks start |
 | [`verify(limit).await`](redlock_driver::Manager::verify), [`verify_with`](redlock_driver::Manager::verify_with) | check the nodes with a trial lease, and return the problems and risks |
 | [`stats()`](redlock_driver::Manager::stats) | counters of all operations so far |
@@ -36,6 +38,7 @@ macro_rules! lock_methods {
 | [`hold_at_least(span)`](redlock_driver::Lock::hold_at_least) | keeps the resource locked for this long, also if the lease is released before |
 | [`fencing(key)`](redlock_driver::Lock::fencing) | takes a fencing token with each lease |
 | [`shared_fencing(key)`](redlock_driver::Lock::shared_fencing) | does so from a counter that several resources share |
+| [`label(text)`](redlock_driver::Lock::label) | stores this text, the host, the process id and the time with each lease |
 | [`configure(change)`](redlock_driver::Lock::configure) | changes any of the settings |
 | [`acquire().await`](redlock_driver::Lock::acquire) | acquires a lease, with the configured number of attempts |
 | [`try_acquire().await`](redlock_driver::Lock::try_acquire) | acquires a lease with one attempt |
@@ -112,6 +115,7 @@ macro_rules! any_lock_methods {
 | [`auto_renew(renewal)`](redlock_driver::AnyLock::auto_renew) | renews the lease automatically while it is held |
 | [`fencing(key)`](redlock_driver::AnyLock::fencing) | takes a fencing token with each lease |
 | [`shared_fencing(key)`](redlock_driver::AnyLock::shared_fencing) | does so from a counter that several resources share |
+| [`label(text)`](redlock_driver::AnyLock::label) | stores this text, the host, the process id and the time with each lease |
 | [`configure(change)`](redlock_driver::AnyLock::configure) | changes any of the settings |
 | [`acquire().await`](redlock_driver::AnyLock::acquire) | acquires a lease on one of the resources, with the configured number of attempts |
 | [`try_acquire().await`](redlock_driver::AnyLock::try_acquire) | does so with one attempt for each resource |

@@ -45,6 +45,7 @@ listed! {
         Taken,
         Unreachable,
         Quarantined,
+        HolderWithLabel,
         Lost,
         NotExtended,
         NotReleased,

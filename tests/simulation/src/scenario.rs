@@ -90,6 +90,8 @@ listed! {
         Close,
         /// Callers pause until connections are idle or old.
         LongPauses,
+        /// Locks have labels, and callers ask who holds a resource.
+        Labels,
     }
 }
 

@@ -120,12 +120,18 @@ pub enum ConfigError {
         /// How many are allowed.
         max: usize,
     },
-    /// A transport of the user's locks one resource at a time.
+    /// The node locks one resource at a time: it is etcd, or a transport without `send_with_extras`.
     #[error(
-        "a transport of your own locks one resource at a time, unless it implements `send_with_extras`: \
+        "a lease has only one resource on etcd, and on other nodes that cannot lock several in one step: \
          lock each by itself and hold the locks together"
     )]
     SeveralResourcesUnsupported,
+    /// The label cannot be stored.
+    #[error("the label cannot be used: {reason}")]
+    InvalidLabel {
+        /// What is wrong with it.
+        reason: &'static str,
+    },
     /// The resources of one lease are on different shards of a Redis Cluster.
     #[error(
         "on a cluster the resources of one lease must share a slot, and {first:?} and {second:?} do not: \

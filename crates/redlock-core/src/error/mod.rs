@@ -1,11 +1,13 @@
 //! Contains the errors and outcomes of the operations on a lease.
 
+mod holder;
 mod quorum;
 
 use core::fmt;
 
 use thiserror::Error;
 
+pub use holder::HolderUnknown;
 pub use quorum::{NodeReport, Obstacle, Operation, Outcome, QuorumError};
 
 use crate::config::ConfigError;
@@ -53,6 +55,9 @@ pub enum Error {
     /// The operating system returned no random bytes for a token.
     #[error("the operating system gave no random bytes")]
     NoRandomness,
+    /// Too few nodes replied to tell who holds a resource.
+    #[error(transparent)]
+    HolderUnknown(#[from] HolderUnknown),
 }
 
 /// The lease was not acquired.
@@ -196,7 +201,7 @@ pub enum LossReason {
     #[error("its validity ran out")]
     Expired,
     /// So many nodes said that our token is not there that no quorum can hold it any more.
-    #[error("its key in Redis is gone, or another client's")]
+    #[error("its key is gone, or another client's")]
     Refused,
     /// It was held for the configured `max_hold`.
     #[error("it was held for as long as max_hold allows")]

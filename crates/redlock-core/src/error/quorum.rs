@@ -9,7 +9,7 @@ use thiserror::Error;
 
 use crate::command::{CauseKind, Fault};
 use crate::id::NodeId;
-use crate::text::printable;
+use crate::text::{printable, server_at};
 
 /// An operation did not reach its quorum. Contains the reply of each node.
 ///
@@ -143,11 +143,11 @@ impl fmt::Display for QuorumError {
             return match &only.outcome {
                 Outcome::No => self.write_outcome(&only.outcome, f),
                 Outcome::Fault(fault) if fault.cause().kind() == CauseKind::Unreachable => {
-                    write!(f, "Redis at {} does not answer", printable(&only.name))?;
+                    write!(f, "{} does not answer", server_at(&only.name))?;
                     fault.cause().detail().map_or(Ok(()), |detail| write!(f, ": {detail}"))
                 }
                 outcome => {
-                    write!(f, "Redis at {}: ", printable(&only.name))?;
+                    write!(f, "{}: ", server_at(&only.name))?;
                     self.write_outcome(outcome, f)
                 }
             };

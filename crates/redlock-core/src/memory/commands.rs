@@ -6,6 +6,7 @@ use super::clock::{Reading, after};
 use super::keyspace::Keyspace;
 use crate::command::{CommandExtras, Intent, Override, Reply, ServerError};
 use crate::config::Ttl;
+use crate::holder::{HolderInfo, StoredValue};
 use crate::token::Token;
 
 /// Which script a command runs.
@@ -18,17 +19,14 @@ pub(super) enum Script {
     Override(Override),
 }
 
-/// Executes `intent` at `now` on the node's clock.
+/// Executes `intent`.
 pub(super) fn execute(
-    keys: &mut Keyspace,
-    now: Reading,
-    read_only: bool,
+    mut server: Server<'_>,
     key: &str,
     intent: &Intent,
     extras: &CommandExtras,
     script: Script,
 ) -> Reply {
-    let mut server = Server { keys, now, read_only };
     let all_keys = || extras.resources.clone().unwrap_or_else(|| [key.into()].into());
     if let Script::Override(overridden) = script {
         return server
@@ -58,7 +56,9 @@ pub(super) fn execute(
 pub(super) struct Server<'a> {
     pub(super) keys: &'a mut Keyspace,
     pub(super) now: Reading,
-    read_only: bool,
+    pub(super) read_only: bool,
+    /// What the values of the command have behind their token.
+    pub(super) holder: Option<&'a HolderInfo>,
 }
 
 impl Server<'_> {
@@ -74,7 +74,7 @@ impl Server<'_> {
 
     /// Runs [`COMPARE_AND_DELETE`](crate::script::COMPARE_AND_DELETE).
     fn compare_and_delete(&mut self, key: &str, token: Token) -> Result<Reply, ServerError> {
-        if self.value(key) != Some(token.to_hex().as_str()) {
+        if !self.holds(key, token) {
             return Ok(Reply::Int(0));
         }
         self.check_writable()?;
@@ -84,7 +84,7 @@ impl Server<'_> {
 
     /// Runs [`COMPARE_AND_PEXPIRE`](crate::script::COMPARE_AND_PEXPIRE).
     fn compare_and_pexpire(&mut self, key: &str, token: Token, ttl: Ttl) -> Result<Reply, ServerError> {
-        if self.value(key) != Some(token.to_hex().as_str()) {
+        if !self.holds(key, token) {
             return Ok(Reply::Int(0));
         }
         self.psetex(key, token, ttl)?;
@@ -99,20 +99,28 @@ impl Server<'_> {
         ttl: Ttl,
         replacement: Token,
     ) -> Result<Reply, ServerError> {
+        let replacement = StoredValue::released(replacement, self.holder);
         let mut all = true;
         for key in keys {
-            if self.value(key) == Some(token.to_hex().as_str()) {
-                self.psetex(key, replacement, ttl)?;
+            if self.holds(key, token) {
+                self.store(key, &replacement, ttl)?;
             }
-            all &= self.value(key) == Some(replacement.to_hex().as_str());
+            all &= self.value(key) == Some(replacement.as_str());
         }
         Ok(Reply::Int(i64::from(all)))
     }
 
     pub(super) fn psetex(&mut self, key: &str, token: Token, ttl: Ttl) -> Result<(), ServerError> {
+        self.store(key, &StoredValue::held(token, self.holder), ttl)
+    }
+
+    pub(super) fn holds(&self, key: &str, token: Token) -> bool {
+        self.value(key) == Some(StoredValue::held(token, self.holder).as_str())
+    }
+
+    fn store(&mut self, key: &str, value: &StoredValue, ttl: Ttl) -> Result<(), ServerError> {
         self.check_writable()?;
-        let value = Arc::from(token.to_hex().as_str());
-        self.keys.put(key, value, Some(after(self.now, ttl.as_duration())));
+        self.keys.put(key, value.as_str().into(), Some(after(self.now, ttl.as_duration())));
         Ok(())
     }
 

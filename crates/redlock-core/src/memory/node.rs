@@ -5,12 +5,13 @@ use alloc::sync::Arc;
 use core::time::Duration;
 
 use super::clock::NodeClock;
-use super::commands::{self, Script};
+use super::commands::{self, Script, Server};
 use super::keyspace::Keyspace;
 use super::run::Run;
 use crate::command::{
     Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, Intent, Override, Reply,
 };
+use crate::holder::HolderInfo;
 use crate::time::Instant;
 
 /// Models one Redis server. It executes the four intents as Redis 7 does, on keys in memory, and can simulate the
@@ -60,6 +61,8 @@ pub struct MemoryNode {
     pub(super) requests: VecDeque<Request>,
     /// Replies that were not taken yet, in the order in which they arrive at the client.
     pub(super) replies: VecDeque<PendingReply>,
+    /// Set only within [`with_holder`](Self::with_holder).
+    holder: Option<Arc<HolderInfo>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -70,6 +73,7 @@ pub(super) struct Request {
     pub(super) intent: Intent,
     pub(super) extras: CommandExtras,
     pub(super) script: Script,
+    holder: Option<Arc<HolderInfo>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -103,6 +107,15 @@ impl MemoryNode {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Gives this holder to the commands that `act` executes or submits.
+    #[doc(hidden)]
+    pub fn with_holder<T>(&mut self, holder: Option<Arc<HolderInfo>>, act: impl FnOnce(&mut Self) -> T) -> T {
+        let outer = core::mem::replace(&mut self.holder, holder);
+        let result = act(self);
+        self.holder = outer;
+        result
     }
 
     /// Executes `intent` on `key` at once, without delays, hangs, losses and refusals. A read-only node is read-only
@@ -235,7 +248,8 @@ impl MemoryNode {
         let due = now.saturating_add(self.faults.request_delay);
         let position = self.requests.partition_point(|request| request.due <= due);
         let (key, intent) = (Arc::clone(&command.key), command.intent.clone());
-        self.requests.insert(position, Request { due, ticket, key, intent, extras: extras.clone(), script });
+        let (extras, holder) = (extras.clone(), self.holder.clone());
+        self.requests.insert(position, Request { due, ticket, key, intent, extras, script, holder });
         Ok(())
     }
 
@@ -265,8 +279,9 @@ impl MemoryNode {
             self.resume(now);
         }
         while let Some(request) = self.next_request(now) {
-            let Request { due, key, intent, extras, script, .. } = &request;
-            let reply = self.execute_now(*due, key, intent, extras, *script);
+            let Request { due, key, intent, extras, script, holder, .. } = &request;
+            let reply =
+                self.with_holder(holder.clone(), |node| node.execute_now(*due, key, intent, extras, *script));
             if !self.faults.loses_replies {
                 self.queue_reply(request, reply);
             }
@@ -296,7 +311,8 @@ impl MemoryNode {
         extras: &CommandExtras,
         script: Script,
     ) -> Reply {
-        let reading = self.clock.read(now);
-        commands::execute(&mut self.keys, reading, self.faults.read_only, key, intent, extras, script)
+        let (now, read_only) = (self.clock.read(now), self.faults.read_only);
+        let server = Server { keys: &mut self.keys, now, read_only, holder: self.holder.as_deref() };
+        commands::execute(server, key, intent, extras, script)
     }
 }

@@ -17,7 +17,7 @@ impl Server<'_> {
     ) -> Result<Reply, ServerError> {
         match (overridden, intent, keys) {
             (Override::RaiseCounter(number), Intent::FencedAcquire { fence, token, .. }, _) => {
-                if !keys.iter().all(|key| self.value(key) == Some(token.to_hex().as_str())) {
+                if !keys.iter().all(|key| self.holds(key, *token)) {
                     return Ok(Reply::Int(0));
                 }
                 let counter = self.counter(fence)?;

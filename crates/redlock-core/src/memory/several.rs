@@ -14,8 +14,7 @@ impl Server<'_> {
         intent: &Intent,
         proposal: Option<u64>,
     ) -> Result<Reply, ServerError> {
-        let value = intent.token().to_hex();
-        let holds = |server: &Self, key: &Arc<str>| server.value(key) == Some(value.as_str());
+        let holds = |server: &Self, key: &Arc<str>| server.holds(key, intent.token());
         match intent {
             Intent::SetNxPx { token, ttl } | Intent::FencedAcquire { token, ttl, .. } => {
                 if let Some(taken) = (1_i64..).zip(keys).find(|(_, key)| self.value(key).is_some()) {

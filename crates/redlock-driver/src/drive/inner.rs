@@ -13,6 +13,7 @@ use futures_util::task::AtomicWaker;
 use redlock_core::{Error, FencingToken, Instant, LeaseMachine, LeaseSpec, LeaseState, LossReason, Patience};
 
 use super::in_flight::InFlight;
+use super::labels::Labels;
 use super::registry::Context;
 use super::trace;
 use super::waiters::{Notification, Operation, Waiters};
@@ -39,6 +40,7 @@ pub(crate) struct LeaseInner<R> {
 
 pub(super) struct State {
     pub(super) machine: LeaseMachine,
+    pub(super) labels: Option<Box<Labels>>,
     pub(super) waiters: Waiters,
     pub(super) in_flight: Vec<InFlight>,
     /// Commands that can be sent only within a task of the runtime, because the node has to start a task of its own.
@@ -111,6 +113,7 @@ impl<R: Runtime> LeaseInner<R> {
             timer_key: OnceLock::new(),
             spec: machine.spec().clone(),
             state: Mutex::new(State {
+                labels: machine.spec().label().map(|label| Labels::new(&context.runtime, label)),
                 machine,
                 waiters: Waiters::default(),
                 // With room for some earlier commands, whose replies a quorum did not need.

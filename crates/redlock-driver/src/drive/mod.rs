@@ -4,6 +4,7 @@ mod hand_over;
 mod in_flight;
 mod inner;
 mod key_watcher;
+mod labels;
 mod outputs;
 mod registry;
 mod stats;

@@ -90,6 +90,12 @@ impl<R: Runtime> LeaseInner<R> {
         request.is_repair = self.spec.config().repair()
             && request.role == Role::Acquire
             && state.machine.state() != LeaseState::Acquiring;
+        if let State { labels: Some(labels), machine, in_flight, .. } = &mut *state {
+            labels.apply(self.runtime(), &mut request);
+            if !machine.has_output() {
+                labels.forget_answered(in_flight);
+            }
+        }
         // A delete must not overtake its acquire.
         if state.unsent.iter().any(|unsent| unsent.node == node) {
             state.unsent.push(request);

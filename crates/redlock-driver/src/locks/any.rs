@@ -85,6 +85,13 @@ impl<R: Runtime> AnyLock<R> {
         self.map(|lock| lock.shared_fencing(Arc::clone(&key)))
     }
 
+    /// Stores this text, the host, the process id and the time with each lease. See [`Lock::label`].
+    #[must_use]
+    pub fn label(self, label: impl Into<Arc<str>>) -> Self {
+        let label = label.into();
+        self.map(|lock| lock.label(Arc::clone(&label)))
+    }
+
     /// Changes any of the settings.
     #[must_use]
     pub fn configure(self, change: impl FnOnce(ConfigBuilder) -> ConfigBuilder) -> Self {

@@ -23,7 +23,13 @@ impl<T> UserTransport<T> {
 
 impl<T: Transport> FutureNode for UserTransport<T> {
     fn send(&self, request: &Request) -> BoxFuture<'static, Result<Reply, Fault>> {
+        if request.is_read() {
+            return Box::pin(self.0.read_key(&request.key, request.deadline));
+        }
         let (command, extras) = request.to_command();
+        if let Some(holder) = request.holder() {
+            return Box::pin(self.0.send_labelled(&command, request.delayed(), holder));
+        }
         match request.delayed().and_then(|release| self.0.send_delayed_release(&command, &extras, release)) {
             Some(reply) => Box::pin(reply),
             None if extras == CommandExtras::default() => Box::pin(self.0.send(&command)),
@@ -35,6 +41,7 @@ impl<T: Transport> FutureNode for UserTransport<T> {
         NodeFeatures {
             supports_extras: self.0.supports_extras(),
             supports_overrides: false,
+            supports_holders: self.0.supports_holders(),
             always_fences: self.0.always_fences(),
             min_ttl: self.0.min_ttl(),
         }
@@ -54,6 +61,10 @@ impl<T: Transport> FutureNode for UserTransport<T> {
 
     fn check(&self) -> BoxFuture<'static, Result<(), Cause>> {
         Box::pin(self.0.check())
+    }
+
+    fn settled(&self) -> BoxFuture<'static, ()> {
+        Box::pin(self.0.cleaned_up())
     }
 
     fn close(&self) {

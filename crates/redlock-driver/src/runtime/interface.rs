@@ -63,6 +63,13 @@ pub trait Runtime: Clone + Send + Sync + 'static {
     fn wall_clock_micros(&self) -> u64 {
         clock::wall_clock_micros()
     }
+
+    /// Returns the name of this machine and the id of this process. Not part of the API: only a simulation replaces it.
+    #[doc(hidden)]
+    fn host_and_pid(&self) -> (Arc<str>, u32) {
+        let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+        (host.trim_end().into(), std::process::id())
+    }
 }
 
 /// No async runtime is running here, so a task could not be spawned.

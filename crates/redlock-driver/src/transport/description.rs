@@ -32,6 +32,8 @@ pub(crate) enum Syntax {
     DelEx = 1 << 4,
     /// `SET key value IFEQ token PX ttl`. Without `GET`, because then the reply would not tell whether the key was set.
     SetIfEq = 1 << 5,
+    /// `GET key`.
+    Get = 1 << 6,
 }
 
 impl Description {
@@ -81,6 +83,7 @@ pub(crate) static DELETE: Description = Description::with(script::COMPARE_AND_DE
 pub(super) static DELETE_ALL: Description = Description::with(script::COMPARE_AND_DELETE_ALL, TEXT);
 pub(super) static DELAYED_RELEASE: Description = Description::with(script::DELAYED_RELEASE, SCRIPT_OR_SET);
 pub(super) static DELAYED_RELEASE_ALL: Description = Description::with(script::DELAYED_RELEASE, TEXT);
+pub(super) static READ: Description = Description::with("", &[Syntax::Get]);
 pub(super) static NOTHING: Description = Description::with("return 0", TEXT);
 
 const TEXT: &[Syntax] = &[Syntax::Eval];

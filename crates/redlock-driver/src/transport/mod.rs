@@ -11,7 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{Empty, Stream};
-use redlock_core::{Cause, Command, CommandExtras, DelayedRelease, Fault, Reply};
+use redlock_core::{
+    Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, HolderInfo, Instant, Reply,
+};
 
 pub(crate) use self::description::{Description, Syntax};
 pub(crate) use self::key_watch::{KeyState, KeyWatch, MANAGER_LEN, ManagerDigest, ValueDigest};
@@ -109,6 +111,41 @@ pub trait Transport: Send + Sync + 'static {
     fn join_line(&self, key: &Arc<str>) -> Option<impl Stream<Item = bool> + Send + 'static> {
         let _ = key;
         None::<Empty<_>>
+    }
+
+    /// Whether the node implements [`send_labelled`](Self::send_labelled) and [`read_key`](Self::read_key).
+    #[doc(hidden)]
+    fn supports_holders(&self) -> bool {
+        false
+    }
+
+    /// Sends a command without extras, or a delayed release, whose values have `holder` behind their token.
+    #[doc(hidden)]
+    fn send_labelled(
+        &self,
+        command: &Command,
+        release: Option<DelayedRelease>,
+        holder: &Arc<HolderInfo>,
+    ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
+        let _ = (command, release, holder);
+        future::ready(Err(Fault::NotExecuted(Cause::new(CauseKind::Rejected))))
+    }
+
+    /// Replies the value of a key as [`Reply::Text`], or [`Reply::Nil`] if there is no key.
+    #[doc(hidden)]
+    fn read_key(
+        &self,
+        key: &Arc<str>,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
+        let _ = (key, deadline);
+        future::ready(Err(Fault::NotExecuted(Cause::new(CauseKind::Rejected))))
+    }
+
+    /// Resolves when the node has finished its clean-up. A manager waits for that before it calls [`close`](Self::close).
+    #[doc(hidden)]
+    fn cleaned_up(&self) -> impl Future<Output = ()> + Send + 'static {
+        future::ready(())
     }
 
     /// Whether the node numbers all acquires without a counter that the user names. A manager with this single node then

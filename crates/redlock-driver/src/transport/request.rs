@@ -4,8 +4,8 @@ use std::slice;
 use std::sync::Arc;
 
 use redlock_core::{
-    Command, CommandExtras, CommandId, DelayedRelease, Fault, Instant, Intent, NodeId, Override, Quarantine,
-    Token, Ttl,
+    Command, CommandExtras, CommandId, DelayedRelease, Fault, HolderInfo, Instant, Intent, NodeId, Override,
+    Quarantine, StoredValue, Token, Ttl,
 };
 
 use super::description::{self, Description};
@@ -38,6 +38,8 @@ pub(crate) struct Details {
     pub(crate) extras: CommandExtras,
     pub(crate) delayed: Option<DelayedRelease>,
     pub(crate) overridden: Option<Override>,
+    /// Follows the token and the replacement, in the same argument.
+    pub(crate) holder: Option<Arc<HolderInfo>>,
     /// Set if the script is that of another crate.
     pub(crate) arguments: Option<Vec<Vec<u8>>>,
     /// How such a script is sent. A lease passes this beside its request.
@@ -128,6 +130,39 @@ impl Request {
         }
     }
 
+    /// Makes a request for the value of a key. The reply is that of `GET`. As a command it changes nothing.
+    pub(crate) fn read(key: Arc<str>, deadline: Instant) -> Self {
+        let intent = Intent::CompareAndDelete { token: NO_TOKEN };
+        let command = Command { id: CommandId::new(0), node: NodeId::new(0), deadline, key, intent };
+        Self { role: Role::Other, description: &description::READ, token: None, ..command.into() }
+    }
+
+    pub(crate) fn is_read(&self) -> bool {
+        *self.description == description::READ
+    }
+
+    pub(crate) fn set_holder(&mut self, holder: Option<Arc<HolderInfo>>) {
+        if holder.is_some() {
+            Arc::make_mut(self.details.get_or_insert_default()).holder = holder;
+        }
+    }
+
+    pub(crate) fn holder(&self) -> Option<&Arc<HolderInfo>> {
+        self.details.as_ref()?.holder.as_ref()
+    }
+
+    /// Returns the value that is stored, or compared with.
+    #[inline]
+    pub(crate) fn value(&self) -> Option<StoredValue> {
+        Some(StoredValue::held(self.token?, self.holder().map(Arc::as_ref)))
+    }
+
+    /// Returns the value that a delayed release leaves.
+    #[inline]
+    pub(crate) fn replacement(&self) -> Option<StoredValue> {
+        Some(StoredValue::released(self.delayed()?.replacement, self.holder().map(Arc::as_ref)))
+    }
+
     /// Returns the command for a node that is not a Redis server.
     pub(crate) fn to_command(&self) -> (Command, CommandExtras) {
         let Details { fence, extras, .. } = self.details.as_deref().cloned().unwrap_or_default();
@@ -146,11 +181,16 @@ impl Request {
     pub(crate) fn to_delete(&self) -> Self {
         let (command, extras) = self.to_command();
         let intent = Intent::CompareAndDelete { token: command.intent.token() };
-        Self::new(Command { intent, ..command }, extras, None)
+        let mut delete = Self::new(Command { intent, ..command }, extras, None);
+        delete.set_holder(self.holder().cloned());
+        delete
     }
 
     /// Returns a request that changes nothing, and needs no right that the caller of this one does not need.
     pub(crate) fn to_probe(&self) -> Self {
+        if self.is_read() {
+            return self.clone();
+        }
         let description = if self.is_script() { &description::NOTHING } else { &description::DELETE };
         Self {
             role: Role::Other,

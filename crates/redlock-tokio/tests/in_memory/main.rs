@@ -2,6 +2,7 @@
 
 mod close;
 mod hand_over;
+mod holder;
 mod lease;
 mod lock_all;
 mod locks;

@@ -3,6 +3,7 @@
 pub(crate) mod call;
 mod contention;
 mod hand_over;
+mod holders;
 mod progress;
 mod safety;
 mod truth;

@@ -44,6 +44,9 @@ macro_rules! configure {
         if choices.one_in(6) {
             lock = counted!(world, $type::configure(lock, |settings| settings.attempts(2)));
         }
+        if scenario.has(Feature::Labels) && !choices.one_in(4) {
+            lock = counted!(world, $type::label(lock, choices.one_of(&["", "a label"])));
+        }
         if scenario.has(Feature::Renewal) && choices.one_in(2) {
             lock = counted!(world, $type::auto_renew(lock, scenario.renewal(choices)));
         }
@@ -81,6 +84,9 @@ impl Caller {
                 self.choices.one_of(&[0, 0, scenario.timeout / 10, 3 * scenario.timeout])
             };
             pause(self.choices.within(0..=longest)).await;
+            if self.uses(Feature::Labels, 3) {
+                self.observe().await;
+            }
             if self.uses(Feature::Cancel, 4) {
                 let longest = self.choices.one_of(&[scenario.timeout / 5, 3 * scenario.timeout]);
                 if timeout(self.choices.span(0..=longest), self.call()).await.is_err() {

@@ -3,4 +3,5 @@
 pub(crate) mod caller;
 mod held;
 mod holder;
+mod observer;
 pub(crate) mod recovery;

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use redlock_core::{Config, Ticket, Token};
+use redlock_driver::Holder;
 
 use crate::choices::Millis;
 
@@ -17,8 +18,19 @@ pub(crate) struct History {
     pub(crate) leases: BTreeMap<Token, LeaseRecord>,
     /// The tickets of the leases that were handed over, with their resources.
     pub(crate) tickets: Vec<(Arc<str>, Ticket)>,
+    /// The whole value that the first command with each token had.
+    pub(crate) values: BTreeMap<Token, String>,
+    pub(crate) reads: Vec<Read>,
     /// The fencing token of the last holder of each resource.
     pub(crate) fencing: BTreeMap<Arc<str>, u64>,
+}
+
+/// A `GET` that a server has executed.
+pub(crate) struct Read {
+    pub(crate) at: Millis,
+    pub(crate) node: usize,
+    pub(crate) key: String,
+    pub(crate) holder: Option<Holder>,
 }
 
 /// A command of a lease that a server has executed.

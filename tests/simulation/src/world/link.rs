@@ -37,7 +37,10 @@ pub(crate) struct Link {
 impl Link {
     /// Whether a command with this token is on its way.
     pub(crate) fn carries(&self, token: Token) -> bool {
-        self.commands.iter().flat_map(|command| &command.words).any(|word| word == token.to_hex().as_str())
+        self.commands
+            .iter()
+            .flat_map(|command| &command.words)
+            .any(|word| word.starts_with(token.to_hex().as_str()))
     }
 }
 

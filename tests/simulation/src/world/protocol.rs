@@ -93,7 +93,7 @@ fn digest(text: &str) -> String {
 }
 
 pub(super) fn parse_token(text: &str) -> Option<Token> {
-    let (first, last) = text.split_at_checked(32).filter(|(_, last)| last.len() == 8)?;
+    let (first, last) = text.split(' ').next()?.split_at_checked(32).filter(|(_, last)| last.len() == 8)?;
     let mut bytes = [0; Token::LEN];
     bytes[..16].copy_from_slice(&u128::from_str_radix(first, 16).ok()?.to_be_bytes());
     bytes[16..].copy_from_slice(&u32::from_str_radix(last, 16).ok()?.to_be_bytes());

@@ -64,6 +64,10 @@ impl Runtime for Simulated {
         Ok(())
     }
 
+    fn host_and_pid(&self) -> (Arc<str>, u32) {
+        ("host".into(), 7)
+    }
+
     fn wall_clock_micros(&self) -> u64 {
         (1_800_000_000_000 + self.world.now() + self.plan().clock_ahead) * 1_000
     }

@@ -3,10 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use redlock_core::{Command, CommandExtras, CommandId, DelayedRelease, Intent, NodeId, Override, Reply, Ttl};
+use redlock_core::{
+    Command, CommandExtras, CommandId, DelayedRelease, HolderInfo, Intent, NodeId, Override, Reply, Ttl,
+};
+use redlock_driver::Holder;
 use redlock_tests::harness::bulk;
 
-use super::history::{Executed, Role};
+use super::history::{Executed, Read, Role};
 use super::line::is_line_key;
 use super::link::{Event, Link, SentCommand};
 use super::protocol::{Script, encode, parse_token};
@@ -114,9 +117,14 @@ impl State {
                 .get(self.instant(), key)
                 .map_or_else(|| encode(&Reply::Nil), bulk);
         }
-        let Some((token, expires_at)) = self.lock_at(node, key) else { return encode(&Reply::Nil) };
+        let value = self.servers[node].memory.get(self.instant(), key).map(str::to_owned);
+        let holder = value.as_ref().map(|value| Holder::from_value(value.as_bytes()));
+        self.history.reads.push(Read { at: self.now, node, key: key.to_owned(), holder });
+        let Some((value, (_, expires_at))) = value.zip(self.lock_at(node, key)) else {
+            return encode(&Reply::Nil);
+        };
         self.schedule(expires_at, Event::Expire(node, key.to_owned()));
-        bulk(token.to_hex().as_str())
+        bulk(&value)
     }
 
     /// Does what the script does, and records that.
@@ -154,23 +162,27 @@ impl State {
         let (Link { client, node, .. }, now) = (&self.links[source.link], self.instant());
         let (client, node) = (*client, *node);
         let before: Vec<_> = keys.iter().map(|key| self.lock_at(node, key)).collect();
-        let memory = &mut self.servers[node].memory;
-        let reply = if script == Script::DelayedRelease {
-            let replacement = parse_token(arguments[2]).unwrap();
-            self.history.replaced.insert(replacement, token);
-            let release = DelayedRelease::new(replacement, now.saturating_add(ttl().as_duration()));
-            let key = Arc::clone(&keys[0]);
-            let command = Command { id: CommandId::new(0), node: NodeId::new(0), deadline: now, key, intent };
-            memory.execute_delayed_release(now, &command, &extras, release)
-        } else if let Some(overridden) = script.overridden(arguments) {
-            if let Override::TakeOver(ticket) = overridden {
-                // A take-over that fails may free the resource.
-                self.history.leases.get_mut(&ticket).unwrap().kept_until = 0;
+        self.check_value(token, arguments[0]);
+        let holder = HolderInfo::parse(arguments[0].as_bytes()).map(|(holder, _)| Arc::new(holder));
+        let reply = self.servers[node].memory.with_holder(holder, |memory| {
+            if script == Script::DelayedRelease {
+                let replacement = parse_token(arguments[2]).unwrap();
+                self.history.replaced.insert(replacement, token);
+                let release = DelayedRelease::new(replacement, now.saturating_add(ttl().as_duration()));
+                let key = Arc::clone(&keys[0]);
+                let command =
+                    Command { id: CommandId::new(0), node: NodeId::new(0), deadline: now, key, intent };
+                memory.execute_delayed_release(now, &command, &extras, release)
+            } else if let Some(overridden) = script.overridden(arguments) {
+                if let Override::TakeOver(ticket) = overridden {
+                    // A take-over that fails may free the resource.
+                    self.history.leases.get_mut(&ticket).unwrap().kept_until = 0;
+                }
+                memory.execute_override(now, &keys[0], &intent, &extras, overridden)
+            } else {
+                memory.execute_with_extras(now, &keys[0], &intent, &extras)
             }
-            memory.execute_override(now, &keys[0], &intent, &extras, overridden)
-        } else {
-            memory.execute_with_extras(now, &keys[0], &intent, &extras)
-        };
+        });
         if matches!(reply, Reply::Error(_)) {
             return reply;
         }

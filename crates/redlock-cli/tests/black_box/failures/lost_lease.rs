@@ -88,7 +88,7 @@ fn a_key_taken_by_another_client_stops_the_command_at_the_next_renewal() {
     await_sigterm(&files, SLACK);
     let finished = running.finish();
     assert_eq!(finished.code, 76, "{finished:?}");
-    assert!(finished.stderr.contains("its key in Redis is gone, or another client's"), "{finished:?}");
+    assert!(finished.stderr.contains("its key is gone, or another client's"), "{finished:?}");
     assert!(nodes[..2].iter().all(|node| node.get(&resource).as_deref() == Some("other client")));
     assert_eq!(nodes[2].get(&resource), None);
 }

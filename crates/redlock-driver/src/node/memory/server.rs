@@ -109,7 +109,13 @@ impl MemoryServer {
         command: &Request,
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static + use<R> {
         let mut pending = Pending::new(Arc::clone(&self.shared), runtime.clone(), command);
-        poll_fn(move |context| pending.poll(context))
+        // A read goes through the simulated network as a command that changes nothing.
+        let read = command.is_read().then(|| (self.clone(), Arc::clone(&command.key)));
+        async move {
+            let reply = poll_fn(|context| pending.poll(context)).await?;
+            let Some((server, key)) = read else { return Ok(reply) };
+            Ok(server.get(&key).map_or(Reply::Nil, |value| Reply::Text(value.into_bytes().into())))
+        }
     }
 }
 
@@ -237,15 +243,17 @@ impl State {
     fn submit(&mut self, now: Instant, request: &Request) -> u64 {
         self.last_ticket += 1;
         let (command, extras) = request.to_command();
-        let submitted = match (request.overridden(), request.delayed()) {
-            (Some(overridden), _) => {
-                self.node.submit_override(now, self.last_ticket, &command, &extras, overridden)
+        let submitted = self.node.with_holder(request.holder().cloned(), |node| {
+            match (request.overridden(), request.delayed()) {
+                (Some(overridden), _) => {
+                    node.submit_override(now, self.last_ticket, &command, &extras, overridden)
+                }
+                (None, Some(release)) => {
+                    node.submit_delayed_release(now, self.last_ticket, &command, &extras, release)
+                }
+                (None, None) => node.submit_with_extras(now, self.last_ticket, &command, &extras),
             }
-            (None, Some(release)) => {
-                self.node.submit_delayed_release(now, self.last_ticket, &command, &extras, release)
-            }
-            (None, None) => self.node.submit_with_extras(now, self.last_ticket, &command, &extras),
-        };
+        });
         let waiting = match submitted {
             Ok(()) => Waiting::ForAnswer(None),
             Err(fault) => Waiting::Answered(Err(fault)),

@@ -6,10 +6,10 @@ use crate::transport::{Description, Request, Syntax};
 /// Appends a request in one of the syntaxes of its description.
 pub(crate) fn encode(request: &Request, syntax: Syntax, out: &mut PackedPipeline) {
     let key = request.key.as_bytes();
-    let token = request.token.map(|token| token.to_hex());
+    let token = request.value();
     let token = token.as_ref().map(|token| token.as_bytes());
     let ttl = request.ttl.map(|ttl| Decimal::of(ttl.as_millis()));
-    let replacement = request.delayed().map(|release| release.replacement.to_hex());
+    let replacement = request.replacement();
     let replacement = replacement.as_ref().map(|token| token.as_bytes());
     match (syntax, token, ttl.as_deref()) {
         (Syntax::SetNx, Some(token), Some(ttl)) => out.push([b"SET", key, token, b"NX", b"PX", ttl], 0),
@@ -18,6 +18,7 @@ pub(crate) fn encode(request: &Request, syntax: Syntax, out: &mut PackedPipeline
         }
         (Syntax::DelIfEq, Some(token), _) => out.push([b"DELIFEQ", key, token], 0),
         (Syntax::DelEx, Some(token), _) => out.push([b"DELEX", key, b"IFEQ", token], 0),
+        (Syntax::Get, ..) => out.push([b"GET", key], 0),
         (_, token, ttl) => {
             let (keys, details) = (request.keys(), request.details.as_deref());
             let fence = details.and_then(|details| details.fence.as_ref());

@@ -57,9 +57,7 @@ fn pack_deletes<S>(deletes: &mut Vec<&mut Entry<S>>, capabilities: &Capabilities
     deletes.iter().for_each(|entry| out.word(entry.request.key.as_bytes()));
     let count = deletes.len() as u8;
     for (entry, at) in deletes.drain(..).zip(0..) {
-        out.word(
-            entry.request.token.map(|token| token.to_hex()).as_ref().map_or(&[], |token| token.as_bytes()),
-        );
+        out.word(entry.request.value().as_ref().map_or(&[], |value| value.as_bytes()));
         entry.place = (command, Some([at, count]));
     }
 }
