@@ -30,6 +30,7 @@ mod api;
 mod check;
 mod cluster;
 mod keys;
+mod line;
 mod node;
 mod reader;
 #[cfg(feature = "tls")]
@@ -38,4 +39,6 @@ mod transport;
 mod watch;
 
 pub use node::EtcdNode;
+#[doc(hidden)]
+pub use reader::KeyPage;
 pub use reader::{HeldKey, KeyReader};

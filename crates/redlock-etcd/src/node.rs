@@ -133,7 +133,8 @@ fn invalid(address: &str, reason: &str) -> ConfigError {
 
 impl IntoNode<Tokio> for EtcdNode {
     fn into_node(self, runtime: &Tokio) -> Result<Node, ConfigError> {
-        let name = self.name();
+        // By this scheme, errors know that the node is not Redis.
+        let name = format!("etcd://{}", self.name());
         Ok(Node::transport(name, self.transport(runtime)?))
     }
 }

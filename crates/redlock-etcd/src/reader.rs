@@ -3,10 +3,12 @@
 use std::fmt;
 use std::time::Duration;
 
-use redlock_driver::{Cause, Runtime as _};
+use redlock_driver::{Cause, CauseKind, Fault};
 
 use crate::api::{LeaseTimeToLiveRequest, RangeRequest};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Tries};
+use crate::keys::transaction::{self, Condition};
+use crate::line::is_place;
 
 /// Reads the keys of leases. Made by [`EtcdNode::reader`](crate::EtcdNode::reader).
 pub struct KeyReader {
@@ -17,10 +19,20 @@ pub struct KeyReader {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HeldKey {
-    /// The value, which is the token of the holder.
+    /// The value: the token of the holder, and with a label its details.
     pub value: Vec<u8>,
     /// The time until the key expires, in whole seconds. `None` if it never does, so it is not the key of a lease.
     pub expires_in: Option<Duration>,
+}
+
+/// A part of a list of keys.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct KeyPage {
+    /// The names, in order. There may be none although pages follow.
+    pub keys: Vec<Vec<u8>>,
+    /// Where the next page begins, if there is one.
+    pub next: Option<Vec<u8>>,
 }
 
 impl KeyReader {
@@ -33,20 +45,56 @@ impl KeyReader {
     /// # Errors
     /// Why no member has replied.
     pub async fn read(&self, resource: &str, limit: Duration) -> Result<Option<HeldKey>, Cause> {
-        let end = self.cluster.runtime().now().saturating_add(limit);
-        let range = RangeRequest { key: resource.as_bytes().to_vec() };
-        let reply = self.cluster.call(&range, end).await.map_err(|error| error.cause)?;
-        let Some(key) = reply.kvs.into_iter().next() else { return Ok(None) };
-        if key.lease == 0 {
-            return Ok(Some(HeldKey { value: key.value, expires_in: None }));
+        let (range, end) = (RangeRequest::of(resource.as_bytes()), self.cluster.after(limit));
+        let mut reads = 0;
+        while let Some(key) = self.cluster.call(&range, end).await.map_err(|error| error.cause)?.kvs.pop() {
+            if key.lease == 0 {
+                return Ok(Some(HeldKey { value: key.value, expires_in: None }));
+            }
+            let time = LeaseTimeToLiveRequest { id: key.lease };
+            let left = self.cluster.call(&time, end).await.map_err(|error| error.cause)?.ttl;
+            reads += 1;
+            // Negative if that etcd lease has ended since. An extension ends it too, and the key stays.
+            if left >= 0 || reads == MOST_READS {
+                let left = Duration::from_secs(u64::try_from(left).unwrap_or(0));
+                return Ok(Some(HeldKey { value: key.value, expires_in: Some(left) }));
+            }
         }
-        let time = LeaseTimeToLiveRequest { id: key.lease };
-        let left = self.cluster.call(&time, end).await.map_err(|error| error.cause)?.ttl;
-        // Negative if the lease has ended since.
-        let left = u64::try_from(left).ok().map(Duration::from_secs);
-        Ok(left.map(|left| HeldKey { value: key.value, expires_in: Some(left) }))
+        Ok(None)
+    }
+
+    /// Lists one page of the keys that begin with `prefix` and expire, without the places of waiters.
+    #[doc(hidden)]
+    pub async fn list(&self, prefix: &str, from: Option<&[u8]>, limit: Duration) -> Result<KeyPage, Cause> {
+        let mut range = RangeRequest::with_prefix(prefix, PAGE);
+        range.key = from.map_or(range.key, <[u8]>::to_vec);
+        let reply =
+            self.cluster.call(&range, self.cluster.after(limit)).await.map_err(|error| error.cause)?;
+        let next = reply.kvs.last().filter(|_| reply.more).map(|last| [&last.key[..], &[0]].concat());
+        let locks = reply.kvs.into_iter().filter(|found| found.lease != 0 && !is_place(&found.key));
+        Ok(KeyPage { keys: locks.map(|found| found.key).collect(), next })
+    }
+
+    /// Deletes the key if it has this value, and returns whether it had. Its etcd lease stays, because another program
+    /// may have further keys on it.
+    #[doc(hidden)]
+    pub async fn delete(&self, resource: &str, value: &[u8], limit: Duration) -> Result<bool, Fault> {
+        let (delete, mut tries) =
+            (transaction::delete(&Condition::Value(value), resource.as_bytes()), Tries::default());
+        match self.cluster.change(&delete, &mut tries, self.cluster.after(limit)).await {
+            Ok(reply) if reply.succeeded || !tries.may_be_executed() => Ok(reply.succeeded),
+            // Another try may have deleted the key.
+            Ok(_) => Err(Fault::Unknown(Cause::new(CauseKind::Disconnected))),
+            Err(error) => Err(tries.into_fault(error.cause)),
+        }
     }
 }
+
+/// How often a key is read whose etcd lease ends each time. After that its time left counts as zero.
+const MOST_READS: usize = 5;
+
+/// How many keys one request lists.
+const PAGE: i64 = 2_000;
 
 impl fmt::Debug for KeyReader {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

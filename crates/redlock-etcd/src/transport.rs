@@ -4,24 +4,28 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::TryFutureExt as _;
 use futures_util::future::BoxFuture;
 use redlock_driver::{
-    Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, Instant, Intent, Reply, Runtime as _,
-    Stream, Transport, Ttl,
+    Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, HolderInfo, Instant, Intent, Reply,
+    Runtime as _, StoredValue, Stream, Transport, Ttl,
 };
 use tokio::runtime::Handle;
 
 use crate::check::check;
 use crate::cluster::{Cluster, Tries};
 use crate::keys::{Extensions, Keys, Release, Releases};
+use crate::line::Lines;
 use crate::watch::watch;
 
 /// The connection of a manager to a cluster.
+#[derive(Clone)]
 pub(crate) struct EtcdTransport {
     cluster: Arc<Cluster>,
     keys: Arc<Keys>,
     extensions: Extensions,
     releases: Arc<Releases>,
+    lines: Arc<Lines>,
 }
 
 impl EtcdTransport {
@@ -29,58 +33,86 @@ impl EtcdTransport {
         let cluster = Arc::new(cluster);
         let keys = Arc::new(Keys::new(Arc::clone(&cluster)));
         let releases = Arc::new(Releases::new(cluster.runtime().clone(), Arc::clone(&keys)));
-        Self { cluster, keys, extensions: Extensions::default(), releases }
+        let lines = Arc::new(Lines::new(Arc::clone(&cluster), Arc::clone(&keys)));
+        Self { cluster, keys, extensions: Extensions::default(), releases, lines }
+    }
+
+    fn execute(
+        &self,
+        command: &Command,
+        delayed: Option<DelayedRelease>,
+        holder: Option<&Arc<HolderInfo>>,
+    ) -> Execution {
+        let token = command.intent.token();
+        let value = StoredValue::held(token, holder.map(Arc::as_ref));
+        match command.intent {
+            Intent::SetNxPx { ttl, .. } => {
+                self.acquire(command, value, ttl, |created| created.map_or(Reply::Nil, |_| Reply::Ok))
+            }
+            // The revision grows with each change of the database, so it needs no counter.
+            Intent::FencedAcquire { ttl, .. } => {
+                self.acquire(command, value, ttl, |created| Reply::Int(created.unwrap_or(0)))
+            }
+            Intent::CompareAndPexpire { ttl, .. } if delayed.is_none() => self.extend(command, value, ttl),
+            Intent::CompareAndPexpire { .. } | Intent::CompareAndDelete { .. } => {
+                let release =
+                    Release { key: Arc::clone(&command.key), token, holder: holder.cloned(), delayed };
+                Box::pin(
+                    Arc::clone(&self.releases).send(release, self.before(command.deadline)).map_ok(yes_or_no),
+                )
+            }
+        }
     }
 
     /// `reply` gets the revision at which the key was created, or `None` if it is taken.
-    fn acquire(&self, command: &Command, ttl: Ttl, reply: fn(Option<i64>) -> Reply) -> Execution {
-        let (keys, end) = (Arc::clone(&self.keys), self.end_of(command));
-        let (key, value) = (Arc::clone(&command.key), command.intent.token().to_hex());
+    fn acquire(
+        &self,
+        command: &Command,
+        value: StoredValue,
+        ttl: Ttl,
+        reply: fn(Option<i64>) -> Reply,
+    ) -> Execution {
+        let (Self { cluster, keys, releases, lines, .. }, end) =
+            (self.clone(), self.before(command.deadline));
+        let (key, token) = (Arc::clone(&command.key), command.intent.token());
         Box::pin(async move {
+            // A read is faster than a write, and would find the key of a lease that this manager has just ended.
+            let third = end.saturating_since(cluster.runtime().now()) / 3;
+            cluster.until(cluster.after(third), releases.finished(&key)).await;
             let mut tries = Tries::default();
-            let created = keys.acquire(key.as_bytes(), value.as_bytes(), ttl, &mut tries, end).await;
+            let created = match lines.is_taken(&key, end).await {
+                Ok(false) => keys.acquire(key.as_bytes(), value.as_bytes(), ttl, &mut tries, end).await,
+                taken => taken.map(|_| None),
+            };
+            if created == Ok(None) && !tries.may_be_executed() {
+                releases.on_refused(token);
+            }
             created.map(reply).map_err(|error| tries.into_fault(error.cause))
         })
     }
 
-    fn extend(&self, command: &Command, ttl: Ttl) -> Execution {
-        let (keys, end) = (Arc::clone(&self.keys), self.end_of(command));
-        let (key, token) = (Arc::clone(&command.key), command.intent.token());
+    fn extend(&self, command: &Command, value: StoredValue, ttl: Ttl) -> Execution {
+        let (keys, key, end) =
+            (Arc::clone(&self.keys), Arc::clone(&command.key), self.before(command.deadline));
         // Not in the task, because tasks may start in any order.
-        let extension = self.extensions.begin(&key, token, ttl);
+        let extension = self.extensions.begin(&key, command.intent.token(), ttl);
         Box::pin(async move {
-            let (mut tries, value) = (Tries::default(), token.to_hex());
+            let mut tries = Tries::default();
             let extended = keys.extend(key.as_bytes(), value.as_bytes(), &extension, &mut tries, end).await;
             extended.map(yes_or_no).map_err(|error| tries.into_fault(error.cause))
         })
     }
 
-    fn release(&self, command: &Command, delayed: Option<DelayedRelease>) -> Execution {
-        let (releases, end) = (Arc::clone(&self.releases), self.end_of(command));
-        let release = Release { key: Arc::clone(&command.key), token: command.intent.token(), delayed };
-        Box::pin(async move { releases.send(release, end).await.map(yes_or_no) })
-    }
-
-    /// Returns a time shortly before the deadline, so that the lease learns why there is no reply.
-    fn end_of(&self, command: &Command) -> Instant {
+    /// Returns a time shortly before the deadline, so that the caller learns why there is no reply.
+    fn before(&self, deadline: Instant) -> Instant {
         let now = self.cluster.runtime().now();
-        now.saturating_add(command.deadline.saturating_since(now) * 19 / 20)
+        now.saturating_add(deadline.saturating_since(now) * 19 / 20)
     }
 }
 
 impl Transport for EtcdTransport {
     fn send(&self, command: &Command) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
-        in_task(match command.intent {
-            Intent::SetNxPx { ttl, .. } => {
-                self.acquire(command, ttl, |created| created.map_or(Reply::Nil, |_| Reply::Ok))
-            }
-            // The revision grows with each change of the database, so it needs no counter.
-            Intent::FencedAcquire { ttl, .. } => {
-                self.acquire(command, ttl, |created| Reply::Int(created.unwrap_or(0)))
-            }
-            Intent::CompareAndPexpire { ttl, .. } => self.extend(command, ttl),
-            Intent::CompareAndDelete { .. } => self.release(command, None),
-        })
+        in_task(self.execute(command, None, None))
     }
 
     fn send_delayed_release(
@@ -89,11 +121,45 @@ impl Transport for EtcdTransport {
         _: &CommandExtras,
         release: DelayedRelease,
     ) -> Option<impl Future<Output = Result<Reply, Fault>> + Send + 'static> {
-        Some(in_task(self.release(command, Some(release))))
+        Some(in_task(self.execute(command, Some(release), None)))
     }
 
     fn watch(&self, key: &Arc<str>) -> Option<impl Stream<Item = Option<Vec<u8>>> + Send + 'static> {
         Some(watch(Arc::clone(&self.cluster), key.as_bytes().to_vec()))
+    }
+
+    fn join_line(&self, key: &Arc<str>) -> Option<impl Stream<Item = bool> + Send + 'static> {
+        Some(self.lines.join(key))
+    }
+
+    fn supports_holders(&self) -> bool {
+        true
+    }
+
+    fn send_labelled(
+        &self,
+        command: &Command,
+        release: Option<DelayedRelease>,
+        holder: &Arc<HolderInfo>,
+    ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
+        in_task(self.execute(command, release, Some(holder)))
+    }
+
+    fn read_key(
+        &self,
+        key: &Arc<str>,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
+        let (keys, key, end) = (Arc::clone(&self.keys), Arc::clone(key), self.before(deadline));
+        async move {
+            let found =
+                keys.read(key.as_bytes(), end).await.map_err(|error| Fault::NotExecuted(error.cause))?;
+            Ok(found.map_or(Reply::Nil, |found| Reply::Text(found.value.into())))
+        }
+    }
+
+    fn cleaned_up(&self) -> impl Future<Output = ()> + Send + 'static {
+        Arc::clone(&self.lines).left()
     }
 
     fn always_fences(&self) -> bool {

@@ -2,6 +2,7 @@
 
 #[allow(dead_code, unnameable_types, unreachable_pub, clippy::all, reason = "generated code")]
 mod etcd;
+mod range;
 
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, stream};
@@ -38,6 +39,7 @@ pub(crate) trait KeepsKeys: Call {}
 
 impl KeepsKeys for RangeRequest {}
 impl KeepsKeys for LeaseGrantRequest {}
+impl KeepsKeys for LeaseKeepAliveRequest {}
 impl KeepsKeys for LeaseTimeToLiveRequest {}
 impl KeepsKeys for StatusRequest {}
 
@@ -66,6 +68,12 @@ impl Call for LeaseRevokeRequest {
     type Reply = LeaseRevokeResponse;
     const PATH: &'static str = "/etcdserverpb.Lease/LeaseRevoke";
     const IS_WRITE: bool = true;
+}
+
+/// The method takes a stream, here of one request.
+impl Call for LeaseKeepAliveRequest {
+    type Reply = LeaseKeepAliveResponse;
+    const PATH: &'static str = "/etcdserverpb.Lease/LeaseKeepAlive";
 }
 
 impl Call for LeaseTimeToLiveRequest {
@@ -100,16 +108,11 @@ pub(crate) async fn call<C: Call>(
 /// The responses of a watch, which ends when this is dropped.
 pub(crate) type Watch = BoxStream<'static, Result<WatchResponse, Status>>;
 
-/// Watches a key at one member, from this revision on.
-pub(crate) async fn watch(
-    channel: Channel,
-    key: Vec<u8>,
-    start_revision: i64,
-    token: AuthToken,
-) -> Result<Watch, Status> {
+/// Watches a key at one member. The first response says that the watch has begun.
+pub(crate) async fn watch(channel: Channel, key: Vec<u8>, token: AuthToken) -> Result<Watch, Status> {
     let mut client = Grpc::new(channel);
     ready(&mut client).await?;
-    let create = RequestUnion::CreateRequest(WatchCreateRequest { key, start_revision });
+    let create = RequestUnion::CreateRequest(WatchCreateRequest { key });
     // etcd's proxy ends a watch when the requests end. But hyper keeps a stream open while they go on.
     let (open, dropped) = oneshot::channel::<()>();
     let requests = stream::iter([WatchRequest { request_union: Some(create) }]).chain(stream::pending());

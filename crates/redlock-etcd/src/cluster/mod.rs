@@ -8,6 +8,7 @@ mod schedule;
 mod tries;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
@@ -42,6 +43,20 @@ impl Cluster {
         &self.runtime
     }
 
+    /// Returns the time that is this far from now.
+    pub(crate) fn after(&self, time: Duration) -> Instant {
+        self.runtime.now().saturating_add(time)
+    }
+
+    /// Returns the output of a future, or `None` if `end` comes first.
+    pub(crate) async fn until<T>(&self, end: Instant, future: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            output = future => Some(output),
+            () = self.runtime.sleep_until(end) => None,
+        }
+    }
+
     /// Sends the next request to this member first.
     #[cfg(test)]
     pub(crate) fn prefer(&self, member: usize) {
@@ -52,16 +67,11 @@ impl Cluster {
         self.channels.close();
     }
 
-    /// Watches a key from this revision on, at the member that has replied last.
-    pub(crate) async fn watch(
-        &self,
-        key: Vec<u8>,
-        start_revision: i64,
-        end: Instant,
-    ) -> Result<Watch, CallError> {
+    /// Watches a key at the member that has replied last.
+    pub(crate) async fn watch(&self, key: Vec<u8>, end: Instant) -> Result<Watch, CallError> {
         let (channels, token) = (self.channels.get()?, self.token(end).await?);
         let member = self.current.load(Ordering::Relaxed);
-        Ok(api::watch(channels[member].clone(), key, start_revision, token).await.map_err(TryError::from)?)
+        Ok(api::watch(channels[member].clone(), key, token).await.map_err(TryError::from)?)
     }
 
     /// Sends a request to each member, and returns the replies with the names of the members.

@@ -3,7 +3,7 @@
 mod extensions;
 mod releases;
 mod steps;
-mod transaction;
+pub(crate) mod transaction;
 
 pub(crate) use self::extensions::Extensions;
 pub(crate) use self::releases::{Release, Releases};

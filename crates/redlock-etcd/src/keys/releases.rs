@@ -1,11 +1,14 @@
 //! Sends releases, and repeats those that have no reply by their deadline.
 
-use std::sync::Arc;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use redlock_driver::{Cause, CauseKind, DelayedRelease, Fault, Instant, Runtime as _, Token};
+use redlock_driver::{
+    Cause, CauseKind, DelayedRelease, Fault, HolderInfo, Instant, Runtime as _, StoredValue, Token,
+};
 use redlock_tokio::Tokio;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
 use super::steps::Keys;
 use crate::cluster::{CallError, Tries};
@@ -14,6 +17,7 @@ use crate::cluster::{CallError, Tries};
 pub(crate) struct Release {
     pub(crate) key: Arc<str>,
     pub(crate) token: Token,
+    pub(crate) holder: Option<Arc<HolderInfo>>,
     /// `None` to delete the key.
     pub(crate) delayed: Option<DelayedRelease>,
 }
@@ -24,6 +28,15 @@ pub(crate) struct Releases {
     keys: Arc<Keys>,
     waiting: Arc<Semaphore>,
     sending: Semaphore,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The tokens of the last acquires that were refused. A lease sends a delete after those too.
+    refused: VecDeque<Token>,
+    /// For each key, a channel with one receiver for each release that is under way.
+    under_way: BTreeMap<Arc<str>, watch::Sender<()>>,
 }
 
 impl Releases {
@@ -33,11 +46,61 @@ impl Releases {
             keys,
             waiting: Arc::new(Semaphore::new(MOST_WAITING)),
             sending: Semaphore::new(MOST_SENDING),
+            state: Mutex::default(),
+        }
+    }
+
+    /// Notes that an acquire has stored nothing, so that its delete reads first, and needs no write.
+    pub(crate) fn on_refused(&self, token: Token) {
+        let refused = &mut self.lock().refused;
+        refused.truncate(MOST_REFUSED - 1);
+        refused.push_front(token);
+    }
+
+    /// Resolves when no release of this key is under way.
+    pub(crate) async fn finished(&self, key: &str) {
+        let under_way = self.lock().under_way.get(key).cloned();
+        if let Some(under_way) = under_way {
+            under_way.closed().await;
         }
     }
 
     /// Returns whether the key had the token. Without a reply by `end`, fails and goes on in the background.
-    pub(crate) async fn send(self: Arc<Self>, release: Release, end: Instant) -> Result<bool, Fault> {
+    pub(crate) fn send(
+        self: Arc<Self>,
+        release: Release,
+        end: Instant,
+    ) -> impl Future<Output = Result<bool, Fault>> {
+        // Not in the task, because tasks may start in any order.
+        let mut state = self.lock();
+        let at = state.refused.iter().position(|token| *token == release.token);
+        let was_refused = at.and_then(|at| state.refused.remove(at)).is_some();
+        let key = Arc::clone(&release.key);
+        let under_way =
+            (!was_refused).then(|| state.under_way.entry(Arc::clone(&key)).or_default().subscribe());
+        drop(state);
+        async move {
+            if was_refused
+                && let Ok(found) = self.keys.read(key.as_bytes(), end).await
+                && found.is_none_or(|found| !found.value.starts_with(release.token.to_hex().as_bytes()))
+            {
+                return Ok(false);
+            }
+            let released = Arc::clone(&self).write(release, end).await;
+            drop(under_way);
+            let mut state = self.lock();
+            if state.under_way.get(&key).is_some_and(watch::Sender::is_closed) {
+                state.under_way.remove(&key);
+            }
+            released
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn write(self: Arc<Self>, release: Release, end: Instant) -> Result<bool, Fault> {
         let mut tries = Tries::default();
         let error = match self.execute(&release, &mut tries, end).await {
             // Another try may have deleted the key.
@@ -72,9 +135,15 @@ impl Releases {
     }
 
     async fn execute(&self, release: &Release, tries: &mut Tries, end: Instant) -> Result<bool, CallError> {
-        let (key, value) = (release.key.as_bytes(), release.token.to_hex());
+        let (key, holder) = (release.key.as_bytes(), release.holder.as_deref());
+        let value = StoredValue::held(release.token, holder);
         match release.delayed {
-            Some(delayed) => self.keys.release_later(key, value.as_bytes(), delayed, tries, end).await,
+            Some(delayed) => {
+                let replacement = StoredValue::released(delayed.replacement, holder);
+                self.keys
+                    .release_later(key, value.as_bytes(), (delayed, replacement.as_bytes()), tries, end)
+                    .await
+            }
             None => self.keys.delete(key, value.as_bytes(), tries, end).await,
         }
     }
@@ -89,3 +158,6 @@ const ROUND: Duration = Duration::from_secs(5);
 /// How many releases are kept for repetition, and how many of them are sent at a time.
 const MOST_WAITING: usize = 4_096;
 const MOST_SENDING: usize = 16;
+
+/// How many refused acquires are remembered until their deletes come. The deletes of others cost a write.
+const MOST_REFUSED: usize = 1_024;

@@ -40,19 +40,29 @@ impl Keys {
         end: Instant,
     ) -> Result<Option<i64>, CallError> {
         let lease = self.grant(ttl, end).await?;
-        let put = transaction::put(&Condition::Free, key, value, lease);
-        let created = self.change(&put, tries, end).await.map(|reply| {
-            if reply.succeeded {
-                return Some(revision(reply.header));
-            }
-            // The transaction may have been executed before, when it was sent to another member.
-            transaction::found(reply).filter(|found| found.lease == lease).map(|found| found.create_revision)
-        });
+        let created = self.create(key, value, lease, tries, end).await;
         if !matches!(created, Ok(Some(_))) {
             // If the transaction is still on its way, it will find no lease and change nothing.
             self.revoke(lease);
         }
         created
+    }
+
+    /// Does the same with a lease that is granted already.
+    pub(crate) async fn create(
+        &self,
+        key: &[u8],
+        value: &[u8],
+        lease: i64,
+        tries: &mut Tries,
+        end: Instant,
+    ) -> Result<Option<i64>, CallError> {
+        let reply = self.change(&transaction::put(&Condition::Free, key, value, lease), tries, end).await?;
+        if reply.succeeded {
+            return Ok(Some(revision(reply.header)));
+        }
+        // The transaction may have been executed before, when it was sent to another member.
+        Ok(transaction::found(reply).filter(|found| found.lease == lease).map(|found| found.create_revision))
     }
 
     /// Gives the key a new lease if it has this value.
@@ -79,19 +89,18 @@ impl Keys {
         &self,
         key: &[u8],
         value: &[u8],
-        release: DelayedRelease,
+        (release, replacement): (DelayedRelease, &[u8]),
         tries: &mut Tries,
         end: Instant,
     ) -> Result<bool, CallError> {
-        let replacement = release.replacement.to_hex();
         while let Some(old) = self.read(key, end).await? {
             if old.value != value {
-                return Ok(old.value == replacement.as_bytes());
+                return Ok(old.value == replacement);
             }
             let Some(ttl) = release.ttl(self.cluster.runtime().now()) else {
                 return self.delete(key, value, tries, end).await;
             };
-            if self.replace(key, &old, replacement.as_bytes(), ttl, tries, end).await? {
+            if self.replace(key, &old, replacement, ttl, tries, end).await? {
                 return Ok(true);
             }
         }
@@ -158,15 +167,15 @@ impl Keys {
         Ok(true)
     }
 
-    async fn read(&self, key: &[u8], end: Instant) -> Result<Option<KeyValue>, CallError> {
+    pub(crate) async fn read(&self, key: &[u8], end: Instant) -> Result<Option<KeyValue>, CallError> {
         let before = self.revision.load(Ordering::Acquire);
-        let reply = self.cluster.call(&RangeRequest { key: key.to_vec() }, end).await?;
+        let reply = self.cluster.call(&RangeRequest::of(key), end).await?;
         self.check_revision(before, reply.header)?;
         Ok(reply.kvs.into_iter().next())
     }
 
     /// Grants a lease. If this fails, no key can have it.
-    async fn grant(&self, ttl: Ttl, end: Instant) -> Result<i64, CallError> {
+    pub(crate) async fn grant(&self, ttl: Ttl, end: Instant) -> Result<i64, CallError> {
         // Chosen here, so that the request can be repeated. 63 random bits are unique.
         let random = getrandom::u64().map_err(|_| {
             CallError::last(Cause::with_detail(

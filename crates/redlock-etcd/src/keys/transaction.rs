@@ -58,7 +58,7 @@ fn compare(condition: &Condition<'_>, key: &[u8]) -> Compare {
 }
 
 fn range(key: &[u8]) -> RequestOp {
-    op(Request::RequestRange(RangeRequest { key: key.to_vec() }))
+    op(Request::RequestRange(RangeRequest::of(key)))
 }
 
 const fn op(request: Request) -> RequestOp {

@@ -3,7 +3,9 @@
 #![allow(clippy::expect_used, clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod hold_at_least;
+mod holders;
 mod leader_changes;
+mod line;
 mod one_member;
 mod operation;
 mod relay;

@@ -1,0 +1,186 @@
+//! Keeps the callers that wait for a key in order, so that only the first of them asks for it.
+//!
+//! Each waiter has a key of its own, its *place*, and watches the place that was created last before it. A place costs
+//! three writes, however long the wait is: its etcd lease is kept alive, which needs no consensus. The line decides only who
+//! asks. If a place is lost or stays too long, leases are as safe as without it.
+
+use std::collections::BTreeSet;
+use std::future::{pending, ready};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use redlock_driver::{Instant, Runtime as _, Stream, Ttl};
+use tokio::sync::watch::{Sender, channel};
+
+use crate::api::{LeaseKeepAliveRequest, LeaseRevokeRequest, RangeRequest};
+use crate::cluster::{CallError, Cluster, Tries};
+use crate::keys::Keys;
+use crate::watch::watch;
+
+/// The places of one transport.
+pub(crate) struct Lines {
+    cluster: Arc<Cluster>,
+    keys: Arc<Keys>,
+    /// The key and the etcd lease of each place that is the first of its line.
+    first: Mutex<BTreeSet<(Arc<str>, i64)>>,
+    /// Has one receiver for each waiter whose place may exist.
+    waiters: Sender<()>,
+}
+
+impl Lines {
+    pub(crate) fn new(cluster: Arc<Cluster>, keys: Arc<Keys>) -> Self {
+        Self { cluster, keys, first: Mutex::default(), waiters: Sender::default() }
+    }
+
+    /// Takes a place until the stream is dropped. The stream says whether it is the first, and ends after any error.
+    pub(crate) fn join(self: &Arc<Self>, key: &Arc<str>) -> impl Stream<Item = bool> + Send + use<> {
+        let (is_first, changes) = channel(false);
+        let (lines, key, waiter) = (Arc::clone(self), Arc::clone(key), self.waiters.subscribe());
+        // Without a runtime the task is dropped, which ends the stream.
+        let _ = self.cluster.runtime().spawn(async move {
+            let mut lease = None;
+            tokio::select! {
+                biased;
+                () = is_first.closed() => {}
+                _ = lines.wait(&key, &is_first, &mut lease) => {}
+            }
+            drop(is_first);
+            lines.leave(key, lease).await;
+            drop(waiter);
+        });
+        stream::unfold(changes, |mut changes| async {
+            changes.changed().await.ok()?;
+            let is_first = *changes.borrow_and_update();
+            Some((is_first, changes))
+        })
+    }
+
+    /// Resolves when all waiters have left.
+    pub(crate) async fn left(self: Arc<Self>) {
+        self.waiters.closed().await;
+    }
+
+    /// Whether an acquire would be refused. Writes nothing.
+    ///
+    /// If the key is free and others wait for it, they get a moment to take it. A race with them would cost the loser
+    /// three writes. A refusal without that wait could be wrong, because they may have crashed.
+    pub(crate) async fn is_taken(&self, key: &Arc<str>, end: Instant) -> Result<bool, CallError> {
+        let id = |lease| (Arc::clone(key), lease);
+        let is_first = self.first().range(id(0)..=id(i64::MAX)).next().is_some();
+        let others_wait = async {
+            !is_first && self.cluster.call(&places(key), end).await.is_ok_and(|reply| !reply.kvs.is_empty())
+        };
+        let (found, others_wait) = tokio::join!(self.keys.read(key.as_bytes(), end), others_wait);
+        let is_taken = found?.is_some();
+        if is_taken || !others_wait {
+            return Ok(is_taken);
+        }
+        let moment = LONGEST_YIELD.min(end.saturating_since(self.cluster.runtime().now()) / 3);
+        let taken =
+            watch(Arc::clone(&self.cluster), key.as_bytes().to_vec()).any(|value| ready(value.is_some()));
+        Ok(self.cluster.until(self.cluster.after(moment), taken).await == Some(true))
+    }
+
+    /// Stays in the line until an error. Sets `lease` before a place can have it.
+    async fn wait(&self, key: &Arc<str>, is_first: &Sender<bool>, lease: &mut Option<i64>) -> Option<()> {
+        // A user without the right to the places is refused before the first write.
+        self.cluster.call(&places(key), self.end()).await.ok()?;
+        loop {
+            let id = *lease.insert(self.keys.grant(Ttl::new(PLACE_TTL).ok()?, self.end()).await.ok()?);
+            let in_line = async {
+                let place = format!("{key}{MARKER}{id:016x}");
+                let created =
+                    self.keys.create(place.as_bytes(), &[], id, &mut Tries::default(), self.end()).await;
+                self.advance(key, created.ok()??, is_first).await.ok()?;
+                self.first().insert((Arc::clone(key), id));
+                is_first.send_replace(true);
+                pending().await
+            };
+            tokio::select! {
+                biased;
+                expired = self.keep_alive(id) => expired.ok()?,
+                failed = in_line => return failed,
+            }
+            // This process has stood still for the ttl of its place.
+            self.first().remove(&(Arc::clone(key), id));
+        }
+    }
+
+    /// Resolves when all places are gone that were created before this revision.
+    async fn advance(&self, key: &str, created: i64, is_first: &Sender<bool>) -> Result<(), CallError> {
+        let last_before = places(key).created_before(created);
+        while let Some(ahead) = self.cluster.call(&last_before, self.end()).await?.kvs.pop() {
+            is_first.send_replace(false);
+            let deleted =
+                watch(Arc::clone(&self.cluster), ahead.key.clone()).any(|value| ready(value.is_none()));
+            tokio::select! {
+                true = deleted => {}
+                read = self.read_until_deleted(&ahead.key) => read?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Stands in for a watch that has ended, or whose member is frozen.
+    async fn read_until_deleted(&self, place: &[u8]) -> Result<(), CallError> {
+        loop {
+            self.pause().await;
+            if self.keys.read(place, self.end()).await?.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Keeps an etcd lease alive, and resolves if it has expired all the same.
+    async fn keep_alive(&self, id: i64) -> Result<(), CallError> {
+        loop {
+            self.pause().await;
+            if self.cluster.call(&LeaseKeepAliveRequest { id }, self.end()).await?.ttl <= 0 {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Revokes the lease of a place. That deletes the place, and refuses a transaction that is still on its way.
+    async fn leave(&self, key: Arc<str>, lease: Option<i64>) {
+        let Some(id) = lease else { return };
+        // After an error the place expires.
+        let _ = self.cluster.change(&LeaseRevokeRequest { id }, &mut Tries::default(), self.end()).await;
+        self.first().remove(&(key, id));
+    }
+
+    async fn pause(&self) {
+        self.cluster.runtime().sleep_until(self.cluster.after(PLACE_TTL / 4)).await;
+    }
+
+    fn end(&self) -> Instant {
+        self.cluster.after(TIMEOUT)
+    }
+
+    fn first(&self) -> MutexGuard<'_, BTreeSet<(Arc<str>, i64)>> {
+        self.first.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Whether this key is the place of a waiter.
+pub(crate) fn is_place(key: &[u8]) -> bool {
+    key.split_last_chunk::<16>().is_some_and(|(start, _)| start.ends_with(MARKER.as_bytes()))
+}
+
+/// Reads one place in the line for a key.
+fn places(key: &str) -> RangeRequest {
+    RangeRequest::with_prefix(&[key, MARKER].concat(), 1)
+}
+
+/// Follows the key, so that a right to a prefix covers the places. With a slash, `etcdctl lock` would wait for them.
+const MARKER: &str = ":redlock-waiter:";
+
+/// How long the place of a waiter stays after it has crashed or is frozen.
+const PLACE_TTL: Duration = Duration::from_secs(3);
+
+/// How long an acquire leaves a free key to the line.
+const LONGEST_YIELD: Duration = Duration::from_millis(250);
+
+/// The time for one request. It outlasts an election.
+const TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,0 +1,67 @@
+//! Labels, and programs that show or end leases.
+
+use std::time::Duration;
+
+use redlock_etcd::EtcdNode;
+use redlock_tests::harness::{EtcdCluster, HANG_LIMIT};
+use redlock_tokio::{Config, Manager, Tokio};
+
+use crate::relay::GrpcRelay;
+use crate::{HOUR, eventually, manager, node, patient};
+
+#[tokio::test]
+async fn label_is_reported_until_the_key_is_deleted() {
+    let servers = EtcdCluster::start(1);
+    let manager = manager(&servers, patient());
+    let (lock, mut watch) = (manager.lock("lock:r").label("job 1"), manager.watch_holder("lock:r"));
+    lock.acquire().await.unwrap().release().await.unwrap();
+    assert_eq!(watch.next().await, Some(Ok(None)));
+    let lock = lock.hold_at_least(HOUR);
+    let (holder, lease) = tokio::join!(watch.next(), lock.acquire());
+    let (holder, lease) = (holder.unwrap().unwrap().unwrap(), lease.unwrap());
+    assert_eq!((holder.label(), holder.is_released()), (Some("job 1"), false));
+    lease.extend(HOUR).await.unwrap();
+    assert_eq!(manager.holder("lock:r").await, Ok(Some(holder)));
+    lease.release().await.unwrap();
+    assert!(watch.next().await.unwrap().unwrap().unwrap().is_released());
+
+    let _other = manager.lock("other").acquire().await.unwrap();
+    servers.ctl(&["put", "lock:data", "does not expire"]);
+    let reader = node(&servers).reader(&Tokio::default()).unwrap();
+    let list = async |prefix, from| reader.list(prefix, from, HANG_LIMIT).await.unwrap().keys;
+    assert_eq!(list("lock:", None).await, [b"lock:r"]);
+    assert_eq!(list("", None).await.len(), 2);
+    assert_eq!(list("", Some(b"lock:r\0")).await, [b"other"]);
+    let value = reader.read("lock:r", HANG_LIMIT).await.unwrap().unwrap().value;
+    assert_ne!(reader.delete("lock:r", &value[..40], HANG_LIMIT).await, Ok(true));
+    assert_ne!(reader.delete("lock:r", &value, HANG_LIMIT).await, Ok(false));
+    assert_eq!(watch.next().await, Some(Ok(None)));
+}
+
+#[tokio::test]
+async fn key_is_found_although_it_is_extended_while_it_is_read() {
+    let servers = EtcdCluster::start(1);
+    let relay = GrpcRelay::start(&servers).await;
+    let lease = manager(&servers, patient()).lock("r").acquire().await.unwrap();
+    let (reader, held) =
+        (relay.node().reader(&Tokio::default()).unwrap(), relay.hold_request("LeaseTimeToLive"));
+    let (key, ()) = tokio::join!(reader.read("r", HANG_LIMIT), async {
+        let _held = held.await;
+        lease.extend(HOUR).await.unwrap();
+        eventually("the old lease ends", async || servers.ctl(&["lease", "list"]).contains("found 1 ")).await;
+    });
+    assert!(key.unwrap().unwrap().expires_in > Some(HOUR / 2));
+}
+
+#[tokio::test]
+async fn errors_name_etcd() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = silent.local_addr().unwrap().to_string();
+    let config = Config::builder().operation_timeout(Duration::from_millis(50)).build().unwrap();
+    let manager = Manager::single(EtcdNode::new([&address]), config).unwrap();
+    for error in [manager.lock("r").try_acquire().await.unwrap_err(), manager.holder("r").await.unwrap_err()]
+    {
+        assert!(error.to_string().contains(&format!("etcd at {address}")), "{error}");
+    }
+    assert!(manager.lock_all(["a", "b"]).config().unwrap_err().to_string().contains("one resource on etcd"));
+}
