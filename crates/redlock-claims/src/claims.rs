@@ -212,7 +212,8 @@ impl<R: Runtime> Claims<R> {
         keys: &[&str],
         arguments: &[&[u8]],
     ) -> Result<bool, Error> {
-        match self.call(script, keys, arguments).await? {
+        let has_replicas: &[u8] = if self.config().replicas() > 0 { b"1" } else { b"0" };
+        match self.call(script, keys, &[arguments, &[has_replicas]].concat()).await? {
             Reply::Int(changed @ (0 | 1)) => Ok(changed == 1),
             _ => Err(Error::Server(unexpected())),
         }

@@ -23,11 +23,27 @@
 
 use redlock_driver::LuaScript;
 
+/// Defines `unchanged()`, which returns 0. If the last argument is 1, it writes first: an earlier call that has failed
+/// may have made the change, and replicas confirm that only together with a later write.
+macro_rules! with_unchanged {
+    ($script:literal) => {
+        concat!(
+            "\
+local function unchanged()
+  if ARGV[#ARGV] == '1' then redis.call('HSET', KEYS[1], 'done', redis.call('HGET', KEYS[1], 'done') or 0) end
+  return 0
+end
+",
+            $script
+        )
+    };
+}
+
 /// Adds an item, and replies 1, or 0 if the id is known. `KEYS`: items, ready, later, added. `ARGV`: id, payload, delay
 /// in milliseconds.
-pub(crate) static ADD: LuaScript = LuaScript::new(
+pub(crate) static ADD: LuaScript = LuaScript::replicated(with_unchanged!(
     "\
-if redis.call('HEXISTS', KEYS[1], 'p:' .. ARGV[1]) == 1 then return 0 end
+if redis.call('HEXISTS', KEYS[1], 'p:' .. ARGV[1]) == 1 then return unchanged() end
 redis.call('INCR', KEYS[4])
 if ARGV[3] == '0' then
   redis.call('RPUSH', KEYS[2], ARGV[1])
@@ -37,8 +53,8 @@ else
 end
 redis.call('HSET', KEYS[1], 'p:' .. ARGV[1], ARGV[2])
 return 1
-",
-);
+"
+));
 
 /// Claims the next item: that of a claim that has run out, or one whose delay is over, or the first that is ready.
 /// `KEYS`: items, ready, later, claimed, failed. `ARGV`: token, ttl in milliseconds, the most attempts, the smallest
@@ -178,25 +194,25 @@ return found
 
 /// Puts an item that was set aside at the end of the queue, and replies 1, or 0 if there is none. `KEYS`: items, ready,
 /// failed, added. `ARGV`: id.
-pub(crate) static REVIVE: LuaScript = LuaScript::new(
+pub(crate) static REVIVE: LuaScript = LuaScript::replicated(with_unchanged!(
     "\
-if not redis.call('ZSCORE', KEYS[3], ARGV[1]) then return 0 end
+if not redis.call('ZSCORE', KEYS[3], ARGV[1]) then return unchanged() end
 redis.call('INCR', KEYS[4])
 redis.call('RPUSH', KEYS[2], ARGV[1])
 redis.call('HDEL', KEYS[1], 'a:' .. ARGV[1])
 redis.call('ZREM', KEYS[3], ARGV[1])
 return 1
-",
-);
+"
+));
 
 /// Deletes an item in any state, and replies 1, or 0 if there is none. `KEYS`: items, ready, later, claimed, failed.
 /// `ARGV`: id.
-pub(crate) static REMOVE: LuaScript = LuaScript::new(
+pub(crate) static REMOVE: LuaScript = LuaScript::replicated(with_unchanged!(
     "\
 local items, ready, later, claimed, failed = unpack(KEYS)
 local id = ARGV[1]
 local payload, holder = unpack(redis.call('HMGET', items, 'p:' .. id, 'h:' .. id))
-if not payload then return 0 end
+if not payload then return unchanged() end
 -- These fail if a key of another type is in the way.
 redis.call('LLEN', ready)
 for _, key in ipairs({later, claimed, failed}) do redis.call('ZCARD', key) end
@@ -206,5 +222,5 @@ redis.call('ZREM', later, id)
 redis.call('ZREM', failed, id)
 redis.call('LREM', ready, 0, id)
 return 1
-",
-);
+"
+));

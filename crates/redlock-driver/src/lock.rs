@@ -172,9 +172,12 @@ impl<R: Runtime> Lock<R> {
         if self.several.as_ref().is_some_and(|resources| resources.is_empty()) {
             return Err(ConfigError::Zero { field: "the number of resources" }.into());
         }
-        // The guard belongs to the nodes, which all locks of the manager share.
+        // These belong to the nodes, which all locks of the manager share.
         if config.restart_guard() != self.defaults.config().restart_guard() {
             return Err(ConfigError::PerManager { field: "restart_guard" }.into());
+        }
+        if config.replicas() != self.defaults.config().replicas() {
+            return Err(ConfigError::PerManager { field: "replicas" }.into());
         }
         let mut spec = LeaseSpec::new(Arc::clone(&self.resource), Arc::clone(self.defaults.nodes()), config)?;
         if let Some(resources) = &self.several {

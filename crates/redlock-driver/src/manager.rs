@@ -43,6 +43,7 @@ impl<R: Runtime + Default> Manager<R> {
     /// # Errors
     /// - [`ConfigError::InvalidNode`] for an address that cannot be used.
     /// - [`ConfigError::RestartGuardUnsupported`] for a node that cannot have a restart guard.
+    /// - [`ConfigError::ReplicasUnsupported`] for a node whose replicas cannot be asked.
     pub fn single(node: impl IntoNode<R>, config: Config) -> Result<Self, ConfigError> {
         Self::single_on(R::default(), node, config)
     }
@@ -69,7 +70,7 @@ impl<R: Runtime> Manager<R> {
     /// # Errors
     /// As for [`single`](Self::single).
     pub fn single_on(runtime: R, node: impl IntoNode<R>, config: Config) -> Result<Self, ConfigError> {
-        let node = node.into_node(&runtime)?;
+        let node = node.into_node(&runtime)?.replicated(config.replicas())?;
         Self::new(runtime, [node].into(), config)
     }
 
@@ -82,8 +83,10 @@ impl<R: Runtime> Manager<R> {
         nodes: impl IntoIterator<Item = N>,
         config: Config,
     ) -> Result<Self, ConfigError> {
-        let nodes =
-            nodes.into_iter().map(|node| node.into_node(&runtime)).collect::<Result<Arc<[_]>, _>>()?;
+        let nodes = nodes
+            .into_iter()
+            .map(|node| node.into_node(&runtime)?.replicated(config.replicas()))
+            .collect::<Result<Arc<[_]>, _>>()?;
         if nodes.len() < 3 {
             return Err(ConfigError::NodeCount { given: nodes.len() });
         }
@@ -131,8 +134,8 @@ impl<R: Runtime> Manager<R> {
     /// Fencing tokens are in order only if they come from the same counter. So use
     /// [`shared_fencing`](Lock::shared_fencing) with one counter for all locks that have any of these resources.
     ///
-    /// On a Redis Cluster, the names must share a `{tag}`. For resources of several managers or slots, hold their locks
-    /// together with [`Locks`](crate::Locks).
+    /// It takes 128 resources at most, and on a Redis Cluster their names must share a `{tag}`. For more, or for resources
+    /// of several managers or slots, hold their locks together with [`Locks`](crate::Locks).
     pub fn lock_all(&self, resources: impl IntoIterator<Item = impl Into<Arc<str>>>) -> Lock<R> {
         let resources = resources.into_iter().map(Into::into).collect();
         Lock::for_all(Arc::clone(&self.inner.acquirer), self.inner.spec.clone(), resources)

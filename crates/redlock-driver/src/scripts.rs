@@ -40,6 +40,12 @@ impl LuaScript {
     pub const fn new(text: &'static str) -> Self {
         Self(Description::new(text))
     }
+
+    /// Makes a script that the manager's `replicas` must confirm. With replicas, it must write whatever it replies.
+    #[must_use]
+    pub const fn replicated(text: &'static str) -> Self {
+        Self(Description::new(text).replicated())
+    }
 }
 
 /// Runs scripts on one Redis server, or one logical Redis, until its manager is closed. Clones share the connection.
@@ -66,6 +72,9 @@ impl<R: Runtime> ScriptRunner<R> {
     /// # Errors
     /// As for [`Manager::single`].
     pub fn manager(&self, transport: impl Transport, config: Config) -> Result<Manager<R>, ConfigError> {
+        if config.replicas() != self.parent.config().replicas() {
+            return Err(ConfigError::PerManager { field: "replicas" });
+        }
         self.parent.dependent(self.node.with_transport(transport), config)
     }
 

@@ -46,6 +46,7 @@ listed! {
         Unreachable,
         Quarantined,
         HolderWithLabel,
+        NotReplicated,
         Lost,
         NotExtended,
         NotReleased,

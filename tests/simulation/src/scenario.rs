@@ -23,6 +23,8 @@ pub(crate) struct Scenario {
     /// The shortest ttl that a lock has. The longest is twice as long.
     pub(crate) ttl: Millis,
     pub(crate) restart_guard: Option<Millis>,
+    /// Each server has a replica, which must confirm the writes of all clients.
+    pub(crate) has_replicas: bool,
     /// Otherwise the servers refuse scripts, and have the commands of Valkey 9 that compare.
     pub(crate) has_scripts: bool,
     /// Streams take and return a few bytes at a time.
@@ -110,6 +112,10 @@ listed! {
         DropConnects,
         Loading,
         ReadOnly,
+        /// Its replica gets no writes.
+        ReplicaCut,
+        /// The same, and then the replica takes its place.
+        Failover,
     }
 }
 
@@ -151,6 +157,9 @@ impl Scenario {
         let restart_guard = choices.one_in(4).then_some(3 * ttl);
         let mut node_faults = choices.some_of(NodeFault::ALL.iter().copied());
         node_faults.retain(|fault| *fault != NodeFault::RestartEmpty || restart_guard.is_some());
+        let has_replicas = seed % 5 == 3;
+        node_faults
+            .retain(|fault| has_replicas || !matches!(fault, NodeFault::ReplicaCut | NodeFault::Failover));
         let mut command_faults = choices.some_of(CommandFault::ALL.iter().copied());
         if choices.one_in(3) {
             node_faults.clear();
@@ -168,6 +177,7 @@ impl Scenario {
             timeout,
             ttl,
             restart_guard,
+            has_replicas,
             has_scripts,
             splits_bytes: choices.one_in(8),
             shuffles_tasks: choices.one_in(2),
@@ -217,7 +227,7 @@ impl Scenario {
 
     fn client(&self, choices: &mut Choices, farthest: Millis, is_one_of_many: bool) -> Client {
         let connection = match choices.below(8) {
-            0 | 1 if self.restart_guard.is_none() => ConnectionKind::Own,
+            0 | 1 if self.restart_guard.is_none() && !self.has_replicas => ConnectionKind::Own,
             2 => ConnectionKind::Multiplexed,
             _ => ConnectionKind::Stream,
         };
@@ -240,6 +250,7 @@ impl Scenario {
             .attempts(choices.one_of(&[1, 2, 3, 4]))
             .retry_delay(choices.span(timeout / 4..=2 * timeout))
             .drift_factor(choices.one_of(&[0.0, 0.01, 0.1]))
+            .replicas(self.has_replicas.into())
             .repair(choices.one_in(2))
             .wake_on_release(!choices.one_in(3))
             .fencing_by_clock(choices.one_in(3));

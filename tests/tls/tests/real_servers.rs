@@ -62,8 +62,7 @@ async fn client_certificates_are_sent<R: Connect + Default>() {
     }
 }
 
-/// Acquires until the fault of the only node is one of the expected ones. On a busy machine the first ones may be
-/// timeouts, because a connect with its handshake may take 1 s.
+/// Acquires until the fault of the only node is one of the expected ones.
 async fn cause<R: Connect + Default>(client: Client, expected: &[&str]) -> Cause {
     let manager: Manager<R> = Manager::single(client, config()).unwrap();
     let watch = Stopwatch::start();
@@ -111,7 +110,9 @@ async fn certificate_errors_are_reported<R: Connect + Default>() {
         assert_eq!(cause.kind(), CauseKind::Rejected, "{what}: {cause}");
     }
     // The server takes the TLS handshake for a command. It either replies or waits for the rest.
-    cause::<R>(client(&plain, &authority, None), &["InvalidContentType", "no connection in time"]).await;
+    let manager: Manager<R> = Manager::single(client(&plain, &authority, None), Config::default()).unwrap();
+    let failure = manager.lock("tls").try_acquire().await.unwrap_err();
+    assert!(matches!(&failure, Error::NotAcquired(failure) if failure.is_unreachable()), "{failure}");
     let cause = cause::<R>(Client::open(format!("redis://{}/", open.address())).unwrap(), &[""]).await;
     assert_eq!(cause.kind(), CauseKind::Unreachable, "without TLS to a port with it: {cause}");
 

@@ -70,6 +70,12 @@ pub enum CauseKind {
     NoScripts,
     /// The node has granted the key or its extension, but that cannot count towards the majority. The detail says why.
     NotCounted,
+    /// Fewer replicas than [`ConfigBuilder::replicas`](crate::ConfigBuilder::replicas) asks for have confirmed the
+    /// command, or the server cannot tell. The detail says which.
+    NotReplicated,
+    /// The connection was idle, and turned out to be dead when it was used again. An attempt to acquire that fails for
+    /// this reason is repeated once, within its operation timeout.
+    Stale,
 }
 
 impl Cause {
@@ -171,6 +177,8 @@ impl fmt::Display for Cause {
             CauseKind::Closed => "connection closed",
             CauseKind::NotCounted => "granted, but not counted",
             CauseKind::Quarantined => "in quarantine",
+            CauseKind::NotReplicated => "not confirmed by replicas",
+            CauseKind::Stale => "connection lost while it was idle",
             CauseKind::NoScripts => {
                 "the server does not allow scripts, without which a lease can be neither extended nor given back"
             }

@@ -23,6 +23,7 @@ pub struct ConfigBuilder {
     hold_at_least: Option<Duration>,
     repair: bool,
     restart_guard: Option<Duration>,
+    replicas: u32,
     wake_on_release: bool,
     fencing_by_clock: bool,
 }
@@ -147,6 +148,20 @@ impl ConfigBuilder {
         self
     }
 
+    /// Counts an acquire or extension only when this many replicas of the server have confirmed it (`WAIT`). The same
+    /// holds for the span of [`hold_at_least`](Self::hold_at_least) and for the writes of a queue. The default is 0: off.
+    ///
+    /// A lease and its fencing token then survive a failover, if the promoted replica is one that has confirmed. While
+    /// the primary has fewer replicas, as it may after a failover, no lease is acquired or extended:
+    /// [`CauseKind::NotReplicated`](crate::CauseKind::NotReplicated). Replicas have a third of the operation timeout.
+    ///
+    /// This is a setting of the manager, not of one lock. The Redis user needs the rights to `WAIT` and `CLIENT ID`.
+    /// The library must open the node's connections itself, or creating the manager fails.
+    pub const fn replicas(mut self, replicas: u32) -> Self {
+        self.replicas = replicas;
+        self
+    }
+
     /// Wakes a waiting caller when the key of its lease is released or expires at a node, so that it retries at once.
     /// On by default.
     ///
@@ -214,6 +229,7 @@ impl ConfigBuilder {
             hold_at_least: self.hold_at_least,
             repair: self.repair,
             restart_guard: self.restart_guard,
+            replicas: self.replicas,
             wake_on_release: self.wake_on_release,
             fencing_by_clock: self.fencing_by_clock,
         })
@@ -240,6 +256,7 @@ impl From<&Config> for ConfigBuilder {
             hold_at_least: config.hold_at_least,
             repair: config.repair,
             restart_guard: config.restart_guard,
+            replicas: config.replicas,
             wake_on_release: config.wake_on_release,
             fencing_by_clock: config.fencing_by_clock,
         }

@@ -151,4 +151,14 @@ pub enum ConfigError {
         /// What prevents it.
         reason: &'static str,
     },
+    /// The library cannot ask the replicas of this node, so `replicas` does not work there.
+    #[error(
+        "node {}: replicas can confirm leases only on connections to Redis that redlock opens itself: \
+         give the node by its Redis URL, or leave replicas out",
+        printable(.node)
+    )]
+    ReplicasUnsupported {
+        /// The node's name.
+        node: Box<str>,
+    },
 }

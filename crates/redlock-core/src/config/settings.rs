@@ -44,6 +44,7 @@ pub struct Config {
     pub(super) hold_at_least: Option<Duration>,
     pub(super) repair: bool,
     pub(super) restart_guard: Option<Duration>,
+    pub(super) replicas: u32,
     pub(super) wake_on_release: bool,
     pub(super) fencing_by_clock: bool,
 }
@@ -152,6 +153,13 @@ impl Config {
         self.restart_guard
     }
 
+    /// Returns how many replicas must confirm a write. The driver carries this out, not the machine. See
+    /// [`ConfigBuilder::replicas`](crate::ConfigBuilder::replicas).
+    #[must_use]
+    pub const fn replicas(&self) -> u32 {
+        self.replicas
+    }
+
     /// Whether the nodes notify a waiting caller when the key goes. The driver carries this out, not the machine.
     #[must_use]
     pub const fn wake_on_release(&self) -> bool {
@@ -196,6 +204,7 @@ impl Default for Config {
             hold_at_least: None,
             repair: false,
             restart_guard: None,
+            replicas: 0,
             wake_on_release: true,
             fencing_by_clock: false,
         }

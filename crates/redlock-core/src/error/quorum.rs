@@ -179,13 +179,13 @@ impl fmt::Display for Operation {
     }
 }
 
-/// Displays a duration in milliseconds if it has no finer part.
+/// Displays a duration rounded to milliseconds, unless it is shorter than one.
 pub(crate) struct Millis(pub(crate) Duration);
 
 impl fmt::Display for Millis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.0.subsec_nanos().is_multiple_of(1_000_000) {
-            write!(f, "{} ms", self.0.as_millis())
+        if self.0.is_zero() || self.0.as_millis() > 0 {
+            write!(f, "{} ms", (self.0.as_micros() + 500) / 1_000)
         } else {
             write!(f, "{:?}", self.0)
         }
@@ -240,6 +240,10 @@ mod tests {
         for (outcome, text) in [
             (Outcome::No, "locked by another client"),
             (refused(), "Redis at redis-a:6379 does not answer: connection refused"),
+            (
+                Outcome::Silent { waited: Duration::from_nanos(36_444_548) },
+                "Redis at redis-a:6379: no answer in 36 ms",
+            ),
             (Outcome::Silent { waited }, "Redis at redis-a:6379: no answer in 500 ms"),
             (
                 Outcome::Fault(Fault::NotExecuted(oom)),

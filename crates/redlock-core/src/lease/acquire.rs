@@ -75,6 +75,7 @@ impl LeaseMachine {
             attempts: 0,
             stage: Stage::Attempting(Attempt::Scheduled),
             failure: AttemptFailure::NoQuorum,
+            was_stale: false,
             earlier: None,
             repetitions: 0,
             final_attempt: false,
@@ -85,6 +86,7 @@ impl LeaseMachine {
 
     pub(super) fn begin_attempt(&mut self, attempt: Attempt) {
         let Phase::Acquiring(acquiring) = &mut self.phase else { return };
+        acquiring.was_stale = false;
         acquiring.stage = Stage::Attempting(attempt);
         acquiring.repetitions = 0;
         let end = match (attempt, acquiring.patience) {
@@ -121,7 +123,7 @@ impl LeaseMachine {
     }
 
     /// Sends an acquire with a new token to every node. The attempt ends by `end` at the latest.
-    fn send_acquires(&mut self, end: Option<Instant>) {
+    pub(super) fn send_acquires(&mut self, end: Option<Instant>) {
         // A reply is useless after the validity would have ended.
         let valid_until = self.spec.valid_until(self.now, self.spec.config().ttl());
         let deadline = self.now.saturating_add(self.spec.operation_timeout()).min(valid_until);
@@ -183,6 +185,7 @@ impl LeaseMachine {
     pub(super) fn decide_acquire(&mut self) {
         match self.judge_attempt() {
             Verdict::Pending => {}
+            Verdict::Failed if self.repeat_if_stale() => {}
             Verdict::Failed => self.fail_attempt(AttemptFailure::NoQuorum),
             Verdict::Disagreed => self.fail_attempt(AttemptFailure::Disagreed),
             Verdict::Won => {

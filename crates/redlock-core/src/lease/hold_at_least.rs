@@ -37,11 +37,14 @@ impl LeaseMachine {
                     && node.may_hold()
                     && node.pending_write() == PendingWrite::Nothing
             };
+            // Other nodes than the holders may get a second release. If it finds its work done, it writes nothing
+            // that replicas could confirm.
+            let valid_until = self.valid_until().filter(|_| self.spec.config().replicas() == 0);
             let end = EarlyEnd {
                 attempt: self.attempt,
                 first_id: self.outbox.next_id(),
                 release,
-                valid_until: self.valid_until().unwrap_or(self.now),
+                valid_until: valid_until.unwrap_or(self.now),
                 holders: self.nodes.iter().map(holds).collect(),
             };
             self.early_end = Some(Box::new(end));

@@ -19,6 +19,7 @@ mod phase;
 mod proposer;
 mod release;
 mod skip;
+mod stale;
 mod timers;
 
 pub use machine::{LeaseMachine, LeaseState};

@@ -52,6 +52,8 @@ pub(super) struct Acquiring {
     pub(super) stage: Stage,
     /// Why the last attempt failed.
     pub(super) failure: AttemptFailure,
+    /// The last attempt was repeated because a connection had died while it was idle.
+    pub(super) was_stale: bool,
     /// What was known before the last attempt, if that one has less than its operation timeout and may end the wait.
     pub(super) earlier: Option<Box<AttemptReport>>,
     /// How often the last attempt was repeated because the nodes gave different fencing numbers.

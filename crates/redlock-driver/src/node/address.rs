@@ -31,7 +31,7 @@ impl Address {
     /// Uses `provider` instead of the user and password in the address. It is asked for each new connection. Use it for
     /// passwords that change while the program runs, and for tokens that expire after minutes.
     ///
-    /// The provider must return within the time for connecting, which is at most one second. If it needs longer, it
+    /// The provider must return within the time for connecting, which is at least one second. If it needs longer, it
     /// must prepare the credentials in advance. If it fails, connecting fails. Error messages show only those parts of
     /// its error that cannot contain a secret: a fixed text, the kind of an I/O error, or the error code of a server.
     ///

@@ -51,6 +51,11 @@ pub(super) trait NodeConnection: Send + Sync {
     /// `None` if the node cannot detect a restart of the server.
     fn guarded(&self, guard: Duration) -> Option<Arc<dyn NodeConnection>>;
 
+    /// `None` if the node cannot prove that replicas have its writes.
+    fn replicated(&self, _: u32) -> Option<Arc<dyn NodeConnection>> {
+        None
+    }
+
     /// `None` if the user has brought the connections, or if there are none.
     fn with_own_connections(&self) -> Option<Arc<dyn NodeConnection>> {
         None
@@ -101,6 +106,10 @@ impl<R: Connect> NodeConnection for Arc<ManagedConnection<R>> {
 
     fn guarded(&self, guard: Duration) -> Option<Arc<dyn NodeConnection>> {
         Some(Arc::new(ManagedConnection::with_own_connections(self, Some(guard))))
+    }
+
+    fn replicated(&self, replicas: u32) -> Option<Arc<dyn NodeConnection>> {
+        Some(Arc::new(ManagedConnection::replicated(self, replicas)))
     }
 
     fn with_own_connections(&self) -> Option<Arc<dyn NodeConnection>> {

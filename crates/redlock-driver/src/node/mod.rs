@@ -123,6 +123,13 @@ impl Node {
         Ok(self.with(self.connection.peek().map(|it| it.guarded(guard).ok_or_else(unsupported)).transpose()?))
     }
 
+    /// Returns this node with connections of its own, whose writes this many replicas must confirm.
+    pub(crate) fn replicated(self, replicas: u32) -> Result<Self, ConfigError> {
+        let Some(connection) = self.connection.peek().filter(|_| replicas > 0) else { return Ok(self) };
+        let unsupported = || ConfigError::ReplicasUnsupported { node: self.name.as_ref().into() };
+        Ok(self.with(Some(connection.replicated(replicas).ok_or_else(unsupported)?)))
+    }
+
     /// Returns this node for a manager on this runtime.
     pub(crate) fn on(&self, runtime: &AnyRuntime) -> Self {
         self.with(self.connection.peek().and_then(|connection| connection.on(runtime)))

@@ -53,6 +53,11 @@ pub(super) trait FutureNode: Send + Sync + 'static {
         None
     }
 
+    /// Whether the node accepts `replicas` without having any, so that tests can use the settings of production.
+    fn ignores_replicas(&self) -> bool {
+        false
+    }
+
     /// The connection of the user, if there is one.
     fn connection(&self) -> Option<AnyConnection> {
         None
@@ -174,6 +179,10 @@ impl NodeConnection for TaskNode {
         Some(Self::of(self.node.guarded(guard)?, self.runtime.clone()))
     }
 
+    fn replicated(&self, _: u32) -> Option<Arc<dyn NodeConnection>> {
+        self.node.ignores_replicas().then(|| Self::of(Arc::clone(&self.node), self.runtime.clone()))
+    }
+
     fn open(&self) -> Option<BoxFuture<'static, Result<AnyConnection, Cause>>> {
         Some(Box::pin(std::future::ready(Ok(self.node.connection()?))))
     }
@@ -224,6 +233,10 @@ impl<R: Runtime> FutureNode for (R, MemoryServer) {
 
     fn guarded(&self, guard: Duration) -> Option<Arc<dyn FutureNode>> {
         Some(Arc::new(GuardedMemory::new(self.0.clone(), self.1.clone(), guard)))
+    }
+
+    fn ignores_replicas(&self) -> bool {
+        true
     }
 }
 

@@ -69,6 +69,10 @@ fn alone(name: &Arc<str>, server: &ServerFacts, config: &Config, findings: &mut 
     for kind in forgets(server) {
         add(Severity::Warning, kind);
     }
+    let (replicas, confirming) = (server.replicas, config.replicas());
+    if server.role == Role::Primary && replicas > confirming.into() {
+        add(Severity::Warning, FindingKind::ForgetsOnFailover { replicas, confirming });
+    }
     if config.restart_guard().is_some()
         && let Some(field) = [RUN_ID, UPTIME].into_iter().find(|field| !server.has(field))
     {

@@ -42,6 +42,8 @@ pub struct ServerFacts {
     pub version: String,
     /// Whether the server is a primary or a replica.
     pub role: Role,
+    /// How many replicas are connected to it.
+    pub replicas: u64,
     /// Whether the server accepts writes while it replicates another one, as KeyDB does with `active-replica yes`.
     pub active_replication: bool,
     /// How long the server has been running, in whole seconds.
@@ -105,6 +107,7 @@ impl ServerFacts {
                 Some("master" | "primary") | None => Role::Primary,
                 Some(_) => Role::Replica,
             },
+            replicas: info.number("connected_slaves"),
             active_replication: role == Some("active-replica"),
             uptime: Duration::from_secs(info.number(UPTIME)),
             appendonly: field(AOF_ENABLED) == Some("1"),
@@ -126,6 +129,7 @@ impl ServerFacts {
         if other.role == Role::Replica {
             self.role = Role::Replica;
         }
+        self.replicas = self.replicas.max(other.replicas);
         self.active_replication |= other.active_replication;
         self.uptime = self.uptime.min(other.uptime);
         self.appendonly &= other.appendonly;

@@ -124,6 +124,14 @@ pub enum FindingKind {
         /// The shortest time after which the node deletes a key.
         min_ttl: Duration,
     },
+    /// The server has more replicas than must confirm a lease. If another one is promoted, there can be two holders.
+    /// See [`ConfigBuilder::replicas`](redlock_core::ConfigBuilder::replicas).
+    ForgetsOnFailover {
+        /// How many replicas the server has.
+        replicas: u64,
+        /// How many must confirm.
+        confirming: u32,
+    },
 }
 
 impl FindingKind {
@@ -145,6 +153,7 @@ impl FindingKind {
             Self::ForgetsOnRestart { .. } => "forgets-on-restart",
             Self::ForgetsOnCrash { .. } => "forgets-on-crash",
             Self::ForgetsWhileSaving => "forgets-while-saving",
+            Self::ForgetsOnFailover { .. } => "forgets-on-failover",
             Self::MayForget => "may-forget",
             Self::MayLoseFencing => "may-lose-fencing",
             Self::RestartGuardUnsupported { .. } => "restart-guard-unsupported",
@@ -166,6 +175,10 @@ impl FindingKind {
             Self::Untried { .. } => format!(
                 "let the check use keys that this user may touch (`redlock check --key-prefix`, `Trial::key_prefix`), \
                  or give the user the right to ~{KEY}*"
+            ),
+            Self::ForgetsOnFailover { replicas, .. } => format!(
+                "set replicas({replicas}), or --replicas {replicas}; there are then no leases while a replica is \
+                 missing: see docs/choosing.md"
             ),
             Self::SharedKeys => "name each server once, and none that replicates another".to_owned(),
             Self::Replica => "name its primary instead, which must not be one of the other nodes".to_owned(),
@@ -225,6 +238,13 @@ pub fn remedy(cause: &Cause) -> &'static str {
             "check where the password comes from"
         }
         CauseKind::Server | CauseKind::UnexpectedReply => "check that this is a Redis or Valkey server",
+        CauseKind::NotReplicated => {
+            "check that the primary has enough replicas (INFO replication), and that no proxy is in between"
+        }
+        CauseKind::Timeout => {
+            "check that the server runs, and that host, port and firewall let this client through; a slow network \
+             or handshake needs a longer timeout"
+        }
         _ => "check that the server runs, and that host, port and firewall let this client through",
     }
 }
@@ -245,6 +265,9 @@ impl fmt::Display for FindingKind {
             Self::Untried { cause } => write!(f, "no trial lease was acquired: {cause}"),
             Self::SharedKeys => {
                 f.write_str("has the locks of another node: they are one server, or replicate each other")
+            }
+            Self::ForgetsOnFailover { replicas, confirming } => {
+                write!(f, "may lose locks in a failover: {confirming} of {replicas} replicas must confirm them")
             }
             Self::Replica => f.write_str("is a replica"),
             Self::ActiveReplication => {

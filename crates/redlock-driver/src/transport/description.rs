@@ -13,6 +13,8 @@ pub(crate) struct Description {
     pub(crate) syntaxes: &'static [Syntax],
     /// Whether a reply says that a key of an acquire is taken.
     pub(crate) is_taken: fn(&Reply) -> bool,
+    /// Whether replicas must confirm it in any role.
+    pub(crate) is_replicated: bool,
     digest: OnceLock<String>,
 }
 
@@ -51,7 +53,14 @@ impl Description {
         syntaxes: &'static [Syntax],
         is_taken: fn(&Reply) -> bool,
     ) -> Self {
-        Self { script, syntaxes, is_taken, digest: OnceLock::new() }
+        Self { script, syntaxes, is_taken, is_replicated: false, digest: OnceLock::new() }
+    }
+
+    /// Lets replicas confirm the script. It must write also if it finds its work done, because `WAIT` covers only the
+    /// writes of its own connection.
+    pub(crate) const fn replicated(mut self) -> Self {
+        self.is_replicated = true;
+        self
     }
 
     /// Returns the SHA-1 digest by which a server finds the script.

@@ -125,7 +125,7 @@ impl State {
             self.closed_at[grant.client].is_some_and(|at| self.is_disturbed(grant.client, node, at));
         // The release came first, and none could follow the acquire on its own connection.
         let was_overtaken = self.was_released_at(node, token) && self.links[grant.link].is_silent;
-        gave_up || was_overtaken
+        gave_up || was_overtaken || self.loses_release(node, token)
     }
 
     fn was_released_at(&self, node: usize, token: Token) -> bool {

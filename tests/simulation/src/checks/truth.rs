@@ -33,7 +33,7 @@ impl State {
         if let Some(span) = self.history.leases[&token].config.hold_at_least() {
             return self.promise_span(token, millis(span));
         }
-        let free = self.count_nodes(|node| !self.has_token(node, token));
+        let free = self.count_nodes(|node| !self.has_token(node, token) || self.loses_release(node, token));
         let message = format_args!("{} is released, and only {free} nodes are free of it", Short(token));
         self.require("released", free >= self.scenario.quorum(), message);
     }
@@ -105,6 +105,10 @@ impl State {
                     self.count(Situation::Quarantined.name());
                     self.servers[node].started_at.is_some() && self.is_disturbed(client, node, since)
                 }
+                CauseKind::NotReplicated => {
+                    self.count(Situation::NotReplicated.name());
+                    self.is_disturbed(client, node, since)
+                }
                 // An attempt may have less time than a reply takes. `check_reason` judges what follows from that.
                 CauseKind::Timeout => true,
                 CauseKind::NotCounted => self.disturbed_nodes(client, since) > 0,
@@ -113,7 +117,7 @@ impl State {
                 CauseKind::Server if fault.cause().code() == Some("NOSCRIPT") => {
                     report.operation == Operation::Acquire
                 }
-                CauseKind::Unreachable | CauseKind::Disconnected | CauseKind::Server => {
+                CauseKind::Unreachable | CauseKind::Disconnected | CauseKind::Stale | CauseKind::Server => {
                     self.is_disturbed(client, node, since)
                 }
                 _ => false,

@@ -116,8 +116,10 @@ pub(crate) async fn wait_in_line(world: &World, open: &[(usize, Manager<Simulate
 /// Makes a lock whose leases neither end early nor stay after their release.
 fn plain_lock(world: &World, manager: &Manager<Simulated>) -> Lock<Simulated> {
     let scenario = &world.scenario;
-    let settings =
-        Config::builder().ttl(duration(scenario.ttl)).operation_timeout(duration(scenario.timeout));
+    let settings = Config::builder()
+        .replicas(scenario.has_replicas.into())
+        .ttl(duration(scenario.ttl))
+        .operation_timeout(duration(scenario.timeout));
     manager.lock(scenario.resources[0]).configure(|_| match scenario.restart_guard {
         Some(guard) => settings.restart_guard(duration(guard)),
         None => settings,

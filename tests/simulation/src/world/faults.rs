@@ -35,6 +35,9 @@ impl State {
             NodeFault::DropConnects => server.drops_connects_until = end,
             NodeFault::Loading => server.loading_until = end,
             NodeFault::ReadOnly => server.read_only_until = end,
+            NodeFault::ReplicaCut | NodeFault::Failover => {
+                self.cut_replica(node, end, fault == NodeFault::Failover)
+            }
             NodeFault::KillClients => self.cut_all(node),
             NodeFault::Restart => self.restart(node, end),
             NodeFault::RestartEmpty => {
@@ -64,7 +67,7 @@ impl State {
         self.disturb_node(node, at + self.scenario.restart_guard.unwrap_or(0));
     }
 
-    fn cut_all(&mut self, node: usize) {
+    pub(super) fn cut_all(&mut self, node: usize) {
         for link in 0..self.links.len() {
             if self.links[link].node == node {
                 self.cut(link);

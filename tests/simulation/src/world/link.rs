@@ -21,6 +21,10 @@ pub(crate) struct Link {
     pub(super) commands: VecDeque<SentCommand>,
     pub(super) last_command_at: Millis,
     pub(super) last_reply_at: Millis,
+    /// When the replica has what this connection has written.
+    pub(super) replicated_at: Millis,
+    /// When the `WAIT` times out that blocks it.
+    pub(super) waits_until: Option<Millis>,
     /// Bytes that have arrived at the client.
     pub(super) unread: Vec<u8>,
     pub(super) reader: Option<Waker>,
@@ -80,6 +84,8 @@ pub(super) enum Event {
     Deliver(usize, Vec<u8>),
     /// The client learns that the link is broken.
     Reset(usize),
+    /// The replica of this node takes its place.
+    Failover(usize),
     /// A tracked key of this node may have expired.
     Expire(usize, String),
 }

@@ -57,6 +57,7 @@ impl State {
         while let Some(due) = self.events.first_entry().filter(|event| event.key().0 <= self.now) {
             match due.remove() {
                 Event::Serve(link) => self.serve(link),
+                Event::Failover(node) => self.fail_over(node),
                 Event::Deliver(link, bytes) => {
                     self.links[link].unread.extend_from_slice(&bytes);
                     readers.extend(self.links[link].reader.take());
@@ -128,6 +129,9 @@ impl State {
             return self.schedule(at, Event::Serve(link));
         }
         while self.links[link].commands.front().is_some_and(|command| command.arrives_at <= self.now) {
+            if self.is_blocked(link) {
+                return;
+            }
             let command = self.links[link].commands.pop_front().unwrap();
             match command.fault {
                 Some(CommandFault::CutBefore) => return self.cut(link),

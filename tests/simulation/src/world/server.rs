@@ -44,6 +44,8 @@ impl State {
                 self.links[link].tracked = Some(BTreeSet::new());
                 encode(&Reply::Ok)
             }
+            ["CLIENT", "ID"] => format!(":{link}\r\n"),
+            ["WAIT", "1", _] => format!(":{}\r\n", u8::from(self.links[link].replicated_at <= self.now)),
             ["DELEX", ..] => "-ERR unknown command 'DELEX'\r\n".to_owned(),
             ["DELIFEQ", ..] if has_scripts => "-ERR unknown command 'DELIFEQ'\r\n".to_owned(),
             ["DELIFEQ"] => "-ERR wrong number of arguments for 'delifeq' command\r\n".to_owned(),
@@ -190,6 +192,9 @@ impl State {
             if !self.servers[node].tracking.is_empty() && self.lock_at(node, key) != *before {
                 self.invalidate(node, key);
             }
+        }
+        if keys.iter().zip(&before).any(|(key, before)| self.lock_at(node, key) != *before) {
+            self.links[source.link].replicated_at = self.servers[node].replica.gets_write_at(self.now);
         }
         let executed = Executed {
             at: self.now,

@@ -82,7 +82,8 @@ impl PackedPipeline {
         let mut pipeline = redis::Pipeline::with_capacity(self.count);
         let mut rest = &self.bytes[..];
         while let Some(count) = number(&mut rest) {
-            let mut command = redis::Cmd::new();
+            // Growing word by word would allocate several times for each command.
+            let mut command = redis::Cmd::with_capacity(count, 48 * count);
             for _ in 0..count {
                 let length = number(&mut rest).unwrap_or_default();
                 let (word, behind) = rest.split_at(length.min(rest.len()));

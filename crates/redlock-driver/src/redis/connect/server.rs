@@ -109,5 +109,6 @@ pub(crate) fn no_connection() -> Cause {
     Cause::with_detail(CauseKind::Unreachable, "no connection in time")
 }
 
-/// How long one attempt to connect may take, including the handshake and the queries to sentinels.
+/// How long one attempt to connect may take, including the handshake and the queries to sentinels, unless
+/// the operation timeout is longer.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);

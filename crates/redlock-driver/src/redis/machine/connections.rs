@@ -6,9 +6,9 @@ use std::time::Duration;
 use redlock_core::{Cause, CauseKind, ErrorClass, Fault, Instant, Reply};
 
 use super::node::{Dial, NodeMachine, Output, Phase, Reason};
-use crate::redis::connect::{CONNECT_TIMEOUT, Uptime};
-use crate::redis::pipeline::{Entry, Mode, Pipeline};
-use crate::transport::{Request, RequestId};
+use crate::redis::connect::Uptime;
+use crate::redis::pipeline::{Liveness, Mode, Pipeline};
+use crate::transport::Request;
 
 /// Inputs.
 impl<S> NodeMachine<S> {
@@ -21,7 +21,9 @@ impl<S> NodeMachine<S> {
         self.leave(now, Reason::Replaced);
         self.last_generation += 1;
         let mode = if self.failures > 0 { Mode::Trial } else { Mode::Batches };
-        self.current = Some(Pipeline::new(self.last_generation, mem::take(&mut self.capabilities), mode));
+        let connection = Pipeline::new(self.last_generation, mem::take(&mut self.capabilities), mode);
+        self.current.insert(connection).replicas = self.replicas;
+        self.race_untested(now);
         self.replace_at = now.saturating_add(LIFETIME);
         if let Some(uptime) = uptime {
             self.on_uptime(now, self.last_generation, uptime);
@@ -38,8 +40,8 @@ impl<S> NodeMachine<S> {
         self.dial = Dial::None;
         match self.phase {
             Phase::Up => {}
-            Phase::Testing { until, .. } if now < until => {
-                self.phase = Phase::Testing { until, dial_failure: Some(cause) };
+            Phase::Testing { until, has_probe, .. } if now < until => {
+                self.phase = Phase::Testing { until, dial_failure: Some(cause), has_probe };
                 self.wake_at(until);
             }
             _ => self.go_down(now, cause),
@@ -99,9 +101,6 @@ impl<S> NodeMachine<S> {
 
 impl<S> NodeMachine<S> {
     /// Notes that a request needs a connection.
-    ///
-    /// A device on the way may have dropped an idle connection without closing it. So a probe is sent first. If its
-    /// reply takes long, another connection is opened, and the first of the two that works is used.
     #[inline]
     pub(super) fn on_use(&mut self, now: Instant, request: &Request, urgent: bool) {
         match (&self.phase, &mut self.current) {
@@ -117,16 +116,12 @@ impl<S> NodeMachine<S> {
                 self.dial_at(now, now);
             }
             (Phase::Up, Some(connection))
-                if now >= self.idle_at && !urgent && self.waiting.is_empty() && connection.is_idle() =>
+                if now >= self.idle_at && self.waiting.is_empty() && connection.is_idle() =>
             {
-                connection.push(Entry::new(RequestId::default(), request.to_probe(), None));
-                self.phase =
-                    Phase::Testing { until: now.saturating_add(CONNECT_TIMEOUT), dial_failure: None };
-                if self.dial != Dial::Running {
-                    let lead = (request.deadline.saturating_since(now) / 4).min(LEAD);
-                    self.dial_at(now, now.saturating_add(lead));
-                }
+                self.begin_test(now, request);
+                self.probe_for(request, urgent);
             }
+            (Phase::Testing { .. }, _) => self.probe_for(request, urgent),
             (Phase::Up, _) => self.mark_used(now),
             _ => {}
         }
@@ -250,9 +245,12 @@ impl<S> NodeMachine<S> {
         self.retired.push(connection);
         self.close_finished();
         if self.retired.len() > MOST_RETIRED {
+            // One that was replaced while it worked is about to reply.
+            let candidates = self.retired.len() - usize::from(reason == Reason::Replaced);
             let without_acquires =
-                self.retired.iter().position(|connection| connection.acquiring().is_empty());
-            let given_up = self.retired.remove(without_acquires.unwrap_or(0));
+                self.retired.iter().take(candidates).position(|it| it.acquiring().is_empty());
+            let stale = self.retired.iter().position(|connection| connection.liveness == Liveness::Stale);
+            let given_up = self.retired.remove(stale.or(without_acquires).unwrap_or(0));
             let cause = Cause::with_detail(CauseKind::Disconnected, "closed before its reply arrived");
             self.close_connection(now, given_up, &cause);
         }
@@ -279,9 +277,6 @@ pub(crate) const MOST_RETIRED: usize = 4;
 /// Load balancers, firewalls and address translators drop connections that carry nothing: most after minutes, some
 /// after seconds.
 const IDLE: Duration = Duration::from_secs(1);
-
-/// How long the reply to a probe may take before another connection is opened. A round trip to most servers is shorter.
-const LEAD: Duration = Duration::from_millis(100);
 
 /// A connection in use is replaced after this time, because its address may lead to another server by then, and its
 /// credentials may expire.

@@ -10,6 +10,7 @@ mod connections;
 mod node;
 mod releases;
 mod requests;
+mod silence;
 mod timeouts;
 
 #[cfg(test)]

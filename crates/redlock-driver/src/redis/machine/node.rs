@@ -10,8 +10,8 @@ use redlock_core::{Cause, ErrorClass, Instant, Quarantine};
 
 use super::releases::PendingReleases;
 use crate::redis::command::Capabilities;
-use crate::redis::connect::backoff;
-use crate::redis::pipeline::{Delivery, Entry, Mode, Pipeline};
+use crate::redis::connect::{CONNECT_TIMEOUT, backoff};
+use crate::redis::pipeline::{Delivery, Entry, Liveness, Mode, Pipeline};
 use crate::transport::RequestId;
 
 /// Owns all that a node knows of its connections and requests. `S` receives the reply to a request.
@@ -42,6 +42,10 @@ pub(crate) struct NodeMachine<S> {
     pub(super) capabilities: Capabilities,
     /// What is known of the last restart of the current server, if there is a restart guard.
     pub(super) quarantine: Option<Quarantine>,
+    /// How many replicas must confirm a write. Set it before the first request.
+    pub(crate) replicas: u32,
+    /// How long a dial may take: as long as the most patient request so far, and at least [`CONNECT_TIMEOUT`].
+    pub(crate) connect_timeout: Duration,
     /// Failed dials, and connections without any reply, since the last reply.
     pub(super) failures: u32,
     /// Dials because of an error reply, since the last write.
@@ -69,6 +73,8 @@ pub(super) enum Phase {
     Testing {
         until: Instant,
         dial_failure: Option<Cause>,
+        /// Requests wait for the end of the test.
+        has_probe: bool,
     },
     Up,
     Down(Cause),
@@ -130,6 +136,8 @@ impl<S> NodeMachine<S> {
             releases: PendingReleases::new(),
             capabilities: Capabilities::default(),
             quarantine: restart_guard.map(Quarantine::new),
+            replicas: 0,
+            connect_timeout: CONNECT_TIMEOUT,
             failures: 0,
             redials: 0,
             idle_at: Instant::EPOCH,
@@ -184,9 +192,10 @@ impl<S> NodeMachine<S> {
         self.waiting.len() + self.current.as_ref().map_or(0, Pipeline::len)
     }
 
-    /// Whether a release is being sent again.
+    /// Whether a release is being sent again, on a connection that may reply.
     pub(crate) fn has_pending_releases(&self) -> bool {
-        let mut sent = self.current.iter().chain(&self.retired).flat_map(Pipeline::entries);
+        let retired = self.retired.iter().filter(|connection| connection.liveness != Liveness::Stale);
+        let mut sent = self.current.iter().chain(retired).flat_map(Pipeline::entries);
         !self.releases.waiting.is_empty() || sent.any(|entry| entry.repeat.is_some())
     }
 
@@ -200,6 +209,11 @@ impl<S> NodeMachine<S> {
 
     pub(super) const fn is_up(&self) -> bool {
         matches!(self.phase, Phase::Up)
+    }
+
+    /// Whether the requests that wait may be written on the current connection.
+    pub(super) const fn takes_requests(&self) -> bool {
+        matches!(self.phase, Phase::Up | Phase::Testing { has_probe: false, .. })
     }
 
     pub(super) fn is_current(&self, generation: u64) -> bool {

@@ -10,7 +10,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use redlock_core::{Instant, Reply, Token};
+use redlock_core::{CauseKind, Fault, Instant, Reply, Token};
 
 use crate::redis::command::is_passing;
 use crate::redis::io::MOST_UNANSWERED;
@@ -58,7 +58,10 @@ impl<S> PendingReleases<S> {
         }
         let may_be_left = match answer.reply() {
             Ok(Reply::Error(error)) => is_passing(error),
-            reply => reply.is_err(),
+            Ok(_) => false,
+            // The primary has executed it, and passes it on when it can.
+            Err(Fault::Unknown(cause)) if cause.kind() == CauseKind::NotReplicated => false,
+            Err(_) => true,
         };
         entry.is_open_release() && !self.refused.remove(&token) && may_be_left
     }

@@ -46,6 +46,7 @@ impl<S> NodeMachine<S> {
             }
             entry.patience = request.deadline.saturating_since(now).max(options.patience);
             entry.timeout = Some(now.saturating_add(entry.patience));
+            self.connect_timeout = self.connect_timeout.max(options.patience);
             self.wake_at(request.deadline);
             for connection in &mut self.retired {
                 self.releases.follow_acquire(connection, entry);
@@ -94,7 +95,7 @@ impl<S> NodeMachine<S> {
     }
 
     fn writable(&self) -> usize {
-        if self.is_up() { self.waiting.len() } else { 0 }
+        if self.takes_requests() { self.waiting.len() } else { 0 }
     }
 
     /// Returns the next batch to write. A managed connection gets no other before [`on_written`](Self::on_written).
@@ -103,7 +104,7 @@ impl<S> NodeMachine<S> {
         if let Some(batch) = self.retired.iter_mut().find_map(|connection| connection.write(now, none)) {
             return Some(batch);
         }
-        if !self.is_up() {
+        if !self.takes_requests() {
             return self.current.as_mut()?.write(now, none);
         }
         // Checked here, where what is known of the last restart is about the server that gets the requests.
@@ -127,6 +128,10 @@ impl<S> NodeMachine<S> {
             return;
         };
         let is_watched = !self.is_unmanaged && self.is_current(generation);
+        let is_alive = is_watched && replies.broken.is_none();
+        if is_alive && matches!(self.phase, Phase::Testing { .. }) {
+            self.resume(now);
+        }
         while let Some(answer) =
             self.connection(generation).and_then(|(it, waiting)| it.next_answer(&mut replies, waiting))
         {
@@ -135,9 +140,11 @@ impl<S> NodeMachine<S> {
             }
             self.finish(now, answer);
         }
+        if is_alive && !self.retired.is_empty() {
+            self.fail_untested();
+        }
         match replies.broken {
             Some(cause) if !self.is_unmanaged => self.on_broken(now, generation, cause),
-            None if is_watched && matches!(self.phase, Phase::Testing { .. }) => self.resume(now),
             _ => self.close_finished(),
         }
     }
@@ -172,13 +179,16 @@ impl<S> NodeMachine<S> {
         if self.releases.needs_repeat(&answer) && !matches!(self.phase, Phase::Idle | Phase::Closed) {
             self.repeat_later(now, answer.copy(), answer.reply().is_ok());
         }
+        if answer.entry().after_silence {
+            self.decide_race(&mut answer);
+        }
         if let Some(reply) = answer.finish() {
             self.replies.push_back(reply);
         }
     }
 
-    /// Whether a request whose connection broke gets one more try while its caller waits: it was not written, or it
-    /// is a delayed release, whose second reply is as good as the first.
+    /// Whether a request whose connection broke gets one more try while its caller waits: it was not written, it is
+    /// a delayed release, whose second reply is as good as the first, or it is a release after a silence.
     #[inline]
     fn may_move(&self, answer: &Answer<S>) -> bool {
         let (entry, Err(fault)) = (answer.entry(), answer.reply()) else { return false };
@@ -187,7 +197,9 @@ impl<S> NodeMachine<S> {
             && entry.is_first_try()
             && !matches!(self.phase, Phase::Idle | Phase::Down(_) | Phase::Closed)
             && !self.is_unmanaged
-            && (matches!(fault, Fault::NotExecuted(_)) || entry.request.delayed().is_some())
+            && (matches!(fault, Fault::NotExecuted(_))
+                || entry.request.delayed().is_some()
+                || (entry.after_silence && entry.request.role == Role::Release))
     }
 }
 

@@ -18,7 +18,7 @@ impl<S> NodeMachine<S> {
         }
         self.expire_written(now);
         self.expire_waiting(now);
-        if let Phase::Testing { until, dial_failure: Some(cause) } = &self.phase
+        if let Phase::Testing { until, dial_failure: Some(cause), .. } = &self.phase
             && now >= *until
         {
             self.go_down(now, cause.clone());
@@ -31,7 +31,7 @@ impl<S> NodeMachine<S> {
             .iter()
             .filter_map(|it| if self.is_up() { it.timeout } else { Some(it.request.deadline) });
         self.timer = written.filter_map(|entry| entry.timeout).chain(waiting).min();
-        if let Phase::Testing { until, dial_failure: Some(_) } = self.phase {
+        if let Phase::Testing { until, dial_failure: Some(_), .. } = self.phase {
             self.wake_at(until);
         }
         if let Dial::At(at) = self.dial {

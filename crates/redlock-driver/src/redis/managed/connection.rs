@@ -29,7 +29,15 @@ impl<R: Connect> ManagedConnection<R> {
         let Shared { runtime, endpoint, name, restart_guard, .. } = &*self.0;
         let shared =
             Shared::new(runtime.clone(), endpoint.clone(), Arc::clone(name), guard.or(*restart_guard));
+        shared.lock().machine.replicas = self.0.lock().machine.replicas;
         Arc::new(Self(Arc::new(shared)))
+    }
+
+    /// Returns the same node with connections of its own, whose writes this many replicas must confirm.
+    pub(crate) fn replicated(&self, replicas: u32) -> Arc<Self> {
+        let node = self.with_own_connections(None);
+        node.0.lock().machine.replicas = replicas;
+        node
     }
 
     /// Sends a request, whose reply goes to `sink`. Returns the request if there is no task, and no runtime here.

@@ -6,7 +6,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use futures_util::future::BoxFuture;
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, join};
 use redlock_core::{Cause, CauseKind, ErrorClass};
 use tracing::{debug, warn};
 
@@ -159,7 +160,7 @@ impl<R: Connect> NodeTask<R> {
     fn on_dialled(&mut self, dialled: Result<Dialled<R::Connection>, Cause>, cx: &Context<'_>) {
         let shared = Arc::clone(&self.shared);
         let node = &shared.name;
-        let Dialled { connection, primary, uptime } = match dialled {
+        let Dialled { connection, primary, uptime, limit } = match dialled {
             Ok(dialled) => dialled,
             Err(cause) => {
                 debug!(%node, %cause, "could not connect");
@@ -181,7 +182,10 @@ impl<R: Connect> NodeTask<R> {
         // They end the watch of the connection before.
         self.carry_out_all();
         let uptime_from = asks_uptime.then(|| open.0.clone());
-        self.watch = Some(Box::pin(queries::watch_server(shared, generation, primary, uptime_from)));
+        shared.tracking.set_connect_timeout(limit);
+        let tracking = queries::check_tracking(Arc::clone(&shared), open.0.clone(), limit);
+        let server = queries::watch_server(shared, generation, primary, uptime_from, limit);
+        self.watch = Some(Box::pin(join(tracking, server).map(drop)));
     }
 
     fn carry_out_all(&mut self) {
@@ -192,6 +196,8 @@ impl<R: Connect> NodeTask<R> {
                 Output::Dial => self.dial = Some(Box::pin(queries::dial(Arc::clone(&self.shared)))),
                 Output::CancelDial => self.dial = None,
                 Output::Close(generation) => self.close(generation),
+                // The next connection shows whether the watches of keys can go on.
+                Output::Left(_, Reason::Replaced) => self.watch = None,
                 Output::Left(..) => {
                     // The next server may be another one.
                     self.watch = None;

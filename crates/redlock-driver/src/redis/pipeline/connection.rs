@@ -8,6 +8,8 @@ use redlock_core::{Cause, Fault, Instant, Reply, Token};
 
 use super::entry::{Answer, Entry};
 use super::joined_deletes::{self, UNEXPECTED};
+use super::replicas;
+use super::silence::Liveness;
 use crate::redis::command::{self, Capabilities, Next, PackedPipeline};
 use crate::transport::{Request, RequestId, Role};
 
@@ -24,6 +26,9 @@ pub(crate) struct Pipeline<S> {
     pub(crate) capabilities: Capabilities,
     /// The server has replied on this connection.
     pub(crate) has_replied: bool,
+    pub(crate) liveness: Liveness,
+    /// How many replicas must confirm a write.
+    pub(crate) replicas: u32,
     mode: Mode,
     /// Written before all requests that wait at the node, because they came before them.
     unwritten: VecDeque<Entry<S>>,
@@ -77,6 +82,8 @@ pub(crate) struct CallResult {
 struct SentBatch<S> {
     number: u64,
     commands: usize,
+    /// Its last command is `WAIT`.
+    waits: bool,
     /// Thousands of requests may be cancelled at once. With this, each of them skips the batches before its own.
     last_id: Option<RequestId>,
     entries: VecDeque<Entry<S>>,
@@ -89,6 +96,8 @@ pub(crate) struct Replies<S> {
     values: Result<Vec<Value>, Result<Reply, Fault>>,
     /// How many earlier batches are still in flight.
     earlier: usize,
+    /// Why replicas have not confirmed its writes.
+    unconfirmed: Option<Cause>,
     /// Why the connection is closed, or its next reply may belong to another command.
     pub(crate) broken: Option<Cause>,
 }
@@ -100,6 +109,8 @@ impl<S> Pipeline<S> {
             generation,
             capabilities,
             has_replied: false,
+            liveness: Liveness::Alive,
+            replicas: 0,
             mode,
             unwritten: VecDeque::new(),
             in_flight: VecDeque::new(),
@@ -122,6 +133,8 @@ impl<S> Pipeline<S> {
     /// Whether there is a batch to write, if `waiting` requests of the node may be a part of it.
     pub(crate) fn can_write(&self, waiting: usize) -> bool {
         let has_room = match self.mode {
+            // A `WAIT` blocks its connection, so the timeouts of several would add up.
+            Mode::Batches if self.replicas > 0 && self.in_flight.iter().any(|batch| batch.waits) => false,
             Mode::Batches => self.in_flight.len() < MOST_BATCHES,
             Mode::Trial => self.in_flight.is_empty(),
             Mode::Singly | Mode::Retired => true,
@@ -149,6 +162,7 @@ impl<S> Pipeline<S> {
             }
         }
         for entry in &mut entries {
+            entry.after_silence |= self.liveness == Liveness::Untested;
             // A release that is written late must not lengthen its span.
             match entry.request.delayed().map(|release| release.ttl(now)) {
                 None => {}
@@ -156,12 +170,14 @@ impl<S> Pipeline<S> {
                 Some(left) => entry.request.ttl = left.min(entry.request.ttl),
             }
         }
-        let commands = joined_deletes::pack(entries.make_contiguous(), &self.capabilities, self.may_join);
+        let batch = entries.make_contiguous();
+        let mut commands = joined_deletes::pack(batch, &self.capabilities, self.may_join);
+        let waits = self.replicas > 0 && replicas::pack_wait(batch, self.replicas, now, &mut commands);
         (self.crowded, self.writing) = (entries.len() > 2, self.mode != Mode::Singly);
         self.last_batch += 1;
         self.in_flight_count += entries.len();
         let (number, last_id) = (self.last_batch, entries.iter().map(|entry| entry.id).max());
-        self.in_flight.push_back(SentBatch { number, commands: commands.len(), last_id, entries });
+        self.in_flight.push_back(SentBatch { number, commands: commands.len(), waits, last_id, entries });
         Some(Batch { id: BatchId { generation: self.generation, number }, commands })
     }
 
@@ -176,9 +192,9 @@ impl<S> Pipeline<S> {
     /// Takes out a batch whose call has ended. Pass it to [`next_answer`](Self::next_answer) until that returns `None`.
     pub(crate) fn take_batch(&mut self, number: u64, result: CallResult) -> Option<Replies<S>> {
         let earlier = self.in_flight.binary_search_by_key(&number, |batch| batch.number).ok()?;
-        let SentBatch { commands, entries, .. } = self.in_flight.remove(earlier)?;
+        let SentBatch { commands, waits, entries, .. } = self.in_flight.remove(earlier)?;
         self.in_flight_count -= entries.len();
-        let (values, is_broken) = match result.values {
+        let (mut values, is_broken) = match result.values {
             Ok(values) if values.len() == commands => (Ok(values), false),
             Ok(_) => (Err(Err(UNEXPECTED)), true),
             Err(error) => {
@@ -198,11 +214,16 @@ impl<S> Pipeline<S> {
             broken = is_broken.then(|| fault.cause().clone());
         } else {
             self.has_replied = true;
+            if self.liveness == Liveness::Untested {
+                self.liveness = Liveness::Alive;
+            }
             if self.mode == Mode::Trial {
                 self.mode = Mode::Batches;
             }
         }
-        Some(Replies { entries, values, earlier, broken })
+        let wait = values.as_mut().ok().filter(|_| waits).and_then(Vec::pop);
+        let unconfirmed = wait.and_then(|value| replicas::read_wait(value, self.replicas));
+        Some(Replies { entries, values, earlier, unconfirmed, broken })
     }
 
     /// Returns the next request of a batch that is not sent again on this connection. `waiting` are the requests of
@@ -220,7 +241,11 @@ impl<S> Pipeline<S> {
                 earlier.for_each(|other| other.overtaken |= other.request.token == Some(token));
             }
             match self.judge(&mut entry, batch, waiting) {
-                Next::Done(reply) => {
+                Next::Done(mut reply) => {
+                    if self.replicas > 0 {
+                        reply =
+                            reply.and_then(|it| replicas::confirm(&entry, it, batch.unconfirmed.as_ref()));
+                    }
                     self.forget(entry.id, entry.request.token_of(Role::Acquire));
                     return Some(entry.answer(reply));
                 }
@@ -308,7 +333,7 @@ impl<S> Pipeline<S> {
 
     /// Whether neither a caller nor the node waits for a reply.
     pub(crate) fn is_idle(&self) -> bool {
-        !self.entries().rev().any(Entry::is_wanted)
+        !self.entries().rev().any(Entry::is_wanted) && !self.awaits_release()
     }
 
     /// Stops taking new requests.

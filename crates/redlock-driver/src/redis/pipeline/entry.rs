@@ -22,6 +22,10 @@ pub(crate) struct Entry<S> {
     pub(crate) patience: Duration,
     /// Set if this is the repetition of a release.
     pub(crate) repeat: Option<Box<Repeat>>,
+    /// Each write of it follows an `ASKING`, for a slot of a cluster that is being moved.
+    pub(crate) asking: bool,
+    /// It was written on a connection that was idle and not tested, or is the copy of such a release.
+    pub(crate) after_silence: bool,
     /// Chosen when the request is first written on a connection.
     pub(super) syntax: Option<SyntaxFallback>,
     /// Which command of its batch carries it, and if that joins several deletes, which of how many it is.
@@ -62,6 +66,8 @@ impl<S> Entry<S> {
             timeout: None,
             patience: Duration::ZERO,
             repeat: None,
+            asking: false,
+            after_silence: false,
             syntax: None,
             place: (0, None),
             missed: false,
@@ -79,6 +85,11 @@ impl<S> Entry<S> {
 
     pub(crate) const fn is_first_try(&self) -> bool {
         !self.is_retry && !self.is_copied
+    }
+
+    /// Whether another try may have been executed.
+    pub(super) const fn has_doubt(&self) -> bool {
+        self.doubt.is_some()
     }
 
     /// Whether this is a release that has to be repeated if this try fails.
@@ -101,7 +112,7 @@ impl<S> Entry<S> {
     /// Returns a second release without a caller, for another connection. Either of the two may be executed first.
     pub(crate) fn duplicate(&mut self) -> Self {
         self.doubt.get_or_insert_with(|| Box::new(Cause::new(CauseKind::Timeout)));
-        Self::new(self.id, self.request.clone(), None)
+        Self { asking: self.asking, ..Self::new(self.id, self.request.clone(), None) }
     }
 
     fn copy(&mut self) -> Self {
@@ -113,6 +124,8 @@ impl<S> Entry<S> {
             repeat,
             doubt,
             patience: self.patience,
+            asking: self.asking,
+            after_silence: self.after_silence,
             is_retry: true,
             ..Self::new(self.id, self.request.clone(), sink)
         }
@@ -122,6 +135,10 @@ impl<S> Entry<S> {
 impl<S> Answer<S> {
     pub(crate) const fn entry(&self) -> &Entry<S> {
         &self.entry
+    }
+
+    pub(crate) const fn sink_mut(&mut self) -> &mut Option<S> {
+        &mut self.entry.sink
     }
 
     /// Returns the result of this try alone.
@@ -161,6 +178,13 @@ impl<S> Answer<S> {
                 // The other try may have removed the token.
                 self.reply = Err(Fault::Unknown(*doubt));
             }
+        }
+        if self.entry.after_silence
+            && self.entry.request.role == Role::Acquire
+            && let Err(Fault::Unknown(cause)) = &mut self.reply
+            && cause.kind() == CauseKind::Disconnected
+        {
+            *cause = Cause::new(CauseKind::Stale);
         }
         Some(Delivery(self.entry.sink?, self.entry.request.id, self.reply))
     }

@@ -20,7 +20,8 @@ use crate::transport::{Description, Syntax};
 /// same key.
 pub(super) fn pack<S>(batch: &mut [Entry<S>], capabilities: &Capabilities, may_join: bool) -> PackedPipeline {
     let mut out = PackedPipeline::with_capacity(batch.len());
-    let is_delete = |entry: &Entry<S>| *entry.request.description == DELETE && entry.is_first_try();
+    let is_delete =
+        |entry: &Entry<S>| *entry.request.description == DELETE && entry.is_first_try() && !entry.asking;
     let joins = may_join
         && batch.iter().filter(|entry| is_delete(entry)).nth(FEWEST - 1).is_some()
         && capabilities.best(&DELETE, 0) == Some(Syntax::EvalSha);
@@ -64,6 +65,9 @@ fn pack_deletes<S>(deletes: &mut Vec<&mut Entry<S>>, capabilities: &Capabilities
 
 #[inline]
 fn pack_alone<S>(entry: &mut Entry<S>, capabilities: &Capabilities, out: &mut PackedPipeline) {
+    if entry.asking {
+        out.push([b"ASKING"], 0);
+    }
     entry.place = (out.len() as u16, None);
     let syntax = entry.syntax.get_or_insert_with(|| SyntaxFallback::new(capabilities, &entry.request));
     syntax.pack(&entry.request, out);

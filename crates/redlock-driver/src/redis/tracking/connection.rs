@@ -2,13 +2,14 @@
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use redis::{PushInfo, PushKind, Value};
 use redlock_core::{Cause, CauseKind};
 use tracing::debug;
 
 use super::state::{Phase, State, Subscriber};
-use crate::redis::connect::Endpoint;
+use crate::redis::connect::{CONNECT_TIMEOUT, Endpoint};
 use crate::redis::io::Connect;
 use crate::runtime::lock;
 
@@ -25,6 +26,7 @@ pub(crate) struct TrackingConnection<R: Connect> {
     pub(super) runtime: R,
     pub(super) endpoint: Endpoint,
     pub(super) name: Arc<str>,
+    pub(super) connect_timeout: Mutex<Duration>,
     pub(super) state: Mutex<State<R::Connection>>,
 }
 
@@ -41,7 +43,25 @@ pub(super) enum Lookup<C> {
 impl<R: Connect> TrackingConnection<R> {
     /// Makes it without I/O.
     pub(crate) fn new(runtime: R, endpoint: Endpoint, name: Arc<str>) -> Self {
-        Self { runtime, endpoint, name, state: Mutex::new(State::new()) }
+        Self {
+            runtime,
+            endpoint,
+            name,
+            connect_timeout: Mutex::new(CONNECT_TIMEOUT),
+            state: Mutex::new(State::new()),
+        }
+    }
+
+    pub(crate) fn set_connect_timeout(&self, timeout: Duration) {
+        *lock(&self.connect_timeout) = timeout;
+    }
+
+    /// Returns the connection, if it is open.
+    pub(crate) fn connection(&self) -> Option<R::Connection> {
+        match &lock(&self.state).phase {
+            Phase::Up { connection, .. } => Some(connection.clone()),
+            _ => None,
+        }
     }
 
     /// Closes the connection, because the next server may be another one. The watches end.

@@ -12,7 +12,7 @@ use tracing::debug;
 use super::connection::TrackingConnection;
 use super::state::Phase;
 use crate::redis::command;
-use crate::redis::connect::{CONNECT_TIMEOUT, Endpoint, no_connection};
+use crate::redis::connect::{Endpoint, no_connection};
 use crate::redis::io::{Connect, Connection as _, PushSender};
 use crate::runtime::{fork, lock, timeout};
 
@@ -58,7 +58,8 @@ async fn run<R: Connect>(
     endpoint: Endpoint,
     generation: u64,
 ) {
-    let deadline = runtime.now().saturating_add(CONNECT_TIMEOUT);
+    let Some(limit) = tracking.upgrade().map(|tracking| *lock(&tracking.connect_timeout)) else { return };
+    let deadline = runtime.now().saturating_add(limit);
     let receiver = Weak::clone(tracking);
     let pushes = PushSender::new(move |message| {
         if let Some(tracking) = receiver.upgrade() {

@@ -123,3 +123,19 @@ async fn panicking_dial_is_a_failed_dial() {
     after(50).await;
     served(&server, &node, 0).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn connecting_may_take_the_operation_timeout_but_does_not_wait_for_a_dial_that_hangs() {
+    let slow = Dial::AcceptAfter(Duration::from_millis(1_200));
+    for (dials, takes) in [([slow.clone(), slow], 1_200), ([Dial::Hang, Dial::Accept], 1_000)] {
+        let server = FakeServer::new(dials);
+        let config =
+            redlock_core::Config::builder().operation_timeout(Duration::from_secs(2)).build().unwrap();
+        let manager =
+            crate::manager::Manager::single_on(server.clone(), FakeServer::client(), config).unwrap();
+        let lease = tokio::spawn(async move { manager.lock("k").try_acquire().await });
+        after(takes).await;
+        server.reply(0, 0, Ok(Value::Okay));
+        assert!(lease.await.unwrap().is_ok());
+    }
+}

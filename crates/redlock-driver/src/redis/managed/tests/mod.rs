@@ -2,6 +2,7 @@
 
 mod batches;
 mod broken;
+mod confirmed;
 mod connecting;
 mod credentials;
 mod delayed_releases;

@@ -1,0 +1,105 @@
+//! Uses a connection that was idle. A device on the way may have dropped it without closing it.
+//!
+//! If its first reply takes long, another connection is opened. Requests that can go on there are written at once:
+//!
+//! - An acquire fails as stale when the new connection has replied first. Its lease repeats it with a new token.
+//! - A release is copied to the new connection. Its caller gets the reply of the one that has removed the token.
+//!
+//! Other requests wait for the reply to a probe. An extension with an unknown result would limit the ttl of all later
+//! ones, and a take-over or a script of a queue would find its own work done.
+
+use std::time::Duration;
+
+use redlock_core::{Instant, Reply};
+
+use super::node::{Dial, NodeMachine, Phase};
+use crate::redis::connect::CONNECT_TIMEOUT;
+use crate::redis::pipeline::{Answer, Entry, Liveness, Pipeline, is_replicated};
+use crate::transport::{Request, RequestId, Role};
+
+impl<S> NodeMachine<S> {
+    /// Begins the test of the current connection.
+    pub(super) fn begin_test(&mut self, now: Instant, request: &Request) {
+        let Some(connection) = &mut self.current else { return };
+        connection.liveness = Liveness::Untested;
+        let until = now.saturating_add(CONNECT_TIMEOUT);
+        self.phase = Phase::Testing { until, dial_failure: None, has_probe: false };
+        if self.dial != Dial::Running {
+            let lead = (request.deadline.saturating_since(now) / 4).min(LEAD);
+            self.dial_at(now, now.saturating_add(lead));
+        }
+    }
+
+    /// Sends a probe if this request must not be written before the end of the test. Later requests wait behind it.
+    pub(super) fn probe_for(&mut self, request: &Request, urgent: bool) {
+        let goes_at_once = match request.role {
+            Role::Acquire => {
+                !request.is_repair && request.details.as_ref().is_none_or(|it| it.overridden.is_none())
+            }
+            Role::Release => urgent || self.may_race(request),
+            Role::Extend | Role::Other => false,
+        };
+        if let (Phase::Testing { has_probe: has_probe @ false, .. }, Some(connection), false) =
+            (&mut self.phase, &mut self.current, goes_at_once)
+        {
+            *has_probe = true;
+            connection.push(probe(request));
+        }
+    }
+
+    /// Whether the reply to a copy of this release is as good as its own.
+    fn may_race(&self, release: &Request) -> bool {
+        !release.is_script() && (self.replicas == 0 || !is_replicated(release))
+    }
+
+    /// Gives a new connection the releases of the untested ones before it, and a probe for their acquires. That it is
+    /// open shows nothing: a slow server accepts connections too.
+    pub(super) fn race_untested(&mut self, now: Instant) {
+        let untested = self.retired.iter_mut().filter(|it| it.liveness == Liveness::Untested);
+        let (mut copies, mut test) = (Vec::new(), None);
+        for entry in untested.flat_map(Pipeline::entries_mut).filter(|entry| entry.sink.is_some()) {
+            if entry.is_open_release() {
+                copies.push(entry.copy_after_timeout());
+            } else if entry.request.role == Role::Acquire {
+                test.get_or_insert_with(|| probe(&entry.request));
+            }
+        }
+        if let (Some(test), Some(connection)) = (test, &mut self.current) {
+            connection.push(test);
+        }
+        for copy in copies {
+            self.repeat_later(now, copy, false);
+        }
+    }
+
+    /// Gives up the untested connections, because the current one has replied.
+    pub(super) fn fail_untested(&mut self) {
+        for connection in self.retired.iter_mut().filter(|it| it.liveness == Liveness::Untested) {
+            let failed = connection.mark_stale(|acquire| self.releases.first_repeat(acquire).give_up_at);
+            self.replies.extend(failed.into_iter().filter_map(Answer::finish));
+            self.timer = connection.entries().filter_map(|entry| entry.timeout).chain(self.timer).min();
+        }
+    }
+
+    /// Chooses whether the caller of a release gets this result, or that of the other of its two tries.
+    pub(super) fn decide_race(&mut self, answer: &mut Answer<S>) {
+        let Entry { id, request, .. } = answer.entry();
+        let Some(token) = request.token_of(Role::Release).filter(|_| self.may_race(request)) else { return };
+        // Behind an acquire without a reply, the other try is not worth waiting for.
+        let is_final = *answer.reply() == Ok(Reply::Int(1))
+            || self.retired.iter().any(|connection| connection.acquiring().contains(&token));
+        let mut written = self.current.iter_mut().chain(&mut self.retired).flat_map(Pipeline::entries_mut);
+        let Some(other) = written.find(|it| it.id == *id && it.after_silence && it.is_wanted()) else {
+            return;
+        };
+        let sink = answer.sink_mut().take().or_else(|| other.sink.take());
+        *(if is_final { answer.sink_mut() } else { &mut other.sink }) = sink;
+    }
+}
+
+fn probe<S>(request: &Request) -> Entry<S> {
+    Entry::new(RequestId::default(), request.to_probe(), None)
+}
+
+/// How long the first reply may take before another connection is opened. A round trip to most servers is shorter.
+const LEAD: Duration = Duration::from_millis(100);
