@@ -13,7 +13,7 @@ pub enum Error {
     #[error(transparent)]
     Lease(#[from] LeaseError),
     /// The server has not replied as expected. After [`Fault::Unknown`] it may have done what it was asked to.
-    #[error("the queue cannot be used: {0}")]
+    #[error("the queue cannot be used: {}{}", .0, remedy(.0))]
     Server(Fault),
     /// The manager has several independent nodes, which have no common queue, or a node that is not a Redis server.
     #[error("a queue needs one logical Redis: make a manager with `Manager::single` and an address")]
@@ -47,4 +47,14 @@ impl From<ConfigError> for Error {
     fn from(error: ConfigError) -> Self {
         Self::Lease(error.into())
     }
+}
+
+/// Returns the remedy for an error of a cluster. The other remedies speak of locks.
+fn remedy(fault: &Fault) -> String {
+    fault
+        .cause()
+        .remedy()
+        .filter(|remedy| remedy.contains("Cluster"))
+        .map(|remedy| format!(" (remedy: {remedy})"))
+        .unwrap_or_default()
 }

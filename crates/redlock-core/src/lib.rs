@@ -88,6 +88,8 @@ pub use spec::LeaseSpec;
 pub use text::printable;
 #[doc(hidden)]
 pub use text::server_at;
+#[doc(hidden)]
+pub use text::with_address;
 pub use ticket::{ParseTicketError, Ticket};
 pub use time::Instant;
 pub use token::{FencingToken, Token, TokenHex};

@@ -41,6 +41,14 @@ fn needs_escape(character: char) -> bool {
         || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
+/// Completes the URL in a message about a node, if the name of the node is a host and a port. Not part of the API.
+#[doc(hidden)]
+#[must_use]
+pub fn with_address(text: &str, node: &str) -> String {
+    let is_address = node.contains(':') && !node.contains(['@', '/', ' ']);
+    if is_address { text.replace("HOST:PORT", &printable(node)) } else { text.into() }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

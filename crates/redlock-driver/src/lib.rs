@@ -51,6 +51,8 @@ pub use lease::{Lease, Lost};
 pub use lock::Lock;
 pub use locks::{AnyLock, Leases, Locks};
 pub use manager::Manager;
+#[doc(hidden)]
+pub use redis::io::AnyConnection;
 #[cfg(feature = "smol-io")]
 pub use redis::io::smol as smol_io;
 #[cfg(feature = "aio")]
@@ -84,7 +86,7 @@ pub mod shared_api {
     pub use crate::holder::{Holder, HolderWatch};
     pub use crate::lease::RunError;
     pub use crate::locks::{LocksRunError, PartError};
-    pub use crate::node::{Address, IntoNode, MemoryServer, Node, SentinelNode};
+    pub use crate::node::{Address, FnNode, IntoNode, MemoryServer, Node, SentinelNode};
     #[cfg(feature = "aio")]
     pub use crate::redis::io::AioConnection;
     pub use crate::redis::{CredentialsFn, credentials_fn};

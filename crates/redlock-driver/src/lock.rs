@@ -12,8 +12,8 @@ use redlock_core::{
 use crate::acquire::Acquirer;
 use crate::contention::AcquireMode;
 use crate::lease::{Lease, RunError};
-use crate::node::hash_slot;
 use crate::runtime::Runtime;
+use crate::transport::hash_slot;
 
 /// Acquires leases on a resource, or on several at once, any number of times and from any task. Cheap to clone.
 ///

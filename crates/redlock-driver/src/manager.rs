@@ -35,8 +35,8 @@ struct Inner<R> {
 }
 
 impl<R: Runtime + Default> Manager<R> {
-    /// Makes a manager for one logical Redis: a server, a Sentinel deployment ([`Node::sentinel`]) or a Cluster
-    /// ([`Node::cluster`]).
+    /// Makes a manager for one logical Redis: a server, a Sentinel deployment or a Cluster. [`Address`](crate::Address)
+    /// lists their URLs.
     ///
     /// A lease is as available and as durable as that Redis.
     ///

@@ -14,12 +14,13 @@ use crate::lease::Lease;
 use crate::manager::Manager;
 use crate::node::Node;
 use crate::runtime::{Runtime, fork, timeout};
-use crate::topology::{NodeFacts, TopologyReport, Trial, Tried};
+use crate::topology::{self, NodeFacts, TopologyReport, Trial, Tried};
 
 impl<R: Runtime> Manager<R> {
     /// Checks whether the nodes are suitable for leases, and returns the problems and risks. Takes at most `limit`.
     ///
-    /// It acquires, extends and releases a trial lease on each node, and asks each server for its settings. It finds:
+    /// It acquires, extends and releases a trial lease on each node, and asks each server for its settings. On a cluster
+    /// it does so with each primary. It finds:
     /// - nodes on which no lease can be held
     /// - replicas, shards of a cluster, and servers that are given twice under different names
     /// - servers that may evict or forget locks
@@ -74,28 +75,38 @@ impl<R: Runtime> Manager<R> {
 }
 
 async fn query<R: Runtime>(runtime: &R, node: &Node, deadline: Instant) -> NodeFacts {
-    let clock = runtime.clone();
-    let query = join(node.query(Arc::new(move || clock.now())), node.check());
-    let timed_out = || Cause::new(CauseKind::Timeout);
-    let (mut server, check) = timeout::timeout_at(runtime, deadline, query)
-        .await
-        .unwrap_or_else(|| (Err(timed_out()), Err(timed_out())));
-    if let Ok(Some(server)) = &mut server
-        && node.is_cluster()
-    {
-        // The reply came from one shard, but the connection reaches all of them.
-        server.shard = false;
-    }
-    NodeFacts { name: Arc::clone(node.name()), server, check, min_ttl: node.features().min_ttl }
+    let servers = async {
+        let primaries = within(runtime, deadline, node.primaries()).await?;
+        let queries = primaries.into_iter().map(|(name, connection)| async {
+            let clock = runtime.clone();
+            let query = async { topology::query(Arc::new(move || clock.now()), connection.await?).await };
+            let mut server = within(runtime, deadline, query).await;
+            if let Ok(server) = &mut server {
+                // The reply came from one shard, but the node reaches all of them.
+                server.shard &= !node.is_cluster();
+            }
+            (name, server)
+        });
+        Ok(join_all(queries).await)
+    };
+    let (servers, check) = join(servers, within(runtime, deadline, node.check())).await;
+    NodeFacts::new(Arc::clone(node.name()), servers, check, node.features().min_ttl)
+}
+
+async fn within<T>(
+    runtime: &impl Runtime,
+    deadline: Instant,
+    step: impl Future<Output = Result<T, Cause>>,
+) -> Result<T, Cause> {
+    timeout::timeout_at(runtime, deadline, step).await.unwrap_or_else(|| Err(Cause::new(CauseKind::Timeout)))
 }
 
 /// One trial lease for each node, all with the same key. If two nodes are one server, the second acquire finds the key
-/// taken.
+/// taken. A cluster gets one for each primary.
 struct TrialLeases<R> {
     nodes: Vec<(Node, Manager<R>)>,
     key: Arc<str>,
-    /// The counter for fencing tokens.
-    fence: Option<Arc<str>>,
+    has_fencing: bool,
     ttl: Duration,
 }
 
@@ -108,7 +119,7 @@ impl<R: Runtime> TrialLeases<R> {
         by_clock: bool,
     ) -> Result<Self, Error> {
         let key = trial.key()?;
-        let fence = trial.has_fencing().then(|| format!("{key}:fence").into());
+
         let ttl = limit.clamp(SHORTEST_TTL, LONGEST_TTL);
         let config = Config::builder()
             .ttl(ttl)
@@ -122,37 +133,66 @@ impl<R: Runtime> TrialLeases<R> {
             Ok((node.clone(), Manager::new(runtime.clone(), [node].into(), config.clone())?))
         };
         let nodes = nodes.iter().map(manager).collect::<Result<_, Error>>()?;
-        Ok(Self { nodes, key: key.into(), fence, ttl })
+        Ok(Self { nodes, key: key.into(), has_fencing: trial.has_fencing(), ttl })
     }
 
     /// Acquires the leases, and releases them when all nodes have replied.
     async fn hold(&self, runtime: &R, deadline: Instant) -> Vec<Tried> {
-        let by_then = |lease| timeout::timeout_at(runtime, deadline, lease);
-        let taken =
-            join_all(self.nodes.iter().map(|(node, manager)| by_then(self.acquire(node, manager)))).await;
-        let given_back = taken.into_iter().zip(&self.nodes).map(|(lease, (node, _))| async move {
-            let tried = match lease {
-                Some(Ok(lease)) => self.extend_and_release(runtime, deadline, lease).await,
-                Some(Err(tried)) => tried,
-                None => Tried::Failed(Operation::Acquire, Cause::new(CauseKind::Timeout)),
-            };
-            if let Some(delete) = self.fence.as_ref().and_then(|fence| node.call(cmd("DEL").arg(&**fence))) {
-                // If this fails, the counter expires with its ttl.
-                let _ = timeout::timeout_at(runtime, deadline, delete).await;
-            }
-            tried
+        let taken = self.nodes.iter().map(|(node, manager)| async move {
+            let keys =
+                within(runtime, deadline, node.key_for_each_primary(Trial::keys_like(&self.key))).await?;
+            let leases = keys.into_iter().map(|key| async move {
+                (timeout::timeout_at(runtime, deadline, self.acquire(node, manager, &key)).await, key)
+            });
+            Ok(join_all(leases).await)
         });
-        join_all(given_back).await
+        let ended =
+            join_all(taken).await.into_iter().zip(&self.nodes).map(|(leases, (node, _))| async move {
+                let leases = match leases {
+                    Ok(leases) => leases.into_iter(),
+                    Err(cause) => return Tried::Failed(Operation::Acquire, cause),
+                };
+                let tried =
+                    join_all(leases.map(|(lease, key)| self.end(runtime, deadline, node, key, lease))).await;
+                tried.into_iter().find(|tried| *tried != Tried::Held).unwrap_or(Tried::Held)
+            });
+        join_all(ended).await
     }
 
-    async fn acquire(&self, node: &Node, manager: &Manager<R>) -> Result<Lease<R>, Tried> {
+    /// Ends the trial with this key. `lease` is `None` if the acquire had no result in time.
+    async fn end(
+        &self,
+        runtime: &R,
+        deadline: Instant,
+        node: &Node,
+        key: String,
+        lease: Option<Result<Lease<R>, Tried>>,
+    ) -> Tried {
+        let tried = match lease {
+            Some(Ok(lease)) => self.extend_and_release(runtime, deadline, lease).await,
+            Some(Err(tried)) => tried,
+            None => Tried::Failed(Operation::Acquire, Cause::new(CauseKind::Timeout)),
+        };
+        if let Some(delete) = self.fence(&key).and_then(|fence| node.call(&key, cmd("DEL").arg(&*fence))) {
+            // If this fails, the counter expires with its ttl.
+            let _ = timeout::timeout_at(runtime, deadline, delete).await;
+        }
+        tried
+    }
+
+    /// Returns the counter for the fencing tokens of a key.
+    fn fence(&self, key: &str) -> Option<Arc<str>> {
+        self.has_fencing.then(|| format!("{key}:fence").into())
+    }
+
+    async fn acquire(&self, node: &Node, manager: &Manager<R>, key: &str) -> Result<Lease<R>, Tried> {
         let failed = |error| failed(Operation::Acquire, error);
-        let lock = manager.lock(Arc::clone(&self.key));
-        let Some(fence) = &self.fence else { return lock.try_acquire().await.map_err(failed) };
+        let lock = manager.lock(key);
+        let Some(fence) = &self.fence(key) else { return lock.try_acquire().await.map_err(failed) };
         // A counter has no ttl. This one gets a ttl before the acquire, and keeps it when it is incremented. A proposal
         // removes the ttl, so it is set once more.
         let ttl = u64::try_from(self.ttl.as_millis()).unwrap_or(u64::MAX);
-        let with_ttl = || node.call(cmd("SET").arg(&**fence).arg(0).arg("PX").arg(ttl));
+        let with_ttl = || node.call(key, cmd("SET").arg(&**fence).arg(0).arg("PX").arg(ttl));
         let Some(counter) = with_ttl() else {
             return lock.try_acquire().await.map_err(failed);
         };

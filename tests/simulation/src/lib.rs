@@ -6,6 +6,7 @@
 mod checks;
 mod choices;
 mod clients;
+mod cluster;
 mod coverage;
 mod run;
 mod scenario;

@@ -64,7 +64,7 @@ fn expected() -> impl Iterator<Item = &'static str> {
         .chain(Situation::ALL.iter().map(|situation| situation.name()))
 }
 
-fn variable(name: &str) -> Option<u64> {
+pub(crate) fn variable(name: &str) -> Option<u64> {
     let value = std::env::var(name).ok()?;
     Some(value.parse().unwrap_or_else(|_| panic!("{name} is not a number: {value}")))
 }

@@ -150,9 +150,15 @@ impl Cause {
             "ERR" if contains("EVAL") => SCRIPTS_REMEDY,
             "NOAUTH" => "name a user and a password for this server",
             "WRONGPASS" => "correct the user and the password for this server",
-            "CLUSTERDOWN" | "MOVED" | "ASK" | "CROSSSLOT" | "TRYAGAIN" => {
-                "this is one shard of a Redis Cluster, which the program redlock cannot use: name a server outside \
-                 the cluster; in a program of your own, use the whole cluster as one logical node (Node::cluster)"
+            "MOVED" | "ASK" => "this is one shard of a Redis Cluster: write redis+cluster://HOST:PORT",
+            "CLUSTERDOWN" => {
+                "the Redis Cluster has slots without a primary: wait for the failover, or see CLUSTER INFO"
+            }
+            "CROSSSLOT" => {
+                "on a Redis Cluster, give the keys the same {tag}, and write redis+cluster://HOST:PORT"
+            }
+            "TRYAGAIN" => {
+                "the Redis Cluster is moving the slot of these keys: wait, or finish the resharding"
             }
             _ => return None,
         })

@@ -1,5 +1,6 @@
 //! Reports what each node replied when an operation did not reach its quorum.
 
+use alloc::string::ToString as _;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
@@ -9,7 +10,7 @@ use thiserror::Error;
 
 use crate::command::{CauseKind, Fault};
 use crate::id::NodeId;
-use crate::text::{printable, server_at};
+use crate::text::{printable, server_at, with_address};
 
 /// An operation did not reach its quorum. Contains the reply of each node.
 ///
@@ -119,15 +120,15 @@ impl QuorumError {
     }
 
     /// Writes the reply of one node.
-    fn write_outcome(&self, outcome: &Outcome, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match outcome {
+    fn write_outcome(&self, report: &NodeReport, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &report.outcome {
             Outcome::Yes => f.write_str("done"),
             Outcome::No if self.operation == Operation::Acquire => f.write_str("locked by another client"),
             Outcome::No => f.write_str("the key is gone, or another client's"),
             Outcome::Fault(fault) => {
-                write!(f, "{fault}")?;
+                f.write_str(&with_address(&fault.to_string(), &report.name))?;
                 match fault.cause().remedy() {
-                    Some(remedy) => write!(f, " (remedy: {remedy})"),
+                    Some(remedy) => write!(f, " (remedy: {})", with_address(remedy, &report.name)),
                     None => Ok(()),
                 }
             }
@@ -141,14 +142,14 @@ impl fmt::Display for QuorumError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let [only] = self.nodes.as_slice() {
             return match &only.outcome {
-                Outcome::No => self.write_outcome(&only.outcome, f),
+                Outcome::No => self.write_outcome(only, f),
                 Outcome::Fault(fault) if fault.cause().kind() == CauseKind::Unreachable => {
                     write!(f, "{} does not answer", server_at(&only.name))?;
                     fault.cause().detail().map_or(Ok(()), |detail| write!(f, ": {detail}"))
                 }
-                outcome => {
+                _ => {
                     write!(f, "{}: ", server_at(&only.name))?;
-                    self.write_outcome(outcome, f)
+                    self.write_outcome(only, f)
                 }
             };
         }
@@ -162,7 +163,7 @@ impl fmt::Display for QuorumError {
         write!(f, "{done} at {succeeded} of {} nodes, {required} are needed", nodes.len())?;
         for report in nodes.iter().filter(|report| !self.is_done(&report.outcome)) {
             write!(f, "; {}: ", printable(&report.name))?;
-            self.write_outcome(&report.outcome, f)?;
+            self.write_outcome(report, f)?;
         }
         Ok(())
     }

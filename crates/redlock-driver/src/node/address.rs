@@ -1,4 +1,4 @@
-//! The address of a server, with its credentials.
+//! The address of a node, with its credentials.
 
 use std::fmt;
 use std::panic::{RefUnwindSafe, UnwindSafe};
@@ -7,14 +7,24 @@ use std::sync::Arc;
 use redis::StreamingCredentialsProvider;
 use redlock_core::ConfigError;
 
-use crate::redis::{Server, parse_url, usable};
+use crate::redis::{Deployment, Members, Sentinels, Server, has_password_option, usable};
 
-/// The address of a server: a URL or a `redis::Client`. If its credentials change, add a
+/// The address of a node: a URL or a `redis::Client`. If its credentials change, add a
 /// [provider](Self::set_credentials_provider).
+///
+/// | deployment | URL |
+/// | --- | --- |
+/// | one server | `redis://user:password@host:port/database` |
+/// | Sentinel | `redis+sentinel://user:password@host:port,host:port/name/database` |
+/// | Cluster | `redis+cluster://user:password@host:port,host:port` |
+///
+/// For TLS, each begins with `rediss`.
 #[derive(Clone)]
 pub struct Address {
     form: Form,
     credentials: Option<Arc<dyn StreamingCredentialsProvider>>,
+    #[cfg(feature = "rustls")]
+    certificates: Option<Arc<redis::TlsCertificates>>,
 }
 
 #[derive(Clone)]
@@ -42,23 +52,109 @@ impl Address {
         Self { credentials: Some(Arc::new(provider)), ..self }
     }
 
+    /// Uses these certificates for all servers of the address, also for sentinels: a private authority instead of those
+    /// of the system, a certificate of the client, or both. The address must ask for TLS.
+    #[cfg(feature = "rustls")]
+    #[must_use]
+    pub fn set_certificates(self, certificates: redis::TlsCertificates) -> Self {
+        Self { certificates: Some(Arc::new(certificates)), ..self }
+    }
+
+    /// Returns the user for the servers that have the keys. Not part of the API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn user(&self) -> Option<String> {
+        self.login()?.username().map(str::to_owned)
+    }
+
+    /// Whether there is a password for the servers that have the keys. Not part of the API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_password(&self) -> bool {
+        self.login().is_some_and(|login| login.password().is_some())
+    }
+
+    /// Whether there is any password. Not part of the API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_secret(&self) -> bool {
+        let Form::Url(url) = &self.form else { return self.has_password() };
+        // An option may be why the URL cannot be parsed.
+        let without_options = Self::from(url.split('?').next().unwrap_or_default());
+        self.has_password() || without_options.has_password() || has_password_option(url)
+    }
+
+    fn login(&self) -> Option<redis::RedisConnectionInfo> {
+        Some(self.deployment().ok()?.primary()?.get_connection_info().redis_settings().clone())
+    }
+
     /// Checks the address.
-    pub(crate) fn server(self) -> Result<Server, ConfigError> {
-        let client = match self.form {
-            Form::Url(url) => parse_url(&url)?,
-            Form::Client(client) => *client,
+    pub(super) fn resolve(&self) -> Result<Target, ConfigError> {
+        Ok(match self.deployment()? {
+            Deployment::Server(client) => Target::Server(self.with_login(client)?),
+            Deployment::Sentinel { service, sentinels, primary } => {
+                let sentinels = sentinels.into_iter().map(|client| self.with_tls(client).map(Server::from));
+                let sentinels = sentinels.collect::<Result<_, _>>()?;
+                Target::Sentinel(Sentinels::new(&service, sentinels, self.with_login(primary)?, true)?)
+            }
+            Deployment::Cluster(seeds) => {
+                let first = seeds.first().cloned().ok_or(ConfigError::NodeCount { given: 0 })?;
+                Target::Cluster(Members::new(&seeds, self.with_login(first)?))
+            }
+        })
+    }
+
+    /// Checks an address that must be that of one server.
+    pub(super) fn server(self) -> Result<Server, ConfigError> {
+        let node = match self.resolve()? {
+            Target::Server(server) => return Ok(server),
+            Target::Sentinel(sentinels) => sentinels.name(),
+            Target::Cluster(members) => members.name(),
         };
-        usable(&client)?;
-        Ok(match self.credentials {
-            Some(provider) => Server::with_provider(client, provider),
+        let reason = "Node::sentinel takes addresses of single servers: pass this URL to the manager itself";
+        Err(ConfigError::InvalidNode { node: (*node).into(), reason: reason.into() })
+    }
+
+    fn deployment(&self) -> Result<Deployment, ConfigError> {
+        match &self.form {
+            Form::Url(url) => Deployment::parse(url),
+            Form::Client(client) => Ok(Deployment::Server((**client).clone())),
+        }
+    }
+
+    fn with_login(&self, client: redis::Client) -> Result<Server, ConfigError> {
+        let client = self.with_tls(client)?;
+        Ok(match &self.credentials {
+            Some(provider) => Server::with_provider(client, Arc::clone(provider)),
             None => client.into(),
         })
     }
+
+    fn with_tls(&self, client: redis::Client) -> Result<redis::Client, ConfigError> {
+        usable(&client)?;
+        #[cfg(feature = "rustls")]
+        if let Some(certificates) = &self.certificates {
+            return crate::redis::connect::with_certificates(&client, certificates);
+        }
+        Ok(client)
+    }
+}
+
+/// What an address leads to.
+pub(super) enum Target {
+    Server(Server),
+    Sentinel(Sentinels),
+    Cluster(Members),
 }
 
 impl From<Form> for Address {
     fn from(form: Form) -> Self {
-        Self { form, credentials: None }
+        Self {
+            form,
+            credentials: None,
+            #[cfg(feature = "rustls")]
+            certificates: None,
+        }
     }
 }
 

@@ -62,12 +62,29 @@ pub(super) trait NodeConnection: Send + Sync {
     }
 
     /// `None` if the node is not a Redis server.
-    fn open(&self) -> Option<BoxFuture<'static, Result<AnyConnection, Cause>>>;
+    fn open(&self, key: &str) -> Option<BoxFuture<'static, Result<AnyConnection, Cause>>>;
+
+    /// `None` unless the node connects to the primaries of a cluster.
+    fn shards(&self) -> Option<&dyn Shards> {
+        None
+    }
 
     fn check(&self) -> BoxFuture<'static, Result<(), Cause>> {
         Box::pin(std::future::ready(Ok(())))
     }
 }
+
+/// The primaries of a cluster.
+pub(super) trait Shards {
+    /// Asks the cluster for them.
+    fn primaries(&self) -> BoxFuture<'static, Result<Primaries, Cause>>;
+
+    /// Returns the name of the one that has `key`, as far as that is known.
+    fn owner(&self, key: &str) -> Option<Arc<str>>;
+}
+
+/// The name of each primary, and a future that connects to it.
+pub(crate) type Primaries = Vec<(Arc<str>, BoxFuture<'static, Result<AnyConnection, Cause>>)>;
 
 impl<R: Connect> NodeConnection for Arc<ManagedConnection<R>> {
     fn send(
@@ -116,7 +133,7 @@ impl<R: Connect> NodeConnection for Arc<ManagedConnection<R>> {
         Some(Arc::new(ManagedConnection::with_own_connections(self, None)))
     }
 
-    fn open(&self) -> Option<BoxFuture<'static, Result<AnyConnection, Cause>>> {
+    fn open(&self, _: &str) -> Option<BoxFuture<'static, Result<AnyConnection, Cause>>> {
         let connection = self.dial();
         Some(Box::pin(async { connection.await.map(AnyConnection::new) }))
     }

@@ -1,10 +1,12 @@
 //! The nodes of a lease: Redis servers, user connections, and servers in memory.
 
 mod address;
+mod cluster;
 mod connection;
+mod function;
 mod memory;
+mod queries;
 mod sentinel;
-mod slot;
 mod task;
 mod user_transport;
 
@@ -13,24 +15,27 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use redlock_core::{
     Cause, CauseKind, Command, CommandExtras, ConfigError, DelayedRelease, Fault, Instant, Reply, printable,
 };
 
 pub use self::address::Address;
+use self::address::Target;
 use self::connection::NodeConnection;
+pub use self::function::FnNode;
+use self::function::{BoxError, FnRuntime};
 pub use self::memory::MemoryServer;
 pub use self::sentinel::SentinelNode;
-pub(crate) use self::slot::hash_slot;
 use self::task::TaskNode;
 use self::user_transport::UserTransport;
-use crate::redis::io::AnyConnection;
-use crate::redis::{Connect, Connection, Endpoint, ManagedConnection, UnmanagedConnection, node_name};
+
+use crate::redis::{
+    ClusterConnection, Connect, Connection, Endpoint, ManagedConnection, UnmanagedConnection, node_name,
+};
 use crate::runtime::fork::{ProcessLocal, in_this_process};
-use crate::runtime::{AnyRuntime, Clock, Runtime};
-use crate::topology::{self, ServerReport};
+use crate::runtime::{AnyRuntime, Runtime};
+
 use crate::transport::{KeyWatch, NodeFeatures, ReplySink, Request, RequestId, SendOptions, Transport};
 
 /// One node of a lease: a Redis server, a logical Redis behind your own connection, or a server in memory.
@@ -42,11 +47,20 @@ use crate::transport::{KeyWatch, NodeFeatures, ReplySink, Request, RequestId, Se
 pub struct Node {
     name: Arc<str>,
     connection: ProcessLocal<Arc<dyn NodeConnection>>,
-    cluster: bool,
+    kind: Kind,
 }
 
-/// Converts into a [`Node`]: a URL, a `redis::Client`, an [`Address`], a [`SentinelNode`], a [`MemoryServer`] or a
-/// [`Node`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Cluster,
+    /// Its connections come from the user, and may reconnect by themselves. So what one command has learnt of the server
+    /// need not hold for the next.
+    Function,
+    Other,
+}
+
+/// Converts into a [`Node`]: a URL, a `redis::Client`, an [`Address`], a [`SentinelNode`], a [`FnNode`], a
+/// [`MemoryServer`] or a [`Node`].
 pub trait IntoNode<R> {
     /// Makes the node. Does no I/O.
     ///
@@ -79,7 +93,28 @@ impl Node {
         let name = printable(&name.into()).into();
         // The connection is open already, so it belongs to this process.
         let connection = Arc::new(TaskNode::new(UnmanagedConnection::new(connection, None)));
-        Self { name, connection: ProcessLocal::new(connection), cluster: false }
+        Self { name, connection: ProcessLocal::new(connection), kind: Kind::Other }
+    }
+
+    /// Makes a node that calls `connect` for each connection: at first use, when one breaks or falls silent, and every
+    /// 30 seconds while it is used. `name` is shown in reports and must differ between the nodes of a lease.
+    ///
+    /// Each connection leads to one server, and must not repeat a command by itself. Take it out of its pool, or the
+    /// pool may return a silent one again. The text of an error is shown in reports, so it must have no secret.
+    ///
+    /// ```
+    /// # use redlock_driver::{Connection, Node};
+    /// # fn example<C: Connection>(connect: fn() -> std::future::Ready<redis::RedisResult<C>>) {
+    /// let node = Node::from_fn("sessions", move || async move { Ok(connect().await?) });
+    /// # }
+    /// ```
+    pub fn from_fn<F, T, C>(name: impl Into<Arc<str>>, connect: F) -> FnNode<F>
+    where
+        F: Fn() -> T + Send + Sync + 'static,
+        T: Future<Output = Result<C, Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
+        C: Connection,
+    {
+        FnNode { name: printable(&name.into()).into(), connect }
     }
 
     /// Makes one logical node from a connection to a Redis Cluster. The keys of the lock and of its fencing counter
@@ -87,8 +122,11 @@ impl Node {
     ///
     /// Set the retries of the connection to zero, for the reason given at [`connection`](Self::connection). By default,
     /// the cluster client of the `redis` crate repeats a command up to 16 times.
+    ///
+    /// Prefer a `redis+cluster://` [address](Address): such a connection does not follow `ASK`, does not leave a primary
+    /// that is frozen, and wakes no callers.
     pub fn cluster(name: impl Into<Arc<str>>, connection: impl Connection) -> Self {
-        Self { cluster: true, ..Self::connection(name, connection) }
+        Self { kind: Kind::Cluster, ..Self::connection(name, connection) }
     }
 
     /// Makes a node that sends its commands through your own [`Transport`].
@@ -97,8 +135,20 @@ impl Node {
         Self::new(name, TaskNode::new(UserTransport::new(transport)))
     }
 
+    fn managed(runtime: impl Connect, target: Target) -> Self {
+        let (name, endpoint) = match target {
+            Target::Server(server) => (node_name(server.client()), server.into()),
+            Target::Sentinel(sentinels) => (sentinels.name(), Endpoint::Sentinel(sentinels)),
+            Target::Cluster(members) => {
+                let node = Self::new(members.name(), ClusterConnection::new(runtime, members));
+                return Self { kind: Kind::Cluster, ..node };
+            }
+        };
+        Self::new(Arc::clone(&name), ManagedConnection::new(runtime, endpoint, name))
+    }
+
     fn new(name: Arc<str>, connection: impl NodeConnection + 'static) -> Self {
-        Self { name, connection: ProcessLocal::unused(Arc::new(connection)), cluster: false }
+        Self { name, connection: ProcessLocal::unused(Arc::new(connection)), kind: Kind::Other }
     }
 
     /// The name of the node, without credentials.
@@ -107,8 +157,11 @@ impl Node {
         &self.name
     }
 
-    pub(crate) const fn is_cluster(&self) -> bool {
-        self.cluster
+    /// Whether the keys of a command must share a slot. Not part of the API.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_cluster(&self) -> bool {
+        matches!(self.kind, Kind::Cluster)
     }
 
     /// Whether this is a forked child of the process that uses the node. Nothing is sent then. If the node is still
@@ -120,6 +173,9 @@ impl Node {
     /// Returns this node with connections of its own and a restart guard.
     pub(crate) fn guarded(&self, guard: Duration) -> Result<Self, ConfigError> {
         let unsupported = || ConfigError::RestartGuardUnsupported { node: self.name.as_ref().into() };
+        if self.kind == Kind::Function {
+            return Err(unsupported());
+        }
         Ok(self.with(self.connection.peek().map(|it| it.guarded(guard).ok_or_else(unsupported)).transpose()?))
     }
 
@@ -127,6 +183,9 @@ impl Node {
     pub(crate) fn replicated(self, replicas: u32) -> Result<Self, ConfigError> {
         let Some(connection) = self.connection.peek().filter(|_| replicas > 0) else { return Ok(self) };
         let unsupported = || ConfigError::ReplicasUnsupported { node: self.name.as_ref().into() };
+        if self.kind == Kind::Function {
+            return Err(unsupported());
+        }
         Ok(self.with(Some(connection.replicated(replicas).ok_or_else(unsupported)?)))
     }
 
@@ -142,12 +201,12 @@ impl Node {
 
     /// Returns a node with the same name and process that sends through `transport`.
     pub(crate) fn with_transport(&self, transport: impl Transport) -> Self {
-        Self { cluster: false, ..self.with(Some(Arc::new(TaskNode::new(UserTransport::new(transport))))) }
+        Self { kind: Kind::Other, ..self.with(Some(Arc::new(TaskNode::new(UserTransport::new(transport))))) }
     }
 
     fn with(&self, connection: Option<Arc<dyn NodeConnection>>) -> Self {
         let connection = connection.map_or_else(|| self.connection.clone(), |it| self.connection.with(it));
-        Self { name: Arc::clone(&self.name), connection, cluster: self.cluster }
+        Self { name: Arc::clone(&self.name), connection, kind: self.kind }
     }
 
     /// Sends a request, whose reply goes to `sink`. Returns the request if the node has to start a task and there is no
@@ -221,33 +280,7 @@ impl Node {
 
     /// Whether the node is a Redis server, as far as this process can tell.
     pub(crate) fn is_redis(&self) -> bool {
-        self.connection.peek().is_none_or(|connection| connection.open().is_some())
-    }
-
-    /// Opens a connection for commands that do not belong to a lease, or returns that of the user. Returns `None` if the
-    /// node is not a Redis server.
-    fn open(&self) -> Option<BoxFuture<'static, Result<AnyConnection, Cause>>> {
-        self.connection.get()?.open()
-    }
-
-    /// Sends a command that does not belong to a lease. Returns `None` if the node is not a Redis server.
-    pub(crate) fn call(
-        &self,
-        command: &redis::Cmd,
-    ) -> Option<impl Future<Output = Result<(), Cause>> + Send + 'static + use<>> {
-        let (connection, command) = (self.open()?, command.clone());
-        Some(async { topology::call(connection.await?, command).await })
-    }
-
-    /// Asks the server for its settings.
-    pub(crate) fn query(&self, clock: Clock) -> impl Future<Output = ServerReport> + Send + 'static + use<> {
-        let connection = self.open();
-        async {
-            match connection {
-                Some(connection) => topology::query(clock, connection.await?).await,
-                None => Ok(None),
-            }
-        }
+        self.connection.peek().is_none_or(|connection| connection.open("").is_some())
     }
 
     /// Lets a user's transport look for problems.
@@ -270,10 +303,22 @@ impl<R> IntoNode<R> for Node {
 
 impl<R: Connect> IntoNode<R> for Address {
     fn into_node(self, runtime: &R) -> Result<Node, ConfigError> {
-        let server = self.server()?;
-        let name = node_name(server.client());
-        let connection = ManagedConnection::new(runtime.clone(), server, Arc::clone(&name));
-        Ok(Node::new(name, connection))
+        Ok(Node::managed(runtime.clone(), self.resolve()?))
+    }
+}
+
+impl<R, F, T, C> IntoNode<R> for FnNode<F>
+where
+    R: Runtime,
+    F: Fn() -> T + Send + Sync + 'static,
+    T: Future<Output = Result<C, BoxError>> + Send + 'static,
+    C: Connection,
+{
+    fn into_node(self, runtime: &R) -> Result<Node, ConfigError> {
+        let runtime = FnRuntime(runtime.clone(), Arc::new(self.connect));
+        let unused = Address::from("redis://unused").server()?;
+        let connection = ManagedConnection::new(runtime, unused, Arc::clone(&self.name));
+        Ok(Node { kind: Kind::Function, ..Node::new(self.name, connection) })
     }
 }
 
@@ -285,11 +330,7 @@ impl<R: Connect> IntoNode<R> for redis::Client {
 
 impl<R: Connect> IntoNode<R> for SentinelNode {
     fn into_node(self, runtime: &R) -> Result<Node, ConfigError> {
-        let sentinels = self.resolve()?;
-        let name = sentinels.name();
-        let endpoint = Endpoint::Sentinel(sentinels);
-        let connection = ManagedConnection::new(runtime.clone(), endpoint, Arc::clone(&name));
-        Ok(Node::new(name, connection))
+        Ok(Node::managed(runtime.clone(), Target::Sentinel(self.resolve()?)))
     }
 }
 

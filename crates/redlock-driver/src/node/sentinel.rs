@@ -44,7 +44,7 @@ impl SentinelNode {
     /// Checks the addresses.
     pub(crate) fn resolve(self) -> Result<Sentinels, ConfigError> {
         let sentinels = self.sentinels.into_iter().map(Address::server).collect::<Result<_, _>>()?;
-        Sentinels::new(&self.service, sentinels, self.primary.server()?)
+        Sentinels::new(&self.service, sentinels, self.primary.server()?, false)
     }
 }
 

@@ -183,7 +183,7 @@ impl NodeConnection for TaskNode {
         self.node.ignores_replicas().then(|| Self::of(Arc::clone(&self.node), self.runtime.clone()))
     }
 
-    fn open(&self) -> Option<BoxFuture<'static, Result<AnyConnection, Cause>>> {
+    fn open(&self, _: &str) -> Option<BoxFuture<'static, Result<AnyConnection, Cause>>> {
         Some(Box::pin(std::future::ready(Ok(self.node.connection()?))))
     }
 

@@ -1,6 +1,7 @@
 //! Redis servers as nodes: everything that names a type of the `redis` crate.
 //!
 //! ```text
+//!   cluster     one managed node for each primary
 //!   managed     runs the machine of an address     unmanaged   runs it on a user's connection
 //!   tracking    hears that a key has changed
 //!   machine     the rules of a node
@@ -12,6 +13,7 @@
 //!
 //! Each folder imports only those below it.
 
+mod cluster;
 pub(crate) mod command;
 pub(crate) mod connect;
 pub(crate) mod io;
@@ -23,9 +25,12 @@ pub(crate) mod testing;
 mod tracking;
 mod unmanaged;
 
+pub(crate) use cluster::ClusterConnection;
 pub use command::PackedPipeline;
 pub use connect::{CredentialsFn, credentials_fn};
-pub(crate) use connect::{Endpoint, Sentinels, Server, node_name, parse_url, usable};
+pub(crate) use connect::{
+    Deployment, Endpoint, Members, Sentinels, Server, has_password_option, node_name, usable,
+};
 pub use io::{Connect, Connection, MAX_UNANSWERED, PushSender};
 pub(crate) use managed::ManagedConnection;
 pub(crate) use unmanaged::UnmanagedConnection;

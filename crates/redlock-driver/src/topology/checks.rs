@@ -21,7 +21,7 @@ pub(super) fn check(nodes: &[NodeFacts], tried: &[Tried], config: &Config, fenci
     }
     let servers: Vec<(&Arc<str>, &ServerFacts)> =
         nodes.iter().filter_map(|node| Some((&node.name, node.server.as_ref().ok()?.as_ref()?))).collect();
-    for (name, server) in &servers {
+    for (name, server) in nodes.iter().flat_map(NodeFacts::servers) {
         alone(name, server, config, &mut findings);
         if fencing && (server.may_evict().0 || !forgets(server).is_empty()) {
             let (severity, kind) = (Severity::Warning, FindingKind::MayLoseFencing);

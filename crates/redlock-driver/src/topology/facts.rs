@@ -21,13 +21,47 @@ pub struct NodeFacts {
     pub check: Result<(), Cause>,
     /// The shortest time after which the node deletes a key: see [`Transport::min_ttl`](crate::Transport::min_ttl).
     pub min_ttl: Duration,
+    /// The primaries of a cluster that have replied. `server` has the worst of their facts.
+    pub(super) shards: Vec<(Arc<str>, ServerFacts)>,
+}
+
+/// The name of a server, and its facts or why there are none.
+type ServerReport = (Arc<str>, Result<ServerFacts, Cause>);
+
+impl NodeFacts {
+    /// Combines what the servers of a node report.
+    pub(crate) fn new(
+        name: Arc<str>,
+        servers: Result<Vec<ServerReport>, Cause>,
+        check: Result<(), Cause>,
+        min_ttl: Duration,
+    ) -> Self {
+        let shards = servers.iter().flatten().filter(|(shard, _)| *shard != name);
+        let shards =
+            shards.filter_map(|(shard, facts)| Some((Arc::clone(shard), facts.clone().ok()?))).collect();
+        let named = |(shard, facts): ServerReport| {
+            facts.map_err(|cause| match cause.detail() {
+                None if shard != name => Cause::with_detail(cause.kind(), format!("shard {shard}")),
+                _ => cause,
+            })
+        };
+        let all: Result<Vec<_>, _> = servers.and_then(|servers| servers.into_iter().map(named).collect());
+        let server = all.map(|all| all.into_iter().reduce(ServerFacts::or_worse));
+        Self { name, server, check, min_ttl, shards }
+    }
+
+    /// Returns each server that has replied, with its name.
+    pub(super) fn servers(&self) -> impl Iterator<Item = (&Arc<str>, &ServerFacts)> {
+        let only = self.server.iter().flatten().filter(|_| self.shards.is_empty());
+        only.map(|server| (&self.name, server)).chain(self.shards.iter().map(|(name, server)| (name, server)))
+    }
 }
 
 #[cfg(test)]
 impl NodeFacts {
     /// The facts of a Redis server, or why there are none.
     pub(super) fn of_server(name: &str, server: Result<Option<ServerFacts>, Cause>) -> Self {
-        Self { name: name.into(), server, check: Ok(()), min_ttl: Duration::ZERO }
+        Self { name: name.into(), server, check: Ok(()), min_ttl: Duration::ZERO, shards: Vec::new() }
     }
 }
 
@@ -72,6 +106,7 @@ pub struct ServerFacts {
     pub round_trip: Duration,
     /// The fields of [`FIELDS`] that are missing in its `INFO`.
     pub(super) missing: Vec<&'static str>,
+    pub(super) is_sentinel: bool,
 }
 
 /// Fields of `INFO` that have no default: if one is missing, its value is unknown.
@@ -114,6 +149,7 @@ impl ServerFacts {
             maxmemory: info.number("maxmemory"),
             maxmemory_policy: field("maxmemory_policy").unwrap_or_default().to_owned(),
             shard: field("cluster_enabled") == Some("1"),
+            is_sentinel: field("sentinel_masters").is_some(),
             missing: FIELDS.into_iter().filter(|name| field(name).is_none_or(str::is_empty)).collect(),
             ..Self::default()
         }

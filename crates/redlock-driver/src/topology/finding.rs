@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_core::{Cause, CauseKind, Operation, printable};
+use redlock_core::{Cause, CauseKind, Operation, printable, with_address};
 
 use super::trial::KEY;
 use crate::redis::command::NO_CREDENTIALS;
@@ -189,9 +189,7 @@ impl FindingKind {
             Self::SameCluster => {
                 "use independent servers, or the cluster as one logical node in single mode".to_owned()
             }
-            Self::Shard => "name a server that is no part of a cluster; a program can use the whole cluster as one \
-                            node, with Node::cluster"
-                .to_owned(),
+Self::Shard => "use the whole cluster: write redis+cluster://HOST:PORT".to_owned(),
             Self::MayEvict { .. } => "set maxmemory-policy noeviction".to_owned(),
             Self::ForgetsOnRestart { .. } | Self::ForgetsOnCrash { .. } => {
                 "set appendonly yes and appendfsync always, or keep a restarted node away for a full ttl"
@@ -233,6 +231,9 @@ pub fn remedy(cause: &Cause) -> &'static str {
         return remedy;
     }
     match cause.kind() {
+        CauseKind::Rejected if cause.detail().is_some_and(|detail| detail.contains(": write redis")) => {
+            "correct the URL"
+        }
         CauseKind::Rejected => "check user, password and TLS settings for this server",
         CauseKind::Unreachable if cause.detail().is_some_and(|detail| detail.starts_with(NO_CREDENTIALS)) => {
             "check where the password comes from"
@@ -318,6 +319,7 @@ impl fmt::Display for FindingKind {
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let label = if self.nodes.len() == 1 { "node" } else { "nodes" };
-        write!(f, "{label} {}: {}; {}", self.nodes.join(", "), self.kind, self.kind.remedy())
+        let (nodes, text) = (self.nodes.join(", "), format!("{}; {}", self.kind, self.kind.remedy()));
+        write!(f, "{label} {nodes}: {}", with_address(&text, &nodes))
     }
 }

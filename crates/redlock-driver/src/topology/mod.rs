@@ -9,7 +9,7 @@ mod trial;
 
 pub use facts::{NodeFacts, Role, ServerFacts};
 pub use finding::{Finding, FindingKind, Severity, remedy};
-pub(crate) use query::{ServerReport, call, query};
+pub(crate) use query::{call, query};
 pub use trial::Trial;
 pub(crate) use trial::Tried;
 

@@ -5,23 +5,26 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use redis::{Cmd, FromRedisValue, RedisError, Value, cmd, from_redis_value};
-use redlock_core::{Cause, CauseKind};
+use redlock_core::{Cause, CauseKind, Reply};
 
 use super::facts::ServerFacts;
+use crate::redis::command;
 use crate::redis::io::Connection;
 use crate::runtime::Clock;
 
-/// The result of a query. See [`NodeFacts::server`](super::NodeFacts::server).
-pub(crate) type ServerReport = Result<Option<ServerFacts>, Cause>;
-
 /// Asks a server over this connection, which may be shared. Only `INFO` must succeed. Facts that the user may not read
 /// stay unknown.
-pub(crate) async fn query(clock: Clock, connection: impl Connection) -> ServerReport {
+pub(crate) async fn query(clock: Clock, connection: impl Connection) -> Result<ServerFacts, Cause> {
     let connection = &connection;
     let info = call_server(connection, cmd("INFO")).await?;
     // A cluster connection returns the replies of all primaries.
     let is_cluster = matches!(info, Value::Map(_));
     let mut facts = read_info(info).ok_or_else(|| Cause::new(CauseKind::UnexpectedReply))?;
+
+    if facts.is_sentinel {
+        let role = call_server(connection, cmd("ROLE")).await.map_or(Reply::Nil, command::reply);
+        return Err(command::sentinel_cause(&role));
+    }
 
     let asked = clock();
     if let Some((seconds, micros)) = ask::<(u64, u64)>(connection, cmd("TIME")).await {
@@ -53,7 +56,7 @@ pub(crate) async fn query(clock: Clock, connection: impl Connection) -> ServerRe
         facts.cluster = members(&nodes);
         facts.shard = !is_cluster && !has_none && own_slots(&nodes) < SLOTS;
     }
-    Ok(Some(facts))
+    Ok(facts)
 }
 
 /// Sends a command, and returns only whether it succeeded.

@@ -52,6 +52,13 @@ impl Trial {
         key.push('}');
         Ok(key)
     }
+
+    /// Returns `key`, and then keys like it for the other slots of a cluster.
+    pub(crate) fn keys_like(key: &str) -> impl Iterator<Item = String> + use<> {
+        let start = key.trim_end_matches('}').to_owned();
+        // A primary with only one of the 16,384 slots is missed in fewer than one of 1,000 checks.
+        std::iter::once(key.to_owned()).chain((0..1 << 17).map(move |number| format!("{start}-{number}}}")))
+    }
 }
 
 /// The start of all key names, after the prefix.

@@ -5,6 +5,7 @@ mod key_watch;
 mod node_features;
 mod reply_sink;
 mod request;
+mod slot;
 
 use std::future::{self, Future};
 use std::sync::Arc;
@@ -20,6 +21,7 @@ pub(crate) use self::key_watch::{KeyState, KeyWatch, MANAGER_LEN, ManagerDigest,
 pub(crate) use self::node_features::NodeFeatures;
 pub(crate) use self::reply_sink::{ReplySink, RequestId, SendOptions};
 pub(crate) use self::request::{Request, Role};
+pub(crate) use self::slot::{SLOTS, hash_slot};
 
 /// Sends commands to nodes and returns their replies.
 ///

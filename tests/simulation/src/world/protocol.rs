@@ -33,7 +33,7 @@ listed! {
 
 impl Script {
     /// Returns the script that a command runs.
-    pub(super) fn of(words: &[String]) -> Option<Self> {
+    pub(crate) fn of(words: &[String]) -> Option<Self> {
         match words[0].as_str() {
             "EVAL" => Some(Self::by_text(&words[1])),
             "EVALSHA" => Some(Self::by_digest(&words[1])),

@@ -66,7 +66,7 @@ pub async fn shards_of_one_cluster_are_found<R: Adapter>() {
     // The error of an acquire explains it too.
     let lock = redlock::<R, _>(urls(shards), long_timeouts().build().unwrap()).lock("elsewhere");
     let text = lock.try_acquire().await.unwrap_err().to_string();
-    assert!(text.contains("MOVED") && text.contains("Node::cluster"), "{text}");
+    assert!(text.contains("MOVED") && text.contains("redis+cluster://127.0.0.1:"), "{text}");
 }
 
 pub async fn clock_difference_is_found<R: Adapter>() {

@@ -14,8 +14,9 @@ use tracing::debug;
 use self::script::ScriptTicket;
 use self::ticket::PlaceSender;
 pub(crate) use self::ticket::{LineTicket, Place};
-use crate::node::{Node, hash_slot};
+use crate::node::Node;
 use crate::runtime::{OnDrop, Runtime, fork, lock, timeout};
+use crate::transport::hash_slot;
 
 /// Chooses the node for each ticket of a manager, and runs a task for it.
 pub(crate) struct Lines {

@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     fn hash_slot(key: &str) -> u16 {
-        crate::node::hash_slot(key.as_bytes())
+        crate::transport::hash_slot(key.as_bytes())
     }
 
     #[test]

@@ -6,6 +6,7 @@ use super::encode::encode;
 use super::packed::PackedPipeline;
 use super::rejection::{Rejection, is_about_key};
 use super::reply;
+use super::role::{monitored, sentinel_cause};
 use super::syntax::Capabilities;
 use crate::transport::description::{DELETE, SET};
 use crate::transport::{Request, Role, Syntax};
@@ -29,6 +30,8 @@ enum Step {
     Probe,
     /// Before an acquire, send the delete of its token in this syntax: it shows whether the lease could be released.
     Check(Syntax),
+    /// Ask for the role of a server that takes no syntax.
+    Role,
 }
 
 /// What follows from a reply.
@@ -57,6 +60,7 @@ impl SyntaxFallback {
         match self.step {
             Step::Send(syntax) => encode(request, syntax, out),
             Step::Probe => out.push([b"DELIFEQ"], 0),
+            Step::Role => out.push([b"ROLE"], 0),
             Step::Check(syntax) => encode(&request.to_delete(), syntax, out),
         }
     }
@@ -76,6 +80,12 @@ impl SyntaxFallback {
                 return self.on_first_acquire(capabilities, request, syntax, may_resend, reply);
             }
             Step::Send(syntax) | Step::Check(syntax) => syntax,
+            Step::Role => {
+                return match reply.ok().filter(|role| monitored(role).is_some()) {
+                    Some(role) => Next::Done(Err(Fault::NotExecuted(sentinel_cause(&role)))),
+                    None => self.give_up(request, NOT_EXECUTED),
+                };
+            }
             // With the rejection of an earlier syntax as its reply, a release would not be sent again.
             Step::Probe if reply.is_err() => return Next::Done(reply),
             Step::Probe => {
@@ -148,14 +158,31 @@ impl SyntaxFallback {
             self.step = Step::Check(syntax);
             return Next::Again(fault_of(first.0, &first.1));
         }
-        Next::Done(match &**first {
-            (Rejection::Unknown | Rejection::Forbidden, Reply::Error(error)) => {
+        self.give_up(request, NOT_EXECUTED)
+    }
+
+    /// Returns why the server takes no syntax. One that knows no `EVAL` is first asked whether it is a sentinel.
+    fn give_up(&mut self, request: &Request, fault: Fault) -> Next {
+        let Some((rejection, reply)) = self.rejected.as_deref() else { return Next::Done(Err(fault)) };
+        match (rejection, reply) {
+            (Rejection::Unknown, Reply::Error(error))
+                if self.step != Step::Role
+                    && matches!(request.role, Role::Acquire | Role::Other)
+                    && error.message().contains("EVAL")
+                    && error.code() == "ERR" =>
+            {
+                self.step = Step::Role;
+                Next::Again(fault)
+            }
+            (Rejection::Unknown | Rejection::Forbidden, Reply::Error(error))
+                if *request.description == SET =>
+            {
                 let detail = format!("{} {}", error.code(), error.message());
-                Err(Fault::NotExecuted(Cause::with_detail(CauseKind::NoScripts, detail)))
+                Next::Done(Err(Fault::NotExecuted(Cause::with_detail(CauseKind::NoScripts, detail))))
             }
             // An unknown error is shown as it is.
-            (_, reply) => Ok(reply.clone()),
-        })
+            (_, reply) => Next::Done(Ok(reply.clone())),
+        }
     }
 
     /// Goes on to the next syntax, or returns why the server takes none.
@@ -163,7 +190,7 @@ impl SyntaxFallback {
         if self.next(capabilities, request) {
             return Next::Again(fault);
         }
-        Next::Done(self.rejected.take().map(|rejected| rejected.1).ok_or(fault))
+        self.give_up(request, fault)
     }
 
     /// Goes on to the next syntax. Returns false if there is none.

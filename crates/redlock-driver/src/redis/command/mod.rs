@@ -7,6 +7,7 @@ mod info;
 mod packed;
 mod rejection;
 mod reply;
+mod role;
 mod syntax;
 
 pub(super) use encode::begin_script;
@@ -19,5 +20,6 @@ pub(crate) use info::{InfoFields, RUN_ID, UPTIME, uptime};
 pub use packed::PackedPipeline;
 pub(crate) use rejection::is_about_key;
 pub(super) use rejection::is_passing;
-pub(super) use reply::from_value as reply;
+pub(crate) use reply::from_value as reply;
+pub(crate) use role::sentinel_cause;
 pub(super) use syntax::Capabilities;

@@ -1,10 +1,11 @@
-//! The server that a node connects to: one with a known address, or the primary that sentinels name.
+//! The server that a node connects to: one with a known address, the primary that sentinels name, or a shard.
 
 use std::sync::Arc;
 
 use redis::Client;
 use redlock_core::{Cause, Instant};
 
+use super::cluster::Members;
 use super::sentinel::{PrimaryAddr, Sentinels};
 use super::server::Server;
 use crate::redis::io::{Connect, PushSender};
@@ -17,6 +18,8 @@ pub(crate) enum Endpoint {
     Server(Arc<Server>),
     /// The server that the sentinels name as the primary at that time.
     Sentinel(Sentinels),
+    /// This primary of a cluster, or any member that knows the primaries.
+    Cluster(Arc<Members>, Option<PrimaryAddr>),
 }
 
 impl Endpoint {
@@ -45,6 +48,7 @@ impl Endpoint {
         match self {
             Self::Server(server) => server.has_new_credentials(runtime, deadline).await,
             Self::Sentinel(sentinels) => sentinels.have_new_credentials(runtime, deadline).await,
+            Self::Cluster(members, _) => members.settings.has_new_credentials(runtime, deadline).await,
         }
     }
 
@@ -61,6 +65,9 @@ impl Endpoint {
             Self::Sentinel(sentinels) => {
                 let (connection, primary) = sentinels.connect(runtime, deadline, pushes).await?;
                 Ok((connection, Some(primary)))
+            }
+            Self::Cluster(members, primary) => {
+                Ok((members.connect(runtime, primary.as_deref(), deadline, pushes).await?, None))
             }
         }
     }

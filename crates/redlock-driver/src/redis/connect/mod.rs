@@ -1,18 +1,22 @@
 //! Finds the address of a server, and makes single attempts to connect to it.
 
-mod address;
 mod attempts;
 pub(crate) mod backoff;
+mod cluster;
 mod credentials;
 mod endpoint;
 mod sentinel;
 mod server;
 mod uptime;
+mod url;
 
-pub(crate) use address::{node_name, parse_url, usable};
 pub(crate) use attempts::within;
+pub(crate) use cluster::{Members, Redirect};
 pub use credentials::{CredentialsFn, credentials_fn};
 pub(crate) use endpoint::Endpoint;
 pub(crate) use sentinel::{PrimaryAddr, Sentinels};
 pub(crate) use server::{CONNECT_TIMEOUT, Server, no_connection};
 pub(crate) use uptime::{Uptime, query_uptime};
+#[cfg(feature = "rustls")]
+pub(crate) use url::with_certificates;
+pub(crate) use url::{Deployment, has_password_option, node_name, usable};

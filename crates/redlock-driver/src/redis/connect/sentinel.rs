@@ -16,8 +16,8 @@ use std::time::Duration;
 use redis::{Client, ConnectionAddr, RedisError, Value, cmd};
 use redlock_core::{Cause, CauseKind, ConfigError, Instant, printable};
 
-use super::address::node_name;
 use super::server::{CONNECT_TIMEOUT, Server};
+use super::url::{client_at, is_tls, node_name};
 use crate::redis::io::{Connect, Connection, PushSender};
 use crate::runtime::{Runtime, timeout};
 
@@ -31,6 +31,8 @@ struct Inner {
     sentinels: Vec<Server>,
     /// The settings and credentials for the primary. Its host and port are not used.
     primary: Server,
+    /// A sentinel that wants a login, and has none of its own, gets that of the primary.
+    shares_login: bool,
     /// The index of the sentinel to ask first: the last one that named a working primary.
     first: AtomicUsize,
     /// The latest configuration epoch that a sentinel has reported.
@@ -46,7 +48,12 @@ impl Sentinels {
     ///
     /// # Errors
     /// [`ConfigError::InvalidNode`] without a sentinel or a name, and for a `primary` that is a Unix socket.
-    pub(crate) fn new(service: &str, sentinels: Vec<Server>, primary: Server) -> Result<Self, ConfigError> {
+    pub(crate) fn new(
+        service: &str,
+        sentinels: Vec<Server>,
+        primary: Server,
+        shares_login: bool,
+    ) -> Result<Self, ConfigError> {
         let invalid = |reason: &str| ConfigError::InvalidNode { node: service.into(), reason: reason.into() };
         if service.is_empty() {
             return Err(invalid("the name by which the sentinels know the primary is empty"));
@@ -63,7 +70,7 @@ impl Sentinels {
             }
         }
         let (first, epoch) = (AtomicUsize::new(0), AtomicU64::new(0));
-        Ok(Self(Arc::new(Inner { service: service.into(), sentinels, primary, first, epoch })))
+        Ok(Self(Arc::new(Inner { service: service.into(), sentinels, primary, shares_login, first, epoch })))
     }
 
     /// The name for logs: `service@host:port,host:port`. It does not depend on the order of the sentinels.
@@ -105,7 +112,7 @@ impl Sentinels {
         }
         // New sentinels start with epoch 0. So if none has a later epoch, older ones are accepted the next time.
         epoch.store(0, Ordering::Relaxed);
-        Err(summary(&failures))
+        Err(summary("sentinel", &failures))
     }
 
     /// Connects to the primary that one sentinel names. The sentinel may take `share` of the time that is `left`.
@@ -118,8 +125,8 @@ impl Sentinels {
     ) -> Result<(R::Connection, PrimaryAddr), Cause> {
         let now = runtime.now();
         let (until, deadline) = (now.saturating_add(share), now.saturating_add(left));
-        let ask = async { self.ask(&sentinel.connect(runtime, until, None).await?, sentinel).await };
-        let (host, port) = timeout::timeout_at(runtime, until, ask)
+        let ask = self.connect_and_ask(runtime, sentinel, until);
+        let (_, (host, port)) = timeout::timeout_at(runtime, until, ask)
             .await
             .unwrap_or_else(|| Err(Cause::with_detail(CauseKind::Unreachable, "no answer in time")))?;
         let primary = self.0.primary.at(self.client(host, port)?);
@@ -129,7 +136,10 @@ impl Sentinels {
             Err(cause) => Err(cause),
         };
         connection.map_err(|cause| {
-            let text = format!("its primary {addr}: {}", detail(&cause));
+            let may_need_tls =
+                is_tls(sentinel.client()) && !is_tls(primary.client()) && cause.kind() != CauseKind::Server;
+            let text =
+                format!("its primary {addr}: {}{}", detail(&cause), if may_need_tls { NO_TLS } else { "" });
             Cause::with_detail(cause.kind(), text)
         })
     }
@@ -143,16 +153,20 @@ impl Sentinels {
         addr: &PrimaryAddr,
     ) -> Result<bool, Cause> {
         let Inner { sentinels, first, .. } = &*self.0;
-        let (connection, index) = match kept.take() {
-            Some(kept) => kept,
+        let (connection, index, (host, port)) = match kept.take() {
+            Some((connection, index)) => {
+                let address = self.ask(&connection, &sentinels[index]).await?;
+                (connection, index, address)
+            }
             None => {
                 let index = first.load(Ordering::Relaxed);
                 first.store((index + 1) % sentinels.len(), Ordering::Relaxed);
                 let deadline = runtime.now().saturating_add(CONNECT_TIMEOUT);
-                (sentinels[index].connect(runtime, deadline, None).await?, index)
+                let (connection, address) =
+                    self.connect_and_ask(runtime, &sentinels[index], deadline).await?;
+                (connection, index, address)
             }
         };
-        let (host, port) = self.ask(&connection, &sentinels[index]).await?;
         first.store(index, Ordering::Relaxed);
         *kept = Some((connection, index));
         Ok(node_name(&self.client(host, port)?) != *addr)
@@ -168,6 +182,31 @@ impl Sentinels {
         false
     }
 
+    /// Connects to a sentinel, and asks it for the primary's address.
+    async fn connect_and_ask<R: Connect>(
+        &self,
+        runtime: &R,
+        sentinel: &Server,
+        deadline: Instant,
+    ) -> Result<(R::Connection, (String, u16)), Cause> {
+        let connection = sentinel.connect(runtime, deadline, None).await?;
+        match self.ask(&connection, sentinel).await {
+            Err(cause) if self.0.shares_login && detail(&cause).starts_with("NOAUTH") => {}
+            address => return Ok((connection, address?)),
+        }
+        let primary = &self.0.primary;
+        let login = primary.client().get_connection_info().redis_settings().clone().set_db(0);
+        let client = Client::open(sentinel.client().get_connection_info().clone().set_redis_settings(login));
+        let sentinel = primary.at(client.map_err(|error| primary.explain(&error))?);
+        let advise = |cause: Cause| match cause.kind() {
+            CauseKind::Rejected => Cause::with_detail(cause.kind(), detail(&cause) + OWN_PASSWORD),
+            _ => cause,
+        };
+        let connection = sentinel.connect(runtime, deadline, None).await.map_err(advise)?;
+        let address = self.ask(&connection, &sentinel).await.map_err(advise)?;
+        Ok((connection, address))
+    }
+
     /// Asks a sentinel for the primary's address. The epoch is read first: if the primary changes between the two
     /// replies, the address is newer than the epoch, which does no harm.
     async fn ask(&self, connection: &impl Connection, sentinel: &Server) -> Result<(String, u16), Cause> {
@@ -179,9 +218,14 @@ impl Sentinels {
             query.arg(name).arg(&**service);
             query
         };
-        let state = call(connection, query("MASTER"), sentinel)
-            .await
-            .map_err(|cause| if detail(&cause).contains("No such master") { unknown() } else { cause })?;
+        let state =
+            call(connection, query("MASTER"), sentinel).await.map_err(|cause| match detail(&cause) {
+                text if text.contains("No such master") => unknown(),
+                text if text.contains("unknown command") => {
+                    Cause::with_detail(CauseKind::Rejected, text + NO_SENTINEL)
+                }
+                _ => cause,
+            })?;
         let state: BTreeMap<String, String> = read(state)?;
         let epoch = state.get("config-epoch").and_then(|epoch| epoch.parse().ok()).unwrap_or(0);
         if latest.fetch_max(epoch, Ordering::Relaxed) > epoch {
@@ -193,14 +237,7 @@ impl Sentinels {
 
     /// Makes a client for the primary at this address.
     fn client(&self, host: String, port: u16) -> Result<Client, Cause> {
-        let info = self.0.primary.client().get_connection_info().clone();
-        let address = match info.addr() {
-            ConnectionAddr::TcpTls { insecure, tls_params, .. } => {
-                ConnectionAddr::TcpTls { host, port, insecure: *insecure, tls_params: tls_params.clone() }
-            }
-            _ => ConnectionAddr::Tcp(host, port),
-        };
-        Client::open(info.set_addr(address)).map_err(|error| self.0.primary.explain(&error))
+        client_at(self.0.primary.client(), host, port).map_err(|error| self.0.primary.explain(&error))
     }
 }
 
@@ -230,18 +267,26 @@ fn read<T: redis::FromRedisValue>(value: Value) -> Result<T, Cause> {
     redis::from_redis_value(value).map_err(|_| Cause::new(CauseKind::UnexpectedReply))
 }
 
-/// Joins the causes of all sentinels into one.
-fn summary(failures: &[(Arc<str>, Cause)]) -> Cause {
+/// Joins the causes of all servers that were asked into one.
+pub(super) fn summary(role: &str, failures: &[(Arc<str>, Cause)]) -> Cause {
     let rejected = failures.iter().all(|(_, cause)| cause.kind() == CauseKind::Rejected);
     let kind = if rejected { CauseKind::Rejected } else { CauseKind::Unreachable };
     let texts: Vec<_> =
-        failures.iter().map(|(name, cause)| format!("sentinel {name}: {}", detail(cause))).collect();
+        failures.iter().map(|(name, cause)| format!("{role} {name}: {}", detail(cause))).collect();
     Cause::with_detail(kind, texts.join("; "))
 }
 
-fn detail(cause: &Cause) -> String {
+pub(super) fn detail(cause: &Cause) -> String {
     cause.detail().map_or_else(|| cause.to_string(), str::to_owned)
 }
+
+const NO_SENTINEL: &str = ": name the port of a sentinel, which is 26379 by default";
+
+const NO_TLS: &str =
+    " (without TLS: if it needs TLS as the sentinels do, add primary_like(\"rediss://any\"))";
+
+const OWN_PASSWORD: &str =
+    " (if the sentinels have a password of their own, add ?sentinel_password=PASSWORD)";
 
 #[cfg(test)]
 #[path = "sentinel_tests.rs"]

@@ -19,7 +19,7 @@ fn client(url: &str) -> Server {
 fn sentinels(count: usize) -> Sentinels {
     let sentinels = (0..count).map(|number| client(&format!("redis://:hunter2@sentinel-{number}:26379")));
     let primary = client("redis://locker:hunter3@any:1/2");
-    Sentinels::new("mymaster", sentinels.collect(), primary).unwrap()
+    Sentinels::new("mymaster", sentinels.collect(), primary, false).unwrap()
 }
 
 /// Starts an attempt to connect, with a timeout of one second.

@@ -8,8 +8,8 @@ use std::time::Duration;
 use redis::{Client, RedisError, StreamingCredentialsProvider};
 use redlock_core::{Cause, CauseKind, Instant};
 
-use super::address::node_name;
 use super::credentials::Login;
+use super::url::node_name;
 use crate::redis::command;
 use crate::redis::io::{Connect, PushSender};
 use crate::runtime::Runtime;

@@ -1,5 +1,6 @@
 //! The traits that an adapter implements: how to connect, and how to send commands on a connection.
 
+use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
 
@@ -83,13 +84,25 @@ fn server_error(error: redis::RedisError) -> redis::RedisResult<redis::Value> {
     redis::ServerError::try_from(error).map(redis::Value::ServerError)
 }
 
-/// A connection without its type.
+/// A connection without its type. For the program, and not part of the API.
+#[doc(hidden)]
 #[derive(Clone)]
-pub(crate) struct AnyConnection(Arc<dyn Erased>);
+pub struct AnyConnection(Arc<dyn Erased>);
+
+impl fmt::Debug for AnyConnection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AnyConnection").finish_non_exhaustive()
+    }
+}
 
 impl AnyConnection {
     pub(crate) fn new(connection: impl Connection) -> Self {
         Self(Arc::new(connection))
+    }
+
+    /// Sends a command, and converts its reply.
+    pub async fn query<T: redis::FromRedisValue>(&self, command: &redis::Cmd) -> redis::RedisResult<T> {
+        Ok(redis::from_redis_value(self.0.call(command.clone()).await?.extract_error()?)?)
     }
 }
 

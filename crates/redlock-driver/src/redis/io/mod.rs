@@ -17,8 +17,8 @@ mod stream;
 
 #[cfg(feature = "aio")]
 pub use connection::AioConnection;
-pub(crate) use connection::{AnyConnection, MOST_UNANSWERED};
-pub use connection::{Connect, Connection, MAX_UNANSWERED};
+pub(crate) use connection::MOST_UNANSWERED;
+pub use connection::{AnyConnection, Connect, Connection, MAX_UNANSWERED};
 #[cfg(feature = "aio")]
 pub use dial::{AdapterConnection, dial, dial_settings};
 #[cfg(feature = "aio")]

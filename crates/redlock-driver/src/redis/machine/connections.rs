@@ -21,7 +21,9 @@ impl<S> NodeMachine<S> {
         self.leave(now, Reason::Replaced);
         self.last_generation += 1;
         let mode = if self.failures > 0 { Mode::Trial } else { Mode::Batches };
-        let connection = Pipeline::new(self.last_generation, mem::take(&mut self.capabilities), mode);
+        let mut connection = Pipeline::new(self.last_generation, mem::take(&mut self.capabilities), mode);
+        // The keys of a script must share a slot.
+        connection.may_join &= self.shard.is_none();
         self.current.insert(connection).replicas = self.replicas;
         self.race_untested(now);
         self.replace_at = now.saturating_add(LIFETIME);
@@ -94,6 +96,7 @@ impl<S> NodeMachine<S> {
         for (_, entry) in mem::take(&mut self.releases.waiting) {
             self.give_up(entry, cause.clone());
         }
+        self.fail_leaving(cause);
         (self.dial, self.timer) = (Dial::None, None);
         self.outputs.clear();
     }

@@ -10,6 +10,7 @@ mod connections;
 mod node;
 mod releases;
 mod requests;
+mod shard;
 mod silence;
 mod timeouts;
 
@@ -17,6 +18,7 @@ mod timeouts;
 pub(super) use self::connections::MOST_RETIRED;
 pub(super) use self::node::{NodeMachine, Output, Reason};
 pub(super) use self::requests::UNMANAGED_PATIENCE;
+pub(super) use self::shard::{CHECK_INTERVAL, MOST_REDIRECTS, ShardHealth};
 
 #[cfg(test)]
 mod tests;

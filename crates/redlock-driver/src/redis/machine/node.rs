@@ -9,6 +9,7 @@ use foldhash::quality::FixedState;
 use redlock_core::{Cause, ErrorClass, Instant, Quarantine};
 
 use super::releases::PendingReleases;
+use super::shard::ShardState;
 use crate::redis::command::Capabilities;
 use crate::redis::connect::{CONNECT_TIMEOUT, backoff};
 use crate::redis::pipeline::{Delivery, Entry, Liveness, Mode, Pipeline};
@@ -38,6 +39,8 @@ pub(crate) struct NodeMachine<S> {
     /// Requests that are not written yet, in the order of their ids.
     pub(super) waiting: VecDeque<Entry<S>>,
     pub(super) releases: PendingReleases<S>,
+    /// Set if the server is a primary of a cluster.
+    pub(super) shard: Option<Box<ShardState<S>>>,
     /// What the next connection begins with.
     pub(super) capabilities: Capabilities,
     /// What is known of the last restart of the current server, if there is a restart guard.
@@ -94,6 +97,8 @@ pub(crate) enum Output {
     /// Open a connection, in place of any dial in progress. Pass the result to `on_dialled` or `on_dial_failed`.
     Dial,
     CancelDial,
+    /// There are requests for another primary of the cluster.
+    Redirected,
     /// Drop the connection of this generation, and its calls.
     Close(u64),
     /// The connection of this generation is not in use any more.
@@ -134,6 +139,7 @@ impl<S> NodeMachine<S> {
             retired: Vec::new(),
             waiting: VecDeque::new(),
             releases: PendingReleases::new(),
+            shard: None,
             capabilities: Capabilities::default(),
             quarantine: restart_guard.map(Quarantine::new),
             replicas: 0,
@@ -189,13 +195,15 @@ impl<S> NodeMachine<S> {
 
     /// Counts the requests that wait, or are on the current connection.
     pub(crate) fn unanswered(&self) -> usize {
-        self.waiting.len() + self.current.as_ref().map_or(0, Pipeline::len)
+        let leaving = self.shard.as_ref().map_or(0, |shard| shard.entries().len());
+        self.waiting.len() + self.current.as_ref().map_or(0, Pipeline::len) + leaving
     }
 
     /// Whether a release is being sent again, on a connection that may reply.
     pub(crate) fn has_pending_releases(&self) -> bool {
         let retired = self.retired.iter().filter(|connection| connection.liveness != Liveness::Stale);
-        let mut sent = self.current.iter().chain(retired).flat_map(Pipeline::entries);
+        let leaving = self.shard.iter().flat_map(|shard| shard.entries());
+        let mut sent = self.current.iter().chain(retired).flat_map(Pipeline::entries).chain(leaving);
         !self.releases.waiting.is_empty() || sent.any(|entry| entry.repeat.is_some())
     }
 

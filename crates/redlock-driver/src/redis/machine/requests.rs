@@ -20,7 +20,7 @@ impl<S> NodeMachine<S> {
         sink: S,
         options: SendOptions,
     ) -> RequestId {
-        self.last_id.0 += 1;
+        self.last_id = self.shard.as_ref().map_or(RequestId(self.last_id.0 + 1), |shard| shard.next_id());
         let mut entry = Entry::new(self.last_id, request, Some(sink));
         match self.admit(now, &mut entry, options) {
             Ok(()) => self.waiting.push_back(entry),
@@ -30,7 +30,12 @@ impl<S> NodeMachine<S> {
     }
 
     #[inline]
-    fn admit(&mut self, now: Instant, entry: &mut Entry<S>, options: SendOptions) -> Result<(), Cause> {
+    pub(super) fn admit(
+        &mut self,
+        now: Instant,
+        entry: &mut Entry<S>,
+        options: SendOptions,
+    ) -> Result<(), Cause> {
         let is_release = entry.request.role == Role::Release;
         let request = &mut entry.request;
         self.releases.on_request(request);
@@ -79,6 +84,7 @@ impl<S> NodeMachine<S> {
         self.close_finished();
         let mut repeated = self.releases.waiting.iter_mut().filter(|(_, entry)| entry.id == id);
         sink.or_else(|| repeated.find_map(|(_, entry)| entry.sink.take()))
+            .or_else(|| self.shard.as_mut()?.cancel(id))
     }
 
     /// Whether there is a batch to write.
@@ -171,6 +177,10 @@ impl<S> NodeMachine<S> {
     /// Passes the result of a try to the caller, unless the request goes to the next connection.
     #[inline]
     pub(super) fn finish(&mut self, now: Instant, mut answer: Answer<S>) {
+        if self.shard.is_some() {
+            let Some(kept) = self.redirect(now, answer) else { return };
+            answer = kept;
+        }
         if self.may_move(&answer) {
             let entry = answer.retry_elsewhere();
             self.wake_at(entry.request.deadline);

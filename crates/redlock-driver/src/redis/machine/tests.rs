@@ -204,7 +204,7 @@ impl World {
                 Output::Dial | Output::CancelDial => self.is_dialling = output == Output::Dial,
                 Output::Close(generation) => assert!(self.connections.remove(&generation).is_some()),
                 Output::Down { .. } => self.seen.extend(["down"]),
-                Output::Left(..) | Output::Redial { .. } => {}
+                Output::Left(..) | Output::Redial { .. } | Output::Redirected => {}
             }
         }
         assert!(self.connections.len() <= MOST_RETIRED + 1);

@@ -16,7 +16,7 @@ use crate::transport::{KeyWatch, ReplySink, Request, RequestId, SendOptions};
 
 /// One Redis server, or the primary that sentinels name. It connects at the first request, and stays connected until
 /// it is closed, or dropped and has no pending releases. [`NodeMachine`] has the rules.
-pub(crate) struct ManagedConnection<R: Connect>(Arc<Shared<R>>);
+pub(crate) struct ManagedConnection<R: Connect>(pub(super) Arc<Shared<R>>);
 
 impl<R: Connect> ManagedConnection<R> {
     /// Makes a node without I/O. `name` is for logs and must not have credentials.
@@ -71,15 +71,13 @@ impl<R: Connect> ManagedConnection<R> {
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static + use<R> {
         let (this, request) = (Arc::clone(self), request.clone());
         async move {
-            let (sender, reply) = oneshot::channel();
-            let sink = Arc::new(OneReply(Mutex::new(Some(sender))));
-            let options = request.details.as_ref().map(|details| details.options).unwrap_or_default();
-            let sent = this.send(this.0.runtime.now(), request, sink, options);
-            let id = sent.map_err(|_| Fault::NotExecuted(no_runtime()))?;
-            let cancel = OnDrop::new(|| this.cancel(id));
-            let reply = reply.await;
-            cancel.disarm();
-            reply.unwrap_or_else(|_| Err(Fault::Unknown(no_runtime())))
+            let now = this.0.runtime.now();
+            reply_to(
+                request,
+                |request, sink, options| this.send(now, request, sink, options),
+                |id| this.cancel(id),
+            )
+            .await
         }
     }
 
@@ -97,8 +95,18 @@ impl<R: Connect> ManagedConnection<R> {
     ) -> impl Future<Output = Result<R::Connection, Cause>> + Send + 'static + use<R> {
         let shared = Arc::clone(&self.0);
         async move {
-            let deadline = shared.runtime.now().saturating_add(CONNECT_TIMEOUT);
-            shared.endpoint.connect(&shared.runtime, deadline).await.map(|(connection, _)| connection)
+            let Shared { runtime, endpoint, .. } = &*shared;
+            let (started, connect) =
+                (runtime.now(), |limit| endpoint.connect(runtime, runtime.now().saturating_add(limit)));
+            let mut connected = connect(CONNECT_TIMEOUT).await;
+            // Each sentinel had only a share of that time, which is too little on a slow network.
+            if connected.is_err()
+                && matches!(endpoint, Endpoint::Sentinel(_))
+                && runtime.now().saturating_since(started) >= CONNECT_TIMEOUT / 2
+            {
+                connected = connect(20 * CONNECT_TIMEOUT).await;
+            }
+            connected.map(|(connection, _)| connection)
         }
     }
 
@@ -141,6 +149,22 @@ impl<R: Connect> Drop for ManagedConnection<R> {
         self.0.lock().is_dropped = true;
         self.0.input(|_, _| ());
     }
+}
+
+/// Sends a request, and resolves to its reply. Dropping the future cancels the request.
+pub(crate) async fn reply_to(
+    request: Request,
+    send: impl FnOnce(Request, Sink, SendOptions) -> Result<RequestId, Box<Request>>,
+    cancel: impl FnOnce(RequestId),
+) -> Result<Reply, Fault> {
+    let (sender, reply) = oneshot::channel();
+    let sink = Arc::new(OneReply(Mutex::new(Some(sender))));
+    let options = request.details.as_ref().map(|details| details.options).unwrap_or_default();
+    let id = send(request, sink, options).map_err(|_| Fault::NotExecuted(no_runtime()))?;
+    let cancel = OnDrop::new(|| cancel(id));
+    let reply = reply.await;
+    cancel.disarm();
+    reply.unwrap_or_else(|_| Err(Fault::Unknown(no_runtime())))
 }
 
 struct OneReply(Mutex<Option<oneshot::Sender<Result<Reply, Fault>>>>);

@@ -3,11 +3,13 @@
 mod calls;
 mod connection;
 mod queries;
+mod shard;
 mod shared;
 mod task;
 mod wake_budget;
 
-pub(crate) use self::connection::ManagedConnection;
+pub(crate) use self::connection::{ManagedConnection, reply_to};
+pub(super) use self::shared::Router;
 
 #[cfg(test)]
 mod tests;

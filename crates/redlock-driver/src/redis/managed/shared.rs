@@ -1,11 +1,11 @@
 //! The machine of a node behind its mutex, shared by the callers and the task.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use redlock_core::Instant;
+use redlock_core::{Cause, CauseKind, Instant};
 
 use super::calls::Call;
 use crate::redis::connect::Endpoint;
@@ -22,7 +22,15 @@ pub(super) struct Shared<R: Connect> {
     pub(super) name: Arc<str>,
     pub(super) restart_guard: Option<Duration>,
     pub(super) tracking: Arc<TrackingConnection<R>>,
+    /// Set if the server is a primary of a cluster.
+    pub(super) router: Option<Weak<dyn Router>>,
     state: Mutex<State<R::Connection>>,
+}
+
+/// Passes requests between the primaries of a cluster.
+pub(crate) trait Router: Send + Sync {
+    /// Takes the requests that belong to another primary from the node of this one. Called under no lock.
+    fn reroute(self: Arc<Self>, from: &Option<Arc<str>>);
 }
 
 /// Sockets are used, and replies delivered, outside of its lock.
@@ -66,7 +74,7 @@ impl<R: Connect> Shared<R> {
             Arc::new(TrackingConnection::new(runtime.clone(), endpoint.clone(), Arc::clone(&name)));
         let state =
             Mutex::new(State { machine: NodeMachine::new(restart_guard), is_dropped: false, task: None });
-        Self { runtime, endpoint, name, restart_guard, tracking, state }
+        Self { runtime, endpoint, name, restart_guard, tracking, router: None, state }
     }
 
     pub(super) fn lock(&self) -> Locked<'_, R> {
@@ -79,6 +87,15 @@ impl<R: Connect> Shared<R> {
         let output = input(&mut state.machine, now);
         Self::unlock(state, now);
         output
+    }
+
+    /// Lets the cluster take the requests that belong to another primary.
+    pub(super) fn reroute(&self) {
+        let (Some(router), Endpoint::Cluster(_, primary)) = (&self.router, &self.endpoint) else { return };
+        match router.upgrade() {
+            Some(router) => router.reroute(primary),
+            None => self.input(|machine, _| machine.fail_leaving(&Cause::new(CauseKind::Closed))),
+        }
     }
 
     /// Wakes the task if it has something to do, and delivers the replies of the machine.

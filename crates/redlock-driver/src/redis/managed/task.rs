@@ -133,6 +133,8 @@ impl<R: Connect> NodeTask<R> {
     fn poll_machine<'a>(&mut self, shared: &'a Shared<R>, cx: &mut Context<'_>) -> Locked<'a, R> {
         loop {
             if let Some(dialled) = poll_some(&mut self.dial, cx) {
+                // The dial may have brought a new map of slots.
+                shared.reroute();
                 self.on_dialled(dialled, cx);
             }
             poll_some(&mut self.watch, cx);
@@ -195,6 +197,7 @@ impl<R: Connect> NodeTask<R> {
             match output {
                 Output::Dial => self.dial = Some(Box::pin(queries::dial(Arc::clone(&self.shared)))),
                 Output::CancelDial => self.dial = None,
+                Output::Redirected => self.shared.reroute(),
                 Output::Close(generation) => self.close(generation),
                 // The next connection shows whether the watches of keys can go on.
                 Output::Left(_, Reason::Replaced) => self.watch = None,
@@ -268,6 +271,6 @@ fn log(node: &str, output: &Output) {
         Output::Redial { count, .. } => {
             debug!(%node, reconnects = count, "the server still refuses: connecting again");
         }
-        Output::Dial | Output::CancelDial | Output::Close(_) => {}
+        Output::Dial | Output::CancelDial | Output::Redirected | Output::Close(_) => {}
     }
 }

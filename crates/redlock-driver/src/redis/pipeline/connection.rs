@@ -40,7 +40,7 @@ pub(crate) struct Pipeline<S> {
     /// Once the connection is retired: the tokens of its unanswered acquires.
     acquiring: BTreeSet<Token>,
     spare: VecDeque<Entry<S>>,
-    may_join: bool,
+    pub(crate) may_join: bool,
     /// The last batch had several requests, so more may follow soon.
     crowded: bool,
     /// A batch is being written. The next one must not overtake it.

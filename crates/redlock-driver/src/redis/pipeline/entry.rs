@@ -24,6 +24,8 @@ pub(crate) struct Entry<S> {
     pub(crate) repeat: Option<Box<Repeat>>,
     /// Each write of it follows an `ASKING`, for a slot of a cluster that is being moved.
     pub(crate) asking: bool,
+    /// How many redirects of a cluster it has followed without a pause.
+    pub(crate) redirects: u8,
     /// It was written on a connection that was idle and not tested, or is the copy of such a release.
     pub(crate) after_silence: bool,
     /// Chosen when the request is first written on a connection.
@@ -67,6 +69,7 @@ impl<S> Entry<S> {
             patience: Duration::ZERO,
             repeat: None,
             asking: false,
+            redirects: 0,
             after_silence: false,
             syntax: None,
             place: (0, None),

@@ -4,12 +4,13 @@ use super::names::Imports;
 
 /// Each folder, and the folders that it may import from, with all that is in them. A file that is in none of these
 /// folders may import from everywhere, and no folder may import from it.
-const MAY_IMPORT: [(&str, &str); 14] = [
+const MAY_IMPORT: [(&str, &str); 15] = [
     ("drive", "contention node transport runtime"),
     ("contention", "node transport runtime"),
     ("node", "redis topology transport runtime"),
     ("topology", "redis/io redis/command transport runtime"),
     ("redis", "transport runtime"),
+    ("redis/cluster", "redis/managed redis/machine redis/connect redis/io transport runtime"),
     (
         "redis/managed",
         "redis/machine redis/pipeline redis/tracking redis/connect redis/io redis/command transport runtime",

@@ -20,7 +20,7 @@ fn tag(key: &[u8]) -> &[u8] {
     tag.unwrap_or(key)
 }
 
-const SLOTS: u16 = 16_384;
+pub(crate) const SLOTS: u16 = 16_384;
 
 #[cfg(test)]
 mod tests {

@@ -4,8 +4,10 @@ use std::net::Ipv6Addr;
 use std::sync::Arc;
 
 use redis::io::tcp::TcpSettings;
-use redis::{Client, ConnectionAddr};
+use redis::{Client, ConnectionAddr, RedisResult};
 use redlock_core::{ConfigError, printable};
+
+use super::options::refusal;
 
 /// Returns the name of the server that a client connects to: `host:port` or `unix:path`, in one spelling and
 /// without user, password and database. Two clients with the same name reach the same server, so they
@@ -42,12 +44,54 @@ pub(crate) fn parse_url(url: &str) -> Result<Client, ConfigError> {
         return Err(invalid("not a Redis URL: it must begin with redis://, rediss:// or redis+unix://"));
     }
     if has_delimiter_in_credentials(url) {
-        return Err(invalid("user and password must not have / ? or # in a URL: write %2F, %3F, %23"));
+        return Err(invalid(DELIMITER));
+    }
+    if has_several_hosts(url) {
+        return Err(invalid(
+            "this URL takes one host: for several, write redis+cluster://HOSTS or redis+sentinel://HOSTS/NAME",
+        ));
     }
     let client = Client::open(url).map_err(|error| invalid(reason(&error.to_string())))?;
+    if let Some(reason) = refusal(url, client.get_connection_info()) {
+        return Err(invalid(&reason));
+    }
     let info =
         client.get_connection_info().clone().set_tcp_settings(TcpSettings::default().set_nodelay(true));
     Client::open(info).map_err(|error| invalid(reason(&error.to_string())))
+}
+
+/// Returns a client with the same settings for another server.
+pub(crate) fn client_at(client: &Client, host: String, port: u16) -> RedisResult<Client> {
+    let info = client.get_connection_info().clone();
+    let address = match info.addr() {
+        ConnectionAddr::TcpTls { insecure, tls_params, .. } => {
+            ConnectionAddr::TcpTls { host, port, insecure: *insecure, tls_params: tls_params.clone() }
+        }
+        _ => ConnectionAddr::Tcp(host, port),
+    };
+    Client::open(info.set_addr(address))
+}
+
+/// Returns the same client with these certificates.
+#[cfg(feature = "rustls")]
+pub(crate) fn with_certificates(
+    client: &Client,
+    certificates: &redis::TlsCertificates,
+) -> Result<Client, ConfigError> {
+    Client::build_with_tls(client.get_connection_info().clone(), certificates.clone()).map_err(|error| {
+        // The details of the error may quote a line of the key.
+        let text = error.to_string();
+        let reason = if is_tls(client) {
+            reason(&text).split(':').next().unwrap_or_default()
+        } else {
+            "certificates need TLS: write rediss instead of redis at the start"
+        };
+        ConfigError::InvalidNode { node: (*node_name(client)).into(), reason: reason.into() }
+    })
+}
+
+pub(crate) fn is_tls(client: &Client) -> bool {
+    matches!(client.get_connection_info().addr(), ConnectionAddr::TcpTls { .. })
 }
 
 /// Checks whether a connection to the server of `client` can be tried.
@@ -57,9 +101,7 @@ pub(crate) fn parse_url(url: &str) -> Result<Client, ConfigError> {
 /// panics at the first connection, unless it was built with exactly one provider. We do not rely on that.
 pub(crate) fn usable(client: &Client) -> Result<(), ConfigError> {
     #[cfg(feature = "rustls")]
-    if matches!(client.get_connection_info().addr(), ConnectionAddr::TcpTls { .. })
-        && rustls::crypto::CryptoProvider::get_default().is_none()
-    {
+    if is_tls(client) && rustls::crypto::CryptoProvider::get_default().is_none() {
         let reason = "TLS needs a crypto provider: before this, call \
                       rustls::crypto::ring::default_provider().install_default(), or that of aws_lc_rs";
         return Err(ConfigError::InvalidNode { node: (*node_name(client)).into(), reason: reason.into() });
@@ -70,11 +112,16 @@ pub(crate) fn usable(client: &Client) -> Result<(), ConfigError> {
 
 /// Returns whether a user name or password contains a character that ends the host of a URL. What stands before it can
 /// look like a host: `redis://:p@ss#word@host` would send `p` to the host `ss`.
-fn has_delimiter_in_credentials(url: &str) -> bool {
+pub(super) fn has_delimiter_in_credentials(url: &str) -> bool {
     let Some((scheme, rest)) = url.split_once("://") else { return false };
     // Unix sockets have their credentials in the query.
     !scheme.to_ascii_lowercase().ends_with("unix")
         && rest.find(['/', '?', '#']).is_some_and(|end| rest[end..].contains('@'))
+}
+
+fn has_several_hosts(url: &str) -> bool {
+    let authority = url.split(['/', '?', '#']).nth(2);
+    authority.and_then(|authority| authority.rsplit('@').next()).is_some_and(|hosts| hosts.contains(','))
 }
 
 /// Returns the fixed first part of an error's text. The rest may quote the URL.
@@ -85,7 +132,6 @@ fn reason(text: &str) -> &str {
 /// Returns the parts of a URL that can be shown, even if the URL is invalid: the scheme, and the host and port
 /// or the path if it is clear where they are.
 fn redacted(url: &str) -> String {
-    const HIDDEN: &str = "(address withheld)";
     let url = url.trim();
     let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
     let scheme = SCHEMES.iter().find(|known| scheme.eq_ignore_ascii_case(known));
@@ -104,7 +150,7 @@ fn redacted(url: &str) -> String {
 }
 
 /// Whether this is certainly a host, perhaps with a port, and not `user:password` without a host.
-fn is_host_and_port(address: &str) -> bool {
+pub(super) fn is_host_and_port(address: &str) -> bool {
     let (host, port) = match address.rsplit_once(':') {
         Some((host, port)) if !address.ends_with(']') => (host, port),
         _ => (address, ""),
@@ -116,6 +162,10 @@ fn is_host_and_port(address: &str) -> bool {
     };
     !host.is_empty() && host_is_plain && port.len() <= 5 && port.bytes().all(|byte| byte.is_ascii_digit())
 }
+
+pub(super) const HIDDEN: &str = "(address withheld)";
+
+pub(super) const DELIMITER: &str = "user and password must not have / ? or # in a URL: write %2F, %3F, %23";
 
 /// The schemes that the `redis` crate accepts.
 const SCHEMES: [&str; 7] = ["redis", "rediss", "valkey", "valkeys", "redis+unix", "valkey+unix", "unix"];

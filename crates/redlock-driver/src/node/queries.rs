@@ -1,0 +1,74 @@
+//! Connections for commands that do not belong to a lease: those of `verify`, and of the program. There are no timeouts.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::future::{BoxFuture, join_all};
+use redlock_core::{Cause, CauseKind};
+
+use super::Node;
+use super::connection::{Primaries, Shards};
+use crate::redis::io::AnyConnection;
+use crate::topology;
+
+impl Node {
+    /// Connects to the primary that has `key`. Not part of the API.
+    #[doc(hidden)]
+    pub async fn connect_for(&self, key: &str) -> Result<AnyConnection, Cause> {
+        self.open(key)
+            .ok_or_else(|| Cause::with_detail(CauseKind::Rejected, "this is no Redis server"))?
+            .await
+    }
+
+    /// Connects to each primary, and returns them with their names. Not part of the API.
+    #[doc(hidden)]
+    pub async fn connect_to_primaries(&self) -> Result<Vec<(Arc<str>, Result<AnyConnection, Cause>)>, Cause> {
+        Ok(join_all(
+            self.primaries().await?.into_iter().map(|(name, connection)| async { (name, connection.await) }),
+        )
+        .await)
+    }
+
+    /// Returns the primaries of a cluster, the one server of another Redis, and otherwise none.
+    pub(crate) async fn primaries(&self) -> Result<Primaries, Cause> {
+        match self.shards().map(Shards::primaries) {
+            Some(primaries) => primaries.await,
+            None => Ok(self.open("").map(|server| (Arc::clone(&self.name), server)).into_iter().collect()),
+        }
+    }
+
+    /// Returns for each primary the first of `keys` that it has.
+    pub(crate) async fn key_for_each_primary(
+        &self,
+        keys: impl Iterator<Item = String>,
+    ) -> Result<Vec<String>, Cause> {
+        let (count, mut found) = (self.primaries().await?.len(), BTreeMap::new());
+        for key in keys {
+            found.entry(self.shards().and_then(|shards| shards.owner(&key))).or_insert(key);
+            // A slot without a primary is kept too, so that its trial fails.
+            if self.shards().is_none() || found.keys().flatten().count() >= count {
+                break;
+            }
+        }
+        Ok(found.into_values().collect())
+    }
+
+    /// Sends a command on `key`. Returns `None` if the node is not a Redis server.
+    pub(crate) fn call(
+        &self,
+        key: &str,
+        command: &redis::Cmd,
+    ) -> Option<impl Future<Output = Result<(), Cause>> + Send + 'static + use<>> {
+        let (connection, command) = (self.open(key)?, command.clone());
+        Some(async { topology::call(connection.await?, command).await })
+    }
+
+    /// Opens a connection, or returns that of the user. Returns `None` if the node is not a Redis server.
+    fn open(&self, key: &str) -> Option<BoxFuture<'static, Result<AnyConnection, Cause>>> {
+        self.connection.get()?.open(key)
+    }
+
+    fn shards(&self) -> Option<&dyn Shards> {
+        self.connection.get()?.shards()
+    }
+}

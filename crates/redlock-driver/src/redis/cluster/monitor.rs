@@ -1,0 +1,116 @@
+//! The task that finds the successor of a primary. A primary that is frozen or gone sends no `MOVED`.
+//!
+//! It runs while there are requests, and asks the cluster only while a shard is silent or slots move. So a cluster that
+//! works gets no commands but those of leases.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use redlock_core::Instant;
+use tracing::debug;
+
+use super::connection::{ClusterConnection, Primary, Shard};
+use crate::redis::io::Connect;
+use crate::redis::machine::{CHECK_INTERVAL, ShardHealth};
+use crate::runtime::{OnDrop, fork, lock, timeout};
+
+impl<R: Connect> ClusterConnection<R> {
+    /// Starts the task, unless it runs.
+    #[inline]
+    pub(super) fn start_monitor(self: &Arc<Self>) {
+        if self.has_monitor.load(Ordering::SeqCst) || self.has_monitor.swap(true, Ordering::SeqCst) {
+            return;
+        }
+        let (this, guarded) = (Arc::clone(self), Arc::clone(self));
+        // A runtime that stops drops the task. The next request starts another.
+        let running = OnDrop::new(move || guarded.has_monitor.store(false, Ordering::SeqCst));
+        let _ = fork::spawn(self.template.runtime(), async move {
+            let checked_id = this.monitor().await;
+            drop(running);
+            // A request may have come after the last check, and found this task running.
+            if checked_id.is_some_and(|id| id != this.last_id.load(Ordering::SeqCst)) {
+                this.start_monitor();
+            }
+        });
+    }
+
+    /// Checks the shards until nothing is left to do. Returns the last id before the last check, or `None` if the node
+    /// is closed.
+    async fn monitor(self: &Arc<Self>) -> Option<u64> {
+        let runtime = self.template.runtime();
+        let (mut refresh, mut refresh_at, mut doubts_map) = (None, Instant::EPOCH, false);
+
+        loop {
+            let next_check = runtime.now().saturating_add(CHECK_INTERVAL);
+            if let Some(query) = &mut refresh {
+                if let Some(result) = timeout::timeout_at(runtime, next_check, query).await {
+                    if let Err(cause) = result {
+                        debug!(node = %self.members.name(), %cause, "cluster query failed");
+                    }
+                    (refresh, refresh_at) = (None, runtime.now().saturating_add(REFRESH_PAUSE));
+                }
+            } else {
+                timeout::sleep_until(runtime, next_check).await;
+            }
+            let (now, last_id) = (runtime.now(), self.last_id.load(Ordering::SeqCst));
+            let unused = self.unused_for(now, last_id);
+            let health = self.check_shards(now)?;
+            // A shard that stays down must not be asked about for ever.
+            let is_needed = health.has_requests || unused < PATIENCE;
+            doubts_map |= health.doubts_map && is_needed;
+            if doubts_map && refresh.is_none() && now >= refresh_at {
+                (refresh, doubts_map) = (Some(Box::pin(self.refresh(REFRESH_TIMEOUT))), false);
+            }
+            let is_busy = unused.is_zero() || health.has_requests || (health.is_waiting && is_needed);
+            if !is_busy && !doubts_map && refresh.is_none() {
+                return Some(last_id);
+            }
+        }
+    }
+
+    /// Returns for how long `last_id` has been the id of the last request.
+    fn unused_for(&self, now: Instant, last_id: u64) -> Duration {
+        let mut state = lock(&self.state);
+        if state.last_use.0 != last_id {
+            state.last_use = (last_id, now);
+        }
+        now.saturating_since(state.last_use.1)
+    }
+
+    /// Moves requests to the primaries of the latest map, and drops the shards that it does not have. Returns `None`
+    /// if the node is closed.
+    fn check_shards(self: &Arc<Self>, now: Instant) -> Option<ShardHealth> {
+        let is_replaced = |primary: &Primary, shard: &Shard<R>| match (primary, self.members.map()) {
+            (Some(primary), map) => !map.is_primary(primary) && now >= shard.imports_until,
+            (None, map) => !map.is_empty(),
+        };
+        let (mut shards, mut dropped) = (Vec::new(), Vec::new());
+        Some(lock(&self.state)).filter(|state| !state.is_closed)?.shards.retain(|primary, shard| {
+            let is_replaced = is_replaced(primary, shard);
+            // With another reference, a caller may be about to send.
+            let is_over = is_replaced && Arc::strong_count(&shard.node) == 1 && !shard.node.has_requests();
+            let list = if is_over { &mut dropped } else { &mut shards };
+            list.push((primary.clone(), Arc::clone(&shard.node), is_replaced));
+            !is_over
+        });
+        dropped.into_iter().for_each(|(_, node, _)| node.close());
+        let mut all = ShardHealth::default();
+        for (primary, node, is_replaced) in shards {
+            let health = node.input(|machine, now| machine.check_shard(now, is_replaced));
+            // Without a primary, the node gets the map by its own dials.
+            all.doubts_map |= health.doubts_map && primary.is_some();
+            all.is_waiting |= (health.is_waiting && primary.is_some()) || is_replaced;
+            all.has_requests |= self.forward(&primary, true) || health.has_requests;
+        }
+        Some(all)
+    }
+}
+
+/// The time from one query for the map to the next.
+const REFRESH_PAUSE: Duration = Duration::from_millis(400);
+
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long after the last request a failover is waited for. With the settings of Redis it takes about 20 seconds.
+const PATIENCE: Duration = Duration::from_secs(60);

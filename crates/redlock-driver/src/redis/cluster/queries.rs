@@ -1,0 +1,78 @@
+//! Opens connections to the primaries for commands that do not belong to a lease. There are no timeouts.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use redis::{Cmd, RedisResult, Value, cmd};
+use redlock_core::Cause;
+
+use super::connection::{ClusterConnection, Primary};
+use crate::redis::connect::Redirect;
+use crate::redis::io::{AnyConnection, Connect, Connection};
+use crate::redis::machine::MOST_REDIRECTS;
+
+impl<R: Connect> ClusterConnection<R> {
+    /// Gets a new map of slots within `limit`.
+    pub(super) async fn refresh(&self, limit: Duration) -> Result<(), Cause> {
+        let runtime = self.template.runtime();
+        self.members.refresh(runtime, runtime.now().saturating_add(limit)).await.map(drop)
+    }
+
+    /// Connects to the primary that has `key`.
+    pub(crate) async fn connect_for(self: Arc<Self>, key: Arc<str>) -> Result<AnyConnection, Cause> {
+        if self.owner(&key).is_none() {
+            self.refresh(Duration::MAX).await?;
+        }
+        let primary = self.owner(&key);
+        self.connect(primary).await
+    }
+
+    /// Asks the cluster for its primaries.
+    pub(crate) async fn primaries(&self) -> Result<Vec<Arc<str>>, Cause> {
+        self.refresh(Duration::MAX).await?;
+        Ok(self.members.map().primaries().cloned().collect())
+    }
+
+    pub(crate) async fn connect(self: Arc<Self>, primary: Primary) -> Result<AnyConnection, Cause> {
+        let connection = self.new_node(primary.clone()).dial().await?;
+        Ok(AnyConnection::new(Redirecting {
+            cluster: self,
+            address: primary.unwrap_or_default(),
+            connection,
+        }))
+    }
+}
+
+/// A connection to one primary. A command that is redirected gets a connection of its own.
+#[derive(Clone)]
+struct Redirecting<R: Connect> {
+    cluster: Arc<ClusterConnection<R>>,
+    address: Arc<str>,
+    connection: R::Connection,
+}
+
+impl<R: Connect> Connection for Redirecting<R> {
+    fn call(&self, command: Cmd) -> impl Future<Output = RedisResult<Value>> + Send + 'static {
+        let Self { cluster, mut address, mut connection } = self.clone();
+        async move {
+            let mut reply = connection.call(command.clone()).await.and_then(Value::extract_error);
+            for _ in 0..MOST_REDIRECTS {
+                let redirect =
+                    reply.as_ref().err().and_then(|error| Redirect::parse(error.code()?, error.detail()?));
+                let Some((target, is_ask)) = redirect.and_then(|it| Some((it.target(&address)?, it.is_ask)))
+                else {
+                    break;
+                };
+                let dialled = cluster.new_node(Some(Arc::clone(&target))).dial().await;
+                (address, connection) =
+                    (target, dialled.map_err(|cause| io::Error::other(cause.to_string()))?);
+                if is_ask {
+                    connection.call(cmd("ASKING")).await?.extract_error()?;
+                }
+                reply = connection.call(command.clone()).await.and_then(Value::extract_error);
+            }
+            reply
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! Connects to the members of a cluster, and asks them for the map of slots.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use redis::{Value, cmd};
+use redlock_core::{Cause, CauseKind, Instant};
+
+use super::map::{SlotMap, host_and_port};
+use crate::redis::connect::sentinel::{detail, summary};
+use crate::redis::connect::server::{Server, no_connection};
+use crate::redis::connect::url::{client_at, node_name};
+use crate::redis::io::{Connect, Connection as _, PushSender};
+use crate::runtime::{Runtime, lock, timeout};
+
+/// The members of one cluster. The nodes of a manager, of its queues and of `verify` share them.
+#[derive(Debug)]
+pub(crate) struct Members {
+    /// The addresses in the URL, sorted.
+    seeds: Vec<Arc<str>>,
+    /// The settings and credentials for all members. Its host and port are not used.
+    pub(in crate::redis::connect) settings: Server,
+    map: Mutex<SlotMap>,
+}
+
+impl Members {
+    pub(crate) fn new(seeds: &[redis::Client], settings: Server) -> Self {
+        let mut seeds: Vec<_> = seeds.iter().map(node_name).collect();
+        seeds.sort();
+        seeds.dedup();
+        Self { seeds, settings, map: Mutex::default() }
+    }
+
+    /// Returns the name for logs: `cluster@host:port,host:port`.
+    pub(crate) fn name(&self) -> Arc<str> {
+        format!("cluster@{}", self.seeds.join(",")).into()
+    }
+
+    #[inline]
+    pub(crate) fn map(&self) -> MutexGuard<'_, SlotMap> {
+        lock(&self.map)
+    }
+
+    /// Opens a connection to a primary. Without `primary`, it gets a new map, and returns the connection that brought it.
+    pub(in crate::redis::connect) async fn connect<R: Connect>(
+        &self,
+        runtime: &R,
+        primary: Option<&str>,
+        deadline: Instant,
+        pushes: Option<&PushSender>,
+    ) -> Result<R::Connection, Cause> {
+        let primary = match (primary, pushes) {
+            (Some(primary), _) => primary,
+            (None, None) => return self.refresh(runtime, deadline).await,
+            (None, Some(_)) => {
+                return Err(Cause::with_detail(CauseKind::Unreachable, "no shard is known for the key"));
+            }
+        };
+        let cause = match self.server(primary)?.connect(runtime, deadline, pushes).await {
+            Ok(connection) => return Ok(connection),
+            Err(cause) => cause,
+        };
+        if cause.kind() == CauseKind::Unreachable && pushes.is_none() {
+            // It may have been replaced long ago. Then the requests that wait go to its successor, and do not fail.
+            let now = runtime.now();
+            let _ = self.refresh(runtime, now.saturating_add(deadline.saturating_since(now) / 2)).await;
+        }
+        Err(Cause::with_detail(cause.kind(), format!("shard {primary}: {}", detail(&cause))))
+    }
+
+    /// Takes the map of the first member that replies. The next one is asked when one has failed or is slow.
+    pub(crate) async fn refresh<R: Connect>(
+        &self,
+        runtime: &R,
+        deadline: Instant,
+    ) -> Result<R::Connection, Cause> {
+        let mut candidates = self.candidates(runtime).into_iter();
+        let (mut running, mut failures) = (FuturesUnordered::new(), Vec::new());
+        while runtime.now() < deadline {
+            if let Some(member) = candidates.next() {
+                let at = failures.len();
+                failures.push((Arc::clone(&member), no_connection()));
+                running.push(async move { (at, self.ask(runtime, &member, deadline).await) });
+            }
+            let until = deadline.min(runtime.now().saturating_add(NEXT_MEMBER));
+            match timeout::timeout_at(runtime, until, running.next()).await {
+                Some(Some((_, Ok((connection, map))))) => {
+                    let _old = std::mem::replace(&mut *self.map(), map);
+                    return Ok(connection);
+                }
+                Some(Some((at, Err(cause)))) => failures[at].1 = cause,
+                Some(None) => break,
+                None => {}
+            }
+        }
+        failures.sort_by(|a, b| a.0.cmp(&b.0));
+        Err(summary("member", &failures))
+    }
+
+    /// Returns the members to ask, from a random one on: so clients spread their queries, and one with an outdated map
+    /// is not asked each time. Those of the URL are always among them, because all others may have been replaced.
+    fn candidates(&self, runtime: &impl Runtime) -> Vec<Arc<str>> {
+        let random = runtime.random_seed().unwrap_or_default() as usize;
+        let rotated = |mut members: Vec<Arc<str>>| {
+            let start = random % members.len().max(1);
+            members.rotate_left(start);
+            members
+        };
+        let mut known = rotated(self.map().members.iter().cloned().collect());
+        known.truncate(MOST_KNOWN);
+        let seeds = rotated(self.seeds.iter().filter(|seed| !known.contains(seed)).cloned().collect());
+        [known, seeds].concat()
+    }
+
+    async fn ask<R: Connect>(
+        &self,
+        runtime: &R,
+        member: &str,
+        deadline: Instant,
+    ) -> Result<(R::Connection, SlotMap), Cause> {
+        let server = self.server(member)?;
+        let connection = server.connect(runtime, deadline, None).await?;
+        let reply =
+            connection.call(cmd("CLUSTER").arg("SLOTS").to_owned()).await.and_then(Value::extract_error);
+        let reply = reply.map_err(|error| explain_refusal(server.explain(&error), member))?;
+        match SlotMap::parse(&reply, member) {
+            Some(map) if map.is_empty() => {
+                Err(Cause::with_detail(CauseKind::Unreachable, "knows no primary with slots"))
+            }
+            Some(map) => Ok((connection, map)),
+            None => Err(Cause::new(CauseKind::UnexpectedReply)),
+        }
+    }
+
+    fn server(&self, address: &str) -> Result<Server, Cause> {
+        let (host, port) = host_and_port(address).ok_or_else(|| Cause::new(CauseKind::UnexpectedReply))?;
+        let client = client_at(self.settings.client(), host.to_owned(), port);
+        Ok(self.settings.at(client.map_err(|error| self.settings.explain(&error))?))
+    }
+}
+
+/// Adds what to do to the error of `CLUSTER SLOTS`.
+fn explain_refusal(cause: Cause, member: &str) -> Cause {
+    let text = detail(&cause);
+    let advice = if text.starts_with("NOPERM") {
+        "give the user the right +cluster|slots".to_owned()
+    } else if text.contains("cluster support disabled") || text.contains("unknown command") {
+        format!("write redis://{member} for a server outside of a cluster")
+    } else {
+        return cause;
+    };
+    Cause::with_detail(CauseKind::Rejected, format!("{text}: {advice}"))
+}
+
+/// How long a member may take before another one is asked too.
+const NEXT_MEMBER: Duration = Duration::from_millis(100);
+
+/// How many members of the last map are asked before those of the URL.
+const MOST_KNOWN: usize = 4;

@@ -1,0 +1,191 @@
+//! Hands requests from the machine of one primary of a cluster to that of another.
+//!
+//! A request moves as its [`Entry`], so it keeps its caller, its id, and what its earlier tries may have done. It moves
+//! only if this primary has certainly not executed it, or if it is a release that is to be repeated.
+
+use std::mem;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use redlock_core::{Cause, CauseKind, Fault, Instant, Reply};
+
+use super::node::{NodeMachine, Output, Phase};
+use crate::redis::connect::Redirect;
+use crate::redis::pipeline::{Answer, Entry, Pipeline};
+use crate::transport::{Request, RequestId, Role, SendOptions};
+
+/// What the machine of a primary in a cluster knows beyond that of another server.
+pub(super) struct ShardState<S> {
+    /// The last id of a request. All shards share it, so that a request can be cancelled wherever it is.
+    pub(super) last_id: Arc<AtomicU64>,
+    /// Without a redirect, a request pauses until the next check and then goes to the primary of its slot.
+    leaving: Vec<Leaving<S>>,
+    /// The first check since the last reply at which a reply was missing.
+    silent_since: Option<Instant>,
+    /// A reply since the last check has said that slots have moved or have no primary.
+    doubts_map: bool,
+}
+
+/// A request for another primary: the one of the redirect, or else the one of its slot.
+pub(crate) type Leaving<S> = (Entry<S>, Option<Redirect>);
+
+/// The result of [`NodeMachine::check_shard`].
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ShardHealth {
+    /// The map of slots may be outdated.
+    pub(crate) doubts_map: bool,
+    /// A connection or a reply is missing.
+    pub(crate) is_waiting: bool,
+    pub(crate) has_requests: bool,
+}
+
+impl<S> ShardState<S> {
+    pub(super) fn next_id(&self) -> RequestId {
+        RequestId(self.last_id.fetch_add(1, Ordering::SeqCst) + 1)
+    }
+
+    pub(super) fn entries(&self) -> impl ExactSizeIterator<Item = &Entry<S>> {
+        self.leaving.iter().map(|(entry, _)| entry)
+    }
+
+    pub(super) fn cancel(&mut self, id: RequestId) -> Option<S> {
+        self.leaving.iter_mut().filter(|(entry, _)| entry.id == id).find_map(|(entry, _)| entry.sink.take())
+    }
+}
+
+impl<S> NodeMachine<S> {
+    /// Makes this the machine of a primary in a cluster.
+    pub(crate) fn join_cluster(&mut self, last_id: Arc<AtomicU64>) {
+        self.shard = Some(Box::new(ShardState {
+            last_id,
+            leaving: Vec::new(),
+            silent_since: None,
+            doubts_map: false,
+        }));
+    }
+
+    /// Keeps a request for another try if its reply asks for one. Otherwise returns the answer.
+    pub(super) fn redirect(&mut self, now: Instant, answer: Answer<S>) -> Option<Answer<S>> {
+        let (Some(shard), Ok(reply)) = (&mut self.shard, answer.reply()) else { return Some(answer) };
+        shard.silent_since = None;
+        let Reply::Error(error) = reply else { return Some(answer) };
+        shard.doubts_map |= matches!(error.code(), "MOVED" | "CLUSTERDOWN");
+        let (entry, redirect) = (answer.entry(), Redirect::parse(error.code(), error.message()));
+        let left = entry.request.deadline.saturating_since(now);
+        let follows = redirect.is_some()
+            && entry.redirects < MOST_REDIRECTS
+            && (entry.request.role == Role::Release || !left.is_zero());
+        // Some of its keys have moved, or the servers disagree. Near its deadline the caller gets this reply, which says
+        // more than a timeout. A repeated release has pauses of its own.
+        let pauses = (redirect.is_some() || error.code() == "TRYAGAIN")
+            && entry.repeat.is_none()
+            && left > 3 * CHECK_INTERVAL;
+        if !entry.is_wanted() || !(follows || pauses) {
+            return Some(answer);
+        }
+        let mut entry = answer.retry_elsewhere();
+        entry.after_silence = false;
+        entry.redirects = if follows { entry.redirects + 1 } else { 0 };
+        shard.leaving.push((entry, redirect.filter(|_| follows)));
+        if self.outputs.back() != Some(&Output::Redirected) {
+            self.outputs.push_back(Output::Redirected);
+        }
+        None
+    }
+
+    /// Takes out the requests that were redirected, and those that wait here although `has_moved` is true for them.
+    /// With `ends_pauses`, also those that pause.
+    pub(crate) fn take_leaving(
+        &mut self,
+        ends_pauses: bool,
+        has_moved: impl Fn(&Request) -> bool,
+    ) -> Vec<Leaving<S>> {
+        let Some(shard) = &mut self.shard else { return Vec::new() };
+        let mut leaving: Vec<_> =
+            shard.leaving.extract_if(.., |(_, redirect)| ends_pauses || redirect.is_some()).collect();
+        let stays = |entry: &Entry<S>| entry.asking || !has_moved(&entry.request);
+        for (not_before, mut entry) in mem::take(&mut self.releases.waiting) {
+            if !has_moved(&entry.request) {
+                self.releases.waiting.push_back((not_before, entry));
+                continue;
+            }
+            if let Some(repeat) = entry.repeat.as_mut().filter(|_| !self.is_up()) {
+                // They were failures of this server.
+                repeat.failures = 0;
+            }
+            leaving.push((entry, None));
+        }
+        let (staying, moved) = mem::take(&mut self.waiting).into_iter().partition(stays);
+        self.waiting = staying;
+        leaving.extend(moved.into_iter().map(|entry| (entry, None)));
+        leaving
+    }
+
+    /// Takes a request from the machine of another primary.
+    pub(crate) fn adopt(&mut self, now: Instant, mut entry: Entry<S>) {
+        if self.is_closed() {
+            self.give_up(entry, Cause::new(CauseKind::Closed));
+        } else if let Some(repeat) = &mut entry.repeat {
+            // Its move does not count as a failure.
+            repeat.failures = repeat.failures.saturating_sub(1);
+            self.on_use(now, &entry.request, true);
+            self.repeat_later(now, entry, true);
+        } else if entry.is_wanted() {
+            let options = SendOptions { patience: entry.patience, ..SendOptions::default() };
+            match self.admit(now, &mut entry, options) {
+                Ok(()) => {
+                    self.waiting.insert(self.waiting.partition_point(|other| other.id < entry.id), entry);
+                }
+                Err(cause) => self.finish(now, entry.answer(Err(Fault::NotExecuted(cause)))),
+            }
+        }
+    }
+
+    /// Looks whether the server replies. If it does not and `is_replaced`, its connections are closed, so that callers
+    /// go on at its successor without waiting for their deadlines.
+    pub(crate) fn check_shard(&mut self, now: Instant, is_replaced: bool) -> ShardHealth {
+        let works = self.is_up() && self.current.as_ref().is_some_and(|connection| connection.has_replied);
+        let is_waiting = (!works && self.phase != Phase::Idle) || self.unanswered() > 0;
+        let Some(shard) = &mut self.shard else { return ShardHealth::default() };
+        shard.silent_since = (is_waiting || is_replaced).then(|| shard.silent_since.unwrap_or(now));
+        let is_silent = shard.silent_since.is_some_and(|since| now.saturating_since(since) >= SILENCE);
+        let doubts_map = mem::take(&mut shard.doubts_map) || (is_silent && !is_replaced);
+        if is_silent && is_replaced {
+            let cause = Cause::with_detail(CauseKind::Disconnected, "the cluster has replaced this primary");
+            while let Some(generation) =
+                self.retired.first().or(self.current.as_ref()).map(|it| it.generation)
+            {
+                self.on_broken(now, generation, cause.clone());
+            }
+        }
+        ShardHealth {
+            doubts_map,
+            is_waiting,
+            has_requests: self.unanswered() > 0 || self.has_pending_releases(),
+        }
+    }
+
+    /// Fails the requests that are on their way to another primary.
+    pub(crate) fn fail_leaving(&mut self, cause: &Cause) {
+        for (entry, _) in self.shard.as_mut().map(|shard| mem::take(&mut shard.leaving)).unwrap_or_default() {
+            self.give_up(entry, cause.clone());
+        }
+    }
+
+    /// Whether any request is not at its end.
+    pub(crate) fn has_requests(&self) -> bool {
+        self.unanswered() > 0
+            || !self.releases.waiting.is_empty()
+            || !self.retired.iter().all(Pipeline::is_idle)
+    }
+}
+
+/// How often the shards are checked while they have requests.
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// After this long without a reply, the cluster is asked whether it has replaced the primary.
+const SILENCE: Duration = Duration::from_millis(200);
+
+/// How many redirects in a row a request follows without a pause.
+pub(crate) const MOST_REDIRECTS: u8 = 4;
