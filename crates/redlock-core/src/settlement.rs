@@ -11,15 +11,15 @@ use crate::time::Instant;
 
 /// Decides how one client acquires several locks: all of them, or none.
 ///
-/// 1. It asks for all parts at the same time, and waits only for a moment. If each is free, that takes one round trip.
-/// 2. If it got some of them, it keeps those, and waits for the others, but only for a short pause.
-/// 3. Then it releases everything, and waits for the first of the missing parts. When it has that one, it asks for the
-///    others as in step 2.
+/// 1. It makes one attempt for all parts at the same time. If each is free, that takes one round trip.
+/// 2. Otherwise it takes them in the order of their numbers. So all clients wait for the first part, and the one that
+///    gets it finds the others free.
+/// 3. While it holds parts, it waits for the next only for a pause. Then it releases everything, and waits for the part
+///    that was missing. When it has that one, it asks for the others as in step 2.
 ///
-/// So no client waits for long while it holds something that another client wants. Each pause has a random length: of
-/// two clients that hold what the other one wants, the first to give up leaves its parts to the other. This works
-/// whatever the order in which clients number the locks. With the same order it is faster, because clients then wait
-/// for the same part, and the one that gets it finds the others free.
+/// So no client waits for long while it holds something that another client wants. Of two clients that hold what the
+/// other one wants, the one that has a part out of order gives up first. Clients may also number the locks differently.
+/// That is slower: then the random length of the pauses decides.
 ///
 /// It has no clock and does no I/O. The caller carries out each [`SettlementStep`], and reports the results. A caller
 /// that goes away releases its leases and cancels its acquires.
@@ -45,11 +45,17 @@ use crate::time::Instant;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Settlement {
     parts: Vec<Part>,
-    /// Whether this is the first step.
-    first: bool,
-    /// The next pause, without its random part.
-    pause: Duration,
+    /// How many parts are requested.
+    requested: usize,
+    /// When the first step began, until it ends.
+    first: Option<Instant>,
+    /// Grows each time that the client has waited in vain with its parts in order.
+    backoff: Duration,
     longest_pause: Duration,
+    /// How long the pause of a client may become that waits in vain again and again.
+    longest_hold: Duration,
+    /// All clients are known to number these locks alike.
+    has_common_order: bool,
     end: Instant,
     /// When the current acquires stop trying.
     until: Instant,
@@ -94,19 +100,54 @@ pub enum SettlementStep {
 impl Settlement {
     /// Creates a settlement for this many parts, numbered from 0, that gives up at `end`.
     ///
-    /// `longest_pause` is how long to wait for missing parts while others are held. The first pause is an eighth of it,
-    /// and each one is a quarter longer than the one before. Short ones save time, and the growth makes sure that a
-    /// pause soon exceeds the time in which another client can take over a lock. A random 0 to 50 % is added to each.
+    /// `longest_pause` is how long to wait for missing parts while others are held. A random 0 to 50 % is added.
     /// `seed` determines that, and should differ between clients.
     #[must_use]
     pub fn new(parts: usize, longest_pause: Duration, end: Instant, seed: u64) -> Self {
-        let (parts, pause) = (vec![Part::Missing; parts], longest_pause / 8);
-        Self { parts, first: true, pause, longest_pause, end, until: end, seed }
+        let (parts, backoff) = (vec![Part::Missing; parts], Duration::ZERO);
+        Self {
+            parts,
+            requested: 0,
+            first: None,
+            backoff,
+            longest_pause,
+            longest_hold: longest_pause,
+            has_common_order: false,
+            end,
+            until: end,
+            seed,
+        }
+    }
+
+    /// Lets the pause grow up to `longest_hold`, so that clients that want only one of the locks do not starve this one.
+    /// It grows slowly unless all clients number the locks alike, because a deadlock lasts as long. Not part of the API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn growing(self, longest_hold: Duration, has_common_order: bool) -> Self {
+        Self { longest_hold, has_common_order, ..self }
     }
 
     /// Starts to acquire all parts.
     pub fn start(&mut self, now: Instant) -> SettlementStep {
-        self.request_missing(now, self.longest_pause / 50)
+        self.first = Some(now);
+        self.request_missing(usize::MAX, now.min(self.end))
+    }
+
+    /// Starts with step 2, for a client that knows of contention. Not part of the API.
+    #[doc(hidden)]
+    pub fn start_in_order(&mut self) -> SettlementStep {
+        self.start_over()
+    }
+
+    /// Returns when to start the acquire of a [`SettlementStep::StartOver`]. Not part of the API.
+    ///
+    /// If clients number the locks differently, each lock has a line of its own, and a part that is given up goes to the
+    /// next in its line. So clients that fail again and again stay away, until few enough are left.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn resume_at(&self, now: Instant) -> Instant {
+        let longest = self.backoff.saturating_sub(self.longest_pause).min(self.end.saturating_since(now) / 3);
+        if self.has_common_order { now } else { now.saturating_add(self.part_of(now, longest)) }
     }
 
     /// Reports that a part was acquired.
@@ -121,10 +162,13 @@ impl Settlement {
         if self.is_over(now) {
             return SettlementStep::Failed;
         }
-        if self.first {
+        if self.first.is_some() {
             return self.next_step(now);
         }
-        self.pause = self.pause.saturating_add(self.pause / 4).min(self.longest_pause);
+        if self.is_in_order() && self.parts.contains(&Part::Held) {
+            let pause = self.longest_pause;
+            self.backoff = self.backoff.saturating_mul(4).clamp(pause / 4, pause.saturating_mul(64));
+        }
         self.start_over()
     }
 
@@ -145,53 +189,82 @@ impl Settlement {
 
     fn set(&mut self, part: usize, state: Part) {
         if let Some(part) = self.parts.get_mut(part) {
+            self.requested -= usize::from(*part == Part::Requested);
+            self.requested += usize::from(state == Part::Requested);
             *part = state;
         }
     }
 
+    /// Whether no part is held behind one that is not.
+    fn is_in_order(&self) -> bool {
+        self.parts.is_sorted_by_key(|part| *part != Part::Held)
+    }
+
     fn next_step(&mut self, now: Instant) -> SettlementStep {
-        if self.parts.contains(&Part::Requested) {
+        if self.requested > 0 {
             return SettlementStep::Wait;
         }
-        self.first = false;
+        let first = self.first.take();
         if !self.parts.contains(&Part::Missing) {
-            SettlementStep::Done
-        } else if self.parts.contains(&Part::Held) {
-            self.request_missing(now, self.pause)
-        } else {
-            self.start_over()
+            return SettlementStep::Done;
         }
+        if !self.parts.contains(&Part::Held) {
+            return self.start_over();
+        }
+        let pause = match first {
+            _ if self.is_in_order() => {
+                let grown =
+                    if self.has_common_order { self.backoff.saturating_mul(8) } else { self.backoff / 8 };
+                grown.min(self.longest_hold).max(self.longest_pause).max(MIN_PAUSE)
+            }
+            // The releases of the last holder may have reached the servers a round trip apart.
+            Some(begun) => now.saturating_since(begun).min(self.longest_pause / 8),
+            // One attempt at first. More if the order does not help, because a later part is seldom free.
+            None => self.backoff.saturating_sub(self.longest_pause / 4).min(self.longest_pause / 2),
+        };
+        // At most half of the time that is left, with the random part. So there is time to start over.
+        let left = self.end.saturating_since(now);
+        let pause = pause.min(left / 3);
+        let until = if left / 3 < MIN_PAUSE {
+            self.end
+        } else {
+            now.saturating_add(pause + self.part_of(now, pause / 2))
+        };
+        // A round trip for each part must fit into the time that is left, and into the ttl.
+        let has_time = left > self.longest_pause && self.parts.len() <= MAX_ONE_BY_ONE;
+        self.request_missing(if has_time { 1 } else { usize::MAX }, until)
     }
 
     /// Waits for the first part that is not held, and for nothing else.
     fn start_over(&mut self) -> SettlementStep {
         let part = self.parts.iter().position(|part| *part != Part::Held).unwrap_or_default();
         self.parts.fill(Part::Missing);
+        self.requested = 0;
         self.set(part, Part::Requested);
-        self.first = false;
+        self.first = None;
         self.until = self.end;
         SettlementStep::StartOver { part, until: self.end }
     }
 
-    fn request_missing(&mut self, now: Instant, pause: Duration) -> SettlementStep {
-        let mut parts = Vec::new();
-        for (index, part) in self.parts.iter_mut().enumerate().filter(|(_, part)| **part == Part::Missing) {
-            *part = Part::Requested;
-            parts.push(index);
-        }
-        // At most half of the time that is left, with the random part. So there is time to start over.
-        let pause = pause.max(MIN_PAUSE).min(self.end.saturating_since(now) / 3);
-        self.until = if pause < MIN_PAUSE { self.end } else { now.saturating_add(self.jittered(now, pause)) };
-        SettlementStep::Acquire { parts, until: self.until }
+    /// Requests the first missing parts, this many at most.
+    fn request_missing(&mut self, most: usize, until: Instant) -> SettlementStep {
+        let missing = (0..self.parts.len()).filter(|part| self.parts[*part] == Part::Missing);
+        let parts: Vec<_> = missing.take(most).collect();
+        parts.iter().for_each(|part| self.set(*part, Part::Requested));
+        self.until = until;
+        SettlementStep::Acquire { parts, until }
     }
 
-    /// Returns `pause` plus a uniform random 0 to 50 % of it.
-    fn jittered(&self, now: Instant, pause: Duration) -> Duration {
-        let half = u64::try_from(pause.as_nanos() / 2).unwrap_or(u64::MAX);
+    /// Returns a uniform random part of a span.
+    fn part_of(&self, now: Instant, span: Duration) -> Duration {
+        let span = u64::try_from(span.as_nanos()).unwrap_or(u64::MAX);
         let mut random = SmallRng::seed_from_u64(self.seed ^ now.since_epoch().as_nanos() as u64);
-        pause.saturating_add(Duration::from_nanos(random.random_range(0..=half)))
+        Duration::from_nanos(random.random_range(0..=span))
     }
 }
+
+/// The most parts that are acquired one after the other. With more, all that are missing are requested together.
+const MAX_ONE_BY_ONE: usize = 8;
 
 /// A shorter pause is shorter than a round trip.
 const MIN_PAUSE: Duration = Duration::from_millis(1);
@@ -226,27 +299,33 @@ mod tests {
     }
 
     #[test]
-    fn pauses_grow_and_have_a_random_part() {
-        let mut first = Vec::new();
+    fn client_with_a_part_out_of_order_gives_up_first() {
+        let mut pauses = Vec::new();
         for seed in 0..100 {
-            let mut settlement = Settlement::new(2, LONGEST, at(1_000_000), seed);
-            assert!(until(settlement.start(at(0))) <= at(6), "it does not wait for several parts");
-            assert_eq!(settlement.refused(at(0), 0), SettlementStep::Wait);
-            let mut step = settlement.acquired(at(0), 1);
-            let mut pauses = Vec::new();
-            for missing in (0..20).map(|round| round % 2) {
-                pauses.push(until(step).since_epoch());
-                let start_over = SettlementStep::StartOver { part: missing, until: at(1_000_000) };
-                assert_eq!(settlement.refused(at(0), missing), start_over);
-                step = settlement.acquired(at(0), missing);
-            }
-            assert!(pauses[0] >= LONGEST / 8 && pauses[0] <= LONGEST * 3 / 16, "{pauses:?}");
-            assert!(pauses[19] >= LONGEST && pauses[19] <= LONGEST * 3 / 2, "{pauses:?}");
-            first.push(pauses[0]);
+            let [in_order, out_of_order] = [0, 1].map(|held| {
+                let mut settlement = Settlement::new(2, LONGEST, at(1_000_000), seed);
+                assert_eq!(until(settlement.start(at(0))), at(0), "it does not wait for several parts");
+                assert_eq!(settlement.acquired(at(2), held), SettlementStep::Wait);
+                until(settlement.refused(at(2), 1 - held))
+            });
+            assert!(out_of_order <= at(5) && (at(202)..=at(302)).contains(&in_order));
+            pauses.push(in_order);
         }
-        first.sort_unstable();
-        first.dedup();
-        assert!(first.len() > 90, "clients have different pauses");
+        pauses.sort_unstable();
+        pauses.dedup();
+        assert!(pauses.len() > 90, "clients have different pauses");
+    }
+
+    #[test]
+    fn contended_parts_are_acquired_one_after_the_other() {
+        let mut settlement = Settlement::new(3, LONGEST, at(1_000), 1);
+        assert_eq!(settlement.start_in_order(), SettlementStep::StartOver { part: 0, until: at(1_000) });
+        assert_eq!(settlement.resume_at(at(0)), at(0));
+        for part in 0..2 {
+            let step = settlement.acquired(at(1), part);
+            assert!(matches!(step, SettlementStep::Acquire { parts, .. } if parts == [part + 1]));
+        }
+        assert_eq!(settlement.acquired(at(1), 2), SettlementStep::Done);
     }
 
     #[test]
@@ -264,7 +343,7 @@ mod tests {
         assert!(until(settlement.start(at(0))) <= at(6));
         assert_eq!(settlement.acquired(at(1), 1), SettlementStep::Wait);
         let pause_end = until(settlement.refused(at(3), 0));
-        assert!(pause_end >= at(12) && pause_end <= at(17));
+        assert!(pause_end >= at(6) && pause_end <= at(8));
         assert_eq!(settlement.refused(pause_end, 0), SettlementStep::StartOver { part: 0, until: at(30) });
         assert_eq!(until(settlement.acquired(at(29), 0)), at(30), "no time is left for another pause");
         assert_eq!(settlement.refused(at(30), 1), SettlementStep::Failed);
@@ -289,8 +368,8 @@ mod tests {
     #[test]
     fn lost_part_is_acquired_again_while_there_is_time() {
         let mut settlement = Settlement::new(2, LONGEST, at(1_000), 1);
-        let pause_end = until(settlement.start(at(0)));
-        assert_eq!(settlement.acquired(at(1), 0), SettlementStep::Wait);
+        let _ = settlement.start_in_order();
+        let pause_end = until(settlement.acquired(at(1), 0));
         assert_eq!(settlement.acquired(at(2), 1), SettlementStep::Done);
         assert_eq!(settlement.lost(at(3), 0), SettlementStep::Acquire { parts: vec![0], until: pause_end });
         assert_eq!(settlement.acquired(pause_end, 0), SettlementStep::Done);

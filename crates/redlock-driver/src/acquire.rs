@@ -2,10 +2,10 @@
 
 use std::sync::{Arc, OnceLock};
 
-use redlock_core::{ConfigError, Error, LeaseMachine, LeaseSpec, Ticket, Token};
+use redlock_core::{ConfigError, Error, Instant, LeaseMachine, LeaseSpec, Ticket, Token};
 
-use crate::contention::{AcquireMode, WaitQueue};
-use crate::drive::{Context, LeaseInner, Operation};
+use crate::contention::{AcquireMode, Pools, WaitQueue};
+use crate::drive::{Context, LeaseInner, Operation, Stopwatch};
 use crate::lease::Lease;
 use crate::node::Node;
 use crate::runtime::{LeaseSeed, RandomPool, Runtime, timeout};
@@ -15,6 +15,7 @@ use crate::transport::MANAGER_LEN;
 pub(crate) struct Acquirer<R> {
     context: Arc<Context<R>>,
     queue: Arc<WaitQueue>,
+    pools: Pools,
     random: RandomPool,
     /// The first bytes of all tokens of this manager. Set when the first token is made.
     id: OnceLock<[u8; MANAGER_LEN]>,
@@ -25,11 +26,27 @@ impl<R: Runtime> Acquirer<R> {
     pub(crate) fn new(context: Arc<Context<R>>) -> Self {
         let (queue, random) = (Arc::default(), RandomPool::default());
         let always_fences = matches!(&*context.nodes, [node] if node.features().always_fences);
-        Self { context, queue, random, id: OnceLock::new(), always_fences }
+        let pools = Pools::new(Arc::clone(&context.nodes));
+        Self { context, queue, pools, random, id: OnceLock::new(), always_fences }
     }
 
     pub(crate) fn runtime(&self) -> &R {
         &self.context.runtime
+    }
+
+    pub(crate) fn context(&self) -> &Context<R> {
+        &self.context
+    }
+
+    pub(crate) const fn pools(&self) -> &Pools {
+        &self.pools
+    }
+
+    /// Whether a caller of this lease would have to wait, as far as this manager knows.
+    pub(crate) fn is_contended(&self, spec: &LeaseSpec, now: Instant) -> bool {
+        self.context.check_process().is_ok()
+            && (spec.resources().iter().any(|resource| self.queue.is_used(resource))
+                || self.context.recent.would_wait(spec.resource(), now, spec.config().retry_delay()))
     }
 
     pub(crate) fn is_cluster(&self) -> bool {
@@ -61,12 +78,19 @@ impl<R: Runtime> Acquirer<R> {
     /// Cancels all callers in the queue.
     pub(crate) fn close(&self) {
         self.queue.close();
+        self.pools.close();
     }
 
     /// Acquires a lease. `hold_at_least` applies to it from [`Lease::into_use`] on.
-    pub(crate) async fn acquire(&self, spec: LeaseSpec, mode: AcquireMode) -> Result<Lease<R>, Error> {
+    /// `part_of` is when the call began, if that acquires several leases or chooses among them.
+    pub(crate) async fn acquire(
+        &self,
+        spec: LeaseSpec,
+        mode: AcquireMode,
+        part_of: Option<Instant>,
+    ) -> Result<Lease<R>, Error> {
         self.context.check_process()?;
-        self.explain(self.try_acquire(spec, mode).await).await
+        self.explain(self.try_acquire(spec, mode, part_of).await).await
     }
 
     /// Takes over a lease. It waits behind no other caller, because those wait for the end of this lease.
@@ -102,11 +126,18 @@ impl<R: Runtime> Acquirer<R> {
         acquired
     }
 
-    async fn try_acquire(&self, spec: LeaseSpec, mode: AcquireMode) -> Result<Lease<R>, Error> {
+    async fn try_acquire(
+        &self,
+        spec: LeaseSpec,
+        mode: AcquireMode,
+        part_of: Option<Instant>,
+    ) -> Result<Lease<R>, Error> {
         let runtime = &self.context.runtime;
         let begun = runtime.now();
         let config = spec.config();
-        let (permit, waited) = self.queue.acquire_permit(runtime, spec.resources(), mode, config).await?;
+        let stopwatch = Stopwatch::start(begun, part_of);
+        let (permit, waited, turn) = (self.queue.acquire_permit(runtime, &spec, mode).await)
+            .inspect_err(|error| self.context.on_queue_error(&spec, stopwatch, error))?;
         let now = begun.saturating_add(waited);
         let (token, jitter_seed) =
             self.token(self.random.next(now, |bytes| runtime.fill_with_random(bytes))?)?;
@@ -122,8 +153,9 @@ impl<R: Runtime> Acquirer<R> {
         let handle = Lease::new(Arc::clone(&lease));
         // The validity starts here. An earlier reading of the clock is safe too, and saves a reading.
         let now = if waited.is_zero() { begun } else { runtime.now() };
-        lease.acquire(now, mode.remaining_patience(config, begun, waited), pauses)?;
-        lease.result_of(Operation::Acquire).await.unwrap_or(Err(Error::NoRuntime))?;
+        lease.acquire(now, mode.remaining_patience(config, begun, waited), pauses, stopwatch)?;
+        let acquired = async { lease.result_of(Operation::Acquire).await.unwrap_or(Err(Error::NoRuntime)) };
+        turn.run(runtime, acquired).await?;
         Ok(handle)
     }
 

@@ -41,6 +41,12 @@ impl<R: Runtime> Lease<R> {
         self
     }
 
+    /// Does the same for a lease from [`Lock::acquire_part`](crate::lock::Lock::acquire_part).
+    pub(crate) fn part_into_use(self) -> Self {
+        self.inner.count_time();
+        self.into_use()
+    }
+
     /// Releases a lease in the background that the caller did not get after all.
     #[doc(hidden)]
     pub fn discard(self) {

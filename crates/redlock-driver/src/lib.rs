@@ -82,7 +82,7 @@ pub mod shared_api {
 
     pub use redis::{BasicAuth, StreamingCredentialsProvider};
 
-    pub use crate::drive::Stats;
+    pub use crate::drive::{Histogram, Stats};
     pub use crate::holder::{Holder, HolderWatch};
     pub use crate::lease::RunError;
     pub use crate::locks::{LocksRunError, PartError};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use redlock_core::{
-    Config, ConfigBuilder, ConfigError, Error, FencingUnsupported, LeaseSpec, Renewal, Ticket,
+    Config, ConfigBuilder, ConfigError, Error, FencingUnsupported, Instant, LeaseSpec, Renewal, Ticket,
 };
 
 use crate::acquire::Acquirer;
@@ -269,7 +269,7 @@ impl<R: Runtime> Lock<R> {
     /// - [`Error::NoRuntime`] if no async runtime runs here, or it shuts down.
     /// - [`Error::NoRandomness`] if the operating system has no random bytes for the token.
     pub async fn acquire(&self) -> Result<Lease<R>, Error> {
-        self.acquirer.acquire(self.spec.clone()?, AcquireMode::Attempts).await.map(Lease::into_use)
+        self.acquirer.acquire(self.spec.clone()?, AcquireMode::Attempts, None).await.map(Lease::into_use)
     }
 
     /// Acquires a lease with one attempt, without waiting in the queue.
@@ -296,7 +296,7 @@ impl<R: Runtime> Lock<R> {
     /// # Errors
     /// As for [`acquire`](Self::acquire).
     pub async fn try_acquire(&self) -> Result<Lease<R>, Error> {
-        self.acquirer.acquire(self.spec.clone()?, AcquireMode::Once).await.map(Lease::into_use)
+        self.acquirer.acquire(self.spec.clone()?, AcquireMode::Once, None).await.map(Lease::into_use)
     }
 
     /// Acquires a lease with as many attempts as fit into this time, whatever the failures: nodes that are down may
@@ -311,7 +311,10 @@ impl<R: Runtime> Lock<R> {
     /// [`WaitedInVain`](redlock_core::NotAcquiredReason::WaitedInVain), with the last obstacle. A node that has no time
     /// to reply to the last attempt does not count as unreachable.
     pub async fn acquire_within(&self, patience: Duration) -> Result<Lease<R>, Error> {
-        self.acquirer.acquire(self.spec.clone()?, AcquireMode::Within(patience)).await.map(Lease::into_use)
+        self.acquirer
+            .acquire(self.spec.clone()?, AcquireMode::Within(patience), None)
+            .await
+            .map(Lease::into_use)
     }
 
     /// Takes over a lease that was [handed over](Lease::hand_over), with one attempt. The new lease has the settings of
@@ -382,26 +385,35 @@ impl<R: Runtime> Lock<R> {
 /// For several locks together.
 impl<R: Runtime> Lock<R> {
     /// Acquires a lease that the caller does not get yet, so that `hold_at_least` does not apply to it.
-    pub(crate) async fn acquire_part(&self, patience: Duration) -> Result<Lease<R>, Error> {
-        // The same, except that the error does not speak of a wait.
-        let mode = if patience.is_zero() { AcquireMode::Once } else { AcquireMode::Within(patience) };
-        self.acquirer.acquire(self.spec.clone()?, mode).await
+    /// `begun` is when its call began.
+    pub(crate) async fn acquire_part(&self, mode: AcquireMode, begun: Instant) -> Result<Lease<R>, Error> {
+        self.acquirer.acquire(self.spec.clone()?, mode, Some(begun)).await
     }
 
-    /// Whether a lease of this lock excludes one of the other lock, because both use a key of one manager.
-    pub(crate) fn excludes(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.acquirer, &other.acquirer)
-            && self.resources().iter().any(|resource| other.resources().contains(resource))
+    /// Counts the time of a call that has acquired parts, and ends with this error or with none.
+    pub(crate) fn count_wait(&self, begun: Instant, error: Option<&Error>) {
+        if matches!(error, None | Some(Error::NotAcquired(_))) {
+            self.acquirer
+                .context()
+                .counters
+                .times
+                .waited
+                .record(self.runtime().now().saturating_since(begun));
+        }
     }
 
-    /// Returns the key of the fencing counter, if it is a resource of one of these locks at the same manager. A counter
-    /// never expires, so that resource would stay locked.
-    pub(crate) fn counter_among(&self, others: &[Self]) -> Option<&str> {
-        // A node that always fences stores no counter.
-        let key = self.fencing.as_ref().filter(|_| !self.acquirer.always_fences())?;
-        let locks_it =
-            |other: &Self| Arc::ptr_eq(&self.acquirer, &other.acquirer) && other.resources().contains(key);
-        others.iter().any(locks_it).then_some(key)
+    /// Whether a caller would have to wait, as far as the manager knows.
+    pub(crate) fn is_contended(&self, now: Instant) -> bool {
+        self.spec.as_ref().is_ok_and(|spec| self.acquirer.is_contended(spec, now))
+    }
+
+    pub(crate) fn acquirer(&self) -> &Acquirer<R> {
+        &self.acquirer
+    }
+
+    /// The key of the fencing counter. A node that always fences stores none.
+    pub(crate) fn counter(&self) -> Option<&str> {
+        self.fencing.as_deref().filter(|_| !self.acquirer.always_fences())
     }
 
     /// Sorts locks alike in all clients, if they use the same names.

@@ -71,5 +71,8 @@ async fn control_characters_are_escaped_in_logs() {
     let fields = log.0.lock().unwrap().clone();
     assert!(fields.iter().any(|field| field == r"resource=orders\x1b[2J\n"), "{fields:?}");
     assert!(fields.iter().any(|field| field.starts_with("cause=") && field.contains(r"\x1b")), "{fields:?}");
+    let times =
+        |name| fields.iter().filter_map(|field| field.strip_prefix(name)?.parse::<f64>().ok()).count();
+    assert_eq!((times("waited_ms="), times("held_ms=")), (3, 1), "{fields:?}");
     assert!(fields.iter().all(|field| !field.contains(char::is_control)), "{fields:?}");
 }

@@ -11,4 +11,5 @@ mod coverage;
 mod run;
 mod scenario;
 mod seeds;
+mod several;
 mod world;

@@ -62,9 +62,10 @@ impl AttemptReport {
     }
 }
 
-/// Whether the node has failed in another way than by running out of time.
+/// Whether the node has failed in another way than by running out of time, or of room for the commands of callers
+/// whose waits end together.
 fn has_failed(outcome: &Outcome) -> bool {
-    matches!(outcome, Outcome::Fault(fault) if fault.cause().kind() != CauseKind::Timeout)
+    matches!(outcome, Outcome::Fault(fault) if !matches!(fault.cause().kind(), CauseKind::Timeout | CauseKind::Overloaded))
 }
 
 fn count(quorum: &QuorumError, matches: impl Fn(&Outcome) -> bool) -> usize {

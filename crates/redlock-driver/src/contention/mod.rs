@@ -1,17 +1,20 @@
 //! Decides which caller asks the nodes next when several want one resource.
 //!
 //! - Callers of one manager queue up ([`WaitQueue`]). Only the first of them asks the nodes.
+//! - Those that want any one of many resources search for it together ([`Pools`]).
 //! - Managers wait in a line at one node ([`Lines`]). The first of them is woken when the key is released ([`Waiter`]).
 //! - A manager that asks again right after its own lease lets the others go first ([`RecentLeases`]).
 //!
 //! None of this decides who holds a lease. If it fails, that costs time and nothing else.
 
 mod line;
+mod pool;
+mod queue;
 mod recent;
-mod wait_queue;
 mod waiter;
 
 pub(crate) use self::line::Lines;
+pub(crate) use self::pool::{PoolKey, Pools};
+pub(crate) use self::queue::{AcquireMode, Permit, WaitQueue};
 pub(crate) use self::recent::{Contention, RecentLeases, Start};
-pub(crate) use self::wait_queue::{AcquireMode, Permit, WaitQueue};
 pub(crate) use self::waiter::{Advice, Votes, Waiter};

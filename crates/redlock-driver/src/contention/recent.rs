@@ -23,7 +23,7 @@ pub(crate) struct RecentLeases {
 }
 
 /// Leases of this manager on one resource that follow each other without a wait.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Series {
     /// The hash of the resource.
     resource: u64,
@@ -63,6 +63,20 @@ impl RecentLeases {
     /// Returns `None` if a caller is to ask at once.
     pub(crate) fn start(&self, resource: &str, now: Instant, retry_delay: Duration) -> Option<Start> {
         self.with(resource, |series| series.start(now, retry_delay))?
+    }
+
+    /// Whether [`start`](Self::start) would let others go first. If not, the caller makes an attempt that does not wait,
+    /// which continues the series.
+    pub(crate) fn would_wait(&self, resource: &str, now: Instant, retry_delay: Duration) -> bool {
+        let would_wait = |series: &mut Series| {
+            let mut next = series.clone();
+            let would_wait = next.start(now, retry_delay).is_some();
+            if !would_wait {
+                *series = Series { ended: series.ended, ..next };
+            }
+            would_wait
+        };
+        self.with(resource, would_wait).unwrap_or(false)
     }
 
     pub(crate) fn on_contention(&self, resource: &str, contention: Contention) {

@@ -7,6 +7,8 @@ use redlock_core::{Error, LockLost, LossReason, Ticket, printable};
 use tracing::debug;
 
 use super::inner::LeaseInner;
+use super::times::Stopwatch;
+use super::trace;
 use super::waiters::Operation;
 use crate::runtime::Runtime;
 
@@ -25,12 +27,15 @@ impl<R: Runtime> LeaseInner<R> {
         let unneeded = self.lock().waiters.lost.take();
         drop(unneeded);
         self.context.counters.count_hand_over();
-        debug!(resource = &*printable(self.spec.resource()), "handed over");
+        let now = self.runtime().now();
+        let held_ms = self.lock().stopwatch.stop(now, &self.context.counters.times.held).map(trace::millis);
+        debug!(resource = &*printable(self.spec.resource()), held_ms, "handed over");
         Ok(ticket)
     }
 
     pub(crate) async fn take_over(self: &Arc<Self>, ticket: &Ticket) -> Result<(), Error> {
-        self.start_acquire(self.runtime().now(), |machine, now| machine.take_over(now, ticket))?;
+        let now = self.runtime().now();
+        self.start_acquire(now, Stopwatch::start(now, None), |machine, now| machine.take_over(now, ticket))?;
         match self.result_of(Operation::Acquire).await.unwrap_or(Err(Error::NoRuntime)) {
             // A node refuses if it does not have the ticket, also if the resource is free.
             Err(Error::NotAcquired(failure)) if failure.is_taken() => {

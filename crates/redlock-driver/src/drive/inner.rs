@@ -15,6 +15,7 @@ use redlock_core::{Error, FencingToken, Instant, LeaseMachine, LeaseSpec, LeaseS
 use super::in_flight::InFlight;
 use super::labels::Labels;
 use super::registry::Context;
+use super::times::Stopwatch;
 use super::trace;
 use super::waiters::{Notification, Operation, Waiters};
 use crate::contention::{Permit, Start, Votes};
@@ -42,6 +43,7 @@ pub(super) struct State {
     pub(super) machine: LeaseMachine,
     pub(super) labels: Option<Box<Labels>>,
     pub(super) waiters: Waiters,
+    pub(super) stopwatch: Stopwatch,
     pub(super) in_flight: Vec<InFlight>,
     /// Commands that can be sent only within a task of the runtime, because the node has to start a task of its own.
     pub(super) unsent: Vec<Request>,
@@ -116,6 +118,7 @@ impl<R: Runtime> LeaseInner<R> {
                 labels: machine.spec().label().map(|label| Labels::new(&context.runtime, label)),
                 machine,
                 waiters: Waiters::default(),
+                stopwatch: Stopwatch::STOPPED,
                 // With room for some earlier commands, whose replies a quorum did not need.
                 in_flight: Vec::with_capacity(context.nodes.len() * 3 / 2),
                 unsent: Vec::new(),
@@ -211,15 +214,17 @@ impl<R: Runtime> LeaseInner<R> {
         now: Instant,
         patience: Patience,
         pauses: bool,
+        stopwatch: Stopwatch,
     ) -> Result<(), Error> {
         let acquire = if pauses { LeaseMachine::acquire_after_pause } else { LeaseMachine::acquire };
-        self.start_acquire(now, |machine, now| Ok(acquire(machine, now, patience)?))
+        self.start_acquire(now, stopwatch, |machine, now| Ok(acquire(machine, now, patience)?))
     }
 
     /// Starts a request of the machine that ends as an acquire does.
     pub(super) fn start_acquire(
         self: &Arc<Self>,
         now: Instant,
+        stopwatch: Stopwatch,
         request: impl FnOnce(&mut LeaseMachine, Instant) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let asked = self.input_locked(self.lock(), now, |state, now| {
@@ -234,6 +239,7 @@ impl<R: Runtime> LeaseInner<R> {
             }
             request(&mut state.machine, now)?;
             state.waiters.start(Operation::Acquire);
+            state.stopwatch = stopwatch;
             Ok(())
         });
         asked.0
@@ -285,6 +291,11 @@ impl<R: Runtime> LeaseInner<R> {
             polled
         })
         .await
+    }
+
+    /// Counts the time for which the lease is held, although it was acquired as a part of a call.
+    pub(crate) fn count_time(&self) {
+        self.lock().stopwatch.is_counted = true;
     }
 
     pub(crate) fn set_in_use(&self, in_use: bool) {

@@ -15,6 +15,9 @@ use crate::runtime::{Runtime, fork, timeout};
 /// Runs until the lease is acquired or given up.
 pub(super) async fn run<R: Runtime>(lease: Arc<LeaseInner<R>>) {
     let (mut waiter, start) = (lease.waiter(), lease.lock().start.take());
+    if let Some(Start::InLine(_) | Start::AfterPause) = start {
+        lease.pass_on_other_permits();
+    }
     match start {
         Some(Start::InLine(_)) => waiter.join(),
         Some(Start::AfterMoment { checks_line }) => {
@@ -31,7 +34,7 @@ pub(super) async fn run<R: Runtime>(lease: Arc<LeaseInner<R>>) {
         let is_other_key = waiter.key() != lease.awaited();
         if let Some(votes) = votes {
             if is_other_key {
-                waiter = lease.waiter();
+                waiter = waiter.move_to(lease.waiter());
             }
             waiter.on_attempt_failed(votes);
         }
@@ -83,6 +86,13 @@ impl<R: Runtime> LeaseInner<R> {
         };
         let (nodes, lines) = (&self.context.nodes, &self.context.lines);
         Waiter::new(self.runtime(), nodes, lines, self.awaited(), self.spec.config(), token, has_permit)
+    }
+
+    /// Lets other callers have the resources that the lease does not wait for.
+    fn pass_on_other_permits(&self) {
+        let state = self.lock();
+        let _next_callers = state.permit.as_ref().map(|permit| permit.on_refused(state.taken));
+        drop(state);
     }
 
     /// The resource that the lease waits for.

@@ -8,6 +8,7 @@ mod labels;
 mod outputs;
 mod registry;
 mod stats;
+mod times;
 mod trace;
 mod waiters;
 
@@ -15,4 +16,6 @@ pub(crate) use self::inner::LeaseInner;
 pub(crate) use self::registry::{Context, LeaseRegistry};
 pub(crate) use self::stats::Counters;
 pub use self::stats::Stats;
+pub use self::times::Histogram;
+pub(crate) use self::times::Stopwatch;
 pub(crate) use self::waiters::Operation;

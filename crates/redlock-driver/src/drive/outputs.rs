@@ -138,6 +138,8 @@ impl<R: Runtime> LeaseInner<R> {
             _ => {}
         }
         self.context.counters.count(event);
+        let now = state.now;
+        let time = state.stopwatch.on_event(now, event, &self.context.counters.times);
         let notification = state.waiters.on_event(event);
         let is_logged = trace::is_enabled();
         if notification.is_none() && !is_logged {
@@ -145,7 +147,7 @@ impl<R: Runtime> LeaseInner<R> {
         }
         drop(state);
         if is_logged {
-            trace::event(&self.spec, self.runtime().now(), event);
+            trace::event(&self.spec, self.runtime().now(), event, time);
         }
         if let Some(notification) = notification {
             notification.send();
@@ -268,14 +270,15 @@ impl<R: Runtime> ReplySink for LeaseInner<R> {
                 trace::reply(&self.spec, self.runtime().now(), id.get(), sent, &reply);
             }
         }
-        let ((), woke) = self.input_locked(self.lock(), now, |state, now| {
+        let (_next_callers, woke) = self.input_locked(self.lock(), now, |state, now| {
             if let Some(at) = state.in_flight.iter().position(|command| command.id == id) {
                 state.in_flight.swap_remove(at);
             }
-            if let Some(taken) = reply.as_ref().ok().and_then(Reply::taken_key) {
-                state.taken = taken;
-            }
+            let taken = reply.as_ref().ok().and_then(Reply::taken_key);
+            state.taken = taken.unwrap_or(state.taken);
             state.machine.handle_reply(now, id, reply);
+            let taken = taken.filter(|_| state.machine.state() == LeaseState::Acquiring)?;
+            Some(state.permit.as_ref()?.on_refused(taken))
         });
         if woke { self.context.nodes.len() } else { 0 }
     }

@@ -4,9 +4,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use futures_channel::oneshot;
-use redlock_core::Error;
+use redlock_core::{Error, Event, LeaseSpec};
 
 use super::stats::Counters;
+use super::times::Stopwatch;
+use super::trace;
 use crate::contention::{Lines, RecentLeases};
 use crate::node::Node;
 use crate::runtime::{Runtime, TimerDriver, TimerTarget, lock};
@@ -25,6 +27,16 @@ impl<R> Context<R> {
     /// Fails in a forked child of the process that has used the nodes.
     pub(crate) fn check_process(&self) -> Result<(), Error> {
         if self.nodes.iter().any(Node::is_inherited) { Err(Error::NoRuntime) } else { Ok(()) }
+    }
+}
+
+impl<R: Runtime> Context<R> {
+    /// Counts and logs an acquire that has failed in the queue, where it has no machine to report that.
+    pub(crate) fn on_queue_error(&self, spec: &LeaseSpec, mut stopwatch: Stopwatch, error: &Error) {
+        let Error::NotAcquired(failure) = error else { return };
+        let (now, event) = (self.runtime.now(), Event::AcquireFailed(failure.clone()));
+        self.counters.count(&event);
+        trace::event(spec, now, &event, stopwatch.on_event(now, &event, &self.counters.times));
     }
 }
 

@@ -4,6 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use redlock_core::{Event, LossReason, MachineStats, ReleaseOutcome};
 
+use super::times::{Histogram, Times};
+
 /// Counters of a manager, from its start. They are read one after the other, so they may not match exactly while leases
 /// are running.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -43,10 +45,16 @@ pub struct Stats {
     pub fencing_disagreements: u64,
     /// Leases and clean-ups in progress.
     pub running: u64,
+    /// How long calls took that returned a lease or [`NotAcquired`](redlock_core::NotAcquired), with their time in
+    /// queues. A call of `lock_any` counts once, and one of `Locks` once at the manager of its first lock.
+    pub waited: Histogram,
+    /// How long callers had their leases: until the result of the release, or until the lease was dropped or lost.
+    pub held: Histogram,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
+    pub(crate) times: Times,
     acquired: AtomicU64,
     not_acquired: AtomicU64,
     attempts_failed: AtomicU64,
@@ -122,6 +130,8 @@ impl Counters {
             forgotten_cleanups: read(&self.forgotten_cleanups),
             fencing_disagreements: read(&self.fencing_disagreements),
             running: running as u64,
+            waited: self.times.waited.snapshot(),
+            held: self.times.held.snapshot(),
         }
     }
 }

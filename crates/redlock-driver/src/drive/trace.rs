@@ -1,5 +1,7 @@
 //! Logs what happens to leases with `tracing`. Tokens and credentials are never logged.
 
+use std::time::Duration;
+
 use redlock_core::{
     Event, Fault, Instant, LeaseSpec, MachineStats, NotAcquiredReason, ReleaseOutcome, Reply, printable,
 };
@@ -39,19 +41,20 @@ pub(super) fn is_enabled() -> bool {
     LevelFilter::current() != LevelFilter::OFF
 }
 
-/// Logs an event of a lease.
-pub(super) fn event(spec: &LeaseSpec, now: Instant, event: &Event) {
+/// Logs an event of a lease. `time` is how long the caller has waited or held, if that ends with the event.
+pub(super) fn event(spec: &LeaseSpec, now: Instant, event: &Event, time: Option<Duration>) {
+    let [waited_ms, held_ms] = [time.map(millis); 2];
     let resource = &*printable(spec.resource());
     let valid_for = |until: &Instant| until.saturating_since(now);
     match event {
         Event::Acquired { valid_until, fencing, attempt } => {
             let fencing = fencing.map(redlock_core::FencingToken::get);
-            debug!(resource, attempt, fencing, valid_for = ?valid_for(valid_until), "acquired");
+            debug!(resource, attempt, fencing, waited_ms, valid_for = ?valid_for(valid_until), "acquired");
         }
         Event::AcquireFailed(cause) if cause.is_taken() || cause.reason == NotAcquiredReason::Cancelled => {
-            debug!(resource, %cause, "not acquired");
+            debug!(resource, waited_ms, %cause, "not acquired");
         }
-        Event::AcquireFailed(cause) => info!(resource, %cause, "not acquired"),
+        Event::AcquireFailed(cause) => info!(resource, waited_ms, %cause, "not acquired"),
         Event::AttemptFailed { attempt, cause, .. } => {
             debug!(resource, attempt, reason = %cause.reason, %cause, "attempt failed");
         }
@@ -62,16 +65,23 @@ pub(super) fn event(spec: &LeaseSpec, now: Instant, event: &Event) {
         }
         Event::Renewed { valid_until } => debug!(resource, valid_for = ?valid_for(valid_until), "renewed"),
         Event::RenewFailed { failures, cause, .. } => warn!(resource, failures, %cause, "renewal failed"),
-        Event::Lost { reason: redlock_core::LossReason::Closed } => debug!(resource, "given up"),
-        Event::Lost { reason } => warn!(resource, %reason, "lost"),
-        Event::Released(ReleaseOutcome::Released) => debug!(resource, "released"),
-        Event::Released(ReleaseOutcome::AlreadyExpired) => warn!(resource, "already expired at release"),
-        Event::ReleaseFailed(cause) if spec.config().hold_at_least().is_some() => {
-            warn!(resource, %cause, "not known to be released: it may be free before hold_at_least is over");
+        Event::Lost { reason: redlock_core::LossReason::Closed } => debug!(resource, held_ms, "given up"),
+        Event::Lost { reason } => warn!(resource, held_ms, %reason, "lost"),
+        Event::Released(ReleaseOutcome::Released) => debug!(resource, held_ms, "released"),
+        Event::Released(ReleaseOutcome::AlreadyExpired) => {
+            warn!(resource, held_ms, "already expired at release");
         }
-        Event::ReleaseFailed(cause) => warn!(resource, %cause, "not known to be released"),
+        Event::ReleaseFailed(cause) if spec.config().hold_at_least().is_some() => {
+            warn!(resource, held_ms, %cause, "not known to be released: it may be free before hold_at_least is over");
+        }
+        Event::ReleaseFailed(cause) => warn!(resource, held_ms, %cause, "not known to be released"),
         _ => {}
     }
+}
+
+/// Returns a time as a number, so that a subscriber can compute with it.
+pub(super) fn millis(time: Duration) -> f64 {
+    time.as_micros() as f64 / 1e3
 }
 
 /// Logs that nothing is left to do for a lease.

@@ -1,19 +1,23 @@
 //! Carries out the steps of a [`Settlement`].
 
+use std::collections::VecDeque;
+use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use futures_util::future::{Either, select};
 use futures_util::stream::FuturesUnordered;
 use redlock_core::{
-    Error, NodeId, NodeReport, NotAcquired, NotAcquiredReason, Operation, Outcome, QuorumError, Settlement,
-    SettlementStep, quorum,
+    Error, Instant, NodeId, NodeReport, NotAcquired, NotAcquiredReason, Operation, Outcome, QuorumError,
+    Settlement, SettlementStep, quorum,
 };
 
 use super::error::PartError;
 use super::leases::Leases;
+use crate::contention::AcquireMode;
 use crate::lease::Lease;
 use crate::lock::Lock;
-use crate::runtime::Runtime;
+use crate::runtime::{Runtime, timeout};
 
 /// Acquires the leases of all locks, of which there must be at least one.
 ///
@@ -31,63 +35,103 @@ pub(super) async fn acquire_all<R: Runtime>(
     let begun = clock.now();
     let seed = clock.random_seed().map_err(|error| failed(0, error))?;
     let end = begun.saturating_add(patience);
-    let mut settlement = Settlement::new(locks.len(), longest_pause(locks), end, seed);
+    let mut settlement = settlement(locks, &order, end, seed);
     let mut leases: Vec<_> = locks.iter().map(|_| None).collect();
     let mut acquires = FuturesUnordered::new();
+    // The acquires that have not started, and when they stop trying.
+    let (mut queued, mut until) = (VecDeque::new(), begun);
     // Why the last part was not acquired.
-    let mut obstacle = (0, Error::NoRuntime);
+    let mut obstacle = None;
+    let timeouts = locks.iter().filter_map(|lock| Some(lock.config().ok()?.operation_timeout()));
+    let mut limit =
+        pin!(timeout::sleep_in_task(clock, end.saturating_add(timeouts.max().unwrap_or_default())));
+    // A part has come after the end, and the acquires of the others must not take another whole timeout.
+    let mut is_late = false;
 
-    let mut step = settlement.start(begun);
-    loop {
-        let (places, until) = match step {
-            SettlementStep::Wait => (Vec::new(), end),
-            SettlementStep::Acquire { parts, until } => (parts, until),
-            SettlementStep::StartOver { part, until } => {
+    let is_contended =
+        !patience.is_zero() && locks.iter().any(|lock| lock.is_contended(lock.runtime().now()));
+    let mut step = if is_contended { settlement.start_in_order() } else { settlement.start(begun) };
+    let (part, error) = loop {
+        match step {
+            SettlementStep::Wait => {}
+            SettlementStep::Acquire { parts, until: new } => {
+                is_late = parts.len() < locks.len() && clock.now() > end;
+                (queued, until) = (parts.into(), new);
+            }
+            SettlementStep::StartOver { part, until: new } => {
                 leases.fill_with(|| None);
                 acquires.clear();
-                (vec![part], until)
+                // Without a runtime, the acquire fails too.
+                let _ = timeout::sleep_in_task(clock, settlement.resume_at(clock.now())).await;
+                (queued, until) = ([part].into(), new);
             }
             SettlementStep::Done => match hold_together(&mut leases) {
-                Ok(leases) => return Ok(Leases::new(leases.into_iter().map(Lease::into_use).collect())),
+                Ok(leases) => return Ok(Leases::new(leases.into_iter().map(Lease::part_into_use).collect())),
                 Err(part) => {
-                    obstacle = (part, expired(&locks[part]));
+                    obstacle = Some((part, expired(&locks[part])));
                     let place = order.iter().position(|other| *other == part).unwrap_or_default();
                     step = settlement.lost(clock.now(), place);
                     continue;
                 }
             },
-            SettlementStep::Failed => return Err(failed(obstacle.0, obstacle.1)),
-        };
-        for place in places {
-            let (lock, patience) = (locks[order[place]].clone(), until.saturating_since(clock.now()));
-            acquires.push(async move { (place, lock.acquire_part(patience).await) });
+            SettlementStep::Failed => {
+                break obstacle.unwrap_or_else(|| (order[0], expired(&locks[order[0]])));
+            }
         }
-        // There is an acquire in progress, because the settlement waits for its result.
-        let Some((place, acquired)) = acquires.next().await else { return Err(failed(0, Error::NoRuntime)) };
-        let part = order[place];
-        step = match acquired {
-            Ok(lease) => {
-                leases[part] = Some(lease);
+        while acquires.len() < MAX_ACQUIRES
+            && let Some(place) = queued.pop_front()
+        {
+            let (lock, now) = (&locks[order[place]], clock.now());
+            // Without time it is the same, except that the error does not speak of a wait.
+            let mode = if now < until {
+                AcquireMode::Within(until.saturating_since(now))
+            } else {
+                AcquireMode::Once
+            };
+            // Each manager has a clock of its own.
+            let begun = lock.runtime().now().saturating_sub(now.saturating_since(begun));
+            acquires.push(async move { (place, lock.acquire_part(mode, begun).await) });
+        }
+        let next = if is_late {
+            match select(acquires.next(), &mut limit).await {
+                Either::Left((next, _)) => next,
+                Either::Right(_) => None,
+            }
+        } else {
+            acquires.next().await
+        };
+        step = match next {
+            Some((place, Ok(lease))) => {
+                leases[order[place]] = Some(lease);
                 settlement.acquired(clock.now(), place)
             }
-            Err(error @ Error::NotAcquired(_)) => {
-                obstacle = (part, error);
+            Some((place, Err(error @ Error::NotAcquired(_)))) => {
+                obstacle = Some((order[place], error));
                 settlement.refused(clock.now(), place)
             }
             // Waiting does not help.
-            Err(error) => return Err(failed(part, error)),
+            Some((place, Err(error))) => break (order[place], error),
+            None => SettlementStep::Failed,
         };
-    }
+    };
+    Err(failed(part, error))
 }
 
-/// How long to hold some leases while others are missing: a `retry_delay`, but no longer than a tenth of the shortest
-/// ttl, so that enough of it is left.
-fn longest_pause<R: Runtime>(locks: &[Lock<R>]) -> Duration {
+/// The most acquires at a time. It is a small part of what a connection takes.
+const MAX_ACQUIRES: usize = 512;
+
+/// Makes a settlement that holds some leases for a `retry_delay` while others are missing, and never longer than a tenth
+/// of the shortest ttl, so that enough of it is left.
+fn settlement<R: Runtime>(locks: &[Lock<R>], order: &[usize], end: Instant, seed: u64) -> Settlement {
     let configs = || locks.iter().filter_map(|lock| lock.config().ok());
     let retry_delay = configs().map(|config| config.retry_delay()).max().unwrap_or_default();
     let shortest_ttl = configs().map(|config| config.ttl().as_duration()).min().unwrap_or_default();
     // The settlement adds up to a half.
-    retry_delay.min(shortest_ttl / 15)
+    let longest_hold = shortest_ttl / 15;
+    // Otherwise the order depends on the names of the nodes, or on which resources share a lock.
+    let has_common_order = order.iter().flat_map(|part| locks[*part].resources()).is_sorted_by(|a, b| a < b);
+    Settlement::new(locks.len(), retry_delay.min(longest_hold), end, seed)
+        .growing(longest_hold, has_common_order)
 }
 
 /// Returns all leases if they are valid at the same time. Otherwise drops one that is not, and returns its number.
@@ -98,7 +142,7 @@ fn hold_together<R: Runtime>(leases: &mut Vec<Option<Lease<R>>>) -> Result<Lease
     Err(part)
 }
 
-/// The error for a lease that has ended before the others were acquired.
+/// The error for a lease that has ended before the others were acquired, or has come too late to acquire them.
 fn expired<R: Runtime>(lock: &Lock<R>) -> Error {
     let names = lock.nodes();
     let report = |(name, index): (&_, _)| NodeReport {

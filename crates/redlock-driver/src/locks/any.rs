@@ -1,15 +1,14 @@
 //! One of several resources.
 
+use std::collections::BTreeSet;
 use std::fmt;
-use std::hash::BuildHasher as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use foldhash::fast::FixedState;
-use futures_util::StreamExt as _;
-use futures_util::stream::FuturesUnordered;
-use redlock_core::{Config, ConfigBuilder, ConfigError, Error, NotAcquired, Renewal};
+use redlock_core::{Config, ConfigBuilder, Error, Renewal};
 
+use super::choice::{Choice, no_resource};
+use crate::contention::{AcquireMode, PoolKey};
 use crate::lease::{Lease, RunError};
 use crate::lock::Lock;
 use crate::runtime::Runtime;
@@ -20,8 +19,9 @@ use crate::runtime::Runtime;
 /// ordinary one, so this is as safe on several nodes as on one, and an ordinary [`Lock`] on one of the resources
 /// excludes it.
 ///
-/// If several resources are released at the same moment, a waiting caller may acquire more than one of them, and
-/// releases the others at once.
+/// With up to eight resources, a caller waits in line for each. With more, the waiting callers of a manager share one
+/// search, so that a thousand of them cost the nodes about what one does. A waiting caller may acquire more than one
+/// resource, and releases the others at once.
 ///
 /// The settings start as those of the manager. Invalid settings are reported by the acquire, before anything is sent.
 ///
@@ -37,21 +37,29 @@ use crate::runtime::Runtime;
 /// # }
 /// ```
 pub struct AnyLock<R> {
-    /// A lock for each resource, all with the same settings.
-    locks: Vec<Lock<R>>,
+    /// The resources in the order in which they were given.
+    resources: Arc<[Arc<str>]>,
+    /// A lock for each resource, in the order of their names, all with the same settings.
+    locks: Arc<[Lock<R>]>,
+    /// The first lock whose settings cannot work.
+    invalid: Option<usize>,
+    key: PoolKey,
 }
 
 /// Settings.
 impl<R: Runtime> AnyLock<R> {
     /// Combines locks with the same settings. A resource that is given twice counts once.
     pub(crate) fn new(locks: impl Iterator<Item = Lock<R>>) -> Self {
-        let mut different: Vec<Lock<R>> = Vec::new();
-        for lock in locks {
-            if !different.iter().any(|other| other.resource() == lock.resource()) {
-                different.push(lock);
-            }
-        }
-        Self { locks: different }
+        let name = |lock: &Lock<R>| Arc::clone(&lock.resources()[0]);
+        let mut names = BTreeSet::new();
+        let mut locks: Vec<_> = locks.filter(|lock| names.insert(name(lock))).collect();
+        let resources = locks.iter().map(name).collect();
+        locks.sort_by_cached_key(name);
+        Self::with_locks(resources, PoolKey::new(names.into_iter().collect()), locks.into())
+    }
+
+    fn with_locks(resources: Arc<[Arc<str>]>, key: PoolKey, locks: Arc<[Lock<R>]>) -> Self {
+        Self { resources, invalid: locks.iter().position(|lock| lock.config().is_err()), locks, key }
     }
 
     /// Sets the time after which a lease expires if it is not renewed.
@@ -102,26 +110,23 @@ impl<R: Runtime> AnyLock<R> {
     }
 
     fn map(self, change: impl FnMut(Lock<R>) -> Lock<R>) -> Self {
-        Self { locks: self.locks.into_iter().map(change).collect() }
+        Self::with_locks(self.resources, self.key, self.locks.iter().cloned().map(change).collect())
     }
 }
 
 /// Acquiring leases.
 impl<R: Runtime> AnyLock<R> {
-    /// Acquires a lease on one of the resources. If all are taken, it waits for the first that is released, with the
-    /// configured number of attempts for each.
+    /// Acquires a lease on one of the resources. If all are taken, it waits for the first that is released, for about
+    /// as long as the configured attempts of one lock take.
     ///
     /// # Cancel safety
     /// As for [`Lock::acquire`].
     ///
     /// # Errors
-    /// As for [`Lock::acquire`], and [`Error::Config`] if there is no resource. [`NotAcquired::is_taken`] is true only
-    /// if all resources are taken.
+    /// As for [`Lock::acquire`], and [`Error::Config`] if there is no resource.
+    /// [`is_taken`](redlock_core::NotAcquired::is_taken) is true only if all resources are taken.
     pub async fn acquire(&self) -> Result<Lease<R>, Error> {
-        match self.try_acquire().await {
-            Err(Error::NotAcquired(_)) if self.config()?.attempts().get() > 1 => self.first_of(None).await,
-            acquired => acquired,
-        }
+        self.acquire_in(AcquireMode::Attempts).await
     }
 
     /// Acquires a lease on one of the resources. It makes one attempt for each of them, in random order, until one
@@ -133,26 +138,14 @@ impl<R: Runtime> AnyLock<R> {
     /// # Errors
     /// As for [`acquire`](Self::acquire).
     pub async fn try_acquire(&self) -> Result<Lease<R>, Error> {
-        self.config()?;
-        let mut failures = Failures::default();
-        for lock in self.shuffled()? {
-            match lock.try_acquire().await {
-                Err(Error::NotAcquired(failure)) => {
-                    // The others have the same nodes. Each of them could take a whole operation timeout.
-                    let is_hopeless = failure.is_unreachable() && !lock.is_on_cluster();
-                    failures.add(failure);
-                    if is_hopeless {
-                        break;
-                    }
-                }
-                acquired => return acquired,
-            }
-        }
-        Err(failures.into_error())
+        self.acquire_in(AcquireMode::Once).await
     }
 
     /// Acquires a lease on one of the resources. If all are taken, it waits this long for the first that is released.
     /// With zero it makes one attempt for each.
+    ///
+    /// If the time is too short to try each resource, it goes on for one operation timeout at most. The error is then
+    /// about those that it has tried.
     ///
     /// # Cancel safety
     /// As for [`Lock::acquire`].
@@ -160,15 +153,7 @@ impl<R: Runtime> AnyLock<R> {
     /// # Errors
     /// As for [`acquire`](Self::acquire).
     pub async fn acquire_within(&self, patience: Duration) -> Result<Lease<R>, Error> {
-        let Some(clock) = self.locks.first().map(Lock::runtime) else { return self.try_acquire().await };
-        let end = clock.now().saturating_add(patience);
-        match self.try_acquire().await {
-            Err(Error::NotAcquired(failure)) => match end.saturating_since(clock.now()) {
-                Duration::ZERO => Err(failure.into()),
-                left => self.first_of(Some(left)).await,
-            },
-            acquired => acquired,
-        }
+        self.acquire_in(AcquireMode::Within(patience)).await
     }
 
     /// Acquires a lease on one of the resources, runs `work` while it is held, and releases it, as [`Lock::run`] does.
@@ -184,7 +169,7 @@ impl<R: Runtime> AnyLock<R> {
 
     /// The resources, without those that were given twice.
     pub fn resources(&self) -> impl Iterator<Item = &str> {
-        self.locks.iter().map(Lock::resource)
+        self.resources.iter().map(AsRef::as_ref)
     }
 
     /// The settings, if they are valid for all resources.
@@ -192,65 +177,24 @@ impl<R: Runtime> AnyLock<R> {
     /// # Errors
     /// Those of an acquire for invalid settings.
     pub fn config(&self) -> Result<&Config, Error> {
-        self.locks.iter().try_for_each(|lock| lock.config().map(|_| ()))?;
-        self.locks.first().ok_or_else(no_resource)?.config()
+        self.locks.get(self.invalid.unwrap_or(0)).ok_or_else(no_resource)?.config()
     }
 
-    /// Waits for all resources at the same time, and keeps the first lease. Others that come at the same moment are
-    /// dropped. This is only for resources that are taken: it would acquire all that are free.
-    async fn first_of(&self, patience: Option<Duration>) -> Result<Lease<R>, Error> {
-        let acquire = |lock: Lock<R>| async move {
-            match patience {
-                None => lock.acquire().await,
-                Some(patience) => lock.acquire_within(patience).await,
-            }
-        };
-        let mut acquires: FuturesUnordered<_> = self.shuffled()?.into_iter().map(acquire).collect();
-        let mut failures = Failures::default();
-        while let Some(acquired) = acquires.next().await {
-            match acquired {
-                Err(Error::NotAcquired(failure)) => failures.add(failure),
-                acquired => return acquired,
-            }
-        }
-        Err(failures.into_error())
+    async fn acquire_in(&self, mode: AcquireMode) -> Result<Lease<R>, Error> {
+        let (config, first) = (self.config()?, self.locks.first().ok_or_else(no_resource)?);
+        first.acquirer().context().check_process()?;
+        let (locks, key, runtime) = (&*self.locks, &self.key, first.runtime());
+        let (begun, seed) = (runtime.now(), runtime.random_seed()?);
+        let acquired = Choice { locks, key, config, runtime, mode, begun, seed }.acquire().await;
+        first.count_wait(begun, acquired.as_ref().err());
+        acquired.map(Lease::part_into_use)
     }
-
-    /// The locks in random order, so that callers do not all ask for the same resource first.
-    fn shuffled(&self) -> Result<Vec<Lock<R>>, Error> {
-        let runtime = self.locks.first().ok_or_else(no_resource)?.runtime();
-        let random = FixedState::with_seed(runtime.random_seed()?);
-        let mut locks = self.locks.clone();
-        locks.sort_by_cached_key(|lock| random.hash_one(lock.resource()));
-        Ok(locks)
-    }
-}
-
-/// The failure to report if no resource was acquired: the first that is not because another client has the resource.
-#[derive(Default)]
-struct Failures {
-    reported: Option<NotAcquired>,
-}
-
-impl Failures {
-    fn add(&mut self, failure: NotAcquired) {
-        if self.reported.as_ref().is_none_or(NotAcquired::is_taken) {
-            self.reported = Some(failure);
-        }
-    }
-
-    fn into_error(self) -> Error {
-        self.reported.map_or_else(no_resource, Error::from)
-    }
-}
-
-fn no_resource() -> Error {
-    ConfigError::Zero { field: "the number of resources" }.into()
 }
 
 impl<R> Clone for AnyLock<R> {
     fn clone(&self) -> Self {
-        Self { locks: self.locks.clone() }
+        let (resources, locks) = (Arc::clone(&self.resources), Arc::clone(&self.locks));
+        Self { resources, locks, invalid: self.invalid, key: self.key.clone() }
     }
 }
 

@@ -2,9 +2,11 @@
 
 mod acquire;
 mod any;
+mod choice;
 mod error;
 mod leases;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,9 +24,10 @@ use crate::runtime::Runtime;
 /// The locks may belong to different managers, and each keeps its own settings: ttl, renewal, fencing. They are called
 /// *parts*, and are numbered from 0 in the given order.
 ///
-/// Callers may name the same locks in any order without a deadlock. A caller that got only some of them waits briefly
-/// for the others, at most one and a half `retry_delay`. Then it releases what it has, and waits for one of the missing
-/// locks while it holds nothing. The more locks a caller wants, the longer it waits for them.
+/// Callers may name the same locks in any order without a deadlock. Free locks take one round trip. Under contention,
+/// all callers take them in the order of their names. A caller that has some of them waits for the next at most one and
+/// a half `retry_delay`. Then it releases what it has, and waits for that lock while it holds nothing. If that
+/// happens again and again, it waits longer, up to a tenth of the shortest ttl.
 ///
 /// ```
 /// # use std::time::Duration;
@@ -94,7 +97,10 @@ impl<R: Runtime> Locks<R> {
     /// As for [`acquire`](Self::acquire).
     pub async fn acquire_within(&self, patience: Duration) -> Result<Leases<R>, PartError> {
         self.check()?;
-        acquire::acquire_all(&self.parts, patience).await
+        let begun = self.parts[0].runtime().now();
+        let acquired = acquire::acquire_all(&self.parts, patience).await;
+        self.parts[0].count_wait(begun, acquired.as_ref().err().map(|failed| &failed.error));
+        acquired
     }
 
     /// Acquires all leases, runs `work` while they are held, and releases them, whatever the work returns.
@@ -130,13 +136,21 @@ impl<R: Runtime> Locks<R> {
             let error = ConfigError::Zero { field: "the number of locks" };
             return Err(PartError::new(0, "", error.into()));
         }
+        let manager = |lock: &Lock<R>| std::ptr::from_ref(lock.acquirer());
+        // The first part that has each resource of each manager.
+        let mut first = BTreeMap::new();
+        for (part, lock) in self.parts.iter().enumerate().rev() {
+            first.extend(lock.resources().iter().map(|resource| ((manager(lock), &**resource), part)));
+        }
         for (part, lock) in self.parts.iter().enumerate() {
             let refused = |error| PartError::new(part, lock.resource(), error);
             lock.config().map_err(refused)?;
-            if let Some(key) = lock.counter_among(&self.parts) {
+            // A counter never expires, so that resource would stay locked.
+            if let Some(key) = lock.counter().filter(|key| first.contains_key(&(manager(lock), *key))) {
                 return Err(refused(ConfigError::FencingKeyIsResource { key: key.into() }.into()));
             }
-            if self.parts.iter().take(part).any(|other| other.excludes(lock)) {
+            if lock.resources().iter().any(|resource| first.get(&(manager(lock), &**resource)) != Some(&part))
+            {
                 return Err(refused(AlreadyHeld.into()));
             }
         }

@@ -14,5 +14,5 @@ pub use self::clock::SuspendAwareClock;
 pub(crate) use self::interface::AnyRuntime;
 pub use self::interface::{NotRunning, Runtime, catch_panic};
 pub(crate) use self::random::{LeaseSeed, RandomPool};
-pub(crate) use self::sync::{Clock, OnDrop, lock};
+pub(crate) use self::sync::{Clock, OnDrop, WakeOnDrop, lock};
 pub(crate) use self::timer::{TimerDriver, TimerKey, TimerTarget};

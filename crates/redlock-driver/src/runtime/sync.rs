@@ -1,6 +1,7 @@
 //! Locks a mutex, cleans up after a future that is dropped, and reads a clock whose runtime type is not known.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Waker;
 
 use redlock_core::Instant;
 
@@ -32,5 +33,28 @@ impl<F: FnOnce()> Drop for OnDrop<F> {
         if let Some(clean_up) = self.0.take() {
             clean_up();
         }
+    }
+}
+
+/// Wakes tasks when it is dropped. Wakers run foreign code, so they are collected under a lock, and woken outside it.
+#[derive(Debug, Default)]
+#[must_use = "it must be dropped outside the lock"]
+pub(crate) struct WakeOnDrop(Vec<Waker>);
+
+impl WakeOnDrop {
+    pub(crate) fn extend(&mut self, wakers: impl IntoIterator<Item = Waker>) {
+        self.0.extend(wakers);
+    }
+}
+
+impl FromIterator<Waker> for WakeOnDrop {
+    fn from_iter<I: IntoIterator<Item = Waker>>(wakers: I) -> Self {
+        Self(Vec::from_iter(wakers))
+    }
+}
+
+impl Drop for WakeOnDrop {
+    fn drop(&mut self) {
+        self.0.drain(..).for_each(Waker::wake);
     }
 }

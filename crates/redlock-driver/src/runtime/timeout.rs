@@ -5,10 +5,12 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
+use futures_channel::oneshot;
 use futures_util::future::{Either, select};
 use redlock_core::Instant;
 
-use super::interface::Runtime;
+use super::fork;
+use super::interface::{NotRunning, Runtime};
 
 /// Resolves when the clock has reached `deadline`. A timer that fires early is set again.
 pub(crate) async fn sleep_until(runtime: &impl Runtime, deadline: Instant) {
@@ -20,6 +22,19 @@ pub(crate) async fn sleep_until(runtime: &impl Runtime, deadline: Instant) {
 /// Resolves when this much time has passed.
 pub(crate) async fn sleep(runtime: &impl Runtime, duration: Duration) {
     sleep_until(runtime, runtime.now().saturating_add(duration)).await;
+}
+
+/// Resolves at `deadline`, or when the runtime stops. A task keeps the time, so this future may be polled anywhere.
+pub(crate) async fn sleep_in_task(runtime: &impl Runtime, deadline: Instant) -> Result<(), NotRunning> {
+    if runtime.now() < deadline {
+        let ((mut sender, ended), clock) = (oneshot::channel::<()>(), runtime.clone());
+        fork::spawn(runtime, async move {
+            select(pin!(sleep_until(&clock, deadline)), sender.cancellation()).await;
+        })?;
+        // The sender is dropped with the task.
+        let _ = ended.await;
+    }
+    Ok(())
 }
 
 /// Resolves when `condition` holds. It looks every 2 ms, which is good enough for a short and rare wait.

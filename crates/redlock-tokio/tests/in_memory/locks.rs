@@ -74,7 +74,7 @@ async fn deadlock_lasts_one_pause() {
         let other = acquire();
         let mut acquired = [one.await.unwrap(), other.await.unwrap()].map(|at| at - start);
         acquired.sort();
-        // The first pause is up to 37.5 ms. If those of both callers end at the same moment, the next ones decide.
+        // The caller with the second key keeps it for about as long as its first attempt took.
         assert!(acquired[0] > ms(15) && acquired[1] < ms(300), "{acquired:?}");
         settle().await;
         assert!(servers.iter().all(|server| server.keys().is_empty()));
@@ -106,8 +106,7 @@ async fn eight_callers_all_get_the_locks() {
         sleep(ms(1)).await;
     }
     callers.join_all().await;
-    // 40 leases of 10 ms take 5 s, and 20 s or more in one of a hundred runs: chance decides who gives up first.
-    assert!(start.elapsed() < ms(120_000), "{:?}", start.elapsed());
+    assert!(start.elapsed() < ms(10_000), "{:?}", start.elapsed());
     settle().await;
     assert!(servers.iter().all(|server| server.keys().is_empty()));
 }

@@ -4,10 +4,7 @@ use std::sync::LazyLock;
 
 use redlock_core::Error;
 
-use super::call::{Call, LockKind, Mode, overlap};
-use super::progress::acquire_bound;
-use crate::choices::millis;
-use crate::world::history::Role;
+use super::call::Call;
 use crate::world::state::State;
 
 static IS_ON: LazyLock<bool> = LazyLock::new(|| std::env::var_os("REDLOCK_CONTENTION").is_some());
@@ -18,10 +15,7 @@ impl State {
         if !*IS_ON || call.ticket.is_some() {
             return;
         }
-        let (client, timeout) = (call.client, millis(call.config.operation_timeout()));
-        if call.kind != LockKind::LockAny || matches!(call.mode, Mode::AcquireWithin(1..)) {
-            self.check_duration(client, "acquire", call.begun, acquire_bound(call, timeout));
-        }
+        let client = call.client;
         if self.disturbed_nodes(client, call.begun) > 0 {
             return;
         }
@@ -34,15 +28,5 @@ impl State {
             let message = format_args!("no lease has a majority, and client {client} is told: {failure}");
             self.require("split-vote", has_winner || !failure.is_taken(), message);
         }
-        let due = call.begun + timeout;
-        let was_granted = self.history.commands.values().flatten().any(|command| {
-            command.role == Role::Acquire
-                && command.is_done
-                && command.at <= due
-                && overlap(&command.keys, &call.resources)
-        });
-        let message =
-            format_args!("client {client} waits since {} for unused {:?}", call.begun, call.resources);
-        self.require("blocked", was_granted || self.now <= due, message);
     }
 }

@@ -1,7 +1,8 @@
-//! Checks that each call ends by its documented bound.
+//! Checks that each call ends by its documented bound, and that none waits for a resource that is not in use.
 
-use super::call::{Call, LockKind, Mode};
+use super::call::{Call, LockKind, Mode, overlap};
 use crate::choices::{Millis, millis};
+use crate::world::history::Role;
 use crate::world::state::State;
 
 impl State {
@@ -16,18 +17,35 @@ impl State {
     pub(crate) fn check_acquire_duration(&mut self, call: &Call) {
         let attempt = millis(call.config.operation_timeout());
         let more = match (call.kind, call.mode) {
-            // It first asks for one resource after the other, however long the caller wants to wait.
-            (LockKind::LockAny, _) => call.resources.len() as u64 * attempt,
-            (LockKind::Lock | LockKind::LockAll, _) | (LockKind::Locks, Mode::TryAcquire) => 0,
-            // If it gets the part that it has waited for at the last moment, it still asks for the others.
-            (LockKind::Locks, _) => attempt,
+            // Without a time limit, it first asks for one resource after the other.
+            (LockKind::LockAny, Mode::TryAcquire | Mode::Acquire | Mode::Run | Mode::AcquireWithin(0)) => {
+                call.resources.len() as u64 * attempt
+            }
+            _ => 0,
         };
         self.check_duration(call.client, "acquire", call.begun, more + acquire_bound(call, attempt));
+        self.check_not_blocked(call);
+    }
+
+    fn check_not_blocked(&mut self, call: &Call) {
+        let (client, due) = (call.client, call.begun + millis(call.config.operation_timeout()));
+        if self.now <= due || call.ticket.is_some() || self.disturbed_nodes(client, call.begun) > 0 {
+            return;
+        }
+        let was_granted = self.history.commands.values().flatten().any(|command| {
+            command.role == Role::Acquire
+                && command.is_done
+                && command.at <= due
+                && overlap(&command.keys, &call.resources)
+        });
+        let message =
+            format_args!("client {client} waits since {} for unused {:?}", call.begun, call.resources);
+        self.require("blocked", was_granted, message);
     }
 }
 
 /// Returns the bound of `docs/choosing.md` for an acquire whose attempts take this long at most.
-pub(super) fn acquire_bound(call: &Call, attempt: Millis) -> Millis {
+fn acquire_bound(call: &Call, attempt: Millis) -> Millis {
     let attempts = u64::from(call.config.attempts().get());
     let pauses = (attempts - 1) * millis(call.config.retry_delay()) * 3 / 2;
     // A wait in the queue that is shorter than this uses up no attempt.

@@ -1,5 +1,6 @@
 //! Tells a caller that waits for a key when to ask: it has its ticket, and watches the key.
 
+mod kept_places;
 mod machine;
 mod node_watch;
 mod release_watch;
@@ -12,6 +13,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _};
 use redlock_core::{Config, Instant, NodeId, Token};
 
+use self::kept_places::KeptPlaces;
 pub(crate) use self::machine::Votes;
 use self::machine::{Stage, WaitMachine};
 use self::release_watch::ReleaseWatch;
@@ -27,6 +29,7 @@ pub(crate) struct Waiter<R> {
     operation_timeout: Duration,
     machine: WaitMachine,
     ticket: Option<LineTicket>,
+    kept: KeptPlaces,
     watch: ReleaseWatch<R>,
     backoff: Option<BoxFuture<'static, ()>>,
     /// The first attempt waits for the answer of the line.
@@ -66,6 +69,7 @@ impl<R: Runtime> Waiter<R> {
             operation_timeout: config.operation_timeout(),
             machine: WaitMachine::new(has_permit && wakes, config.retry_delay(), seed),
             ticket: None,
+            kept: KeptPlaces::new(config.retry_delay()),
             watch: ReleaseWatch::new(runtime.clone(), Arc::clone(nodes), key, wakes, token),
             backoff: None,
             defers_first_attempt: false,
@@ -76,6 +80,12 @@ impl<R: Runtime> Waiter<R> {
 
     pub(crate) const fn key(&self) -> &Arc<str> {
         self.watch.key()
+    }
+
+    /// Goes on as `next`, which waits for another resource of the same lease.
+    pub(crate) fn move_to(mut self, next: Self) -> Self {
+        self.kept.on_move(&self.runtime, [self.watch.key(), next.key()], self.ticket);
+        Self { kept: self.kept, ..next }
     }
 
     /// Joins the line before the first attempt.
@@ -101,6 +111,7 @@ impl<R: Runtime> Waiter<R> {
 
     /// Returns the next advice. `refused` are the nodes that refused the last attempt; none during an attempt.
     pub(crate) fn poll(&mut self, refused: &[NodeId], cx: &mut Context<'_>) -> Poll<Advice> {
+        self.kept.poll(cx);
         self.poll_ticket(cx);
         let skip_until = self.machine.skip_until();
         if self.skip_until.replace(skip_until) != Some(skip_until) {

@@ -13,8 +13,7 @@ use crate::runtime::Runtime;
 /// The most commands that are in flight on one connection at any time.
 pub const MAX_UNANSWERED: usize = 4 * MOST_UNANSWERED;
 
-/// The most commands in flight behind which an acquire or extension is still sent. For a delete it is
-/// [`MAX_UNANSWERED`].
+/// The most commands in flight behind which an acquire is still sent. Extensions and deletes have more room.
 pub(crate) const MOST_UNANSWERED: usize = 4_096;
 
 /// A runtime that can connect to a Redis server.

@@ -61,7 +61,9 @@ impl<S> NodeMachine<S> {
         let limit = match entry.request.role {
             // They clean up after a server has stalled.
             Role::Release => MAX_UNANSWERED,
-            Role::Acquire | Role::Extend => MOST_UNANSWERED,
+            // Acquires and their deletes must not crowd out the renewals of leases that are held.
+            Role::Extend => 3 * MOST_UNANSWERED,
+            Role::Acquire => MOST_UNANSWERED,
             // They must leave room for renewals.
             Role::Other => MOST_UNANSWERED / 2,
         };

@@ -10,9 +10,13 @@ async fn unanswered_commands_are_bounded() {
     let mut sent: Vec<_> =
         (0..MOST_UNANSWERED).map(|_| tokio::spawn(node.send_and_wait(&set(1, 1_000)))).collect();
     settle_all().await;
+    assert_eq!(node.send_and_wait(&set(1, 1_000)).now_or_never(), overloaded);
+    sent.extend((0..2 * MOST_UNANSWERED).map(|_| tokio::spawn(node.send_and_wait(&extend(1, 1_000)))));
+    settle_all().await;
+    assert!(sent.iter().all(|sent| !sent.is_finished()), "acquires leave room for renewals");
     assert_eq!(node.send_and_wait(&extend(1, 1_000)).now_or_never(), overloaded);
     sent.extend(
-        (MOST_UNANSWERED..MAX_UNANSWERED).map(|_| tokio::spawn(node.send_and_wait(&delete(1, 1_000)))),
+        (3 * MOST_UNANSWERED..MAX_UNANSWERED).map(|_| tokio::spawn(node.send_and_wait(&delete(1, 1_000)))),
     );
     settle_all().await;
     assert_eq!(node.send_and_wait(&delete(1, 1_000)).now_or_never(), overloaded);

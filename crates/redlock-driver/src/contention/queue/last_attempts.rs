@@ -1,0 +1,78 @@
+//! Limits how many callers ask the nodes when their time in the queue is over.
+
+#![expect(clippy::disallowed_types, reason = "nothing iterates over the map")]
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+
+use foldhash::fast::RandomState;
+use futures_channel::oneshot;
+use futures_util::FutureExt as _;
+use futures_util::future::Shared;
+use redlock_core::{LeaseSpec, NotAcquired};
+
+use crate::runtime::lock;
+
+/// Counts the callers that ask without a permit.
+///
+/// The time of thousands may end together, and their commands would fill the connections. So beyond [`MAX_ASKING`], one
+/// caller asks for all that want the same, and they fail with its error.
+#[derive(Debug, Default)]
+pub(super) struct LastAttempts(Arc<Mutex<State>>);
+
+#[derive(Debug, Default)]
+struct State {
+    asking: usize,
+    shared: HashMap<Wanted, Shared<oneshot::Receiver<NotAcquired>>, RandomState>,
+}
+
+/// The lease, and whether the caller has a time limit: all that its error depends on.
+type Wanted = (LeaseSpec, bool);
+
+/// Allows a caller to ask without a permit.
+pub(super) struct LastAttempt {
+    state: Arc<Mutex<State>>,
+    shared: Option<(Wanted, oneshot::Sender<NotAcquired>)>,
+    /// Goes to the other callers when this is dropped. Without one, the next of them asks.
+    pub(super) failure: Option<NotAcquired>,
+}
+
+impl LastAttempts {
+    /// Lets the caller ask, or returns the failure of a caller that has asked in its place.
+    pub(super) async fn enter(&self, wanted: Wanted) -> Result<LastAttempt, NotAcquired> {
+        loop {
+            let failure = {
+                let mut state = lock(&self.0);
+                let Some(failure) = state.shared.get(&wanted) else {
+                    state.asking += 1;
+                    let shared = (state.asking > MAX_ASKING).then(|| {
+                        let (sender, receiver) = oneshot::channel();
+                        state.shared.insert(wanted.clone(), receiver.shared());
+                        (wanted, sender)
+                    });
+                    return Ok(LastAttempt { state: Arc::clone(&self.0), shared, failure: None });
+                };
+                failure.clone()
+            };
+            if let Ok(failure) = failure.await {
+                return Err(failure);
+            }
+        }
+    }
+}
+
+impl Drop for LastAttempt {
+    fn drop(&mut self) {
+        let mut state = lock(&self.state);
+        state.asking -= 1;
+        let Some((wanted, sender)) = self.shared.take() else { return };
+        let _receiver = state.shared.remove(&wanted);
+        drop(state);
+        if let Some(failure) = self.failure.take() {
+            // The receiver is right here.
+            let _ = sender.send(failure);
+        }
+    }
+}
+
+const MAX_ASKING: usize = 64;

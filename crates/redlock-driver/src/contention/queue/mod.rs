@@ -1,0 +1,7 @@
+//! The order of the callers of one manager.
+
+mod last_attempts;
+mod permits;
+mod wait_queue;
+
+pub(crate) use self::wait_queue::{AcquireMode, Permit, WaitQueue};

@@ -1,0 +1,223 @@
+//! Callers of one manager queue for a resource, first in, first out.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
+use std::task::Poll;
+use std::time::Duration;
+
+use futures_util::future::{Either, select};
+use redlock_core::{Config, Error, Instant, LeaseSpec, Patience};
+
+use super::last_attempts::{LastAttempt, LastAttempts};
+use super::permits::{Caller, Permits};
+use crate::runtime::{Runtime, WakeOnDrop, lock, timeout};
+
+/// Gives a [`Permit`] to one caller for each resource. Only that caller asks the nodes; the others wait without asking.
+///
+/// This saves the commands and pauses of callers that could not get the lease anyway. Safety does not depend on it:
+/// only the nodes decide who holds a lease.
+#[derive(Debug, Default)]
+pub(crate) struct WaitQueue {
+    permits: Mutex<Permits>,
+    last_attempts: LastAttempts,
+}
+
+/// How long a caller tries to acquire a lease.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum AcquireMode {
+    /// One attempt, at once.
+    Once,
+    /// As many attempts as are configured.
+    Attempts,
+    /// Until this much time has passed.
+    Within(Duration),
+}
+
+impl AcquireMode {
+    /// How long to wait for a permit. After that, the caller asks the nodes without one. The caller ahead may have lost
+    /// the lease, or be about to release it, so only the nodes can refuse.
+    pub(crate) fn max_queue_time(self, config: &Config) -> Duration {
+        match self {
+            Self::Once => Duration::ZERO,
+            Self::Attempts => retry_delay(config).saturating_mul(config.attempts().get() - 1),
+            Self::Within(patience) => patience.saturating_sub(config.operation_timeout().min(patience / 4)),
+        }
+    }
+
+    /// The attempts or the time that are left after waiting in the queue. Each `retry_delay` spent there uses up one
+    /// attempt, but the last attempt is always made.
+    pub(crate) fn remaining_patience(self, config: &Config, begun: Instant, waited: Duration) -> Patience {
+        match self {
+            Self::Once => Patience::Attempts(1),
+            Self::Attempts => {
+                let spent = waited.as_nanos() / retry_delay(config).as_nanos().max(1);
+                let spent = u32::try_from(spent).unwrap_or(u32::MAX);
+                Patience::Attempts(config.attempts().get().saturating_sub(spent).max(1))
+            }
+            Self::Within(patience) => Patience::Until(begun.saturating_add(patience)),
+        }
+    }
+}
+
+/// The pause between two attempts, without its jitter.
+fn retry_delay(config: &Config) -> Duration {
+    config.retry_delay().max(Duration::from_millis(1))
+}
+
+/// Allows its owner to ask the nodes for its resources. When dropped, it goes to the next callers in the queue.
+#[derive(Debug)]
+pub(crate) struct Permit {
+    queue: Arc<WaitQueue>,
+    number: u64,
+    spec: LeaseSpec,
+}
+
+/// What the queue has to do while a caller asks the nodes.
+pub(crate) struct Turn<'a>(Duty<'a>);
+
+enum Duty<'a> {
+    None,
+    /// The caller with this number has several resources, and may reserve them.
+    Reserve(&'a WaitQueue, u64, &'a Config),
+    /// The caller has no permit, and others may wait for its result.
+    Share(Box<LastAttempt>),
+}
+
+impl WaitQueue {
+    /// Waits for the permit for as long as `mode` allows. Returns the permit if it has come, and how long that took. The
+    /// time is kept by the runtime, whatever polls this future.
+    ///
+    /// It fails with [`Error::NotAcquired`] if another caller has made the last attempt for this one.
+    pub(crate) async fn acquire_permit<'a>(
+        self: &'a Arc<Self>,
+        runtime: &impl Runtime,
+        spec: &'a LeaseSpec,
+        mode: AcquireMode,
+    ) -> Result<(Option<Permit>, Duration, Turn<'a>), Error> {
+        let (number, is_granted) = lock(&self.permits).enter(spec.resources());
+        // Until it is granted, it is the place in the queue.
+        let (permit, config) =
+            (Permit { queue: Arc::clone(self), number, spec: spec.clone() }, spec.config());
+        let duty = if spec.resources().len() > 1 { Duty::Reserve(self, number, config) } else { Duty::None };
+        if is_granted {
+            return Ok((Some(permit), Duration::ZERO, Turn(duty)));
+        }
+        let max_queue_time = mode.max_queue_time(config);
+        if max_queue_time.is_zero() {
+            return Ok((None, Duration::ZERO, Turn(Duty::None)));
+        }
+        // Boxed, so that the future of each acquire stays small.
+        Box::pin(async move {
+            let begun = runtime.now();
+            let granted = async {
+                let granted = self.wait_until(number, |caller| caller.waits_at.is_none().then_some(()));
+                let timeout = timeout::sleep_in_task(runtime, begun.saturating_add(max_queue_time));
+                match select(pin!(granted), pin!(timeout)).await {
+                    Either::Left((granted, _)) => granted.map(|()| true).ok_or(Error::Closed),
+                    Either::Right((slept, _)) => slept.map(|()| false).map_err(|_| Error::NoRuntime),
+                }
+            };
+            if self.limit_reservations(runtime, number, config, granted).await? {
+                return Ok((Some(permit), runtime.now().saturating_since(begun), Turn(duty)));
+            }
+            drop(permit);
+            let attempt =
+                self.last_attempts.enter((spec.clone(), matches!(mode, AcquireMode::Within(_)))).await?;
+            Ok((None, runtime.now().saturating_since(begun), Turn(Duty::Share(Box::new(attempt)))))
+        })
+        .await
+    }
+
+    /// Whether a caller holds this resource, or waits for it.
+    pub(crate) fn is_used(&self, resource: &str) -> bool {
+        lock(&self.permits).is_used(resource)
+    }
+
+    /// Cancels all callers that wait.
+    pub(crate) fn close(&self) {
+        let _woken = lock(&self.permits).close();
+    }
+
+    /// Runs `wait`, and meanwhile ends each reservation of a caller in time.
+    ///
+    /// The holder of one resource may want a reserved one too, so a reservation must end. The first lasts a
+    /// `retry_delay`. Each lasts twice as long as the one before, so that one outlasts the leases of the other callers.
+    async fn limit_reservations<T>(
+        &self,
+        runtime: &impl Runtime,
+        number: u64,
+        config: &Config,
+        wait: impl Future<Output = T>,
+    ) -> T {
+        let limit = async {
+            let reserves = |caller: &Caller| caller.reserves.then_some(caller.ended_reservations);
+            while let Some(ended) = self.wait_until(number, reserves).await {
+                let span = retry_delay(config).saturating_mul(2_u32.saturating_pow(ended));
+                // Without a runtime, it ends at once.
+                let _ = timeout::sleep_in_task(runtime, runtime.now().saturating_add(span)).await;
+                let _woken = lock(&self.permits).end_reservation(number);
+            }
+        };
+        match select(pin!(wait), pin!(limit)).await {
+            Either::Left((output, _)) => output,
+            Either::Right(((), wait)) => wait.await,
+        }
+    }
+
+    /// Waits until `look` returns something. Returns `None` if the queue is closed, or the caller has left it.
+    async fn wait_until<T>(&self, number: u64, look: impl Fn(&Caller) -> Option<T>) -> Option<T> {
+        poll_fn(|cx| {
+            let mut permits = lock(&self.permits);
+            let is_open = !permits.is_closed;
+            let Some(caller) = permits.find(number).filter(|_| is_open) else { return Poll::Ready(None) };
+            let found = look(caller);
+            let _stale = if found.is_none() { caller.waker.replace(cx.waker().clone()) } else { None };
+            drop(permits);
+            found.map_or(Poll::Pending, |found| Poll::Ready(Some(found)))
+        })
+        .await
+    }
+}
+
+impl Turn<'_> {
+    /// Waits for the result of the acquire.
+    pub(crate) async fn run(
+        self,
+        runtime: &impl Runtime,
+        acquire: impl Future<Output = Result<(), Error>>,
+    ) -> Result<(), Error> {
+        match self.0 {
+            Duty::None => acquire.await,
+            Duty::Reserve(queue, number, config) => {
+                Box::pin(queue.limit_reservations(runtime, number, config, acquire)).await?;
+                let _woken = lock(&queue.permits).on_acquired(number);
+                Ok(())
+            }
+            Duty::Share(mut attempt) => acquire.await.inspect_err(|error| {
+                if let Error::NotAcquired(failure) = error {
+                    attempt.failure = Some(failure.clone());
+                }
+            }),
+        }
+    }
+}
+
+impl Permit {
+    /// Whether another caller waits for it.
+    pub(crate) fn has_waiters(&self) -> bool {
+        let permits = lock(&self.queue.permits);
+        self.spec.resources().iter().any(|resource| permits.has_waiters(resource))
+    }
+
+    /// Notes which of several resources a node has refused. The others may be free, so the next callers get them.
+    pub(crate) fn on_refused(&self, taken: usize) -> WakeOnDrop {
+        lock(&self.queue.permits).on_refused(self.number, taken)
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        let _woken = lock(&self.queue.permits).leave(self.number, self.spec.resources());
+    }
+}

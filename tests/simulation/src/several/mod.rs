@@ -1,0 +1,7 @@
+//! Fixed scenarios for progress with several resources, and with more callers than the seeds have.
+
+mod lock_all;
+mod lock_any;
+mod locks;
+mod setup;
+mod waiters;

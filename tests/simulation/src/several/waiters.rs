@@ -1,0 +1,48 @@
+//! Thousands of callers whose time ends together leave room for renewals.
+
+use futures_util::future::join_all;
+use redlock_driver::Error;
+
+use super::setup::{attempts, hold, hold_renewed, names, simulate};
+use crate::choices::duration;
+use crate::world::handle::pause;
+
+/// Lets 5,000 callers come within 500 ms, and wait until the same moment. Returns the number of their attempts,
+/// and of the callers that found no room on the connection.
+fn wait_together(resources: usize) -> (usize, usize) {
+    simulate(1, 2, 5, async |world, managers| {
+        let names = names(resources);
+        let (_held, renewed) = (hold(&managers[1], &names).await, hold_renewed(&managers[0]).await);
+        let (before, end) = (attempts(world), world.now() + 2_600);
+        let failures = join_all(names.iter().cycle().zip(0..5_000).map(|(name, number)| {
+            let lock = managers[0].lock(&**name).configure(|settings| settings.retry_delay(duration(10_000)));
+            let clock = world.clone();
+            tokio::spawn(async move {
+                pause(number / 10).await;
+                let failure = lock.acquire_within(duration(end - clock.now())).await.unwrap_err();
+                assert!(clock.now() <= end + 10);
+                let is_taken = matches!(&failure, Error::NotAcquired(failure) if failure.is_taken());
+                assert!(is_taken || failure.to_string().contains("too many unanswered"), "{failure}");
+                usize::from(!is_taken)
+            })
+        }))
+        .await;
+        assert!(renewed.is_valid());
+        assert_eq!((managers[0].stats().not_acquired, managers[0].stats().waited.count()), (5_000, 5_001));
+        (attempts(world) - before, failures.into_iter().map(Result::unwrap).sum())
+    })
+}
+
+#[test]
+fn callers_of_few_resources_share_their_last_attempt() {
+    for resources in [1, 50] {
+        let (attempts, without_room) = wait_together(resources);
+        println!("{resources} resources: {attempts} attempts");
+        assert!(attempts < 500 && without_room == 0);
+    }
+}
+
+#[test]
+fn callers_of_as_many_resources_leave_room_for_renewals() {
+    assert!(wait_together(5_000).1 > 0, "their last attempts fill the connection");
+}
