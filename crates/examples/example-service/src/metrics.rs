@@ -1,9 +1,9 @@
-//! `GET /metrics`: the counters of the manager, in the text format of Prometheus.
+//! `GET /metrics`: the counters and times of the manager, in the text format of Prometheus.
 
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
-use redlock_tokio::Manager;
+use redlock_tokio::{Histogram, Manager};
 
 pub(crate) async fn metrics(State(manager): State<Manager>) -> impl IntoResponse {
     let stats = manager.stats();
@@ -22,5 +22,16 @@ pub(crate) async fn metrics(State(manager): State<Manager>) -> impl IntoResponse
     for (name, value) in counters {
         text += &format!("# TYPE redlock_{name}_total counter\nredlock_{name}_total {value}\n");
     }
+    text += &histogram("redlock_wait_seconds", &stats.waited);
+    text += &histogram("redlock_hold_seconds", &stats.held);
     ([(CONTENT_TYPE, "text/plain; version=0.0.4")], text)
+}
+
+fn histogram(name: &str, times: &Histogram) -> String {
+    let mut text = format!("# TYPE {name} histogram\n");
+    for (bound, count) in times.buckets() {
+        text += &format!("{name}_bucket{{le=\"{}\"}} {count}\n", bound.as_secs_f64());
+    }
+    let (count, sum) = (times.count(), times.sum().as_secs_f64());
+    text + &format!("{name}_bucket{{le=\"+Inf\"}} {count}\n{name}_sum {sum}\n{name}_count {count}\n")
 }

@@ -86,14 +86,25 @@ fn metrics_can_be_parsed() {
 
     let reply = service.request("GET /metrics");
     assert_eq!(reply.header("content-type"), Some("text/plain; version=0.0.4"));
-    let lines: Vec<&str> = reply.body.lines().collect();
-    for metric in lines.chunks(2) {
-        let [comment, sample] = metric else { panic!("{metric:?}") };
-        let (name, value) = sample.split_once(' ').unwrap();
-        let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-        assert_eq!(*comment, format!("# TYPE {name} {kind}"));
-        assert!(value.parse::<f64>().is_ok(), "{sample}");
+    for metric in reply.body.strip_prefix("# TYPE ").unwrap().split("# TYPE ") {
+        let mut lines = metric.lines().map(|line| line.split_once(' ').unwrap());
+        let (name, kind) = lines.next().unwrap();
+        let samples: Vec<(&str, f64)> = lines
+            .map(|(sample, value)| (sample.strip_prefix(name).unwrap(), value.parse().unwrap()))
+            .collect();
+        match &samples[..] {
+            [("", _)] => assert_eq!(kind, if name.ends_with("_total") { "counter" } else { "gauge" }),
+            [buckets @ .., ("_sum", _), ("_count", count)] if kind == "histogram" => {
+                assert!(buckets.is_sorted_by_key(|(_, count)| count), "{metric}");
+                assert_eq!(buckets.last(), Some(&("_bucket{le=\"+Inf\"}", *count)));
+            }
+            _ => panic!("{metric}"),
+        }
     }
+    // The work takes 2 s.
+    assert_eq!(service.metric("redlock_hold_seconds_bucket{le=\"1\"}"), 0.0);
+    assert!(service.metric("redlock_hold_seconds_sum") >= 2.0);
+    assert!(service.metric("redlock_wait_seconds_count") >= 1.0);
     assert_eq!(service.metric("redlock_released_total"), 1.0);
 }
 
