@@ -17,6 +17,7 @@ mod held;
 mod instructions;
 mod measure;
 mod options;
+mod several;
 mod subject;
 mod waiting;
 mod workers;
@@ -59,6 +60,7 @@ fn run(options: &Options) -> Result<(), Failure> {
             Group::Waiting => waiting::growth::run(options)?,
             Group::Faults => waiting::faults::run(options)?,
             Group::Sites => waiting::sites::run(options)?,
+            Group::Several => several::run(options)?,
             Group::Fencing => fencing(options)?,
             Group::Blocking => blocking(options)?,
             Group::Core if options.wants(group, "rounds", false) => {

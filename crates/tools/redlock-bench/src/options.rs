@@ -11,6 +11,7 @@ pub(crate) enum Group {
     Waiting,
     Faults,
     Sites,
+    Several,
     Fencing,
     Blocking,
     Held,
@@ -18,13 +19,14 @@ pub(crate) enum Group {
 }
 
 impl Group {
-    pub(crate) const ALL: [Self; 10] = [
+    pub(crate) const ALL: [Self; 11] = [
         Self::Cycles,
         Self::HandOver,
         Self::Contention,
         Self::Waiting,
         Self::Faults,
         Self::Sites,
+        Self::Several,
         Self::Fencing,
         Self::Blocking,
         Self::Held,
@@ -39,6 +41,7 @@ impl Group {
             Self::Waiting => "waiting",
             Self::Faults => "faults",
             Self::Sites => "sites",
+            Self::Several => "several",
             Self::Fencing => "fencing",
             Self::Blocking => "blocking",
             Self::Held => "held",
