@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures_util::lock::Mutex;
 use redlock_driver::{
-    Config, ConfigBuilder, Error as LeaseError, KeyChanges, Lock, LuaScript, Manager, Renewal, Reply,
-    Runtime, ScriptRunner,
+    Config, ConfigBuilder, Error as LeaseError, Lock, LuaScript, Manager, Renewal, Reply, Runtime,
+    ScriptRunner,
 };
 
 use crate::claim::Claim;
@@ -26,10 +26,10 @@ pub struct Claims<R> {
     name: Arc<str>,
     pub(crate) queue: Arc<Queue<R>>,
     /// Its leases go to the queue, and not to keys of their own.
-    manager: Manager<R>,
+    pub(crate) manager: Manager<R>,
     lock: Lock<R>,
     /// Held by the caller who is the next to get an item that is added. The others wait for their turn.
-    pub(crate) turn: Arc<Mutex<Option<KeyChanges>>>,
+    pub(crate) turn: Arc<Mutex<()>>,
 }
 
 /// The result of [`Claims::add`].

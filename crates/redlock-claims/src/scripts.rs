@@ -169,6 +169,26 @@ return 1
 ",
 );
 
+/// Counts the items that can be claimed now. `KEYS`: ready, later, claimed. Those that are due are found by a binary
+/// search, up to 511 of each kind, because workers need no right to `ZCOUNT`.
+pub(crate) static BACKLOG: LuaScript = LuaScript::new(
+    "\
+local time = redis.call('TIME')
+local now = time[1] * 1000 + math.floor(time[2] / 1000)
+local function due(key)
+  local count, step = 0, 256
+  local function is_due(at) return (tonumber(redis.call('ZRANGE', key, at, at, 'WITHSCORES')[2]) or math.huge) <= now end
+  if not is_due(0) then return 0 end
+  while step >= 1 do
+    if is_due(count + step - 1) then count = count + step end
+    step = step / 2
+  end
+  return count
+end
+return redis.call('LLEN', KEYS[1]) + due(KEYS[2]) + due(KEYS[3])
+",
+);
+
 /// Counts the items. `KEYS`: items, ready, later, claimed, failed. The reply has the numbers of items that are ready,
 /// delayed, claimed and set aside, and of those that were completed.
 pub(crate) static COUNTS: LuaScript = LuaScript::new(

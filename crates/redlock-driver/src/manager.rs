@@ -262,6 +262,12 @@ impl<R: Runtime> Manager<R> {
         let _ = closed.await;
     }
 
+    /// Resolves when [`close`](Self::close) begins.
+    #[doc(hidden)]
+    pub fn closing(&self) -> impl Future<Output = ()> + Send + 'static + use<R> {
+        self.inner.context.leases.closing().map(drop)
+    }
+
     /// Makes a manager on the same runtime that is closed together with this one.
     pub(crate) fn dependent(&self, node: Node, config: Config) -> Result<Self, ConfigError> {
         let manager = Self::new(self.runtime().clone(), [node].into(), config)?;

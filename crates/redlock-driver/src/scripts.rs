@@ -13,6 +13,7 @@ use std::time::Duration;
 use futures_util::{FutureExt as _, Stream, StreamExt as _};
 use redlock_core::{Cause, CauseKind, Command, Config, ConfigError, Error, Fault, Instant, Reply};
 
+use crate::contention::wake_line;
 use crate::manager::Manager;
 use crate::node::Node;
 use crate::runtime::{Runtime, fork, timeout};
@@ -146,6 +147,11 @@ impl<R: Runtime> ScriptRunner<R> {
     pub fn join_line(&self, key: &Arc<str>) -> impl Stream<Item = bool> + Send + Unpin + 'static + use<R> {
         let ticket = self.parent.lines().join(self.runtime(), key, self.parent.config().operation_timeout());
         ticket.map(|place| place.is_first)
+    }
+
+    /// Tells up to `count` managers behind the first in a line that they are the first too.
+    pub async fn wake_line(&self, key: &str, count: u64) {
+        wake_line(self.runtime(), &self.node, key, count, self.parent.config().operation_timeout()).await;
     }
 
     /// Watches a key, if the node can report its changes.

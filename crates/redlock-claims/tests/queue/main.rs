@@ -7,5 +7,6 @@ mod claims;
 mod connection;
 mod deployments;
 mod faults;
+mod idle_workers;
 mod items;
 mod support;

@@ -13,7 +13,7 @@ mod queue;
 mod recent;
 mod waiter;
 
-pub(crate) use self::line::Lines;
+pub(crate) use self::line::{Lines, wake_line};
 pub(crate) use self::pool::{PoolKey, Pools};
 pub(crate) use self::queue::{AcquireMode, Permit, WaitQueue};
 pub(crate) use self::recent::{Contention, RecentLeases, Start};

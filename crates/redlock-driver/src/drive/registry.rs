@@ -51,11 +51,13 @@ struct State<R> {
     timers: Vec<Arc<TimerDriver<R>>>,
     /// Notified when the last lease has ended.
     idle: Vec<oneshot::Sender<()>>,
+    /// Dropped when the manager is closed.
+    open: Vec<oneshot::Sender<()>>,
 }
 
 impl<R: Runtime> LeaseRegistry<R> {
     pub(crate) const fn new() -> Self {
-        let state = State { timers: Vec::new(), idle: Vec::new() };
+        let state = State { timers: Vec::new(), idle: Vec::new(), open: Vec::new() };
         Self { running: AtomicUsize::new(0), closed: AtomicBool::new(false), state: Mutex::new(state) }
     }
 
@@ -114,6 +116,15 @@ impl<R: Runtime> LeaseRegistry<R> {
         self.closed.load(Ordering::Acquire)
     }
 
+    /// Returns a receiver that resolves when the manager is closed.
+    pub(crate) fn closing(&self) -> oneshot::Receiver<()> {
+        let (sender, receiver) = oneshot::channel();
+        let mut state = lock(&self.state);
+        state.open.retain(|sender| !sender.is_canceled());
+        state.open.extend((!self.is_closed()).then_some(sender));
+        receiver
+    }
+
     /// Accepts no more leases, and abandons all. The receiver resolves when the last one has ended.
     pub(crate) fn close(&self) -> oneshot::Receiver<()> {
         let (sender, receiver) = oneshot::channel();
@@ -125,7 +136,9 @@ impl<R: Runtime> LeaseRegistry<R> {
         } else {
             state.idle.push(sender);
         }
+        let open = std::mem::take(&mut state.open);
         drop(state);
+        drop(open);
         self.for_each(TimerTarget::abandon);
         receiver
     }

@@ -12,6 +12,7 @@ use redlock_core::{Cause, CauseKind, Instant, NodeId};
 use tracing::debug;
 
 use self::script::ScriptTicket;
+pub(crate) use self::script::wake_line;
 use self::ticket::PlaceSender;
 pub(crate) use self::ticket::{LineTicket, Place};
 use crate::node::Node;

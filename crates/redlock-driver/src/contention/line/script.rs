@@ -95,6 +95,24 @@ impl<'a, R: Runtime> ScriptTicket<'a, R> {
     }
 }
 
+/// Lets the `count` tickets behind the first one take themselves for the first too, for up to two renewals.
+pub(crate) async fn wake_line(
+    runtime: &impl Runtime,
+    node: &Node,
+    resource: &str,
+    count: u64,
+    patience: Duration,
+) {
+    static WAKE: Description = Description::new(include_str!("wake.lua"));
+    let arguments = [TTL.as_millis().to_string(), count.min(MOST_WOKEN).to_string()];
+    let (arguments, deadline) =
+        (arguments.each_ref().map(String::as_bytes), runtime.now().saturating_add(patience));
+    let request =
+        Request::script(&WAKE, &[&line_key(resource)], &arguments, deadline, SendOptions::default());
+    // After a failure, the tickets become the first one by one.
+    let _ = timeout::timeout_at(runtime, deadline, node.send_and_wait(&request)).await;
+}
+
 /// Resolves to true when the watched key is set, and to false if the node reports nothing more.
 async fn becomes_first(watch: &mut Option<Option<Box<dyn KeyWatch>>>) -> bool {
     // The ticket is the first already.
@@ -120,6 +138,9 @@ fn line_key(resource: &str) -> String {
 }
 
 static SCRIPT: Description = Description::new(include_str!("ticket.lua"));
+
+/// Bounds the time for which one call blocks the server.
+const MOST_WOKEN: u64 = 256;
 
 /// How long a dead waiter can delay the others.
 const TTL: Duration = Duration::from_millis(1_600);
