@@ -11,12 +11,12 @@ use rustix::net::sockopt::set_socket_linger;
 use super::byte_queue::{ByteQueue, Cut, Direction, Rules, Step};
 use crate::harness::util::clock::now;
 
-/// The shared state, and a condition that signals its changes.
+/// The shared state, and conditions that signal its changes.
 #[derive(Debug)]
 pub(super) struct Shared {
     state: Mutex<State>,
-    /// Signals every change to all waiting threads. A test has only a few.
-    changed: Condvar,
+    /// One for each connection. With one for all, each packet of 64 clients would wake hundreds of threads.
+    changed: [Condvar; MAX_OPEN],
 }
 
 /// The switches and the connections.
@@ -64,7 +64,7 @@ pub(super) enum WriterStep {
 impl Shared {
     pub(super) fn new(target: String) -> Self {
         let state = Mutex::new(State { target, ..State::default() });
-        Self { state, changed: Condvar::new() }
+        Self { state, changed: [const { Condvar::new() }; MAX_OPEN] }
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
@@ -74,7 +74,7 @@ impl Shared {
     /// Changes the state and wakes all waiting threads.
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let result = change(&mut self.lock());
-        self.changed.notify_all();
+        self.changed.iter().for_each(Condvar::notify_all);
         result
     }
 
@@ -130,10 +130,10 @@ impl Shared {
             }
             if !queue.is_full() {
                 queue.push(now(), bytes);
-                self.changed.notify_all();
+                self.changed(id).notify_all();
                 return true;
             }
-            state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+            state = self.changed(id).wait(state).unwrap_or_else(PoisonError::into_inner);
         }
     }
 
@@ -161,14 +161,14 @@ impl Shared {
                         connection.replied = true;
                     }
                     // A reader may be waiting for room.
-                    self.changed.notify_all();
+                    self.changed(id).notify_all();
                     return WriterStep::Deliver(bytes);
                 }
                 Step::End => return WriterStep::End,
                 Step::Reset => return WriterStep::Reset,
-                Step::Wait => self.changed.wait(state).unwrap_or_else(PoisonError::into_inner),
+                Step::Wait => self.changed(id).wait(state).unwrap_or_else(PoisonError::into_inner),
                 Step::WaitUntil(due) => {
-                    let waited = self.changed.wait_timeout(state, due.saturating_duration_since(now));
+                    let waited = self.changed(id).wait_timeout(state, due.saturating_duration_since(now));
                     waited.unwrap_or_else(PoisonError::into_inner).0
                 }
             };
@@ -177,24 +177,26 @@ impl Shared {
 
     /// Closes a connection on both sides.
     pub(super) fn close(&self, id: usize) {
-        self.change(|state| {
-            if let Some(connection) = state.open.remove(&id) {
-                connection.shut_down();
-            }
-        });
+        self.change_one(id, |state| state.open.remove(&id).as_ref().map(Connection::shut_down));
     }
 
     /// Resets a connection on both sides.
     pub(super) fn reset(&self, id: usize) {
-        self.change(|state| {
-            if let Some(connection) = state.open.remove(&id) {
-                connection.reset();
-            }
-        });
+        self.change_one(id, |state| state.open.remove(&id).as_ref().map(Connection::reset));
     }
 
     fn change_queue(&self, id: usize, direction: Direction, change: impl FnOnce(&mut ByteQueue)) {
-        self.change(|state| state.queue(id, direction).map(change));
+        self.change_one(id, |state| state.queue(id, direction).map(change));
+    }
+
+    /// Changes the state and wakes the threads of one connection.
+    fn change_one<T>(&self, id: usize, change: impl FnOnce(&mut State) -> T) {
+        change(&mut self.lock());
+        self.changed(id).notify_all();
+    }
+
+    fn changed(&self, id: usize) -> &Condvar {
+        &self.changed[id % MAX_OPEN]
     }
 }
 
