@@ -162,15 +162,12 @@ impl ConfigBuilder {
         self
     }
 
-    /// Wakes a waiting caller when the key of its lease is released or expires at a node, so that it retries at once.
-    /// On by default.
+    /// Lets waiting managers form a line, and wakes the first when the key is released or expires. On by default.
     ///
-    /// Callers also retry after each `retry_delay`, with or without this setting. A server with very many expiring keys
-    /// may report an expiry late, and some nodes cannot report it at all. Then the caller retries after the pause, and
-    /// nothing fails.
+    /// The first also retries after each `retry_delay`, because a server with very many expiring keys may report an
+    /// expiry late. Without this setting, or if the nodes cannot report changes, all waiting managers do that.
     ///
-    /// While callers wait, this costs one more connection per manager and node, and one `GET` per wait. Otherwise it
-    /// costs nothing.
+    /// While a caller waits, this costs one more connection and about one script a second.
     pub const fn wake_on_release(mut self, wake: bool) -> Self {
         self.wake_on_release = wake;
         self

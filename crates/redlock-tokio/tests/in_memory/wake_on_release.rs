@@ -132,3 +132,26 @@ async fn yields_cost_little_without_contention() {
     lease.release().await.unwrap();
     assert!(each < start.elapsed() + start.elapsed() / 50, "{each:?} instead of {:?}", start.elapsed());
 }
+
+#[tokio::test(start_paused = true)]
+async fn many_managers_are_served_in_turn_without_failed_attempts() {
+    let nodes = servers::<3>();
+    let managers: Vec<_> = (0..256).map(|_| manager(&nodes, Config::builder())).collect();
+    let wins = contend(managers.clone(), 1, ms(1_000)).await;
+    // The first never had to wait, and learns of the others later.
+    assert!(wins[1..].iter().all(|other| other.abs_diff(wins[1]) <= 1) && wins[1] > 2, "{wins:?}");
+    assert!(managers.iter().all(|manager| manager.stats().attempts_failed <= 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn standby_behind_another_asks_every_ten_seconds() {
+    let nodes = servers::<1>();
+    nodes[0].set("r", "another client", None);
+    let managers = [(); 2].map(|()| manager(&nodes, Config::builder()));
+    for lock in managers.iter().map(|manager| manager.lock("r")) {
+        tokio::spawn(async move { lock.acquire_within(Duration::MAX).await });
+        sleep(ms(1)).await;
+    }
+    sleep(ms(65_000)).await;
+    assert_eq!(managers[1].stats().attempts_failed, 7);
+}

@@ -1,0 +1,118 @@
+//! The waiting line on real servers. Its order and its times are checked in simulated time, and in the bench.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use redlock_tests::harness::{HANG_LIMIT, Relay, Server, may_own_servers, wait_until};
+use redlock_tokio::{Config, Lock, Manager};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+const KEY: &str = "lock:a";
+const LINE: &str = "lock:a:redlock-line:{lock:a}";
+
+fn lock(urls: &[String]) -> Lock {
+    let config = Config::builder().ttl(10 * HANG_LIMIT).operation_timeout(HANG_LIMIT).build().unwrap();
+    let manager =
+        if let [url] = urls { Manager::single(url, config) } else { Manager::redlock(urls, config) };
+    manager.unwrap().lock(KEY)
+}
+
+/// Lets each client hold the resource once, when `all_wait` has become true.
+async fn serve(urls: &[String], clients: usize, all_wait: impl Fn() -> bool) {
+    let lease = lock(urls).acquire_within(HANG_LIMIT).await.unwrap();
+    let (is_held, mut waiters) = (Arc::new(AtomicBool::new(false)), JoinSet::new());
+    for client in 0..clients {
+        let mut own = urls.to_vec();
+        own.rotate_left(client % urls.len());
+        let (lock, is_held) = (lock(&own), Arc::clone(&is_held));
+        waiters.spawn(async move {
+            let lease = lock.acquire_within(3 * HANG_LIMIT).await.unwrap();
+            assert!(!is_held.swap(true, Ordering::SeqCst), "two holders");
+            sleep(Duration::from_millis(1)).await;
+            is_held.store(false, Ordering::SeqCst);
+            lease.release().await.unwrap();
+        });
+    }
+    wait_until("the clients wait", HANG_LIMIT, all_wait);
+    lease.release().await.unwrap();
+    waiters.join_all().await;
+}
+
+fn tickets(server: &Server) -> usize {
+    server.keys_matching("*:redlock-line:*[0-9]").len()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sixty_four_clients_are_served_with_a_password_and_a_node_down() {
+    if !may_own_servers() {
+        return;
+    }
+    let servers = [(); 3].map(|()| Server::builder().direct().password("secret").start());
+    let urls = servers.each_ref().map(|server| format!("redis://:secret@{}", server.address()));
+    servers[0].kill();
+    serve(&urls, 64, || servers[1..].iter().map(tickets).sum::<usize>() >= 64).await;
+    wait_until("no key is left", HANG_LIMIT, || servers[1..].iter().all(|server| server.keys().is_empty()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_are_served_whatever_right_is_missing() {
+    if !may_own_servers() {
+        return;
+    }
+    for rights in ["~lock:* +@all -pttl", "~lock:a +@all", "~lock:* +@all -client"] {
+        let server = Server::builder().direct().config(&format!("user locker on >secret {rights}\n")).start();
+        let was_denied = || {
+            let log: Vec<redis::Value> =
+                redis::cmd("ACL").arg("LOG").query(&mut server.connection()).unwrap();
+            !log.is_empty() && (tickets(&server) >= 4 || !rights.ends_with("-pttl"))
+        };
+        serve(&[format!("redis://locker:secret@{}", server.address())], 4, was_denied).await;
+        wait_until("no key is left", HANG_LIMIT, || server.keys().is_empty());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_data_with_the_name_of_the_line_is_left_alone() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = Server::builder().direct().start();
+    server.set(LINE, "other data");
+    serve(&[server.url()], 4, || server.command_calls("set") > 14).await;
+    assert_eq!((server.get(LINE).as_deref(), server.pttl(LINE)), (Some("other data"), -1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn billions_of_tickets_that_are_gone_do_not_block_the_server() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = Server::builder().direct().start();
+    server.set(LINE, "1 2000000000");
+    serve(&[server.url()], 4, || tickets(&server) >= 4).await;
+}
+
+/// The distant client loses each race, and so never refuses the near one.
+#[tokio::test(flavor = "multi_thread")]
+async fn distant_client_is_served_beside_a_near_one_that_never_pauses() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = Server::builder().direct().start();
+    let relay = Relay::start(server.address());
+    relay.delay_requests(Duration::from_millis(30));
+    relay.delay_replies(Duration::from_millis(30));
+    let (near, mut callers) = (lock(&[server.url()]), JoinSet::new());
+    for near in [near.clone(), near] {
+        callers.spawn(async move {
+            loop {
+                let _lease = near.acquire_within(HANG_LIMIT).await;
+                sleep(Duration::from_millis(400)).await;
+            }
+        });
+    }
+    wait_until("the near client holds the lease", HANG_LIMIT, || server.get(KEY).is_some());
+    lock(&[relay.url()]).acquire_within(HANG_LIMIT).await.unwrap().release().await.unwrap();
+}
