@@ -6,6 +6,7 @@ use redlock_core::{ConfigError, Error, Instant, LeaseMachine, LeaseSpec, Ticket,
 
 use crate::contention::{AcquireMode, Pools, WaitQueue};
 use crate::drive::{Context, LeaseInner, Operation, Stopwatch};
+use crate::holder::settle_split_vote;
 use crate::lease::Lease;
 use crate::node::Node;
 use crate::runtime::{LeaseSeed, RandomPool, Runtime, timeout};
@@ -90,7 +91,16 @@ impl<R: Runtime> Acquirer<R> {
         part_of: Option<Instant>,
     ) -> Result<Lease<R>, Error> {
         self.context.check_process()?;
-        self.explain(self.try_acquire(spec, mode, part_of).await).await
+        let may_split = matches!(mode, AcquireMode::Attempts) && self.context.nodes.len() > 1;
+        let acquired = match self.try_acquire(&spec, mode, part_of).await {
+            Err(Error::NotAcquired(failure)) if may_split => {
+                let attempt = || self.try_acquire(&spec, AcquireMode::Once, part_of);
+                // Boxed, so that the future of each acquire stays small.
+                Box::pin(settle_split_vote(&self.context, &spec, failure, attempt)).await
+            }
+            acquired => acquired,
+        };
+        self.explain(acquired).await
     }
 
     /// Takes over a lease. It waits behind no other caller, because those wait for the end of this lease.
@@ -128,7 +138,7 @@ impl<R: Runtime> Acquirer<R> {
 
     async fn try_acquire(
         &self,
-        spec: LeaseSpec,
+        spec: &LeaseSpec,
         mode: AcquireMode,
         part_of: Option<Instant>,
     ) -> Result<Lease<R>, Error> {
@@ -136,8 +146,8 @@ impl<R: Runtime> Acquirer<R> {
         let begun = runtime.now();
         let config = spec.config();
         let stopwatch = Stopwatch::start(begun, part_of);
-        let (permit, waited, turn) = (self.queue.acquire_permit(runtime, &spec, mode).await)
-            .inspect_err(|error| self.context.on_queue_error(&spec, stopwatch, error))?;
+        let (permit, waited, turn) = (self.queue.acquire_permit(runtime, spec, mode).await)
+            .inspect_err(|error| self.context.on_queue_error(spec, stopwatch, error))?;
         let now = begun.saturating_add(waited);
         let (token, jitter_seed) =
             self.token(self.random.next(now, |bytes| runtime.fill_with_random(bytes))?)?;

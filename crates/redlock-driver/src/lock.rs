@@ -257,7 +257,10 @@ impl<R: Runtime> Lock<R> {
     ///
     /// Callers of one manager queue for a resource, first in, first out. Only the first of them asks the nodes. Each
     /// `retry_delay` spent in the queue uses up one attempt. With one attempt left, the caller leaves the queue and
-    /// asks the nodes.
+    /// asks the nodes. Between managers there is a line that works alike.
+    ///
+    /// If several nodes refuse the last attempt although no client has a majority, it is repeated after random pauses.
+    /// That takes up to six operation timeouts more.
     ///
     /// # Cancel safety
     /// The future may be dropped at any point. Keys that it has set are deleted in the background.

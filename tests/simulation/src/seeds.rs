@@ -58,7 +58,8 @@ fn expected() -> impl Iterator<Item = &'static str> {
     settings()
         .chain(methods())
         .chain(Feature::ALL.iter().map(|feature| feature.name()))
-        .chain(Script::ALL.iter().map(|script| script.name()))
+        // Only a waiter with an idle connection sends that one.
+        .chain(Script::ALL.iter().filter(|script| **script != Script::Nothing).map(|script| script.name()))
         .chain(NodeFault::ALL.iter().map(|fault| fault.name()))
         .chain(CommandFault::ALL.iter().map(|fault| fault.name()))
         .chain(Situation::ALL.iter().map(|situation| situation.name()))

@@ -74,8 +74,8 @@ impl NotAcquired {
     /// Whether another client has the resource, by the last replies of the nodes. This is the usual result of
     /// contention.
     ///
-    /// On independent nodes, contenders that ask at the same moment may each get a minority of the nodes. Then this is
-    /// true for all of them, although none has the resource. Make more than one attempt if one of them must get it.
+    /// On independent nodes, contenders that ask at the same moment may each get a minority of the nodes. After
+    /// `try_acquire` this is then true for all of them, although none has the resource. `acquire` settles such a vote.
     #[must_use]
     pub const fn is_taken(&self) -> bool {
         matches!(
@@ -155,6 +155,10 @@ pub enum NotAcquiredReason {
         "granted, but the nodes gave different fencing numbers (if resources share the counter, use shared_fencing)"
     )]
     FencingDisagreement,
+    /// Other clients have the key at some nodes, and none has a majority, also after further attempts. They ask at the
+    /// same moments, or have crashed during an attempt.
+    #[error("the vote is split: no client has a majority of the nodes")]
+    SplitVote,
 }
 
 impl From<Obstacle> for NotAcquiredReason {

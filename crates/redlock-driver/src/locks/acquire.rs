@@ -25,6 +25,7 @@ use crate::runtime::{Runtime, timeout};
 pub(super) async fn acquire_all<R: Runtime>(
     locks: &[Lock<R>],
     patience: Duration,
+    without_time: AcquireMode,
 ) -> Result<Leases<R>, PartError> {
     // The settlement numbers the locks in this order. The result does not depend on it, but all clients should have the
     // same one, as far as they use the same names. Then the client that gets the first key mostly gets the others too.
@@ -83,11 +84,8 @@ pub(super) async fn acquire_all<R: Runtime>(
         {
             let (lock, now) = (&locks[order[place]], clock.now());
             // Without time it is the same, except that the error does not speak of a wait.
-            let mode = if now < until {
-                AcquireMode::Within(until.saturating_since(now))
-            } else {
-                AcquireMode::Once
-            };
+            let mode =
+                if now < until { AcquireMode::Within(until.saturating_since(now)) } else { without_time };
             // Each manager has a clock of its own.
             let begun = lock.runtime().now().saturating_sub(now.saturating_since(begun));
             acquires.push(async move { (place, lock.acquire_part(mode, begun).await) });

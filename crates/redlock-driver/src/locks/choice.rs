@@ -50,11 +50,15 @@ impl<R: Runtime> Choice<'_, R> {
     /// has made no attempt.
     async fn try_each(&self, locks: Vec<&Lock<R>>) -> Result<Lease<R>, Option<Error>> {
         let (mut failures, patience) = (Failures::default(), self.patience());
+        // Among many resources, a split vote on one leaves enough others.
+        let settles =
+            patience.is_zero() && matches!(self.mode, AcquireMode::Attempts) && locks.len() <= MAX_LINES;
+        let mode = if settles { self.mode } else { AcquireMode::Once };
         for lock in locks {
             if !patience.is_zero() && lock.is_contended(self.begun) {
                 continue;
             }
-            let failure = match lock.acquire_part(AcquireMode::Once, self.begun).await {
+            let failure = match lock.acquire_part(mode, self.begun).await {
                 Err(Error::NotAcquired(failure)) => failure,
                 acquired => return acquired.map_err(Some),
             };

@@ -16,6 +16,7 @@ use redlock_core::{AlreadyHeld, ConfigError, Error};
 pub use self::any::AnyLock;
 pub use self::error::{LocksRunError, PartError};
 pub use self::leases::Leases;
+use crate::contention::AcquireMode;
 use crate::lock::Lock;
 use crate::runtime::Runtime;
 
@@ -71,7 +72,10 @@ impl<R: Runtime> Locks<R> {
             let pause = config.retry_delay().saturating_mul(3) / 2;
             Some(pause.saturating_mul(config.attempts().get() - 1))
         };
-        self.acquire_within(self.parts.iter().filter_map(patience).max().unwrap_or_default()).await
+        let patience = self.parts.iter().filter_map(patience).max().unwrap_or_default();
+        // Without time to wait in a line, each part settles a split vote by itself.
+        self.acquire_in(patience, if patience.is_zero() { AcquireMode::Attempts } else { AcquireMode::Once })
+            .await
     }
 
     /// Acquires all leases with one attempt for each.
@@ -96,9 +100,17 @@ impl<R: Runtime> Locks<R> {
     /// # Errors
     /// As for [`acquire`](Self::acquire).
     pub async fn acquire_within(&self, patience: Duration) -> Result<Leases<R>, PartError> {
+        self.acquire_in(patience, AcquireMode::Once).await
+    }
+
+    async fn acquire_in(
+        &self,
+        patience: Duration,
+        without_time: AcquireMode,
+    ) -> Result<Leases<R>, PartError> {
         self.check()?;
         let begun = self.parts[0].runtime().now();
-        let acquired = acquire::acquire_all(&self.parts, patience).await;
+        let acquired = acquire::acquire_all(&self.parts, patience, without_time).await;
         self.parts[0].count_wait(begun, acquired.as_ref().err().map(|failed| &failed.error));
         acquired
     }

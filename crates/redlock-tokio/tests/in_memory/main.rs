@@ -10,6 +10,7 @@ mod pool;
 mod queue;
 mod readers_writers;
 mod shared_fencing;
+mod split_vote;
 mod times;
 mod verdict;
 mod wake_on_release;

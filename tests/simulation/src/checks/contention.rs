@@ -1,32 +1,35 @@
-//! Checks progress while callers contend. The library does not pass these checks, so they run only on request.
-
-use std::sync::LazyLock;
+//! Checks that `acquire` does not take a split vote for a holder.
 
 use redlock_core::Error;
 
-use super::call::Call;
+use super::call::{Call, LockKind, Mode, overlap};
+use crate::world::history::Role;
 use crate::world::state::State;
-
-static IS_ON: LazyLock<bool> = LazyLock::new(|| std::env::var_os("REDLOCK_CONTENTION").is_some());
 
 impl State {
     /// Checks an acquire that has just ended, with this error or with a lease.
     pub(crate) fn check_contention(&mut self, call: &Call, error: Option<&Error>) {
-        if !*IS_ON || call.ticket.is_some() {
+        let (Some(Error::NotAcquired(failure)), Mode::Acquire | Mode::Run) = (error, call.mode) else {
             return;
-        }
+        };
         let client = call.client;
-        if self.disturbed_nodes(client, call.begun) > 0 {
+        let is_disturbed = self.disturbed_nodes(client, call.begun) > 0 || self.closed_at[client].is_some();
+        // With pauses, `Locks` waits as `acquire_within` does.
+        let waits = call.kind == LockKind::Locks && call.config.attempts().get() > 1;
+        if is_disturbed || waits || call.ticket.is_some() || !failure.is_taken() {
             return;
         }
-        if let Some(Error::NotAcquired(failure)) = error {
-            let mut in_the_way = self.acquires_of(call).flat_map(|command| &command.found);
-            let has_winner = in_the_way.any(|token| {
-                self.history.grants(self.history.origin(*token)).count() >= self.scenario.quorum()
-            });
-            drop(in_the_way);
-            let message = format_args!("no lease has a majority, and client {client} is told: {failure}");
-            self.require("split-vote", has_winner || !failure.is_taken(), message);
-        }
+        let in_the_way = self.acquires_of(call).flat_map(|command| &command.found);
+        // The winner may come between the last attempt and the read.
+        let later = self.history.commands.iter().filter(|(_, commands)| {
+            commands.iter().any(|it| {
+                it.role == Role::Acquire && it.at >= call.begun && overlap(&it.keys, &call.resources)
+            })
+        });
+        let has_winner = in_the_way
+            .chain(later.map(|(token, _)| token))
+            .any(|token| self.history.grants(self.history.origin(*token)).count() >= self.scenario.quorum());
+        let message = format_args!("no lease has a majority, and client {client} is told: {failure}");
+        self.require("split-vote", has_winner, message);
     }
 }

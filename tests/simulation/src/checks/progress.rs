@@ -23,6 +23,13 @@ impl State {
             }
             _ => 0,
         };
+        let split_votes = match (call.kind, call.mode) {
+            _ if self.scenario.nodes == 1 => 0,
+            (_, Mode::TryAcquire | Mode::AcquireWithin(_)) => 0,
+            (LockKind::LockAny, _) => call.resources.len() as u64,
+            _ => 1,
+        };
+        let more = more + split_votes * 6 * attempt;
         self.check_duration(call.client, "acquire", call.begun, more + acquire_bound(call, attempt));
         self.check_not_blocked(call);
     }

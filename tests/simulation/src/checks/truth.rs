@@ -180,6 +180,7 @@ impl State {
                 self.count(Situation::Unreachable.name());
                 ("unreachable", refusals == 0 && disturbed > spare)
             }
+            NotAcquiredReason::SplitVote => ("split-vote", refusals > 0 && spare > 0),
             NotAcquiredReason::Mixed => {
                 ("unreachable", (1..=spare).contains(&refusals) && refusals + disturbed > spare)
             }

@@ -10,7 +10,6 @@
 //! tickets at the front that have expired.
 
 use std::future::{pending, poll_fn};
-use std::sync::Arc;
 use std::task::{Poll, ready};
 use std::time::Duration;
 
@@ -48,8 +47,7 @@ impl<'a, R: Runtime> ScriptTicket<'a, R> {
             if number == first {
                 watch = None;
             } else if number != self.number || watch.is_none() {
-                let key = Arc::from(format!("{}:{number}:first", self.line));
-                watch = Some(self.node.watch(&key));
+                watch = Some(self.watch(number));
             }
             self.number = number;
             if known.replace((number, first)) != Some((number, first)) {
@@ -58,6 +56,7 @@ impl<'a, R: Runtime> ScriptTicket<'a, R> {
             // If the owner of the first ticket is dead, the next call must come right after its expiry.
             let expires_in = Duration::from_millis(left.unsigned_abs().saturating_add(10));
             let next = sent.saturating_add(RENEWAL).min(self.runtime.now().saturating_add(expires_in));
+            let mut may_watch_again = true;
             loop {
                 let woken = timeout::timeout_at(self.runtime, next, becomes_first(&mut watch));
                 match places.unless_dropped(woken).await {
@@ -65,6 +64,10 @@ impl<'a, R: Runtime> ScriptTicket<'a, R> {
                     Some(Some(true)) => {
                         (watch, known) = (None, Some((number, number)));
                         places.send(true);
+                    }
+                    // The tracking connection may have been replaced.
+                    Some(Some(false)) if may_watch_again => {
+                        (watch, may_watch_again) = (Some(self.watch(number)), false)
                     }
                     // A waiter that cannot be woken would delay all that are behind it.
                     Some(Some(false)) => {
@@ -74,6 +77,10 @@ impl<'a, R: Runtime> ScriptTicket<'a, R> {
                 }
             }
         }
+    }
+
+    fn watch(&self, number: i64) -> Option<Box<dyn KeyWatch>> {
+        self.node.watch(&format!("{}:{number}:first", self.line).into())
     }
 
     /// Returns the number of this ticket, that of the first one, and the milliseconds until that one expires.

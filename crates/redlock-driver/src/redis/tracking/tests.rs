@@ -279,7 +279,8 @@ fn watch_without_a_runtime_reports_nothing() {
     let server = FakeServer::new([]);
     let tracking = tracking(&server);
     for _ in 0..3 {
-        let state = poll_fn(|cx| watch(&tracking, "k").poll_state(cx)).now_or_never();
+        let watch = tracking.watch(&"k".into());
+        let state = watch.and_then(|mut watch| poll_fn(|cx| watch.poll_state(cx)).now_or_never());
         assert!(matches!(state, Some(KeyState::Ended) | None));
     }
     assert_eq!(server.dialled(), 0);

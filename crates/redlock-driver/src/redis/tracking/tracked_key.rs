@@ -116,7 +116,7 @@ impl<R: Connect> KeyWatch for TrackedKey<R> {
 
 /// Whether other keys can still be read after this failure.
 fn is_about_one_key(cause: &Cause) -> bool {
-    match cause.code() {
+    match cause.detail().and_then(|error| error.split(' ').next()) {
         Some("WRONGTYPE" | "MOVED" | "ASK") => true,
         Some("NOPERM") => cause.detail().is_some_and(command::is_about_key),
         _ => false,
