@@ -29,9 +29,9 @@ impl State {
     /// Adds a ticket to each line, for a waiter that dies at once.
     pub(crate) fn add_dead_waiter(&mut self) {
         for node in 0..self.servers.len() {
-            let keys = self.servers[node].lines.keys(self.instant());
-            for line in keys.filter(|key| key.ends_with('}')).map(String::from).collect::<Vec<_>>() {
-                self.run_line_script(node, &line, &["1600", "0", "stay"]);
+            let before = self.servers[node].lines.clone();
+            for line in before.keys(self.instant()).filter(|key| key.ends_with('}')) {
+                self.run_line_script(node, line, &["1600", "0", "stay"]);
             }
         }
     }

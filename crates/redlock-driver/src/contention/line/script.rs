@@ -67,7 +67,7 @@ impl<'a, R: Runtime> ScriptTicket<'a, R> {
                     }
                     // The tracking connection may have been replaced.
                     Some(Some(false)) if may_watch_again => {
-                        (watch, may_watch_again) = (Some(self.watch(number)), false)
+                        (watch, may_watch_again) = (Some(self.watch(number)), false);
                     }
                     // A waiter that cannot be woken would delay all that are behind it.
                     Some(Some(false)) => {
