@@ -2,42 +2,32 @@
 
 use std::env;
 use std::io::{self, IsTerminal as _};
-use std::time::Duration;
 
+use redlock_tokio::Renewal;
 use redlock_tokio::topology::{Finding, FindingKind, NodeFacts, Role, Severity, TopologyReport, Trial};
-use redlock_tokio::{CauseKind, Config, Renewal};
 use serde_json::{Value, json};
 
 use crate::args::CheckArgs;
 use crate::exit::{Code, Failure};
+use crate::nodes::{Advice, Target};
 use crate::output::stdout::{escape_json, print};
 use crate::runtime::block_on;
-use crate::status::NodeQuery;
-use crate::target::Target;
 
 /// Takes a test lease at every node, queries the server's settings, and prints what is wrong or risky.
 pub(crate) fn run(args: &CheckArgs) -> Result<Code, Failure> {
     let target = Target::from_args(&args.nodes)?;
     // `run` renews its leases, so the test lease has the same settings.
-    let config = Config::builder().ttl(args.ttl).auto_renew(Renewal::ThirdOfTtl).build()?;
+    let config =
+        args.durability.config(args.ttl, args.nodes.timeout).auto_renew(Renewal::ThirdOfTtl).build()?;
     let manager = target.manager(config)?;
-    let timeout = args.nodes.timeout.unwrap_or(TIMEOUT);
+    let timeout = args.nodes.query_timeout();
     let trial = Trial::default().key_prefix(args.key_prefix.as_str()).fencing(args.fencing);
     let report = block_on(async { Ok(manager.verify_with(timeout, &trial).await?) })?;
     print(&if args.json {
-        escape_json(&format!("{:#}\n", to_json(&report)))
+        escape_json(&format!("{:#}\n", to_json(&report, target.advice)))
     } else {
-        to_text(&report, use_colour())
+        to_text(&report, target.advice, use_colour())
     });
-    let is_rejected = |finding: &Finding| match &finding.kind {
-        FindingKind::Unreachable { cause } => cause.kind() == CauseKind::Rejected,
-        _ => false,
-    };
-    if report.findings.iter().any(is_rejected)
-        && let Some(suspicion) = NodeQuery::of(&target, timeout)?.password_suspicion()
-    {
-        eprintln!("redlock: {suspicion}");
-    }
     Ok(match report.worst() {
         None => Code::OK,
         Some(Severity::Warning) => Code::WARNINGS,
@@ -46,7 +36,7 @@ pub(crate) fn run(args: &CheckArgs) -> Result<Code, Failure> {
 }
 
 /// Formats one finding per line. The report has the worst first.
-fn to_text(report: &TopologyReport, colour: bool) -> String {
+fn to_text(report: &TopologyReport, advice: Advice, colour: bool) -> String {
     if report.findings.is_empty() {
         return match report.nodes.len() {
             1 => "the node is sound\n".to_owned(),
@@ -55,20 +45,21 @@ fn to_text(report: &TopologyReport, colour: bool) -> String {
     }
     let line = |finding: &Finding| {
         let name = severity_name(finding.severity);
+        let text = finding.to_string().replace(&finding.kind.remedy(), &remedy(finding, advice));
         if !colour {
-            return format!("{name}: {finding}\n");
+            return format!("{name}: {text}\n");
         }
         let start = match finding.severity {
             Severity::Error => "\x1b[1;31m",
             Severity::Warning => "\x1b[1;33m",
         };
-        format!("{start}{name}\x1b[0m: {finding}\n")
+        format!("{start}{name}\x1b[0m: {text}\n")
     };
     report.findings.iter().map(line).collect()
 }
 
 /// Formats the findings and the facts about each server as one object.
-fn to_json(report: &TopologyReport) -> Value {
+fn to_json(report: &TopologyReport, advice: Advice) -> Value {
     let verdict = match report.worst() {
         None => "sound",
         Some(Severity::Warning) => "warnings",
@@ -84,7 +75,7 @@ fn to_json(report: &TopologyReport) -> Value {
                 "kind": finding.kind.name(),
                 "nodes": nodes(&finding.nodes),
                 "what": finding.kind.to_string(),
-                "remedy": finding.kind.remedy(),
+                "remedy": remedy(finding, advice),
             })
         })
         .collect();
@@ -93,6 +84,21 @@ fn to_json(report: &TopologyReport) -> Value {
         "findings": findings,
         "nodes": report.nodes.iter().map(node_facts).collect::<Vec<_>>(),
     })
+}
+
+/// Returns what to do about a finding, in terms of the options of this program.
+fn remedy(finding: &Finding, advice: Advice) -> String {
+    if let FindingKind::Unreachable { cause } | FindingKind::NoLease { cause, .. } = &finding.kind
+        && let Some(advice) = advice.for_options(cause)
+    {
+        return advice.to_owned();
+    }
+    match &finding.kind {
+        kind @ (FindingKind::ForgetsOnRestart { .. } | FindingKind::ForgetsOnCrash { .. }) => {
+            kind.remedy() + " (--restart-guard)"
+        }
+        kind => kind.remedy().replace("restart_guard", "--restart-guard"),
+    }
 }
 
 fn node_facts(node: &NodeFacts) -> Value {
@@ -126,6 +132,3 @@ const fn severity_name(severity: Severity) -> &'static str {
 fn use_colour() -> bool {
     io::stdout().is_terminal() && env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
 }
-
-/// How long to wait for a node's reply by default. Longer than for `run`, because the node may be far away.
-const TIMEOUT: Duration = Duration::from_secs(1);

@@ -2,7 +2,9 @@
 
 use std::process::ExitCode;
 
-use redlock_tokio::{ConfigError, Error, NotAcquired, NotAcquiredReason, Outcome, printable};
+use redlock_tokio::{ConfigError, Error, NotAcquired, NotAcquiredReason, Outcome};
+
+use crate::output::stderr::note;
 
 /// An exit code. Each kind of failure has its own. Codes that have a meaning in shells or in `sysexits.h` keep it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,7 +15,7 @@ impl Code {
     pub(crate) const OK: Self = Self(0);
     /// `check` found a problem that weakens the guarantees of a lease.
     pub(crate) const WARNINGS: Self = Self(1);
-    /// `release` has changed nothing.
+    /// `release` or `fence` has changed nothing.
     pub(crate) const UNCHANGED: Self = Self(1);
     /// `check` found a problem that breaks them.
     pub(crate) const ERRORS: Self = Self(2);
@@ -73,7 +75,7 @@ impl Failure {
 
     /// Prints the message to standard error, and returns the exit code.
     pub(crate) fn report(self) -> Code {
-        eprintln!("redlock: {}", printable(&self.message));
+        note(&self.message);
         self.code
     }
 
@@ -100,6 +102,16 @@ impl From<ConfigError> for Failure {
             ConfigError::FencingKeyIsResource { key } => {
                 format!("--fence {key} is the resource itself: name another key for the counter")
             }
+            // Among the nodes of this program, only etcd has these limits.
+            ConfigError::SeveralResourcesUnsupported => {
+                "on etcd a lease has one resource: let one redlock run start the next, in the same order everywhere".to_owned()
+            }
+            ConfigError::ReplicasUnsupported { .. } => "--replicas is for Redis: etcd always waits for a majority of its members".to_owned(),
+            ConfigError::ResourcesCrossSlot { first, second } => format!(
+                "on a cluster the resources of one lease must share a slot, and {first:?} and {second:?} do not: give \
+                 all names the same {{tag}}"
+            ),
+            ConfigError::InvalidLabel { .. } => format!("--label or REDLOCK_LABEL: {error}"),
             other => other.to_string(),
         })
     }
@@ -143,6 +155,8 @@ fn option_name(field: &str) -> &str {
         "auto_renew" => "--renew",
         "hold_at_least" => "--at-least",
         "operation_timeout" => "--timeout",
+        "max_hold" => "--max-hold",
+        "restart_guard" => "--restart-guard",
         "resource" => "--resource",
         "fencing key" => "--fence",
         other => other,

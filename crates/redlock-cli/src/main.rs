@@ -1,6 +1,6 @@
 //! The program `redlock`: runs a command while it holds a lease on Redis, so that one machine at a time runs it.
 //!
-//! `redlock run` does that. The other subcommands inspect the Redis nodes that it uses.
+//! `redlock run` does that. The other subcommands hand a lease on, end one, or inspect the nodes.
 
 #![forbid(unsafe_code)]
 
@@ -9,13 +9,9 @@ compile_error!("redlock needs the signals, process groups and terminals of a Uni
 
 mod args;
 mod bench;
-mod call;
 mod check;
-#[cfg(feature = "etcd")]
-mod etcd;
 mod exit;
 mod fence;
-mod input;
 mod manual;
 mod nodes;
 mod output;
@@ -23,7 +19,7 @@ mod release;
 mod run;
 mod runtime;
 mod status;
-mod target;
+mod store;
 
 use std::env;
 use std::ffi::OsStr;
@@ -56,6 +52,8 @@ fn main() -> ExitCode {
     };
     let result = match &cli.subcommand {
         Subcommand::Run(args) => run::run(args),
+        Subcommand::Acquire(args) => run::acquire::run(args),
+        Subcommand::List(args) => status::list::run(args),
         Subcommand::Check(args) => check::run(args),
         Subcommand::Status(args) => status::run(args),
         Subcommand::Release(args) => release::run(args),

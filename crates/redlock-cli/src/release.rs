@@ -1,92 +1,169 @@
-//! `redlock release --force`: takes a lease away from its holder.
+//! `redlock release`: ends the lease of a ticket, or with `--force` takes a lease away from its holder.
 
-use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
-use std::time::Duration;
+use std::env;
+use std::io::{self, BufRead as _, IsTerminal as _};
 
-use redlock_tokio::printable;
+use redlock_tokio::{Ticket, printable};
 
-use crate::args::ReleaseArgs;
-use crate::call::{NodeReply, call_each};
+use crate::args::{ReleaseArgs, key_name, pasted};
 use crate::exit::{Code, Failure};
-use crate::nodes::{self, NodeConfig};
+use crate::nodes::Target;
+use crate::output::holder;
+use crate::output::stderr::note;
 use crate::output::stdout::print;
 use crate::runtime::block_on;
-use crate::status::{NodeQuery, Verdict, describe_expiry, describe_holder};
+use crate::status::Report;
+use crate::store::{Key, Status, Store, Value, Verdict, count_replies};
 
-/// Finds the holder, asks on a terminal, and deletes the keys that have the holder's token.
+/// Reads the key, and deletes it where it still has the value that was read.
 pub(crate) fn run(args: &ReleaseArgs) -> Result<Code, Failure> {
-    let nodes = nodes::from_args(&args.nodes)?;
-    // Rejects a wrong number of nodes, and a node given twice.
-    nodes::manager(&nodes, redlock_tokio::Config::default())?;
-    if args.resource.is_empty() {
-        return Err(Failure::usage("--resource is empty: name a key"));
-    }
-    let limit = args.nodes.timeout.unwrap_or(TIMEOUT);
-    let resource = printable(&args.resource);
-    let statuses = block_on(async { Ok(NodeQuery::new(&nodes, limit).run(&args.resource).await) })?;
-    let verdict = Verdict::from_statuses(&statuses);
-    let Verdict::Held { token: Some(token), expires_in: Some(left), .. } = &verdict else {
-        let (code, reason) = match verdict {
-            Verdict::Free => (Code::OK, "is free"),
-            Verdict::Split => {
-                (Code::UNCHANGED, "is held by no client. Keys of failed attempts expire by themselves")
+    let ticket = if args.force { None } else { Some(ticket(args)?) };
+    let mut store = Store::new(&Target::from_args(&args.nodes)?, args.nodes.query_timeout())?;
+    key_name::check("--resource", &args.resource)?;
+    block_on(async {
+        match ticket {
+            Some(ticket) => {
+                with_ticket(&mut store, &args.resource, &ticket).await?;
+                print(&format!("{} is released\n", printable(&args.resource)));
+                Ok(Code::OK)
             }
-            Verdict::Held { .. } => (Code::UNCHANGED, "is no lock of redlock: delete the key yourself"),
-            Verdict::Unknown => {
-                let failed =
-                    statuses.iter().filter_map(|node| Some((&*node.node, &**node.key.as_ref().err()?)));
-                return Err(too_few_replies(&format!("{} was not released", args.resource), failed));
-            }
-        };
-        print(&format!("{resource} {reason}\n"));
-        return Ok(code);
+            None => by_force(&mut store, args).await,
+        }
+    })
+}
+
+/// Returns the ticket of `--token`, or that of the environment.
+fn ticket(args: &ReleaseArgs) -> Result<Ticket, Failure> {
+    let (place, text) = match (&args.token, env::var_os(TICKET)) {
+        (Some(text), _) => ("--token", text.clone()),
+        (None, Some(text)) => (TICKET, text.to_string_lossy().into_owned()),
+        (None, None) => {
+            return Err(Failure::usage(format!(
+                "give the ticket of redlock acquire with --token or in {TICKET}, or --force to take the lease away \
+                 from any holder"
+            )));
+        }
     };
-    let (holder, expiry) = (describe_holder(Some(token)), describe_expiry(Some(*left)));
-    if io::stdin().is_terminal() && !confirm(&format!("{resource} is locked by {holder} ({expiry}).")) {
+    pasted::trim_stored(&text).parse().map_err(|error| {
+        Failure::usage(if pasted::is_quoted(&text) {
+            format!("{place} has quotation marks around the ticket: leave them out")
+        } else if pasted::is_placeholder(&text) {
+            format!("{place} has a variable that was not replaced")
+        } else {
+            format!("{place}: {error}; give what redlock acquire has printed")
+        })
+    })
+}
+
+/// Ends the lease of a ticket. Fails if it had ended before.
+pub(crate) async fn with_ticket(store: &mut Store, resource: &str, ticket: &Ticket) -> Result<(), Failure> {
+    let (status, token) = (read(store, resource).await?, ticket.token().to_hex());
+    if let Some(key) = status.keys().find(|key| key.value.token() == Some(token.as_str()))
+        && delete(store, resource, key).await?.is_some()
+    {
+        return Ok(());
+    }
+    let state = sentence(&store.status(resource).await);
+    Err(Failure::new(
+        Code::LOST,
+        format!("the lease of this ticket had ended before, or is on another resource: {state}"),
+    ))
+}
+
+async fn by_force(store: &mut Store, args: &ReleaseArgs) -> Result<Code, Failure> {
+    let (status, resource) = (read(store, &args.resource).await?, printable(&args.resource));
+    let Some(key) = status.likely_holder() else { return without_release(store, &status) };
+    let refusal = match key.value {
+        Value::OtherType => {
+            Some("is no lock of redlock, and no string: if it is a lock, delete the key yourself")
+        }
+        _ if key.is_lease() || args.foreign => None,
+        _ => Some(
+            "is no lock of redlock, and may be data of an application: look at it with redlock status --full, and if \
+             it is a lock of another library, add --foreign",
+        ),
+    };
+    if let Some(refusal) = refusal {
+        print(&format!("{resource} {refusal}\n"));
+        return Ok(Code::UNCHANGED);
+    }
+    if io::stdin().is_terminal() && !confirm(&sentence(&status)) {
         print("nothing was changed\n");
         return Ok(Code::UNCHANGED);
     }
-    let deleted = delete(&nodes, limit, &args.resource, token)?;
-    let place =
-        if nodes.len() == 1 { String::new() } else { format!(" at {deleted} of {} nodes", nodes.len()) };
-    print(&format!("{resource} is released: {holder} had it{place}\n"));
+    let deleted = delete(store, &args.resource, &key).await?;
+    let after = store.status(&args.resource).await;
+    // A holder that repairs its keys can have set them again.
+    let is_back = after.likely_holder().is_some_and(|holder| holder.value == key.value);
+    let Some(deleted) = deleted.filter(|_| !is_back) else { return without_release(store, &after) };
+    let of = store.nodes.len();
+    let place = if of == 1 { String::new() } else { format!(" at {deleted} of {of} nodes") };
+    print(&format!("{resource} is released: {} had it{place}\n", holder::name(&key.value, false)));
+    if let Verdict::Held { key, .. } = after.verdict() {
+        print(&format!("the next holder is {}\n", holder::describe(&key)));
+    }
     Ok(Code::OK)
 }
 
+/// Reports the state of a resource from which no lease was taken.
+fn without_release(store: &Store, status: &Status) -> Result<Code, Failure> {
+    let (code, rest) = match status.verdict() {
+        Verdict::Free => {
+            key_name::no_pattern(&status.resource).into_iter().for_each(note);
+            (Code::OK, "")
+        }
+        Verdict::Split => (Code::UNCHANGED, ". Keys of failed attempts expire by themselves"),
+        Verdict::Held { .. } => (Code::UNCHANGED, ". Its key was written meanwhile, and is left alone"),
+        Verdict::Unknown => {
+            return Err(
+                store.failure(&format!("the holder of {} is not known", status.resource), &status.nodes)
+            );
+        }
+    };
+    print(&format!("{}{rest}\n", sentence(status)));
+    Ok(code)
+}
+
+/// Reads the key. Fails unless a majority replies.
+async fn read(store: &mut Store, resource: &str) -> Result<Status, Failure> {
+    let status = store.status(resource).await;
+    if count_replies(&status.nodes) < store.majority() {
+        return Err(store.failure(&format!("{resource} was not released"), &status.nodes));
+    }
+    Ok(status)
+}
+
+/// Deletes the key where it has this value, and returns at how many nodes. Returns `None` if the replies show that no
+/// majority had it. Fails unless a majority is free of it.
+async fn delete(store: &mut Store, resource: &str, key: &Key) -> Result<Option<usize>, Failure> {
+    let Some(value) = key.value.bytes() else { return Ok(None) };
+    let replies = store.delete(resource, value).await;
+    if count_replies(&replies) < store.majority() {
+        return Err(store.failure(&format!("{resource} is not known to be released"), &replies));
+    }
+    let count = |had: bool| replies.iter().filter(|node| node.reply == Ok(had)).count();
+    Ok((count(false) < store.majority()).then(|| count(true)))
+}
+
+fn sentence(status: &Status) -> String {
+    Report { status, full_tokens: false }.sentence()
+}
+
 /// Asks whether to go on. Returns false if there is no answer.
-fn confirm(holder: &str) -> bool {
-    print(&format!(
-        "{holder}\nIf the holder still runs, it goes on until its next renewal, while another client may begin.\n\
+fn confirm(state: &str) -> bool {
+    let question = format!(
+        "{state}.\nIf the holder still runs, it goes on until its next renewal, while another client may begin.\n\
          Release it? [y/N] "
-    ));
-    let _ = io::stdout().flush();
+    );
+    if io::stdout().is_terminal() {
+        print(&question);
+    } else {
+        eprint!("{question}");
+    }
     let mut answer = String::new();
     let read = io::stdin().lock().read_line(&mut answer);
     read.is_ok() && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
 }
 
-/// Deletes the key where it has this token, and returns at how many nodes. Fails unless a majority is free of it.
-fn delete(nodes: &[NodeConfig], limit: Duration, resource: &str, token: &str) -> Result<usize, Failure> {
-    let mut command = redis::cmd("EVAL");
-    command.arg(COMPARE_AND_DELETE).arg(1).arg(resource).arg(token);
-    let replies: Vec<NodeReply<usize>> = block_on(async { Ok(call_each(nodes, limit, &command).await) })?;
-    if replies.iter().filter(|node| node.reply.is_ok()).count() > nodes.len() / 2 {
-        return Ok(replies.iter().filter_map(|node| node.reply.as_ref().ok()).sum());
-    }
-    let failed = replies.iter().filter_map(|node| Some((&*node.node, &**node.reply.as_ref().err()?)));
-    Err(too_few_replies(&format!("{resource} is not known to be released"), failed))
-}
-
-/// Creates the error for too few replies. `failed` has the nodes without a reply, and the reasons.
-fn too_few_replies<'a>(outcome: &str, failed: impl Iterator<Item = (&'a str, &'a str)>) -> Failure {
-    let reasons: Vec<String> = failed.map(|(node, reason)| format!("Redis at {node}: {reason}")).collect();
-    Failure::new(Code::UNREACHABLE, format!("{outcome}: {}", reasons.join("; ")))
-}
-
-const COMPARE_AND_DELETE: &str = "\
-if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end
-return 0
-";
-
-/// How long to wait for a node's reply by default.
-const TIMEOUT: Duration = Duration::from_secs(1);
+/// The environment variable with the ticket.
+const TICKET: &str = "REDLOCK_TICKET";

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use super::pasted;
+
 /// The value of `--wait`: how long to wait for a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WaitLimit {
@@ -20,8 +22,34 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
             _ => Err(format!("the unit is missing: write {text}s for seconds, {text}ms, {text}m, {text}h")),
         };
     }
-    humantime::parse_duration(text)
-        .map_err(|_| "not a duration: write a number and a unit, such as 500ms, 10s, 5m or 1h 30m".to_owned())
+    if pasted::is_quoted(text) {
+        return Err("leave out the quotation marks: only a shell removes them".to_owned());
+    }
+    // `humantime` would read `1 30s` as 130 seconds.
+    let is_digit = |letter: char| letter.is_ascii_digit();
+    let mut neighbours = text.split_whitespace().zip(text.split_whitespace().skip(1));
+    if neighbours.any(|(first, second)| first.ends_with(is_digit) && second.starts_with(is_digit)) {
+        return Err("each number needs a unit, as in 1m 30s".to_owned());
+    }
+    let parsed = humantime::parse_duration(text).map_err(|_| {
+        "not a duration: write a number and a unit in lower case, such as 500ms, 10s, 5m or 1h 30m".to_owned()
+    })?;
+    // `M` is a month to `humantime`, and a minute to most people.
+    if let Some((before, _)) = text.split_once('M') {
+        let number =
+            before.trim_end().rsplit(|letter: char| !letter.is_ascii_digit() && letter != '.').next();
+        let number = number.unwrap_or_default();
+        return Err(format!("the unit M is ambiguous: write {number}m for minutes, or {number}months"));
+    }
+    Ok(parsed)
+}
+
+/// Parses a [`duration`] that is not zero.
+pub(crate) fn timeout(text: &str) -> Result<Duration, String> {
+    match duration(text)? {
+        Duration::ZERO => Err("no reply comes in no time: write a duration such as 2s".to_owned()),
+        timeout => Ok(timeout),
+    }
 }
 
 /// Parses a [`duration`] or `forever`. Zero means to try once.
@@ -53,9 +81,30 @@ mod tests {
             assert_eq!(duration(text), Ok(expected), "{text}");
         }
         assert!(duration("30").unwrap_err().contains("write 30s"));
-        for text in ["", "s", "-1s", "10 parsecs", "1.5.s", "999999999999999999999999s"] {
+        for text in [
+            "",
+            "s",
+            "-1s",
+            "10 parsecs",
+            "1.5.s",
+            "1 30s",
+            "1,5s",
+            "30S",
+            "PT5M",
+            "00:05:00",
+            "'5m'",
+            "999999999999999999999999s",
+        ] {
             assert!(duration(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn months_must_be_spelled_out() {
+        for text in ["5M", "5 M", "1h5M", "5M 30s"] {
+            assert!(duration(text).unwrap_err().ends_with("write 5m for minutes, or 5months"), "{text}");
+        }
+        assert_eq!(duration("5months").unwrap().as_secs() / 86_400, 152);
     }
 
     #[test]

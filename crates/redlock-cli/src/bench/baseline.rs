@@ -3,19 +3,17 @@
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
-use redis::aio::MultiplexedConnection;
 use redis::{Cmd, Script, Value};
-use tokio::time::timeout;
+use redlock_core::script::COMPARE_AND_DELETE;
+use redlock_driver::AnyConnection;
 
 use crate::exit::{Code, Failure};
-use crate::nodes::{NodeConfig, connect};
-use crate::output::redis_error::describe;
+use crate::store::Store;
 
 /// One connection to each reachable node, and the commands for acquire and release.
 pub(super) struct Baseline {
-    nodes: Vec<MultiplexedConnection>,
+    nodes: Vec<AnyConnection>,
     required: usize,
     acquire: Cmd,
     release: Cmd,
@@ -23,48 +21,18 @@ pub(super) struct Baseline {
 
 impl Baseline {
     /// Connects, and loads the script for the release.
-    pub(super) async fn connect(
-        configs: &[NodeConfig],
-        limit: Duration,
-        key: &str,
-        ttl: Duration,
-    ) -> Result<Self, Failure> {
-        let script = Script::new(COMPARE_AND_DELETE);
-        let ready = join_all(configs.iter().map(|config| {
-            let load = async {
-                let mut connection = connect(&config.client).await?;
-                script.prepare_invoke().load_async(&mut connection).await?;
-                Ok(connection)
-            };
-            let password = config.client.get_connection_info().redis_settings().password();
-            async move {
-                let reason = match timeout(limit, load).await {
-                    Ok(Ok(connection)) => return Ok(connection),
-                    Ok(Err(error)) => describe(&error, password),
-                    Err(_) => format!("no answer in {limit:?}"),
-                };
-                Err(format!("Redis at {}: {reason}", config.name))
-            }
-        }));
-        let (mut nodes, mut failed) = (Vec::new(), Vec::new());
-        for node in ready.await {
-            match node {
-                Ok(connection) => nodes.push(connection),
-                Err(reason) => failed.push(reason),
-            }
-        }
-        let required = configs.len() / 2 + 1;
+    pub(super) async fn connect(store: &mut Store, key: &str, ttl: Duration) -> Result<Self, Failure> {
+        let (limit, required) = (store.timeout, store.majority());
+        let mut load = redis::cmd("SCRIPT");
+        load.arg("LOAD").arg(COMPARE_AND_DELETE);
+        let replies = store.each(async |node| node.redis()?.call::<()>(key, &load, limit).await).await;
+        let nodes: Vec<_> = replies.iter().filter_map(|node| Some(node.reply.clone().ok()?.1)).collect();
         if nodes.len() < required {
-            let reasons = failed.join("; ");
-            let message = match configs {
-                [_] => reasons,
-                _ => format!(
-                    "{} of {} nodes can be reached; {required} are needed: {reasons}",
-                    nodes.len(),
-                    configs.len()
-                ),
+            let outcome = match replies.len() {
+                1 => "nothing was measured".to_owned(),
+                all => format!("{} of {all} nodes can be reached; {required} are needed", nodes.len()),
             };
-            return Err(Failure::new(Code::UNREACHABLE, message));
+            return Err(store.failure(&outcome, &replies));
         }
         let mut acquire = redis::cmd("SET");
         acquire
@@ -74,7 +42,7 @@ impl Baseline {
             .arg("PX")
             .arg(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
         let mut release = redis::cmd("EVALSHA");
-        release.arg(script.get_hash()).arg(1).arg(key).arg(TOKEN);
+        release.arg(Script::new(COMPARE_AND_DELETE).get_hash()).arg(1).arg(key).arg(TOKEN);
         Ok(Self { nodes, required, acquire, release })
     }
 
@@ -102,22 +70,23 @@ impl Baseline {
             .nodes
             .iter()
             .map(|connection| {
-                let mut connection = connection.clone();
-                async move { connection.send_packed_command(command).await }
+                let connection = connection.clone();
+                async move { connection.query::<Value>(command).await }
             })
             .collect();
         let mut agreed = 0;
+        let mut reason = String::new();
         while let Some(reply) = replies.next().await {
+            if let Err(error) = &reply {
+                reason = format!(": {error}");
+            }
             agreed += usize::from(reply.is_ok_and(|reply| reply == *expected));
             if agreed == self.required {
                 return Ok(replies);
             }
         }
-        Err(Failure::new(Code::UNREACHABLE, "the bare commands did not reach a quorum"))
+        Err(Failure::new(Code::UNREACHABLE, format!("the bare commands did not reach a quorum{reason}")))
     }
 }
 
 const TOKEN: &str = "redlock bench";
-
-const COMPARE_AND_DELETE: &str =
-    "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0";

@@ -7,7 +7,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::process;
 use std::time::Duration;
 
-use redlock_tokio::{Config, Lock};
+use redlock_tokio::Lock;
 use tokio::time::Instant;
 
 use baseline::Baseline;
@@ -15,30 +15,32 @@ use samples::Samples;
 
 use crate::args::BenchArgs;
 use crate::exit::{Code, Failure};
-use crate::nodes;
+use crate::nodes::Target;
 use crate::output::stdout::print;
 use crate::runtime::block_on;
+use crate::store::Store;
 
 /// Runs the cycles and prints the table.
 pub(crate) fn run(args: &BenchArgs) -> Result<Code, Failure> {
-    let nodes = nodes::from_args(&args.nodes)?;
-    let mut config = Config::builder().ttl(args.ttl);
-    if let Some(timeout) = args.nodes.timeout {
-        config = config.operation_timeout(timeout);
+    let target = Target::from_args(&args.nodes)?;
+    if !target.is_redis() {
+        return Err(Failure::usage(
+            "bench compares leases with bare commands of Redis, so it cannot use etcd",
+        ));
     }
-    let manager = nodes::manager(&nodes, config.build()?)?;
-    let timeout = manager.config().operation_timeout();
-    // Random, so that benchmarks that run at the same time use different keys.
-    let prefix = format!("redlock-bench:{}-{:08x}", process::id(), RandomState::new().hash_one(0) >> 32);
+    let manager = target.manager(args.durability.config(args.ttl, args.nodes.timeout).build()?)?;
+    let mut store = Store::new(&target, manager.config().operation_timeout())?;
+    // Random, so that benchmarks that run at the same time use different keys. The braces keep them on one shard.
+    let prefix = format!("redlock-bench:{{{}-{:08x}}}", process::id(), RandomState::new().hash_one(0) >> 32);
     let lock = manager.lock(format!("{prefix}:lease"));
 
     let measured = block_on(async {
-        let baseline = Baseline::connect(&nodes, timeout, &format!("{prefix}:bare"), args.ttl).await?;
+        let baseline = Baseline::connect(&mut store, &format!("{prefix}:bare"), args.ttl).await?;
         let measured = measure(&lock, &baseline, args.cycles).await;
         manager.close().await;
         measured
     })?;
-    let count = nodes.len();
+    let count = store.nodes.len();
     let plural = if count == 1 { "" } else { "s" };
     print(&format!("{} cycles on {count} node{plural}\n{}", args.cycles, measured.table()));
     Ok(Code::OK)

@@ -1,53 +1,38 @@
 //! Reads and raises the fencing counter of each node.
 
-use std::time::Duration;
+use redis::{Cmd, cmd};
+use redlock_tokio::{Cause, CauseKind};
 
-use redlock_tokio::printable;
+use crate::store::{NodeReply, Store};
 
-use crate::call::{NodeReply, call_each};
-use crate::nodes::NodeConfig;
+/// The fencing counter of one node: `None` if it has none.
+pub(super) type NodeCounter = NodeReply<Option<u64>>;
 
-/// The counters at one key, on all nodes.
-pub(super) struct Counters<'a> {
-    pub(super) nodes: &'a [NodeConfig],
-    pub(super) key: &'a str,
-    pub(super) timeout: Duration,
+/// Reads all counters.
+pub(super) async fn read(store: &mut Store, key: &str) -> Vec<NodeCounter> {
+    call(store, key, cmd("GET").arg(key)).await
 }
 
-/// The fencing counter of one node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct NodeCounter {
-    pub(super) node: String,
-    /// The counter, `None` if there is none, or the reason why it is not known.
-    pub(super) counter: Result<Option<u64>, String>,
+/// Raises all counters that are smaller than `number` or missing, and returns what they are then.
+pub(super) async fn raise_to(store: &mut Store, key: &str, number: u64) -> Vec<NodeCounter> {
+    call(store, key, cmd("EVAL").arg(RAISE).arg(1).arg(key).arg(number)).await
 }
 
-impl Counters<'_> {
-    /// Reads all counters.
-    pub(super) async fn read(&self) -> Vec<NodeCounter> {
-        self.call(redis::cmd("GET").arg(self.key)).await
-    }
-
-    /// Raises all counters that are smaller than `number` or missing, and returns what they are then.
-    pub(super) async fn raise_to(&self, number: u64) -> Vec<NodeCounter> {
-        self.call(redis::cmd("EVAL").arg(RAISE).arg(1).arg(self.key).arg(number)).await
-    }
-
-    async fn call(&self, command: &redis::Cmd) -> Vec<NodeCounter> {
-        let replies = call_each::<Option<Vec<u8>>>(self.nodes, self.timeout, command).await;
-        let counter = |NodeReply { node, reply }: NodeReply<Option<Vec<u8>>>| NodeCounter {
-            node,
-            counter: reply.and_then(|value| value.map(|value| number(&value)).transpose()),
-        };
-        replies.into_iter().map(counter).collect()
-    }
+async fn call(store: &mut Store, key: &str, command: &Cmd) -> Vec<NodeCounter> {
+    let limit = store.timeout;
+    let counters = store.each(async |node| {
+        let (value, _) = node.redis()?.call::<Option<Vec<u8>>>(key, command, limit).await?;
+        value.as_deref().map(number).transpose()
+    });
+    counters.await
 }
 
 /// Reads a counter. Redis stores it as text.
-fn number(value: &[u8]) -> Result<u64, String> {
+fn number(value: &[u8]) -> Result<u64, Cause> {
     let text = String::from_utf8_lossy(value);
     let shown = text.chars().take(20).collect::<String>();
-    text.parse().map_err(|_| format!("{} is not a fencing counter", printable(&shown)))
+    text.parse()
+        .map_err(|_| Cause::with_detail(CauseKind::Server, format!("ERR {shown} is not a fencing counter")))
 }
 
 /// Raises the counter `KEYS[1]` to `ARGV[1]` if it is smaller, and returns it. Acquisitions may run meanwhile.

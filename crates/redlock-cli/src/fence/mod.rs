@@ -3,86 +3,75 @@
 mod counters;
 mod render;
 
-use std::time::Duration;
+use counters::NodeCounter;
 
-use counters::{Counters, NodeCounter};
-
-use crate::args::FenceArgs;
+use crate::args::{FenceArgs, MAX_COUNTER, key_name};
 use crate::exit::{Code, Failure};
-use crate::nodes;
+use crate::nodes::Target;
+use crate::output::stderr::note;
 use crate::output::stdout::{escape_json, print};
 use crate::runtime::block_on;
+use crate::store::{Store, count_replies};
 
-/// Prints the counter of each node. With `--raise`, first raises all counters to the largest.
+/// Prints the counter of each node. With `--raise`, first raises all counters to the largest, or to `--to`.
 pub(crate) fn run(args: &FenceArgs) -> Result<Code, Failure> {
-    let nodes = nodes::from_args(&args.nodes)?;
-    // Rejects a wrong number of nodes, and a node given twice.
-    nodes::manager(&nodes, redlock_tokio::Config::default())?;
-    if args.key.is_empty() {
-        return Err(Failure::usage("--key is empty: name the key that run --fence uses"));
+    let target = Target::from_args(&args.nodes)?;
+    if !target.is_redis() {
+        return Err(Failure::usage("etcd has no counters: its fencing tokens are revisions of the cluster"));
     }
-    if args.raise && nodes.len() == 1 {
-        return Err(Failure::usage("--raise needs other nodes to compare with: name all of them"));
+    key_name::check("--key", &args.key)?;
+    let mut store = Store::new(&target, args.nodes.query_timeout())?;
+    if args.raise && args.to.is_none() && store.nodes.len() == 1 {
+        return Err(Failure::usage(
+            "--raise needs other nodes to compare with: name all of them, or give --to NUMBER",
+        ));
     }
-    let counters = Counters { nodes: &nodes, key: &args.key, timeout: args.nodes.timeout.unwrap_or(TIMEOUT) };
-    let (counters, raised) = block_on(async move {
-        let before = counters.read().await;
+    let counters = block_on(async {
+        let before = counters::read(&mut store, &args.key).await;
         if !args.raise {
-            return Ok((before, false));
+            return Ok(before);
         }
-        let largest = largest_of_a_majority(&before)?;
-        Ok((counters.raise_to(largest).await, true))
+        let number = args.to.map_or_else(|| largest_of_a_majority(&store, &before), Ok)?;
+        Ok(counters::raise_to(&mut store, &args.key, number).await)
     })?;
     print(&if args.json {
         escape_json(&format!("{:#}\n", render::json(&args.key, &counters)))
     } else {
         render::text(&counters)
     });
-    let known = counters.iter().filter(|node| node.counter.is_ok()).count();
-    let needed = if raised { counters.len() } else { counters.len() / 2 + 1 };
-    Ok(if known >= needed { Code::OK } else { Code::UNREACHABLE })
+    let needed = if args.raise { counters.len() } else { store.majority() };
+    if count_replies(&counters) >= needed {
+        return Ok(Code::OK);
+    }
+    store.remedy(&counters).into_iter().for_each(note);
+    Ok(Code::UNREACHABLE)
 }
 
 /// Returns the largest counter, if a majority of all nodes has one. A smaller number of nodes may not have taken part in
 /// the last acquisition, so none of their counters may be large enough.
-fn largest_of_a_majority(nodes: &[NodeCounter]) -> Result<u64, Failure> {
-    let counters: Vec<u64> = nodes.iter().filter_map(|node| node.counter.clone().ok().flatten()).collect();
-    match counters.iter().max() {
-        Some(largest) if counters.len() > nodes.len() / 2 => Ok(*largest),
-        _ => Err(Failure::new(
+fn largest_of_a_majority(store: &Store, nodes: &[NodeCounter]) -> Result<u64, Failure> {
+    let counters: Vec<_> =
+        nodes.iter().filter_map(|node| Some((node.reply.clone().ok()??, &node.node))).collect();
+    let (found, failed) = (counters.len(), nodes.len() - count_replies(nodes));
+    match counters.into_iter().max().filter(|_| found >= store.majority()) {
+        Some((largest @ ..=MAX_COUNTER, _)) => Ok(largest),
+        Some((largest, node)) => Err(Failure::new(
+            Code::UNCHANGED,
+            format!(
+                "the counter at {node} is {largest}, above 2^52: on all nodes it could end leases for good. Nothing \
+                 was changed. If no lease has had such a token, delete it there; otherwise copy it with SET"
+            ),
+        )),
+        None if found + failed >= store.majority() => {
+            Err(store.failure("nothing was changed, because too few counters can be read", nodes))
+        }
+        None => Err(Failure::new(
             Code::UNREACHABLE,
             format!(
-                "only {} of {} nodes have this counter: a majority must have it, so that its largest number is \
-                 known. Nothing was changed",
-                counters.len(),
+                "only {found} of {} nodes have this counter: a majority must have it, so that its largest number is \
+                 known. Nothing was changed. If you know the highest token, give it with --to",
                 nodes.len()
             ),
         )),
-    }
-}
-
-/// How long to wait for a node's reply by default.
-const TIMEOUT: Duration = Duration::from_secs(1);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn nodes(counters: &[Result<Option<u64>, &str>]) -> Vec<NodeCounter> {
-        let node = |counter: &Result<Option<u64>, &str>| NodeCounter {
-            node: "a".to_owned(),
-            counter: counter.map_err(str::to_owned),
-        };
-        counters.iter().map(node).collect()
-    }
-
-    #[test]
-    fn largest_counter_needs_a_majority() {
-        let down = Err("connection refused");
-        assert_eq!(largest_of_a_majority(&nodes(&[Ok(Some(7)), Ok(None), Ok(Some(9))])), Ok(9));
-        assert_eq!(largest_of_a_majority(&nodes(&[Ok(Some(7)), down, Ok(Some(9))])), Ok(9));
-        for too_few in [[Ok(Some(7)), Ok(None), down], [Ok(None), Ok(None), Ok(None)]] {
-            assert_eq!(largest_of_a_majority(&nodes(&too_few)).unwrap_err().code, Code::UNREACHABLE);
-        }
     }
 }

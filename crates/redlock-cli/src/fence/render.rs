@@ -3,26 +3,27 @@
 use serde_json::{Value, json};
 
 use super::counters::NodeCounter;
+use crate::output::table::table;
+use crate::store::reason;
 
 /// Formats one line for each node.
 pub(super) fn text(counters: &[NodeCounter]) -> String {
-    let width = counters.iter().map(|node| node.node.chars().count()).max().unwrap_or(0);
-    let line = |node: &NodeCounter| {
-        let counter = match &node.counter {
+    let row = |node: &NodeCounter| {
+        let counter = match &node.reply {
             Ok(Some(number)) => number.to_string(),
             Ok(None) => "none".to_owned(),
-            Err(reason) => reason.clone(),
+            Err(cause) => reason(cause),
         };
-        format!("{:width$}  {counter}\n", node.node)
+        [node.node.clone(), counter]
     };
-    counters.iter().map(line).collect()
+    table(&counters.iter().map(row).collect::<Vec<_>>())
 }
 
 /// Formats the key and all nodes as one object.
 pub(super) fn json(key: &str, counters: &[NodeCounter]) -> Value {
-    let node = |node: &NodeCounter| match &node.counter {
+    let node = |node: &NodeCounter| match &node.reply {
         Ok(counter) => json!({ "node": node.node, "counter": counter }),
-        Err(reason) => json!({ "node": node.node, "error": reason }),
+        Err(cause) => json!({ "node": node.node, "error": reason(cause) }),
     };
     json!({ "key": key, "nodes": counters.iter().map(node).collect::<Vec<_>>() })
 }

@@ -1,6 +1,8 @@
-//! Writes to standard output and to standard error.
+//! Formats text, and writes it to standard output and to standard error.
 
+pub(crate) mod holder;
 pub(crate) mod log_events;
-pub(crate) mod redis_error;
+pub(crate) mod names;
 pub(crate) mod stderr;
 pub(crate) mod stdout;
+pub(crate) mod table;

@@ -7,6 +7,11 @@ use std::time::Duration;
 
 use redlock_tokio::printable;
 
+/// Writes a line at once. It may block, so it must not be used while a lease is held.
+pub(crate) fn note(line: &str) {
+    write(&format!("redlock: {}\n", printable(line)));
+}
+
 /// Writes messages to standard error from a thread of its own.
 ///
 /// A direct write blocks while the reader is stalled, for example a log collector. That would delay renewals, and the
@@ -107,7 +112,7 @@ fn write_messages(messages: &Receiver<Message>) {
             Message::Progress(line) if line.is_empty() => {}
             Message::Progress(line) => {
                 has_progress_line = true;
-                text.push_str(&format!("redlock: {}", printable(&line)));
+                text.extend(format!("redlock: {}", printable(&line)).chars().take(progress_width()));
             }
             Message::Flush(sender) => {
                 write(&text);
@@ -117,6 +122,12 @@ fn write_messages(messages: &Receiver<Message>) {
         }
         write(&text);
     }
+}
+
+/// Returns how long a progress line may be. Of a line that wraps, only the end would be erased.
+fn progress_width() -> usize {
+    let columns = rustix::termios::tcgetwinsize(io::stderr()).map_or(0, |size| size.ws_col);
+    columns.checked_sub(1).map_or(usize::MAX, usize::from)
 }
 
 /// Writes the text in one call, so that lines of several processes do not mix.

@@ -1,48 +1,62 @@
-//! `redlock run`: runs a command while it holds a lease.
+//! `redlock run`: runs a command while it holds a lease. `redlock acquire` shares its first step.
 
-mod names;
+pub(crate) mod acquire;
+mod acquisition;
 mod not_acquired;
 mod parent_leases;
 mod process;
 mod session;
 mod supervise;
 mod wait;
+mod wanted;
+
+use std::ops::ControlFlow;
 
 use redlock_tokio::{Config, Renewal};
 
+use acquisition::Acquisition;
 pub(crate) use process::exec;
 use process::terminal::Terminal;
 use session::Session;
+use wanted::Wanted;
 
 use crate::args::RunArgs;
 use crate::exit::{Code, Failure};
+use crate::nodes::Target;
 use crate::output::log_events::EventPrinter;
 use crate::output::stderr::Reporter;
 use crate::runtime::block_on;
-use crate::status::NodeQuery;
-use crate::target::Target;
+use crate::store::Store;
 
 /// Acquires the lease, runs the command and releases the lease.
 pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
     // All usage errors are found here, before anything is sent to Redis.
     let target = Target::from_args(&args.nodes)?;
     let manager = target.manager(config(args)?)?;
-    let mut lock = manager.lock_all(args.resources.iter().map(String::as_str));
-    if let Some(key) = &args.fence {
-        lock = lock.fencing(key.as_str());
-    }
-    let timeout = lock.config()?.operation_timeout();
+    let wanted = Wanted::for_run(&manager, args)?;
+    let store = Store::new(&target, manager.config().operation_timeout())?;
 
     // `Terminal::open` blocks a signal in this thread. Threads that start later inherit that, so it comes first.
     let terminal = Terminal::open();
-    let reporter = Reporter::new(args.verbose);
+    let reporter = Reporter::new(args.lease.verbose);
     let events = EventPrinter::install(reporter.clone());
-    let query = NodeQuery::of(&target, timeout)?;
 
-    let session = Session { args, manager: &manager, lock: &lock, reporter: &reporter, events: &events };
-    let result = block_on(session.run(terminal, query));
+    let acquisition = Acquisition {
+        wanted: &wanted,
+        wait: args.lease.wait,
+        timeout: args.nodes.timeout,
+        always_reports: false,
+        store,
+        reporter: &reporter,
+    };
+    let session = Session { args, reporter: &reporter, events: &events };
+    let result =
+        block_on(wait::close_after(&manager, async |signals| match acquisition.run(signals).await? {
+            ControlFlow::Continue(lease) => session.run(lease, terminal, signals).await,
+            ControlFlow::Break(code) => Ok(code),
+        }));
     let code = result.unwrap_or_else(|failure| {
-        reporter.print(format!("{}: {}", names::join(lock.resources()), failure.message));
+        reporter.print(format!("{}: {}", wanted.names(), failure.message));
         failure.code
     });
     reporter.flush();
@@ -51,12 +65,12 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
 
 fn config(args: &RunArgs) -> Result<Config, Failure> {
     let renewal = args.renew.map_or(Renewal::ThirdOfTtl, Renewal::Every);
-    let mut builder = Config::builder().ttl(args.ttl).auto_renew(renewal);
+    let mut builder = args.durability.config(args.ttl, args.nodes.timeout).auto_renew(renewal);
     if let Some(span) = args.at_least {
         builder = builder.hold_at_least(span);
     }
-    if let Some(timeout) = args.nodes.timeout {
-        builder = builder.operation_timeout(timeout);
+    if let Some(limit) = args.max_hold {
+        builder = builder.max_hold(limit);
     }
     Ok(builder.build()?)
 }

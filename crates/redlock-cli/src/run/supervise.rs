@@ -8,13 +8,13 @@ use redlock_tokio::{Lease, LossReason};
 use rustix::process::Signal as RawSignal;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::names;
 use super::process::child::{Child, StateChange};
 use super::process::signals::{INTERRUPT, REPEAT_WINDOW, Signal, Signals};
 use super::process::terminal::{self, Terminal};
 use crate::args::OnLost;
 use crate::exit::Code;
 use crate::output::log_events::EventPrinter;
+use crate::output::names;
 use crate::output::stderr::Reporter;
 
 /// Supervises one command.
@@ -105,6 +105,10 @@ impl Supervisor<'_> {
             OnLost::Kill => self.kill(escalation),
             OnLost::Warn => {}
         }
+        let reason = match reason {
+            LossReason::MaxHold => "--max-hold is over".to_owned(),
+            other => other.to_string(),
+        };
         let error = self.events.renewal_error().map(|error| format!(" ({error})")).unwrap_or_default();
         self.reporter
             .print(format!("{} is lost: {reason}{error}; {action}", names::join(self.lease.resources())));

@@ -1,129 +1,93 @@
 //! Formats the status of a resource as text and as JSON.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
+use redlock_driver::server_at;
 use redlock_tokio::printable;
 use serde_json::{Value, json};
 
-use super::query::NodeStatus;
-use super::verdict::Verdict;
+use crate::output::holder;
+use crate::output::table::table;
+use crate::store::{Key, NodeReply, Status, Verdict, reason};
 
 /// The status of one resource, ready to be formatted.
-pub(super) struct Report<'a> {
-    pub(super) resource: &'a str,
-    pub(super) statuses: &'a [NodeStatus],
+pub(crate) struct Report<'a> {
+    pub(crate) status: &'a Status,
     /// Whether to print full tokens.
-    pub(super) full_tokens: bool,
+    pub(crate) full_tokens: bool,
 }
 
 impl Report<'_> {
     /// Formats the verdict as a sentence. With several nodes, a table of the nodes comes first.
-    pub(super) fn text(&self, verdict: &Verdict) -> String {
-        if self.statuses.len() == 1 {
-            return self.sentence(verdict) + "\n";
+    pub(super) fn text(&self) -> String {
+        if self.status.nodes.len() == 1 {
+            return self.sentence() + "\n";
         }
-        let rows: Vec<[String; 3]> = [["node", "holder", "left"].map(str::to_owned)]
-            .into_iter()
-            .chain(self.statuses.iter().map(|status| self.row(status)))
-            .collect();
-        let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-        let (first, second) = (width(0), width(1));
-        let mut text = String::new();
-        for [node, holder, left] in &rows {
-            let row = format!("{node:first$}  {holder:second$}  {left}");
-            text.push_str(row.trim_end());
-            text.push('\n');
-        }
-        text + &self.sentence(verdict) + "\n"
+        let mut rows = vec![["node", "holder", "left"].map(str::to_owned)];
+        rows.extend(self.status.nodes.iter().map(|node| self.row(node)));
+        table(&rows) + &self.sentence() + "\n"
     }
 
     /// Formats the verdict and the nodes as one object.
-    pub(super) fn json(&self, verdict: &Verdict) -> Value {
-        let nodes: Vec<Value> = self
-            .statuses
-            .iter()
-            .map(|status| match &status.key {
-                Ok(Some(key)) => json!({
-                    "node": status.node,
-                    "holder": self.holder(key.token.as_deref()),
-                    "left_ms": key.expires_in.map(millis),
-                }),
-                Ok(None) => json!({ "node": status.node, "holder": null }),
-                Err(reason) => json!({ "node": status.node, "error": reason }),
-            })
-            .collect();
-        let mut object = json!({ "resource": self.resource, "verdict": verdict.name(), "nodes": nodes });
-        if let Verdict::Held { token, nodes, expires_in } = verdict {
-            object["holder"] = json!(self.holder(token.as_deref()));
-            object["held_at"] = json!(nodes);
-            object["left_ms"] = json!(expires_in.map(millis));
+    pub(super) fn json(&self) -> Value {
+        let node = |NodeReply { node, reply }: &NodeReply<Option<Key>>| match reply {
+            Ok(Some(key)) => self.with_key(json!({ "node": node }), key),
+            Ok(None) => json!({ "node": node, "holder": null }),
+            Err(cause) => json!({ "node": node, "error": reason(cause) }),
+        };
+        let (nodes, verdict) = (self.status.nodes.iter().map(node).collect::<Value>(), self.status.verdict());
+        let mut object =
+            json!({ "resource": self.status.resource, "verdict": verdict.name(), "nodes": nodes });
+        let Verdict::Held { key, nodes } = verdict else { return object };
+        object["held_at"] = json!(nodes);
+        self.with_key(object, &key)
+    }
+
+    fn with_key(&self, mut object: Value, key: &Key) -> Value {
+        object["holder"] = json!(holder::id(&key.value, self.full_tokens));
+        object["left_ms"] = json!(key.expiry.left().map(millis));
+        if let Some(holder) = holder::details(&key.value) {
+            object["host"] = json!(holder.host());
+            object["pid"] = json!(holder.pid());
+            object["label"] = json!(holder.label());
+            object["since_ms"] =
+                json!(holder.since().and_then(|since| since.duration_since(UNIX_EPOCH).ok()).map(millis));
+            object["age_ms"] = json!(holder::age(&holder).map(millis));
+            object["ended"] = json!(holder.is_released());
         }
         object
     }
 
-    fn row(&self, status: &NodeStatus) -> [String; 3] {
-        let (holder, expiry) = match &status.key {
-            Ok(Some(key)) => (self.holder(key.token.as_deref()), describe_expiry(key.expires_in)),
+    fn row(&self, node: &NodeReply<Option<Key>>) -> [String; 3] {
+        let (holder, expiry) = match &node.reply {
+            Ok(Some(key)) => (holder::id(&key.value, self.full_tokens), holder::expiry(key.expiry)),
             Ok(None) => ("free".to_owned(), String::new()),
-            Err(reason) => (reason.clone(), String::new()),
+            Err(cause) => (reason(cause), String::new()),
         };
-        [status.node.clone(), holder, expiry]
+        [node.node.clone(), holder, expiry]
     }
 
-    fn sentence(&self, verdict: &Verdict) -> String {
-        let resource = printable(self.resource);
-        let of = self.statuses.len();
-        match verdict {
-            Verdict::Held { token, nodes, expires_in } => {
-                let holder = self.holder(token.as_deref());
+    pub(crate) fn sentence(&self) -> String {
+        let (resource, of) = (printable(&self.status.resource), self.status.nodes.len());
+        match self.status.verdict() {
+            Verdict::Held { key, nodes } => {
+                let name = holder::name(&key.value, self.full_tokens);
                 let place = if of == 1 { String::new() } else { format!(" at {nodes} of {of} nodes") };
-                format!("{resource} is locked by {holder}{place} ({})", describe_expiry(*expires_in))
+                format!("{resource} is locked by {name}{place} ({})", holder::times(&key))
             }
             Verdict::Free => format!("{resource} is free"),
-            Verdict::Split => format!("{resource} is split: nobody holds a majority of the {of} nodes"),
-            Verdict::Unknown => match self.statuses {
-                [NodeStatus { node, key: Err(reason) }] => {
-                    format!("Redis at {node} does not tell who has {resource}: {reason}")
+            Verdict::Split => format!("{resource} is split: no client holds a majority of the {of} nodes"),
+            Verdict::Unknown => match (&self.status.nodes[..], self.status.likely_holder()) {
+                ([NodeReply { node, reply: Err(cause) }], _) => {
+                    format!("{} does not tell who has {resource}: {}", server_at(node), reason(cause))
                 }
-                _ => format!("{resource}: too few of the {of} nodes answer to tell"),
+                (_, Some(key)) => format!(
+                    "{resource}: too few of the {of} nodes answer to tell; it may be locked by {}",
+                    holder::describe(&key)
+                ),
+                (_, None) => format!("{resource}: too few of the {of} nodes answer to tell"),
             },
         }
-    }
-
-    fn holder(&self, token: Option<&str>) -> String {
-        token.filter(|_| self.full_tokens).map_or_else(|| describe_holder(token), str::to_owned)
-    }
-}
-
-/// Describes a holder by the start of its token.
-pub(crate) fn describe_holder(token: Option<&str>) -> String {
-    token.map_or_else(|| "something that is no lock of redlock".to_owned(), short_token)
-}
-
-/// Shortens a token to [`SHORT_TOKEN_LEN`] characters. That is enough to recognise a holder, and too little to release
-/// its lease.
-fn short_token(token: &str) -> String {
-    let mut letters = token.chars();
-    let mut short: String = letters.by_ref().take(SHORT_TOKEN_LEN).collect();
-    if letters.next().is_some() {
-        short.push('…');
-    }
-    short
-}
-
-/// Describes the time until a key expires.
-pub(crate) fn describe_expiry(expires_in: Option<Duration>) -> String {
-    expires_in
-        .map_or_else(|| "never expires".to_owned(), |time| format!("for {} more", describe_duration(time)))
-}
-
-/// Formats a duration in one unit, with a fraction below 10 s.
-pub(crate) fn describe_duration(duration: Duration) -> String {
-    match duration.as_secs() {
-        0..10 => format!("{:.1} s", duration.as_secs_f64()),
-        seconds @ 10..120 => format!("{seconds} s"),
-        seconds @ 120..7200 => format!("{} min", seconds / 60),
-        seconds => format!("{} h", seconds / 3600),
     }
 }
 
@@ -131,31 +95,29 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Number of characters in a shortened token.
-const SHORT_TOKEN_LEN: usize = 8;
-
 #[cfg(test)]
 mod tests {
-    use super::super::query::KeyInfo;
+    use redlock_tokio::{Cause, CauseKind};
+
     use super::*;
+    use crate::store::{self, Expiry};
 
     const TOKEN: &str = "3f2a9c1b00112233445566778899aabbccddeeff";
 
-    fn statuses() -> Vec<NodeStatus> {
-        let held = |expires_in| Ok(Some(KeyInfo { token: Some(TOKEN.to_owned()), expires_in }));
-        let status = |node: &str, key| NodeStatus { node: node.to_owned(), key };
-        vec![
-            status("redis-a:6379", held(Some(Duration::from_millis(8_240)))),
-            status("redis-b:6379", held(None)),
-            status("c:6379", Err("connection refused".to_owned())),
-        ]
+    fn status() -> Status {
+        let held = |expiry| Ok(Some(Key { value: store::Value::Bytes(TOKEN.into()), expiry }));
+        let node = |node: &str, reply| NodeReply { node: node.to_owned(), reply };
+        let nodes = vec![
+            node("redis-a:6379", held(Expiry::In(Duration::from_millis(8_240)))),
+            node("redis-b:6379", held(Expiry::Never)),
+            node("c:6379", Err(Cause::with_detail(CauseKind::Unreachable, "connection refused"))),
+        ];
+        Status { resource: "orders".to_owned(), nodes }
     }
 
     #[test]
     fn a_table_is_aligned_and_tokens_are_short() {
-        let statuses = statuses();
-        let verdict = Verdict::from_statuses(&statuses);
-        let report = Report { resource: "orders", statuses: &statuses, full_tokens: false };
+        let report = Report { status: &status(), full_tokens: false };
         let table = "\
 node          holder              left
 redis-a:6379  3f2a9c1b…           for 8.2 s more
@@ -163,50 +125,22 @@ redis-b:6379  3f2a9c1b…           never expires
 c:6379        connection refused
 orders is locked by 3f2a9c1b… at 2 of 3 nodes (for 8.2 s more)
 ";
-        assert_eq!(report.text(&verdict), table);
-        let full = Report { full_tokens: true, ..report }.text(&verdict);
-        assert_eq!(full.matches(TOKEN).count(), 3);
+        assert_eq!(report.text(), table);
+        assert_eq!(Report { full_tokens: true, ..report }.text().matches(TOKEN).count(), 3);
     }
 
     #[test]
     fn a_single_node_is_named_only_if_it_does_not_reply() {
-        let mut statuses = statuses();
-        statuses.rotate_left(1);
-        statuses.truncate(2);
-        let text = |status: &NodeStatus| {
-            let statuses = [status.clone()];
-            Report { resource: "orders", statuses: &statuses, full_tokens: false }
-                .text(&Verdict::from_statuses(&statuses))
+        let text = |index: usize| {
+            let status = Status { nodes: vec![status().nodes.remove(index)], ..status() };
+            Report { status: &status, full_tokens: false }.text()
         };
-        assert_eq!(text(&statuses[0]), "orders is locked by 3f2a9c1b… (never expires)\n");
-        assert_eq!(text(&statuses[1]), "Redis at c:6379 does not tell who has orders: connection refused\n");
-        statuses[0].key = Ok(Some(KeyInfo { token: None, expires_in: Some(Duration::from_secs(90)) }));
-        assert_eq!(
-            text(&statuses[0]),
-            "orders is locked by something that is no lock of redlock (for 90 s more)\n"
-        );
-        statuses[0].key = Ok(None);
-        assert_eq!(text(&statuses[0]), "orders is free\n");
-    }
-
-    #[test]
-    fn durations_have_one_unit() {
-        for (millis, text) in [
-            (0, "0.0 s"),
-            (9_949, "9.9 s"),
-            (12_600, "12 s"),
-            (119_999, "119 s"),
-            (1_800_000, "30 min"),
-            (86_400_000, "24 h"),
-        ] {
-            assert_eq!(describe_duration(Duration::from_millis(millis)), text);
-        }
+        assert_eq!(text(1), "orders is locked by 3f2a9c1b… (never expires)\n");
+        assert_eq!(text(2), "Redis at c:6379 does not tell who has orders: connection refused\n");
     }
 
     #[test]
     fn json_has_the_verdict_and_every_node() {
-        let statuses = statuses();
-        let report = Report { resource: "orders", statuses: &statuses, full_tokens: false };
         let expected = json!({
             "resource": "orders", "verdict": "held", "holder": "3f2a9c1b…", "held_at": 2, "left_ms": 8240,
             "nodes": [
@@ -215,14 +149,6 @@ orders is locked by 3f2a9c1b… at 2 of 3 nodes (for 8.2 s more)
                 { "node": "c:6379", "error": "connection refused" },
             ],
         });
-        assert_eq!(report.json(&Verdict::from_statuses(&statuses)), expected);
-    }
-
-    #[test]
-    fn only_long_tokens_are_shortened() {
-        assert_eq!(short_token("abc"), "abc");
-        assert_eq!(short_token("abcdefgh"), "abcdefgh");
-        assert_eq!(short_token("abcdefghi"), "abcdefgh…");
-        assert_eq!(short_token(""), "");
+        assert_eq!(Report { status: &status(), full_tokens: false }.json(), expected);
     }
 }

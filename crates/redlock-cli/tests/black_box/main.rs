@@ -6,6 +6,7 @@
 mod support;
 
 mod failures;
+mod holders;
 mod nodes;
 mod output;
 mod run;

@@ -90,8 +90,8 @@ pub async fn documented_rights_are_sufficient_and_necessary<R: Adapter>() {
         assert!(denied.is_empty(), "{protocol}: {denied:?}");
     }
 
-    // Without any of the rights something fails. Only `EVALSHA` can be replaced, by `EVAL`.
-    let rights: Vec<_> = line.split(' ').filter(|word| word.starts_with('+')).collect();
+    // Without any of the rights something fails. Only `EVALSHA` can be replaced, by `EVAL`. `PTTL` is for the program.
+    let rights: Vec<_> = line.split(' ').filter(|word| word.starts_with('+') && *word != "+pttl").collect();
     assert!(rights.len() > 5, "{rights:?}");
     let server = server(line);
     for right in rights {

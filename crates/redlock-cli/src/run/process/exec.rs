@@ -14,9 +14,10 @@ use std::process::Command;
 
 use rustix::process::{Pid, getpid, getppid};
 
+use super::not_started;
 use super::start_report::StartReporter;
 use super::terminal::Terminal;
-use crate::exit::{Code, Failure};
+use crate::exit::Code;
 
 /// The first argument of the second start.
 pub(crate) const SUBCOMMAND: &str = "__exec";
@@ -133,16 +134,7 @@ pub(crate) fn exec(mut args: impl Iterator<Item = OsString>) -> Code {
     if let Some(reporter) = reporter {
         reporter.report_failure();
     }
-    let (code, reason) = describe(&error);
-    Failure::new(code, format!("{}: {reason}", program.display())).report()
-}
-
-fn describe(error: &io::Error) -> (Code, String) {
-    match error.kind() {
-        io::ErrorKind::NotFound => (Code::NOT_FOUND, "command not found".to_owned()),
-        io::ErrorKind::PermissionDenied => (Code::NOT_EXECUTABLE, "not executable".to_owned()),
-        _ => (Code::NOT_EXECUTABLE, error.to_string()),
-    }
+    not_started::failure(program.as_ref(), &error).report()
 }
 
 /// Returns the path of this program. On Linux that is a link to the running program, which works even if an update has

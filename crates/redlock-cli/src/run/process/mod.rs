@@ -2,6 +2,7 @@
 
 pub(super) mod child;
 pub(crate) mod exec;
+mod not_started;
 pub(super) mod signals;
 pub(super) mod start_report;
 pub(super) mod terminal;

@@ -4,4 +4,5 @@ mod broken_connections;
 mod changed_password;
 mod frozen;
 mod killed;
+mod limits;
 mod lost_lease;

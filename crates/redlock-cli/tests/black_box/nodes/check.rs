@@ -1,6 +1,6 @@
 //! Tests of `redlock check`.
 
-use redlock_tests::harness::{Cluster, Server, may_own_servers, own_servers, unused_address};
+use redlock_tests::harness::{Server, may_own_servers, own_servers, unused_address};
 use serde_json::Value;
 
 use crate::support::{Finished, node_options, redlock, unhurried, urls};
@@ -106,20 +106,6 @@ fn the_key_prefix_allows_a_test_lease_for_a_restricted_user() {
         assert_eq!(check(options), (1, vec!["\"young\"".to_owned()]));
     }
     assert_eq!(server.keys(), [""; 0]);
-}
-
-#[test]
-fn a_cluster_shard_is_an_error() {
-    if !may_own_servers() {
-        return;
-    }
-    let cluster = Cluster::start();
-    let finished = check(&cluster.urls()[..1], &[]);
-    assert_eq!(finished.code, 2, "{finished:?}");
-    assert!(finished.stdout.contains("one shard of a Redis Cluster"), "{finished:?}");
-    let refused = check(&["redis+cluster://127.0.0.1:7000".to_owned()], &[]);
-    assert_eq!(refused.code, 64, "{refused:?}");
-    assert!(refused.stderr.contains("cannot use a Redis Cluster"), "{refused:?}");
 }
 
 #[test]

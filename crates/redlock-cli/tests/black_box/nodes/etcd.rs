@@ -1,11 +1,13 @@
 //! Tests of the subcommands that can use etcd.
 
-use redlock_tests::harness::EtcdCluster;
+use redlock_tests::harness::{EtcdCluster, unused_address};
 
-use crate::support::{Finished, node_options, redlock, run_script, unhurried};
+use crate::support::{
+    Finished, call, find_and_end_a_stuck_job, node_options, redlock, run_script, unhurried,
+};
 
 #[test]
-fn etcd_is_used_by_run_check_and_status() {
+fn etcd_is_used_by_all_subcommands_but_fence_and_bench() {
     let servers = EtcdCluster::start(3);
     let members =
         servers.urls().iter().map(|url| url.trim_start_matches("http://").to_owned()).collect::<Vec<_>>();
@@ -30,10 +32,31 @@ fn etcd_is_used_by_run_check_and_status() {
     let check = subcommand(&["check"]);
     // The server may have a version with a known problem, which is a warning.
     assert!(check.code <= 1, "{}", check.stdout);
-    let release = subcommand(&["release", "--force", "--resource", "nightly"]);
-    assert!(
-        release.code == 64 && release.stderr.contains("only run, check and status"),
-        "{}",
-        release.stderr
-    );
+    find_and_end_a_stuck_job(|words| crate::support::subcommand(&urls, words));
+
+    servers.ctl(&["put", "settings", "{}"]);
+    subcommand(&["release", "--force", "--resource", "settings"]).assert(1, "no lock of redlock");
+    subcommand(&["run", "--resource", "a", "--resource", "b", "--any", "--", "true"]).succeeded();
+    for words in [
+        &["run", "--resource", "a", "--resource", "b", "--", "true"][..],
+        &["run", "--resource", "a", "--replicas", "1", "--", "true"],
+        &["fence", "--key", "k"],
+        &["bench"],
+    ] {
+        subcommand(words).assert(64, "etcd");
+    }
+}
+
+#[test]
+fn etcd_that_is_down_is_not_called_redis() {
+    let urls = [format!("etcd://{}", unused_address())];
+    for line in [
+        "run --timeout 200ms --resource r -- true",
+        "status --timeout 200ms --resource r",
+        "list --timeout 200ms",
+    ] {
+        let finished = call(&urls, &line.split(' ').collect::<Vec<_>>());
+        finished.assert(69, "etcd at 127.0.0.1:");
+        assert!(!format!("{finished:?}").contains("Redis"), "{finished:?}");
+    }
 }

@@ -82,3 +82,18 @@ fn wrong_use_is_explained() {
         assert!(refused.code == 64 && refused.stderr.contains(advice), "{refused:?}");
     }
 }
+
+#[test]
+fn a_counter_is_copied_to_new_nodes_unless_it_is_near_its_end() {
+    let ((nodes, mut urls), key) = (shared(3), unique("cli:copied:fence"));
+    nodes[0].set(&key, "9");
+    assert_eq!(counters(&fence(&urls, &key, &["--raise", "--to", "7"])), ["9", "7", "7"]);
+    let large = (1_u64 << 53).to_string();
+    nodes[0].set(&key, &large);
+    fence(&urls, &key, &["--raise"]).assert(1, nodes[0].address());
+    fence(&urls, &key, &["--raise", "--to", &large]).assert(64, "--to");
+    assert_eq!(counters(&fence(&urls, &key, &[])), [&large, "7", "7"]);
+    urls[..2].fill_with(|| format!("redis://{}", unused_address()));
+    fence(&urls, &key, &["--raise"]).assert(69, "connection refused");
+    nodes.iter().for_each(|node| assert!(node.del(&key)));
+}

@@ -4,6 +4,8 @@ mod check;
 #[cfg(feature = "etcd")]
 mod etcd;
 mod fence;
-mod release;
+mod rights;
 mod services;
 mod status;
+#[cfg(feature = "tls")]
+mod tls;

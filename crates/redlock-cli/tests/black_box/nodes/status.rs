@@ -39,7 +39,7 @@ fn status_shows_held_free_split_and_unknown() {
     nodes[1].set_px(&resource, "another", ms(60_000));
     nodes[2].set_px(&resource, "a third", ms(60_000));
     let (code, split) = verdict(&urls, &resource);
-    assert_eq!((code, split), (0, format!("{resource} is split: nobody holds a majority of the 3 nodes")));
+    assert_eq!((code, split), (0, format!("{resource} is split: no client holds a majority of the 3 nodes")));
 
     urls[1] = format!("redis://{}", unused_address());
     let (code, unknown) = verdict(&urls, &resource);
@@ -158,5 +158,5 @@ fn bench_without_a_quorum_exits_with_69() {
     let finished = Finished::of(command.arg("bench").args(node_options(&urls)).args(unhurried(&[])));
     assert_eq!(finished.code, 69, "{finished:?}");
     assert!(finished.stderr.contains("1 of 3 nodes can be reached; 2 are needed: Redis at "), "{finished:?}");
-    assert!(finished.stderr.ends_with("connection refused\n"), "{finished:?}");
+    assert!(finished.stderr.contains("connection refused; check"), "{finished:?}");
 }

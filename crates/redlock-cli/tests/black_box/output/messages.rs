@@ -212,7 +212,7 @@ fn quotation_marks_in_environment_variables_are_reported() {
     let check = check.arg("check").args(node_options(&plain)).env("REDLOCK_PASSWORD", "${REDIS_PASSWORD}");
     let finished = Finished::of(check);
     assert_eq!(finished.code, 2, "{finished:?}");
-    assert!(finished.stderr.contains("looks like a variable that was not replaced"), "{finished:?}");
+    assert!(finished.stdout.contains("looks like a variable that was not replaced"), "{finished:?}");
 
     let finished = Finished::of(run(&plain, "r", &[]).arg("true"));
     assert_eq!(finished.code, 69, "{finished:?}");

@@ -2,4 +2,5 @@
 
 mod manual;
 mod messages;
+mod pasted;
 mod secrets;

@@ -2,6 +2,8 @@
 
 use std::process::{Command, Stdio};
 
+use super::running::Finished;
+
 /// An option for `env` that restores the default action of signals. The tests may be started with signals ignored, such
 /// as in the background of a script, and processes inherit that.
 pub(super) const DEFAULT_SIGNALS: &str = "--default-signal";
@@ -10,7 +12,14 @@ pub(super) const DEFAULT_SIGNALS: &str = "--default-signal";
 pub(crate) fn redlock() -> Command {
     let mut command = Command::new("env");
     command.args([DEFAULT_SIGNALS, env!("CARGO_BIN_EXE_redlock")]);
-    for name in ["REDLOCK_NODES", "REDLOCK_PASSWORD", "REDLOCK_FENCING_TOKEN", "NO_COLOR"] {
+    for name in [
+        "REDLOCK_NODES",
+        "REDLOCK_PASSWORD",
+        "REDLOCK_FENCING_TOKEN",
+        "REDLOCK_LABEL",
+        "REDLOCK_TICKET",
+        "NO_COLOR",
+    ] {
         command.env_remove(name);
     }
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -39,4 +48,17 @@ pub(crate) fn unhurried(options: &[&str]) -> &'static [&'static str] {
 
 pub(crate) fn node_options(urls: &[String]) -> impl Iterator<Item = &str> {
     urls.iter().flat_map(|url| ["--node", url])
+}
+
+/// Returns the program on these nodes. `words` are a subcommand and its arguments.
+pub(crate) fn subcommand(urls: &[String], words: &[&str]) -> Command {
+    let mut command = redlock();
+    command.arg(words[0]).args(node_options(urls)).args(unhurried(words)).args(&words[1..]);
+    command
+}
+
+/// Runs a [`subcommand`] to its end.
+#[track_caller]
+pub(crate) fn call(urls: &[String], words: &[&str]) -> Finished {
+    Finished::of(&mut subcommand(urls, words))
 }

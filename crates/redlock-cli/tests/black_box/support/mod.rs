@@ -2,13 +2,15 @@
 
 mod command;
 mod files;
+mod operator;
 #[cfg(target_os = "linux")]
 mod pty;
 mod running;
 mod servers;
 
-pub(crate) use command::{node_options, redlock, run, run_script, unhurried};
+pub(crate) use command::{call, node_options, redlock, run, run_script, subcommand, unhurried};
 pub(crate) use files::Files;
+pub(crate) use operator::find_and_end_a_stuck_job;
 #[cfg(target_os = "linux")]
 pub(crate) use pty::Pty;
 pub(crate) use running::{Finished, Running, is_alive, send};

@@ -94,6 +94,20 @@ impl Finished {
     pub(crate) fn of(command: &mut Command) -> Self {
         Running::start(command).finish()
     }
+
+    /// Checks the exit code, and that standard output or standard error has these words.
+    #[track_caller]
+    pub(crate) fn assert(&self, code: i32, words: &str) {
+        let has_words = self.stdout.contains(words) || self.stderr.contains(words);
+        assert!(self.code == code && has_words, "expected {code} and {words:?}: {self:?}");
+    }
+
+    /// Checks that the exit code is 0, and returns standard output.
+    #[track_caller]
+    pub(crate) fn succeeded(self) -> String {
+        assert_eq!(self.code, 0, "{self:?}");
+        self.stdout
+    }
 }
 
 /// Returns the exit code, or -N for a program that was killed by signal N.
@@ -105,7 +119,7 @@ fn collect(mut output: impl Read + Send + 'static) -> JoinHandle<String> {
     thread::spawn(move || {
         let mut bytes = Vec::new();
         output.read_to_end(&mut bytes).unwrap();
-        String::from_utf8_lossy(&bytes).into_owned()
+        String::from_utf8(bytes).expect("all output is text")
     })
 }
 

@@ -25,14 +25,24 @@ pub(super) const COMMON: Build = Build(&[
     "redlock-mixed-tests",
     "--exclude",
     "redlock-tls-tests",
-    // Its tests need this, and all that it builds is built anyway.
-    "--features",
-    "redlock-cli/etcd",
+    "--exclude",
+    "redlock-cli",
 ]);
 
 /// Packages that turn on features which the others are tested without: TLS, which the `redis` crate has for all
 /// runtimes or for none, and the tokio runtime of async-std.
-const APART: Build = Build(&["-p", "redlock-bench", "-p", "redlock-mixed-tests", "-p", "redlock-tls-tests"]);
+const APART: Build = Build(&[
+    "-p",
+    "redlock-bench",
+    "-p",
+    "redlock-mixed-tests",
+    "-p",
+    "redlock-tls-tests",
+    "-p",
+    "redlock-cli",
+    "--features",
+    "redlock-cli/etcd,redlock-cli/tls",
+]);
 
 /// The packages that change most often. They have few dependencies, so this is the fastest build.
 pub(super) const CENTRAL: Build =
@@ -40,6 +50,12 @@ pub(super) const CENTRAL: Build =
 
 /// All packages.
 pub(super) const BUILDS: [Build; 2] = [COMMON, APART];
+
+/// Builds all tests and examples, and returns the tests.
+pub(super) fn all_test_programs() -> Result<Vec<TestProgram>, String> {
+    let programs: Result<Vec<_>, _> = BUILDS.into_iter().map(|build| build.test_programs(&[])).collect();
+    Ok(programs?.concat())
+}
 
 impl Build {
     /// Runs clippy on all code, with tests and examples, and denies warnings.

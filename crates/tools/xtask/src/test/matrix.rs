@@ -1,6 +1,6 @@
 //! Runs the tests that depend on the server on several servers.
 
-use super::builds::{COMMON, TestProgram};
+use super::builds::{self, TestProgram};
 use super::environment::TestEnvironment;
 use super::quiet;
 use super::side_by_side::{self, Job};
@@ -54,7 +54,7 @@ pub(super) fn run(entries: &[&'static Entry], long: bool) -> Result<(), String> 
     println!("\n==== servers");
     let obtained: Vec<_> = entries.iter().map(|entry| (entry.name, entry.obtain())).collect();
     println!("{}", servers::table(&obtained));
-    let tests = steps.run("build", || COMMON.test_programs(&[]))?;
+    let tests = steps.run("build", builds::all_test_programs)?;
     let outcomes: Vec<_> = entries
         .iter()
         .zip(obtained)

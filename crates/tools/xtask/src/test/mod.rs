@@ -83,8 +83,8 @@ fn tools() -> Result<(), String> {
     Ok(())
 }
 
-/// Lints each published library as its users build it: without its tests, and without features that only another
-/// package turns on. `cargo xtask packages` builds the program that way.
+/// Lints each published crate as its users build it: without its tests, and without features that only another
+/// package turns on.
 fn lint_alone() -> Result<Vec<Job>, String> {
     let lint = |package| {
         let mut command = cargo(&["clippy", "--locked", "-p", package]);
@@ -92,7 +92,7 @@ fn lint_alone() -> Result<Vec<Job>, String> {
         command.args(["--quiet", "--", "-D", "warnings"]);
         Job::build(&command)
     };
-    Ok(Workspace::read()?.published_libraries().into_iter().map(lint).collect())
+    Ok(Workspace::read()?.published_libraries().into_iter().chain(["redlock-cli"]).map(lint).collect())
 }
 
 /// The test programs that take longest. They start first, so that none of them runs alone at the end.
@@ -113,10 +113,7 @@ struct Tested {
 /// wait for servers and timers, so the fuzz targets, the remaining lints and the documentation are built beside
 /// them.
 fn run_tests(steps: &mut Steps, servers: &Servers, valkey: &Valkey, long: bool) -> Result<Tested, String> {
-    let programs = steps.run("tests and examples built", || {
-        let programs: Result<Vec<_>, _> = BUILDS.into_iter().map(|build| build.test_programs(&[])).collect();
-        Ok(programs?.concat())
-    })?;
+    let programs = steps.run("tests and examples built", builds::all_test_programs)?;
     let environment = TestEnvironment::new(servers.program.clone(), long)?;
     let second = TestEnvironment::new(valkey.program().map(|program| program.path.clone()), long)?;
     steps.run("tests, lints of each library alone, documentation", || {

@@ -1,7 +1,7 @@
 //! Writes the names of resources for messages.
 
 /// Writes the names of resources as they stand in a sentence.
-pub(super) fn join<T: AsRef<str>>(resources: &[T]) -> String {
+pub(crate) fn join<T: AsRef<str>>(resources: &[T]) -> String {
     let names: Vec<_> = resources.iter().map(AsRef::as_ref).collect();
     match &names[..] {
         [others @ .., before, last] => {

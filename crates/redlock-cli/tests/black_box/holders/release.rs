@@ -4,7 +4,7 @@ use redlock_tests::harness::{HANG_LIMIT, unique, unused_address, wait_until};
 
 #[cfg(target_os = "linux")]
 use crate::support::Pty;
-use crate::support::{Finished, Running, is_anywhere, node_options, redlock, run, shared, unhurried};
+use crate::support::{Finished, Running, call, is_anywhere, node_options, redlock, run, shared, unhurried};
 
 fn release(urls: &[String], resource: &str) -> std::process::Command {
     let mut command = redlock();
@@ -24,7 +24,8 @@ fn holder_loses_the_lease() {
         });
         let released = Finished::of(&mut release(&urls, &resource));
         assert_eq!(released.code, 0, "{released:?}");
-        let end = if count == 1 { "had it\n" } else { "had it at 3 of 3 nodes\n" };
+        // The holder may notice the loss and delete its last key first.
+        let end = if count == 1 { "had it\n" } else { " of 3 nodes\n" };
         assert!(released.stdout.ends_with(end), "{}", released.stdout);
         assert!(!is_anywhere(&resource, &nodes));
         assert_eq!(holder.finish().code, 76, "the lease was lost");
@@ -52,8 +53,8 @@ fn user_is_asked_on_a_terminal() {
 fn an_unreachable_node_is_reported_with_the_reason() {
     let address = unused_address();
     let refused = Finished::of(&mut release(&[format!("redis://{address}")], "r"));
-    let message = format!("redlock: r was not released: Redis at {address}: connection refused\n");
-    assert_eq!((refused.code, refused.stderr), (69, message));
+    let message = format!("redlock: r was not released: Redis at {address}: connection refused; check");
+    refused.assert(69, &message);
 }
 
 #[test]
@@ -69,4 +70,47 @@ fn keys_of_others_are_left_alone() {
     let mut unforced = redlock();
     let refused = Finished::of(unforced.args(["release", "--resource", "r"]));
     assert!(refused.code == 64 && refused.stderr.contains("--force"), "{refused:?}");
+}
+
+#[test]
+fn a_lock_of_another_library_needs_foreign() {
+    let ((nodes, urls), resource) = (shared(1), unique("cli:cart"));
+    for value in [&br#"{"items":[7]}"#[..], b"5f1d7c0a9b8e11ef8d2b0242ac120002", b"\xff\0\n", b""] {
+        redis::cmd("SETEX").arg(&resource).arg(600).arg(value).exec(&mut nodes[0].connection()).unwrap();
+        Finished::of(&mut release(&urls, &resource)).assert(1, "add --foreign");
+        assert!(nodes[0].pttl(&resource) > 0);
+        Finished::of(release(&urls, &resource).arg("--foreign")).assert(0, "is released");
+        assert!(!nodes[0].del(&resource));
+    }
+    redis::cmd("SADD").arg(&resource).arg(1).exec(&mut nodes[0].connection()).unwrap();
+    Finished::of(release(&urls, &resource).arg("--foreign")).assert(1, "no string");
+    assert!(nodes[0].del(&resource));
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_holder_that_comes_during_the_question_is_named_and_left_alone() {
+    for count in [1, 3] {
+        let ((nodes, urls), resource) = (shared(count), unique("cli:changed"));
+        let [old, new] = ["a", "b"].map(|digit| digit.repeat(40));
+        nodes.iter().for_each(|node| node.set_px(&resource, &old, HANG_LIMIT * 10));
+        let mut session = Pty::start(&release(&urls, &resource));
+        session.expect("[y/N]");
+        let majority = &nodes[..=count / 2];
+        majority.iter().for_each(|node| node.set_px(&resource, &new, HANG_LIMIT * 10));
+        session.type_in("y\r");
+        assert!(!session.expect("is locked by bbbbbbbb…").contains("released"));
+        assert_eq!(session.finish(), 1);
+        assert!(majority.iter().all(|node| node.del(&resource)));
+    }
+}
+
+#[test]
+fn a_lease_is_released_although_one_of_its_two_nodes_is_down() {
+    let ((nodes, mut urls), resource) = (shared(2), unique("cli:half"));
+    urls.push(format!("redis://{}", unused_address()));
+    nodes[0].set_px(&resource, &"a".repeat(40), HANG_LIMIT * 10);
+    call(&urls, &["status", "--resource", &resource]).assert(69, "may be locked by aaaaaaaa…");
+    Finished::of(&mut release(&urls, &resource)).assert(0, "had it at 1 of 3 nodes");
+    Finished::of(run(&urls, &resource, &[]).arg("true")).succeeded();
 }

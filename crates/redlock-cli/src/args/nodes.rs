@@ -1,0 +1,79 @@
+//! The options for the nodes.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use redlock_tokio::{Config, ConfigBuilder};
+
+use super::duration::{duration, timeout};
+
+/// The options for the nodes, common to all subcommands.
+#[derive(Args, Debug)]
+#[command(next_help_heading = "Nodes")]
+pub(crate) struct NodeArgs {
+    /// Where the locks are kept [default: the URLs in REDLOCK_NODES, separated by commas]
+    ///   redis://HOST:PORT, redis+unix:///PATH        a Redis; 3 or 5 of them for a majority
+    ///   redis+sentinel://HOST:PORT,HOST:PORT/NAME    the primary that sentinels know as NAME
+    ///   redis+cluster://HOST:PORT,HOST:PORT          a Redis Cluster
+    ///   etcd://HOST:PORT,HOST:PORT                   the members of etcd
+    /// For TLS begin with rediss or etcds. USER@ goes before the hosts, /DATABASE at the end
+    #[arg(long = "node", value_name = "URL", verbatim_doc_comment, next_line_help = true)]
+    pub(crate) urls: Vec<String>,
+    /// A file with the password for the nodes, for Redis read again for each connection [default: the password in
+    /// REDLOCK_PASSWORD, if set]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) password_file: Option<PathBuf>,
+    /// The authority of the servers' certificates, in PEM format [default for Redis: those of the system]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) tls_ca: Option<PathBuf>,
+    /// The certificate of this client, in PEM format
+    #[arg(long, value_name = "FILE", requires = "tls_key")]
+    pub(crate) tls_cert: Option<PathBuf>,
+    /// The private key of that certificate, in PEM format
+    #[arg(long, value_name = "FILE", requires = "tls_cert")]
+    pub(crate) tls_key: Option<PathBuf>,
+    /// How long to wait for a node's reply [default: 1s; for run, acquire and bench 500ms, or a fifth of the ttl if that
+    /// is shorter]
+    #[arg(long, value_name = "DURATION", value_parser = timeout)]
+    pub(crate) timeout: Option<Duration>,
+}
+
+impl NodeArgs {
+    /// The timeout of the subcommands that only look at the nodes. By default it is longer than for a lease, because the
+    /// operator may be far away.
+    pub(crate) fn query_timeout(&self) -> Duration {
+        self.timeout.unwrap_or(Duration::from_secs(1))
+    }
+
+    pub(crate) const fn has_tls_files(&self) -> bool {
+        self.tls_ca.is_some() || self.tls_cert.is_some() || self.tls_key.is_some()
+    }
+}
+
+/// The options against servers that forget a lease.
+#[derive(Args, Debug)]
+#[command(next_help_heading = "Nodes")]
+pub(crate) struct DurabilityArgs {
+    /// Count a lease only when this many replicas have it, so that it survives a failover to one of them
+    #[arg(long, value_name = "NUMBER", default_value = "0")]
+    replicas: u32,
+    /// Take no lease from a server that was started less than this long ago, and may have forgotten others. All clients
+    /// need it, a little longer than the longest ttl of any of them
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    restart_guard: Option<Duration>,
+}
+
+impl DurabilityArgs {
+    /// Returns the settings of the library for these options.
+    pub(crate) fn config(&self, ttl: Duration, timeout: Option<Duration>) -> ConfigBuilder {
+        let mut builder = Config::builder().ttl(ttl).replicas(self.replicas);
+        if let Some(guard) = self.restart_guard {
+            builder = builder.restart_guard(guard);
+        }
+        if let Some(timeout) = timeout {
+            builder = builder.operation_timeout(timeout);
+        }
+        builder
+    }
+}

@@ -1,0 +1,54 @@
+//! Makes the node for `etcd://HOST:PORT,HOST:PORT,...`, and for `etcds://` with TLS.
+
+use redlock_etcd::EtcdNode;
+
+use super::password::{self, Password};
+use super::tls::Certificates;
+use super::urls;
+use crate::exit::Failure;
+use crate::output::stderr::note;
+
+/// Returns the cluster that the only URL names. `password` applies only if the URL has none.
+pub(super) fn node(
+    urls: &[String],
+    password: Option<&Password>,
+    certificates: &Certificates,
+) -> Result<EtcdNode, Failure> {
+    let [url] = urls else {
+        return Err(Failure::usage(
+            "name all members of etcd in one URL, and no other node: etcd://HOST:PORT,HOST:PORT,...",
+        ));
+    };
+    let scheme = if urls::has_tls(url) { "https" } else { "http" };
+    let members = urls::host(url).trim_end_matches('/');
+    if members.contains(['/', '?']) {
+        note("warning: a path or an option in a URL of etcd has no effect: a prefix belongs into --resource");
+    }
+    let mut node = EtcdNode::new(members.split(',').map(|member| format!("{scheme}://{member}")));
+    if let Some((user, own)) = urls::credentials(url) {
+        let common = password.map(|password| password.initial.as_str());
+        node = node.user(user, own.or(common).ok_or_else(password::missing)?);
+    }
+    Ok(certificates.for_etcd(node))
+}
+
+#[cfg(test)]
+mod tests {
+    use redlock_tokio::{IntoNode as _, Tokio};
+
+    use super::*;
+
+    fn name(url: &str, password: &str) -> Result<String, Failure> {
+        let node = node(&[url.to_owned()], Password::from_text(password).as_ref(), &Certificates::default())?;
+        Ok(node.into_node(&Tokio::default())?.name().to_string())
+    }
+
+    #[test]
+    fn members_and_user_are_parsed() {
+        assert_eq!(name("ETCD://a:2379,b:2379", "").unwrap(), "etcd://a:2379,b:2379");
+        assert_eq!(name("etcd://locker@a:2379", "hunter2").unwrap(), "etcd://a:2379");
+        assert_eq!(name("etcd://locker:hunter2@a:2379/", "").unwrap(), "etcd://a:2379");
+        assert!(name("etcd://locker@a:2379", "").unwrap_err().message.contains("REDLOCK_PASSWORD"));
+        assert!(name("etcd://a", "").unwrap_err().message.contains("port"));
+    }
+}

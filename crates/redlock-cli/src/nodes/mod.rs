@@ -1,0 +1,107 @@
+//! Turns the options and the environment into nodes: their URLs, password and certificates.
+
+mod advice;
+#[cfg(feature = "etcd")]
+mod etcd;
+mod password;
+#[cfg_attr(not(feature = "tls"), path = "no_tls.rs")]
+mod tls;
+mod urls;
+
+use std::process::Command;
+
+use redlock_tokio::{Address, Config, IntoNode as _, Manager, Tokio};
+
+pub(crate) use advice::Advice;
+use password::{PASSWORD, Password};
+use tls::Certificates;
+
+use crate::args::NodeArgs;
+use crate::exit::Failure;
+
+/// Where leases are held.
+pub(crate) struct Target {
+    pub(crate) servers: Servers,
+    pub(crate) advice: Advice,
+}
+
+pub(crate) enum Servers {
+    /// One node, or several independent ones. A node is a server, a primary that sentinels name, or a cluster.
+    Redis(Vec<Address>),
+    #[cfg(feature = "etcd")]
+    Etcd(redlock_etcd::EtcdNode),
+}
+
+impl Target {
+    /// Reads and checks all that the options name. Does not connect.
+    pub(crate) fn from_args(args: &NodeArgs) -> Result<Self, Failure> {
+        let urls = urls::from_args(args)?;
+        let password = Password::from_args(args)?;
+        let certificates = Certificates::from_args(args, &urls)?;
+        let advice = Advice::new(&urls, password.as_ref());
+        let servers = if urls.iter().any(|url| urls::is_etcd(url)) {
+            #[cfg(not(feature = "etcd"))]
+            return Err(Failure::usage("etcd:// needs a program that was built with --features etcd"));
+            #[cfg(feature = "etcd")]
+            Servers::Etcd(etcd::node(&urls, password.as_ref(), &certificates)?)
+        } else {
+            let address = |(index, url): (usize, &String)| {
+                address(url, password.as_ref(), &certificates).map_err(|mut failure| {
+                    if urls.len() > 1 {
+                        // The message may withhold the address.
+                        failure.message =
+                            format!("address {} of {}: {}", index + 1, urls.len(), failure.message);
+                    }
+                    failure
+                })
+            };
+            Servers::Redis(urls.iter().enumerate().map(address).collect::<Result<_, _>>()?)
+        };
+        let target = Self { servers, advice };
+        // Rejects a wrong number of nodes, and a node given twice.
+        target.manager(Config::default())?;
+        Ok(target)
+    }
+
+    /// Creates the manager for leases: one node is used alone, several are used with a quorum.
+    pub(crate) fn manager(&self, config: Config) -> Result<Manager, Failure> {
+        Ok(match &self.servers {
+            Servers::Redis(nodes) => match &nodes[..] {
+                [only] => Manager::single(only.clone(), config)?,
+                several => Manager::redlock(several.iter().cloned(), config)?,
+            },
+            #[cfg(feature = "etcd")]
+            Servers::Etcd(node) => Manager::single(node.clone(), config)?,
+        })
+    }
+
+    pub(crate) const fn is_redis(&self) -> bool {
+        matches!(self.servers, Servers::Redis(_))
+    }
+}
+
+/// Removes the variables that have passwords from the environment of a command.
+pub(crate) fn remove_passwords(command: &mut Command) {
+    command.env_remove(PASSWORD);
+    if urls::environment_has_passwords() {
+        command.env_remove(urls::NODES);
+    }
+}
+
+/// Returns the address of one Redis node. `password` applies only if the URL has none.
+fn address(url: &str, password: Option<&Password>, certificates: &Certificates) -> Result<Address, Failure> {
+    let mut address = Address::from(url);
+    if !address.has_password() {
+        match password {
+            Some(password) => address = address.set_credentials_provider(password.provider()),
+            // Without a password there is no login, and commands would run as the default user.
+            None if address.user().is_some_and(|user| user != "default") => return Err(password::missing()),
+            None => {}
+        }
+    }
+    if urls::has_tls(url) {
+        address = certificates.for_redis(address);
+    }
+    address.clone().into_node(&Tokio::default())?;
+    Ok(address)
+}

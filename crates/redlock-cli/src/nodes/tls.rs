@@ -1,0 +1,132 @@
+//! Reads and checks the files of `--tls-ca`, `--tls-cert` and `--tls-key`.
+
+use std::path::Path;
+use std::{env, fs};
+
+#[cfg(feature = "etcd")]
+use redlock_etcd::EtcdNode;
+use redlock_tokio::Address;
+use rustls::RootCertStore;
+use rustls::crypto::ring::default_provider;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
+
+use super::urls;
+use crate::args::NodeArgs;
+use crate::exit::Failure;
+
+/// The contents of the files, in PEM format.
+#[derive(Default)]
+pub(super) struct Certificates {
+    authority: Option<Vec<u8>>,
+    identity: Option<redis::ClientTlsConfig>,
+}
+
+impl Certificates {
+    /// Reads the files. Their faults would otherwise show only when connecting, and look like those of the network.
+    pub(super) fn from_args(args: &NodeArgs, urls: &[String]) -> Result<Self, Failure> {
+        if args.has_tls_files() && !urls.iter().all(|url| urls::has_tls(url)) {
+            return Err(Failure::usage(
+                "--tls-ca, --tls-cert and --tls-key need URLs with TLS: write rediss://, rediss+sentinel://, \
+                 rediss+cluster:// or etcds://",
+            ));
+        }
+        let Some(url) = urls.iter().find(|url| urls::has_tls(url)) else { return Ok(Self::default()) };
+        if !urls::is_etcd(url) {
+            check_system_authorities()?;
+        } else if args.tls_ca.is_none() {
+            return Err(Failure::usage(
+                "etcds:// needs --tls-ca, with the authority of the members' certificates",
+            ));
+        }
+        // If another crate enables a second provider, rustls must be told which one to use. A second call has no effect.
+        let _ = default_provider().install_default();
+        let identity = args.tls_cert.as_deref().zip(args.tls_key.as_deref());
+        Ok(Self {
+            authority: args.tls_ca.as_deref().map(read_authority).transpose()?,
+            identity: identity.map(|(certificate, key)| read_identity(certificate, key)).transpose()?,
+        })
+    }
+
+    pub(super) fn for_redis(&self, address: Address) -> Address {
+        let (root_cert, client_tls) = (self.authority.clone(), self.identity.clone());
+        address.set_certificates(redis::TlsCertificates { client_tls, root_cert })
+    }
+
+    #[cfg(feature = "etcd")]
+    pub(super) fn for_etcd(&self, mut node: EtcdNode) -> EtcdNode {
+        if let Some(authority) = &self.authority {
+            node = node.authority(authority);
+        }
+        if let Some(identity) = &self.identity {
+            node = node.client_certificate(&identity.client_cert, &identity.client_key);
+        }
+        node
+    }
+}
+
+/// Checks the variables that replace the system's authorities. The `redis` crate reads them also if it is given others.
+fn check_system_authorities() -> Result<(), Failure> {
+    let file = env::var_os("SSL_CERT_FILE").map(|path| ("SSL_CERT_FILE", path.into()));
+    let folders = env::var_os("SSL_CERT_DIR").unwrap_or_default();
+    let folders = env::split_paths(&folders).filter(|path| !path.as_os_str().is_empty());
+    for (name, path) in folders.map(|path| ("SSL_CERT_DIR", path)).chain(file) {
+        fs::File::open(&path)
+            .map_err(|error| unusable(name, &path, &format!("{error}; correct or unset it")))?;
+    }
+    Ok(())
+}
+
+fn read_authority(path: &Path) -> Result<Vec<u8>, Failure> {
+    let (pem, certificates) = read_certificates("--tls-ca", path)?;
+    match RootCertStore::empty().add_parsable_certificates(certificates) {
+        (_, 0) => Ok(pem),
+        _ => Err(unusable("--tls-ca", path, "a certificate in it is damaged")),
+    }
+}
+
+fn read_identity(certificate: &Path, key: &Path) -> Result<redis::ClientTlsConfig, Failure> {
+    let (client_cert, chain) = read_certificates("--tls-cert", certificate)?;
+    let client_key = read("--tls-key", key)?;
+    let parsed = PrivateKeyDer::from_pem_slice(&client_key).map_err(|_| {
+        unusable("--tls-key", key, "it must have a private key in PEM format, without a passphrase")
+    })?;
+    match CertifiedKey::from_der(chain, parsed, &default_provider()) {
+        Ok(_) => Ok(redis::ClientTlsConfig { client_cert, client_key }),
+        Err(rustls::Error::InconsistentKeys(_)) => {
+            Err(unusable("--tls-key", key, "it is not the key of --tls-cert"))
+        }
+        Err(rustls::Error::InvalidCertificate(error)) => Err(unusable(
+            "--tls-cert",
+            certificate,
+            &format!("it must be a certificate of X.509 version 3: {error}"),
+        )),
+        Err(error) => Err(unusable("--tls-key", key, &error.to_string())),
+    }
+}
+
+fn read_certificates(option: &str, path: &Path) -> Result<(Vec<u8>, Vec<CertificateDer<'static>>), Failure> {
+    let pem = read(option, path)?;
+    match CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>() {
+        Ok(certificates) if !certificates.is_empty() => Ok((pem, certificates)),
+        _ => Err(unusable(
+            option,
+            path,
+            "it must have a certificate in PEM format (-----BEGIN CERTIFICATE-----), as UTF-8",
+        )),
+    }
+}
+
+/// Reads a file, without the byte order mark of an editor and the indentation of a YAML file.
+fn read(option: &str, path: &Path) -> Result<Vec<u8>, Failure> {
+    let bytes =
+        fs::read(path).map_err(|error| unusable(option, path, &format!("{error}; name a readable file")))?;
+    let text = String::from_utf8_lossy(&bytes);
+    let lines = text.trim_start_matches('\u{feff}').lines();
+    Ok(lines.flat_map(|line| [line.trim(), "\n"]).collect::<String>().into())
+}
+
+fn unusable(option: &str, path: &Path, problem: &str) -> Failure {
+    Failure::usage(format!("{option} {}: {problem}", path.display()))
+}

@@ -1,0 +1,110 @@
+//! Describes holders and times. All text from a server is escaped.
+
+use std::time::{Duration, SystemTime};
+
+use redlock_tokio::{Holder, printable};
+
+use crate::store::{Expiry, Key, Value};
+
+/// Describes who has a key and for how long: `3f2a9c1b…, process 4711 on web-3 (acquired 5 min ago, for 28 s more)`.
+pub(crate) fn describe(key: &Key) -> String {
+    format!("{} ({})", name(&key.value, false), times(key))
+}
+
+/// Names a holder by its [`id`], and by process, host and label if the value has them.
+pub(crate) fn name(value: &Value, full: bool) -> String {
+    match details(value) {
+        Some(holder) => format!("{}, {holder}", id(value, full)),
+        None => id(value, full),
+    }
+}
+
+/// Returns the holder if the lease has a label.
+pub(crate) fn details(value: &Value) -> Option<Holder> {
+    value.holder().filter(|holder| holder.pid().is_some())
+}
+
+/// Returns the token of a lease, or any other value as text. Unless `full`, it is [shortened](shorten).
+pub(crate) fn id(value: &Value, full: bool) -> String {
+    let Some(bytes) = value.token().map(str::as_bytes).or_else(|| value.bytes()) else {
+        return "something that is no lock of redlock".to_owned();
+    };
+    let text = str::from_utf8(bytes).map_or_else(|_| bytes.escape_ascii().to_string().into(), printable);
+    if full { text.into_owned() } else { shorten(&text) }
+}
+
+/// Shortens a token to [`SHORT_TOKEN_LEN`] characters. That is enough to recognise a holder, and too little to release
+/// its lease.
+pub(crate) fn shorten(token: &str) -> String {
+    match token.char_indices().nth(SHORT_TOKEN_LEN) {
+        Some((end, _)) => format!("{}…", &token[..end]),
+        None => token.to_owned(),
+    }
+}
+
+/// Describes the age of a lease if it is known, and its expiry.
+pub(crate) fn times(key: &Key) -> String {
+    let holder = key.value.holder();
+    let age = holder.as_ref().and_then(age).map(|age| format!("acquired {} ago, ", duration(age)));
+    let ended =
+        if holder.is_some_and(|holder| holder.is_released()) { "ended, kept by --at-least " } else { "" };
+    format!("{}{ended}{}", age.unwrap_or_default(), expiry(key.expiry))
+}
+
+/// Returns the time since the lease was acquired: zero if the clock of the holder is ahead of ours.
+#[allow(
+    clippy::disallowed_methods,
+    reason = "the holder has stored its wall clock, and the result is only shown"
+)]
+pub(crate) fn age(holder: &Holder) -> Option<Duration> {
+    Some(SystemTime::now().duration_since(holder.since()?).unwrap_or_default())
+}
+
+pub(crate) fn expiry(expiry: Expiry) -> String {
+    match expiry {
+        Expiry::In(left) => format!("for {} more", duration(left)),
+        Expiry::Never => "never expires".to_owned(),
+        Expiry::Unknown => "for a time that needs the right PTTL to tell".to_owned(),
+    }
+}
+
+/// Formats a duration in one unit, with a fraction below 10 s.
+pub(crate) fn duration(duration: Duration) -> String {
+    match duration.as_secs() {
+        0..10 => format!("{:.1} s", duration.as_secs_f64()),
+        seconds @ 10..120 => format!("{seconds} s"),
+        seconds @ 120..7200 => format!("{} min", seconds / 60),
+        seconds @ 7200..259_200 => format!("{} h", seconds / 3600),
+        seconds => format!("{} days", seconds / 86_400),
+    }
+}
+
+/// Number of characters in a shortened token.
+const SHORT_TOKEN_LEN: usize = 8;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_have_one_unit() {
+        for (millis, text) in [
+            (0, "0.0 s"),
+            (9_949, "9.9 s"),
+            (12_600, "12 s"),
+            (119_999, "119 s"),
+            (1_800_000, "30 min"),
+            (86_400_000, "24 h"),
+            (864_000_000, "10 days"),
+        ] {
+            assert_eq!(duration(Duration::from_millis(millis)), text);
+        }
+    }
+
+    #[test]
+    fn only_long_tokens_are_shortened() {
+        for (token, short) in [("", ""), ("abcdefgh", "abcdefgh"), ("äbcdefghi", "äbcdefgh…")] {
+            assert_eq!(shorten(token), short);
+        }
+    }
+}

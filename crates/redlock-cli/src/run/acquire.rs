@@ -1,0 +1,72 @@
+//! `redlock acquire`: acquires a lease that outlives the program, and prints its ticket.
+
+use std::ops::ControlFlow;
+
+use redlock_tokio::Error;
+
+use super::acquisition::Acquisition;
+use super::process::signals::Signals;
+use super::wait;
+use super::wanted::Wanted;
+use crate::args::AcquireArgs;
+use crate::exit::{Code, Failure};
+use crate::nodes::Target;
+use crate::output::log_events::EventPrinter;
+use crate::output::stderr::Reporter;
+use crate::output::stdout::print;
+use crate::release;
+use crate::runtime::block_on;
+use crate::store::Store;
+
+pub(crate) fn run(args: &AcquireArgs) -> Result<Code, Failure> {
+    let target = Target::from_args(&args.nodes)?;
+    let manager = target.manager(args.durability.config(args.ttl, args.nodes.timeout).build()?)?;
+    let wanted = Wanted::for_acquire(&manager, args)?;
+    let store = Store::new(&target, manager.config().operation_timeout())?;
+    let reporter = Reporter::new(args.lease.verbose);
+    EventPrinter::install(reporter.clone());
+    let acquisition = Acquisition {
+        wanted: &wanted,
+        wait: args.lease.wait,
+        timeout: args.nodes.timeout,
+        always_reports: true,
+        store,
+        reporter: &reporter,
+    };
+    let result =
+        block_on(wait::close_after(&manager, async |signals| print_ticket(args, acquisition, signals).await));
+    reporter.flush();
+    result
+}
+
+async fn print_ticket(
+    args: &AcquireArgs,
+    acquisition: Acquisition<'_>,
+    signals: &mut Signals,
+) -> Result<Code, Failure> {
+    let mut store = acquisition.store.clone();
+    let lease = match acquisition.run(signals).await? {
+        ControlFlow::Continue(lease) => lease,
+        ControlFlow::Break(code) => return Ok(code),
+    };
+    let ticket = tokio::select! {
+        biased;
+        // A step that is cancelled must not leave a lease whose ticket it does not keep.
+        signal = wait::next_termination(signals) => return Ok(Code::from_signal(signal.number)),
+        ticket = lease.hand_over(args.ttl) => ticket,
+    };
+    let ticket = ticket.map_err(|error| match error {
+        Error::Config(error) => error.into(),
+        error => {
+            Failure::new(Code::UNREACHABLE, format!("{} was acquired, but not kept: {error}", args.resource))
+        }
+    })?;
+    if print(&format!("{ticket}\n")) {
+        return Ok(Code::OK);
+    }
+    release::with_ticket(&mut store, &args.resource, &ticket).await?;
+    Err(Failure::new(
+        Code::INTERNAL,
+        "the ticket cannot be written to standard output, so the lease is released",
+    ))
+}

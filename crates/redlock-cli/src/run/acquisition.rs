@@ -1,0 +1,158 @@
+//! Acquires the lease for `run` and `acquire`, and reports who is in the way.
+
+use std::future::pending;
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use redlock_tokio::{Error, Lease, NotAcquired};
+use tokio::time::{Instant, sleep};
+
+use super::not_acquired;
+use super::process::signals::Signals;
+use super::wait::{self, WaitResult};
+use super::wanted::Wanted;
+use crate::args::WaitLimit;
+use crate::exit::{self, Code, Failure};
+use crate::output::stderr::Reporter;
+use crate::output::{holder, names};
+use crate::store::{Status, Store, Verdict};
+
+pub(super) struct Acquisition<'a> {
+    pub(super) wanted: &'a Wanted,
+    pub(super) wait: WaitLimit,
+    /// The value of `--timeout`.
+    pub(super) timeout: Option<Duration>,
+    /// Whether a taken resource is reported also without a terminal and `--verbose`.
+    pub(super) always_reports: bool,
+    pub(super) store: Store,
+    pub(super) reporter: &'a Reporter,
+}
+
+impl Acquisition<'_> {
+    /// Returns the lease, or prints why there is none and returns the exit code.
+    pub(super) async fn run(mut self, signals: &mut Signals) -> Result<ControlFlow<Code, Lease>, Failure> {
+        let Self { wanted, wait, reporter, .. } = self;
+        let result = wait::wait_for_lease(wanted, wait, signals, self.report_progress()).await;
+        reporter.clear_progress();
+        Ok(match result {
+            WaitResult::Acquired(lease) => {
+                reporter.print_verbose(|| acquired(&lease));
+                ControlFlow::Continue(lease)
+            }
+            WaitResult::Failed(Error::NotAcquired(failure)) => {
+                ControlFlow::Break(self.report_not_acquired(&failure).await)
+            }
+            WaitResult::Failed(error) => return Err(error.into()),
+            WaitResult::Interrupted(signal) => {
+                reporter
+                    .print_verbose(|| format!("{} came while waiting for {}", signal.name, wanted.names()));
+                ControlFlow::Break(Code::from_signal(signal.number))
+            }
+        })
+    }
+
+    /// Prints why the lease was not acquired, and returns the exit code for that.
+    async fn report_not_acquired(&mut self, failure: &NotAcquired) -> Code {
+        let (reporter, code) = (self.reporter, exit::not_acquired_code(failure));
+        if code != Code::TAKEN {
+            reporter.print(not_acquired::unreachable(&self.wanted.names(), failure, self.store.advice));
+            return code;
+        }
+        let Some(status) = self.find_taken(self.timeout.unwrap_or(HOLDER_QUERY_LIMIT)).await else {
+            return code;
+        };
+        let others = if self.wanted.has_choice() { "; the other resources are locked too" } else { "" };
+        let taken = not_acquired::taken(failure, &status) + others;
+        match not_acquired::never_free(&status) {
+            Some(reason) => reporter.print(reason),
+            None if self.always_reports => reporter.print(taken),
+            // This is the normal case for a cron job on several machines, and must not send a mail.
+            None => reporter.print_interactive(taken),
+        }
+        code
+    }
+
+    /// Returns the status of the first resource that is not free, or else of the last. If one resource is enough, those
+    /// that will never be free are passed over. Waits for at most `limit` for each.
+    async fn find_taken(&mut self, limit: Duration) -> Option<Status> {
+        let mut found = None;
+        for resource in self.wanted.resources() {
+            let status = found.insert(self.store.status_within(limit, resource).await);
+            let is_awaited = if self.wanted.has_choice() {
+                not_acquired::never_free(status).is_none()
+            } else {
+                status.verdict() != Verdict::Free
+            };
+            if is_awaited {
+                break;
+            }
+        }
+        found
+    }
+
+    /// Reports who holds the resource while the program waits. Never returns.
+    ///
+    /// On a terminal this is a progress line. With `--verbose` it is a line for each new holder. Otherwise it prints
+    /// only that the resource will never become free, or that the nodes do not reply.
+    async fn report_progress(&mut self) {
+        let reporter = self.reporter;
+        let is_watched = reporter.is_verbose() || reporter.is_terminal();
+        let started = Instant::now();
+        let (mut last_state, mut warned, mut failed_queries) = (None, false, 0_u64);
+        sleep(FIRST_REPORT).await;
+        while self.wait != WaitLimit::Once
+            && let Some(status) = self.find_taken(Duration::MAX).await
+        {
+            if !warned && let Some(reason) = not_acquired::never_free(&status) {
+                warned = true;
+                reporter.print(reason);
+            }
+            let (resource, outage) = (&status.resource, not_acquired::outage(&status, self.store.advice));
+            if !is_watched {
+                failed_queries = if outage.is_some() { failed_queries + 1 } else { 0 };
+                // One failed query may be a short interruption.
+                if let (2, Some(outage)) = (failed_queries, outage) {
+                    reporter.print(format!("still waiting for {resource}: {outage}"));
+                }
+                sleep(UNWATCHED_INTERVAL).await;
+                continue;
+            }
+            let (state, times) = match status.verdict() {
+                Verdict::Held { key, .. } => (
+                    format!("locked by {}", holder::name(&key.value, false)),
+                    format!(" ({})", holder::times(&key)),
+                ),
+                Verdict::Free => ("free for the moment".to_owned(), String::new()),
+                Verdict::Split => ("no client has a majority of the nodes".to_owned(), String::new()),
+                Verdict::Unknown => (outage.unwrap_or_default(), String::new()),
+            };
+            if reporter.is_verbose() && last_state.as_ref() != Some(&state) {
+                reporter.print(format!("waiting for {resource}: {state}{times}"));
+            }
+            let seconds = started.elapsed().as_secs();
+            reporter.show_progress(format!("waiting for {resource} since {seconds}s: {state}{times}"));
+            last_state = Some(state);
+            sleep(INTERVAL).await;
+        }
+        pending::<()>().await;
+    }
+}
+
+/// Describes a new lease, with the start of its token as `status` shows it.
+fn acquired(lease: &Lease) -> String {
+    let fence = lease.fencing_token().map(|token| format!(", fencing token {token}")).unwrap_or_default();
+    let (resources, id) = (names::join(lease.resources()), holder::shorten(lease.token().to_hex().as_str()));
+    format!("acquired {resources}, valid for {:.1?}, as holder {id}{fence}", lease.valid_for())
+}
+
+/// How long the program may take at its end to find out who holds the resource, unless `--timeout` is given.
+const HOLDER_QUERY_LIMIT: Duration = Duration::from_millis(500);
+
+/// Nothing is reported if the lease is acquired within this time.
+const FIRST_REPORT: Duration = Duration::from_millis(300);
+
+/// Time between two queries on a terminal or with `--verbose`.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Time between two queries otherwise. Longer, because a standby may wait for days.
+const UNWATCHED_INTERVAL: Duration = Duration::from_secs(10);

@@ -1,0 +1,97 @@
+//! Makes the lock that the options ask for.
+
+use std::env;
+use std::time::Duration;
+
+use redlock_tokio::{AnyLock, Config, Error, Lease, Lock, Manager};
+
+use crate::args::{AcquireArgs, LeaseArgs, RunArgs, key_name, pasted};
+use crate::exit::Failure;
+use crate::output::names;
+
+/// A lock on all of the resources, or on one of them.
+pub(super) enum Wanted {
+    All(Box<Lock>),
+    Any(AnyLock),
+}
+
+impl Wanted {
+    /// Makes and checks the lock for `redlock run`.
+    pub(super) fn for_run(manager: &Manager, args: &RunArgs) -> Result<Self, Failure> {
+        let (label, resources) = (label(&args.lease), args.resources.iter().map(String::as_str));
+        let (fence, shared) = (args.fence.as_deref(), args.shared_fence.as_deref());
+        fence.map_or(Ok(()), |key| key_name::check("--fence", key))?;
+        shared.map_or(Ok(()), |key| key_name::check("--shared-fence", key))?;
+        if args.any {
+            let lock = set(manager.lock_any(resources), AnyLock::label, label);
+            let lock = set(lock, AnyLock::fencing, fence);
+            Self::Any(set(lock, AnyLock::shared_fencing, shared)).checked()
+        } else {
+            let lock = set(manager.lock_all(resources), Lock::label, label);
+            let lock = set(lock, Lock::fencing, fence);
+            Self::All(set(lock, Lock::shared_fencing, shared).into()).checked()
+        }
+    }
+
+    /// Makes and checks the lock for `redlock acquire`.
+    pub(super) fn for_acquire(manager: &Manager, args: &AcquireArgs) -> Result<Self, Failure> {
+        Self::All(set(manager.lock(args.resource.as_str()), Lock::label, label(&args.lease)).into()).checked()
+    }
+
+    fn checked(self) -> Result<Self, Failure> {
+        self.config()?;
+        self.resources().into_iter().try_for_each(key_name::check_for_lease)?;
+        Ok(self)
+    }
+
+    pub(super) fn config(&self) -> Result<&Config, Error> {
+        match self {
+            Self::All(lock) => lock.config(),
+            Self::Any(lock) => lock.config(),
+        }
+    }
+
+    pub(super) fn resources(&self) -> Vec<&str> {
+        match self {
+            Self::All(lock) => lock.resources().iter().map(AsRef::as_ref).collect(),
+            Self::Any(lock) => lock.resources().collect(),
+        }
+    }
+
+    /// The resources, as they stand in messages.
+    pub(super) fn names(&self) -> String {
+        let names = names::join(&self.resources());
+        if self.has_choice() { format!("one of {names}") } else { names }
+    }
+
+    /// Returns whether one of several resources is enough.
+    pub(super) fn has_choice(&self) -> bool {
+        matches!(self, Self::Any(lock) if lock.resources().count() > 1)
+    }
+
+    pub(super) async fn try_acquire(&self) -> Result<Lease, Error> {
+        match self {
+            Self::All(lock) => lock.try_acquire().await,
+            Self::Any(lock) => lock.try_acquire().await,
+        }
+    }
+
+    pub(super) async fn acquire_within(&self, limit: Duration) -> Result<Lease, Error> {
+        match self {
+            Self::All(lock) => lock.acquire_within(limit).await,
+            Self::Any(lock) => lock.acquire_within(limit).await,
+        }
+    }
+}
+
+/// Applies a setting if it has a value.
+fn set<L, V>(lock: L, setter: fn(L, V) -> L, value: Option<V>) -> L {
+    value.into_iter().fold(lock, setter)
+}
+
+/// Returns the label of `--label`, or that of the environment. An empty variable counts as not set.
+fn label(args: &LeaseArgs) -> Option<String> {
+    let variable = || env::var_os("REDLOCK_LABEL").filter(|text| !text.is_empty());
+    let label = args.label.clone().or_else(|| Some(variable()?.to_string_lossy().into_owned()))?;
+    Some(pasted::trim_stored(&label).to_owned())
+}

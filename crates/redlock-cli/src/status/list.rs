@@ -1,0 +1,159 @@
+//! `redlock list`: finds all leases, and shows their holders.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher as _, RandomState};
+use std::mem;
+
+use redlock_tokio::{Cause, Holder, printable};
+
+use super::render::Report;
+use crate::args::ListArgs;
+use crate::exit::{Code, Failure};
+use crate::nodes::Target;
+use crate::output::holder;
+use crate::output::stderr::note;
+use crate::output::stdout::{escape_json, print};
+use crate::output::table::table;
+use crate::runtime::block_on;
+use crate::store::{Key, NodeReply, Status, Store, Verdict, count_replies};
+
+/// Scans a majority of the nodes, because each held lease is at one of these, and prints what it finds.
+pub(crate) fn run(args: &ListArgs) -> Result<Code, Failure> {
+    let store = Store::new(&Target::from_args(&args.nodes)?, args.nodes.query_timeout())?;
+    let (nodes, majority, limit) = (store.nodes.clone(), store.majority(), store.timeout);
+    let mut listing = Listing::new(store, args.json);
+    let scans = block_on(async {
+        let mut scans = Vec::new();
+        for node in &nodes {
+            let reply =
+                node.scan(&args.prefix, limit, async |leases| listing.add(node.name(), leases).await).await;
+            listing.failed.extend(reply.clone().err().map(|cause| (node.name().to_owned(), cause)));
+            scans.push(NodeReply { node: node.name().to_owned(), reply });
+            if count_replies(&scans) == majority {
+                break;
+            }
+        }
+        Ok(scans)
+    })?;
+    listing.flush();
+    if count_replies(&scans) < majority {
+        let mut failure = listing.store.failure("the list is not complete", &scans);
+        if listing.failed.values().any(|cause| cause.code() == Some("NOPERM")) {
+            failure.message += " (SCAN, PTTL, GETRANGE, GET), and name its keys with --prefix";
+        }
+        return Err(failure);
+    }
+    if listing.listed.is_empty() && !args.json {
+        note(&match args.prefix.as_str() {
+            "" => "no lock of redlock was found".to_owned(),
+            prefix if prefix.contains('*') => {
+                format!("no lock begins with {prefix:?}: --prefix is no pattern, so leave out the *")
+            }
+            prefix => format!("no lock of redlock begins with {prefix:?}"),
+        });
+    }
+    Ok(Code::OK)
+}
+
+/// Prints the leases that the scans find, each once.
+struct Listing {
+    store: Store,
+    json: bool,
+    /// Nodes that are not asked again, because each batch would wait for them.
+    failed: BTreeMap<String, Cause>,
+    /// Hashes of the names, which take less memory than these.
+    listed: BTreeSet<u64>,
+    hasher: RandomState,
+    /// What is not yet printed.
+    pending: Vec<Status>,
+    header: Option<[&'static str; 8]>,
+    has_reader: bool,
+}
+
+impl Listing {
+    fn new(store: Store, json: bool) -> Self {
+        Self {
+            store,
+            json,
+            failed: BTreeMap::new(),
+            listed: BTreeSet::new(),
+            hasher: RandomState::new(),
+            pending: Vec::new(),
+            header: Some(["resource", "state", "holder", "host", "pid", "age", "left", "label"]),
+            has_reader: true,
+        }
+    }
+
+    /// Asks the other nodes about the leases that the node `scanned` has. Returns false if the reader has gone.
+    async fn add(&mut self, scanned: &str, mut leases: Vec<(String, Key)>) -> bool {
+        leases.retain(|(name, _)| {
+            !name.contains(WAITING_LINE) && !self.listed.contains(&self.hasher.hash_one(name))
+        });
+        let names: Vec<_> = leases.iter().map(|(name, _)| name.as_str()).collect();
+        let limit = self.store.timeout;
+        let replies = self.store.each(async |node| match self.failed.get(node.name()) {
+            _ if node.name() == scanned => Ok(leases.iter().map(|(_, key)| Some(key.clone())).collect()),
+            Some(cause) => Err(cause.clone()),
+            None => node.read(&names, limit).await,
+        });
+        let replies = replies.await;
+        for (index, (resource, _)) in leases.into_iter().enumerate() {
+            let nodes = replies.iter().map(|NodeReply { node, reply }| NodeReply {
+                node: node.clone(),
+                reply: reply.as_ref().map(|keys| keys[index].clone()).map_err(Cause::clone),
+            });
+            let status = Status { resource, nodes: nodes.collect() };
+            if status.verdict() != Verdict::Free && self.listed.insert(self.hasher.hash_one(&status.resource))
+            {
+                self.pending.push(status);
+            }
+        }
+        self.failed.extend(replies.into_iter().filter_map(|node| Some((node.node, node.reply.err()?))));
+        if self.pending.len() > SORTED_ROWS {
+            self.flush();
+        }
+        self.has_reader
+    }
+
+    fn flush(&mut self) {
+        let mut statuses = mem::take(&mut self.pending);
+        if statuses.is_empty() {
+            return;
+        }
+        statuses.sort_unstable_by(|a, b| a.resource.cmp(&b.resource));
+        self.has_reader = print(&if self.json {
+            let line = |status| escape_json(&format!("{}\n", Report { status, full_tokens: false }.json()));
+            statuses.iter().map(line).collect()
+        } else {
+            let header = self.header.take().map(|header| header.map(str::to_owned));
+            table(&header.into_iter().chain(statuses.iter().map(row)).collect::<Vec<_>>())
+        });
+    }
+}
+
+fn row(status: &Status) -> [String; 8] {
+    let key = status.likely_holder();
+    let details = key.as_ref().and_then(|key| holder::details(&key.value));
+    let (key, details) = (key.as_ref(), details.as_ref());
+    let state = match status.verdict() {
+        Verdict::Held { .. } if details.is_some_and(Holder::is_released) => "ended",
+        verdict => verdict.name(),
+    };
+    let cells = [
+        Some(status.resource.clone()),
+        Some(state.to_owned()),
+        key.map(|key| holder::id(&key.value, false)),
+        details.and_then(Holder::host).map(str::to_owned),
+        details.and_then(Holder::pid).map(|pid| pid.to_string()),
+        details.and_then(holder::age).map(holder::duration),
+        key.and_then(|key| key.expiry.left()).map(holder::duration),
+        details.and_then(Holder::label).map(str::to_owned),
+    ];
+    cells.map(|cell| printable(cell.as_deref().filter(|text| !text.is_empty()).unwrap_or("-")).into_owned())
+}
+
+/// A part of the names of the keys in which the library keeps the order of waiting clients.
+const WAITING_LINE: &str = ":redlock-line";
+
+/// A longer list is printed in parts, each sorted by itself, so that it need not fit into memory.
+const SORTED_ROWS: usize = 2_000;

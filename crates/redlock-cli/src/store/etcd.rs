@@ -1,0 +1,66 @@
+//! The keys of an etcd cluster.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use redlock_etcd::{EtcdNode, HeldKey, KeyReader};
+use redlock_tokio::{Cause, IntoNode as _, Tokio};
+
+use super::key::{Expiry, Key, Value};
+use crate::exit::Failure;
+
+#[derive(Clone)]
+pub(crate) struct EtcdStore {
+    pub(super) name: Arc<str>,
+    reader: Arc<KeyReader>,
+}
+
+impl EtcdStore {
+    pub(super) fn new(node: &EtcdNode) -> Result<Self, Failure> {
+        let runtime = Tokio::default();
+        let name = Arc::clone(node.clone().into_node(&runtime)?.name());
+        Ok(Self { name, reader: Arc::new(node.clone().reader(&runtime)?) })
+    }
+
+    pub(super) async fn read(&self, resources: &[&str], limit: Duration) -> Result<Vec<Option<Key>>, Cause> {
+        let keys = try_join_all(resources.iter().map(|resource| self.reader.read(resource, limit))).await?;
+        let convert = |key: HeldKey| Key {
+            value: Value::Bytes(key.value),
+            expiry: key.expires_in.map_or(Expiry::Never, Expiry::In),
+        };
+        Ok(keys.into_iter().map(|key| key.map(convert)).collect())
+    }
+
+    pub(super) async fn delete(&self, resource: &str, value: &[u8], limit: Duration) -> Result<bool, Cause> {
+        self.reader.delete(resource, value, limit).await.map_err(|fault| fault.cause().clone())
+    }
+
+    pub(super) async fn scan(
+        &self,
+        prefix: &str,
+        limit: Duration,
+        mut found: impl AsyncFnMut(Vec<(String, Key)>) -> bool,
+    ) -> Result<(), Cause> {
+        let mut from = None;
+        loop {
+            let page = self.reader.list(prefix, from.as_deref(), limit).await?;
+            let names: Vec<_> = page.keys.iter().filter_map(|name| str::from_utf8(name).ok()).collect();
+            for names in names.chunks(READS_AT_ONCE) {
+                let keys = names.iter().zip(self.read(names, limit).await?);
+                let leases =
+                    keys.filter_map(|(&name, key)| Some((name.to_owned(), key.filter(Key::is_lease)?)));
+                if !found(leases.collect()).await {
+                    return Ok(());
+                }
+            }
+            from = page.next;
+            if from.is_none() {
+                return Ok(());
+            }
+        }
+    }
+}
+
+/// Few, because etcd sends whole values, and one of another application can have 1.5 MiB.
+const READS_AT_ONCE: usize = 16;

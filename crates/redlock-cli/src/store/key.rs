@@ -1,0 +1,63 @@
+//! The key of a resource at one node.
+
+use std::time::Duration;
+
+use redlock_tokio::{Holder, Token};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Key {
+    pub(crate) value: Value,
+    pub(crate) expiry: Expiry,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Value {
+    /// A string of Redis or a value of etcd, with any bytes.
+    Bytes(Vec<u8>),
+    /// A hash, a list or the like. Some libraries use these for their locks.
+    OtherType,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Expiry {
+    In(Duration),
+    Never,
+    /// The user may not send `PTTL`.
+    Unknown,
+}
+
+impl Value {
+    pub(crate) fn bytes(&self) -> Option<&[u8]> {
+        match self {
+            Self::Bytes(bytes) => Some(bytes),
+            Self::OtherType => None,
+        }
+    }
+
+    /// Returns the holder, if this is the value of a lease of redlock.
+    pub(crate) fn holder(&self) -> Option<Holder> {
+        Some(Holder::from_value(self.bytes()?)).filter(Holder::is_lease)
+    }
+
+    /// Returns the token, if this is the value of a lease of redlock.
+    pub(crate) fn token(&self) -> Option<&str> {
+        self.holder()?;
+        str::from_utf8(self.bytes()?.get(..2 * Token::LEN)?).ok()
+    }
+}
+
+impl Expiry {
+    pub(crate) const fn left(self) -> Option<Duration> {
+        match self {
+            Self::In(left) => Some(left),
+            Self::Never | Self::Unknown => None,
+        }
+    }
+}
+
+impl Key {
+    /// Returns whether this is a lease of redlock: it begins with a token, and expires.
+    pub(crate) fn is_lease(&self) -> bool {
+        self.expiry != Expiry::Never && self.value.holder().is_some()
+    }
+}

@@ -1,0 +1,109 @@
+//! Reads, lists and deletes the keys of locks directly at the nodes, without a lease.
+
+#[cfg(feature = "etcd")]
+mod etcd;
+mod key;
+mod node;
+mod redis;
+mod status;
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use redlock_driver::server_at;
+use redlock_tokio::{Cause, CauseKind};
+
+pub(crate) use self::key::{Expiry, Key, Value};
+pub(crate) use self::node::NodeStore;
+pub(crate) use self::status::{Status, Verdict};
+use crate::exit::{Code, Failure};
+use crate::nodes::{Advice, Target};
+
+/// The keys at all nodes. Connects at the first use, and keeps the connections.
+#[derive(Clone)]
+pub(crate) struct Store {
+    pub(crate) nodes: Vec<NodeStore>,
+    /// How long to wait for each reply.
+    pub(crate) timeout: Duration,
+    pub(crate) advice: Advice,
+}
+
+/// The reply of one node, or the reason why there is none.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct NodeReply<T> {
+    pub(crate) node: String,
+    pub(crate) reply: Result<T, Cause>,
+}
+
+impl Store {
+    pub(crate) fn new(target: &Target, timeout: Duration) -> Result<Self, Failure> {
+        Ok(Self { nodes: NodeStore::all(&target.servers)?, timeout, advice: target.advice })
+    }
+
+    /// Reads the key of a resource at all nodes.
+    pub(crate) async fn status(&mut self, resource: &str) -> Status {
+        self.status_within(self.timeout, resource).await
+    }
+
+    /// Does the same, and waits for at most `limit`.
+    pub(crate) async fn status_within(&mut self, limit: Duration, resource: &str) -> Status {
+        let limit = limit.min(self.timeout);
+        let nodes = self.each(async |node| Ok(node.read(&[resource], limit).await?.pop().flatten())).await;
+        Status { resource: resource.to_owned(), nodes }
+    }
+
+    /// Deletes the key of a resource where it has this value. Each reply says whether it had.
+    pub(crate) async fn delete(&mut self, resource: &str, value: &[u8]) -> Vec<NodeReply<bool>> {
+        let limit = self.timeout;
+        self.each(async |node| node.delete(resource, value, limit).await).await
+    }
+
+    /// Does something at all nodes at the same time.
+    pub(crate) async fn each<T>(
+        &mut self,
+        action: impl AsyncFn(&mut NodeStore) -> Result<T, Cause>,
+    ) -> Vec<NodeReply<T>> {
+        let ask = async |node: &mut NodeStore| NodeReply {
+            reply: action(node).await,
+            node: node.name().to_owned(),
+        };
+        join_all(self.nodes.iter_mut().map(ask)).await
+    }
+
+    pub(crate) const fn majority(&self) -> usize {
+        self.nodes.len() / 2 + 1
+    }
+
+    /// Returns what to do about the first node that has failed.
+    pub(crate) fn remedy<T>(&self, replies: &[NodeReply<T>]) -> Option<&'static str> {
+        match replies.iter().find_map(|node| node.reply.as_ref().err())? {
+            cause if cause.code() == Some("NOPERM") => {
+                Some("give the user the rights that docs/cli.md lists")
+            }
+            cause => self.advice.remedy(cause),
+        }
+    }
+
+    /// Creates the error for too few replies: the `outcome`, the nodes that have failed, and what to do.
+    pub(crate) fn failure<T>(&self, outcome: &str, replies: &[NodeReply<T>]) -> Failure {
+        let describe = |node: &NodeReply<T>| {
+            Some(format!("{}: {}", server_at(&node.node), reason(node.reply.as_ref().err()?)))
+        };
+        let parts: Vec<_> =
+            replies.iter().filter_map(describe).chain(self.remedy(replies).map(str::to_owned)).collect();
+        Failure::new(Code::UNREACHABLE, format!("{outcome}: {}", parts.join("; ")))
+    }
+}
+
+/// Returns the number of nodes that have replied.
+pub(crate) fn count_replies<T>(replies: &[NodeReply<T>]) -> usize {
+    replies.iter().filter(|node| node.reply.is_ok()).count()
+}
+
+/// Describes why a node has failed, in few words.
+pub(crate) fn reason(cause: &Cause) -> String {
+    match cause.detail() {
+        Some(detail) if cause.kind() != CauseKind::Disconnected => detail.to_owned(),
+        _ => cause.to_string(),
+    }
+}

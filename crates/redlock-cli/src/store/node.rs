@@ -1,0 +1,85 @@
+//! The keys at one node, which is a Redis or etcd.
+
+use std::time::Duration;
+
+use redlock_tokio::Cause;
+
+#[cfg(feature = "etcd")]
+use super::etcd::EtcdStore;
+use super::key::Key;
+use super::redis::RedisStore;
+use crate::exit::Failure;
+use crate::nodes::Servers;
+
+/// The keys at one node. Each method waits for a reply for at most its `limit`.
+#[derive(Clone)]
+pub(crate) enum NodeStore {
+    Redis(RedisStore),
+    #[cfg(feature = "etcd")]
+    Etcd(EtcdStore),
+}
+
+impl NodeStore {
+    pub(super) fn all(servers: &Servers) -> Result<Vec<Self>, Failure> {
+        match servers {
+            Servers::Redis(nodes) => {
+                nodes.iter().map(|node| RedisStore::new(node).map(Self::Redis)).collect()
+            }
+            #[cfg(feature = "etcd")]
+            Servers::Etcd(node) => Ok(vec![Self::Etcd(EtcdStore::new(node)?)]),
+        }
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        match self {
+            Self::Redis(redis) => redis.name(),
+            #[cfg(feature = "etcd")]
+            Self::Etcd(etcd) => &etcd.name,
+        }
+    }
+
+    /// Returns the node for commands of Redis.
+    pub(crate) fn redis(&self) -> Result<&RedisStore, Cause> {
+        match self {
+            Self::Redis(redis) => Ok(redis),
+            #[cfg(feature = "etcd")]
+            Self::Etcd(_) => Err(Cause::with_detail(redlock_tokio::CauseKind::Server, "it is no Redis")),
+        }
+    }
+
+    /// Reads the key of each resource.
+    pub(crate) async fn read(
+        &mut self,
+        resources: &[&str],
+        limit: Duration,
+    ) -> Result<Vec<Option<Key>>, Cause> {
+        match self {
+            Self::Redis(redis) => redis.read(resources, limit).await,
+            #[cfg(feature = "etcd")]
+            Self::Etcd(etcd) => etcd.read(resources, limit).await,
+        }
+    }
+
+    pub(super) async fn delete(&self, resource: &str, value: &[u8], limit: Duration) -> Result<bool, Cause> {
+        match self {
+            Self::Redis(redis) => redis.delete(resource, value, limit).await,
+            #[cfg(feature = "etcd")]
+            Self::Etcd(etcd) => etcd.delete(resource, value, limit).await,
+        }
+    }
+
+    /// Finds the leases whose names begin with `prefix`, and passes them to `found` in batches, until that returns false.
+    /// A lease may be found more than once.
+    pub(crate) async fn scan(
+        &self,
+        prefix: &str,
+        limit: Duration,
+        found: impl AsyncFnMut(Vec<(String, Key)>) -> bool,
+    ) -> Result<(), Cause> {
+        match self {
+            Self::Redis(redis) => redis.scan(prefix, limit, found).await,
+            #[cfg(feature = "etcd")]
+            Self::Etcd(etcd) => etcd.scan(prefix, limit, found).await,
+        }
+    }
+}

@@ -1,0 +1,7 @@
+//! Tests of finding a holder, ending its lease, and handing a lease on.
+
+mod deployments;
+mod labels;
+mod list;
+mod release;
+mod tickets;

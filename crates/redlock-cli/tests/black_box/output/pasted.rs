@@ -1,0 +1,51 @@
+//! Tests of input as people paste it: the message must name the cause.
+
+use std::fs;
+use std::process::Command;
+
+use redlock_tests::harness::{Server, may_own_servers, unique};
+
+use crate::support::{Files, Finished, call, run, shared};
+
+#[test]
+fn names_and_commands() {
+    let ((_nodes, urls), files, name) = (shared(1), Files::new(), unique("cli:pasted"));
+    // Another process writes the files, because exec refuses one that a child of another test has open for writing.
+    let script = r"printf '#!/bin/sh\r\n' >crlf; echo '#!/no/python' >old; chmod +x crlf old";
+    assert!(Command::new("sh").args(["-c", script]).current_dir(&files).status().unwrap().success());
+    for (resource, command, code, words) in [
+        (&format!("{name}\r"), "true", 64, "ends with a line end"),
+        (&format!("{name} "), "true", 0, "warning: --resource"),
+        (&name, "echo one", 127, "without a shell"),
+        (&name, "true\r", 127, "carriage return"),
+        (&name, "./crlf", 127, "(CRLF)"),
+        (&name, "crlf", 127, "write ./"),
+        (&name, "./old", 127, "its interpreter was not found: /no/python"),
+    ] {
+        Finished::of(run(&urls, resource, &[]).arg(command).current_dir(&files)).assert(code, words);
+    }
+    Finished::of(run(&urls, &name, &["--at-least", "5M"]).arg("true"))
+        .assert(64, "5m for minutes, or 5months");
+}
+
+#[test]
+fn passwords() {
+    if !may_own_servers() {
+        return;
+    }
+    let (server, files) = (Server::builder().password("sesame").start(), Files::new());
+    let url = [format!("redis://{}", server.address())];
+    for (content, code, words) in [
+        (&b"sesame \n"[..], 69, "a space"),
+        (b"s\0e\0s\0a\0m\0e\0", 69, "UTF-16"),
+        (b"\xff\xfes\0e\0s\0a\0m\0e\0", 64, "not UTF-8"),
+        (b"sesame\nsecond\n", 69, "several lines"),
+    ] {
+        fs::write(files.path("password"), content).unwrap();
+        for line in [&["status", "--resource", "r"][..], &["list"], &["fence", "--key", "k"], &["bench"]] {
+            call(&url, &[line, &["--password-file", &files.text("password")]].concat()).assert(code, words);
+        }
+    }
+    call(&url, &["list"]).assert(69, "put the password into REDLOCK_PASSWORD");
+    call(&[format!("redis://locker@{}", server.address())], &["list"]).assert(64, "no password is given");
+}
