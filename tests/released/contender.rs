@@ -7,6 +7,7 @@
 //! contender URL...                  one node, with fencing tokens; or several, without
 //!
 //! try RESOURCE                      held, held TOKEN, or taken
+//! wait RESOURCE                     held, once a release has woken it
 //! extend MILLISECONDS               extended
 //! release                           released
 //! contend NAME FILE RESOURCE...     acquires one lease after the other until the next line, and appends to FILE when
@@ -52,6 +53,11 @@ async fn main() -> Result<(), Failure> {
                 Err(Error::NotAcquired(failure)) if failure.is_taken() => "taken".to_owned(),
                 Err(error) => return Err(error.into()),
             },
+            (["wait", resource], None) => {
+                let lock = lock(resource).configure(|settings| settings.retry_delay(10 * TTL));
+                lease = Some(lock.acquire_within(20 * TTL).await?);
+                "held".to_owned()
+            }
             (["extend", millis], Some(lease)) => {
                 lease.extend(Duration::from_millis(millis.parse()?)).await?;
                 "extended".to_owned()

@@ -68,7 +68,7 @@ impl Lease {
         self.lease.resources()
     }
 
-    /// The value of the key in Redis. Another program can use it to release the lease.
+    /// The value of the key in Redis, or with a label the start of it. Another program can use it to release the lease.
     #[must_use]
     pub fn token(&self) -> Token {
         self.lease.token()

@@ -187,3 +187,20 @@ fn one_of_several_resources_is_locked() {
     drop(leases);
     assert!(any.run(|lease| lease.resource().starts_with("gpu:")).unwrap());
 }
+
+#[test]
+fn holder_is_read_and_watched() {
+    let (_server, manager) = server();
+    let mut watch = manager.watch_holder("r");
+    assert_eq!(watch.next(), Some(Ok(None)));
+    assert_eq!(watch.next_within(Duration::from_millis(10)), None);
+    let lease = manager.lock("r").label("one").acquire().unwrap();
+    let holder = watch.next().unwrap().unwrap().unwrap();
+    assert_eq!(holder.label(), Some("one"));
+    assert_eq!(manager.holder("r"), Ok(Some(holder)));
+    lease.release().unwrap();
+    let _lease = manager.lock_any(["r"]).label("two").acquire().unwrap();
+    assert_eq!(watch.next_within(HANG).unwrap().unwrap().unwrap().label(), Some("two"));
+    manager.close();
+    assert_eq!(watch.collect::<Vec<_>>(), [Err(Error::Closed)]);
+}

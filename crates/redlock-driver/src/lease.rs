@@ -92,7 +92,7 @@ impl<R: Runtime> Lease<R> {
         self.inner.spec().resources()
     }
 
-    /// The value of the key in Redis. Another program can use it to release the lease.
+    /// The value of the key in Redis, or with a label the start of it. Another program can use it to release the lease.
     #[must_use]
     pub fn token(&self) -> Token {
         self.inner.machine(LeaseMachine::token)

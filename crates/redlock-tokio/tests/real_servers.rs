@@ -2,6 +2,8 @@
 
 #![allow(clippy::expect_used, reason = "a test fails by panicking")]
 
+mod holders;
+
 use std::future::Future;
 
 fn block_on(test: impl Future<Output = ()>) {

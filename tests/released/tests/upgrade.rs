@@ -10,7 +10,7 @@ mod witness;
 use std::time::Duration;
 use std::{env, mem, thread};
 
-use redlock_tests::harness::{Primary, shared_primaries, unique, wait_until};
+use redlock_tests::harness::{Primary, own_servers, shared_primaries, unique, wait_until};
 use redlock_tokio::{Config, Error, Manager};
 use support::Program;
 use witness::Witness;
@@ -125,6 +125,37 @@ async fn old_lease_excludes_a_lock_on_several_resources_and_the_other_way_round(
         assert_eq!(old.ask("release"), "released");
         old.finish();
         nodes.iter().for_each(|node| _ = node.del(&format!("{resource}-fence")));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the released program: cargo xtask upgrade"]
+async fn lease_with_a_label_excludes_and_wakes_the_old_program_and_is_excluded_by_it() {
+    let limit = Duration::from_secs(60);
+    for count in [1, 3] {
+        let Some(servers) = own_servers(count) else { return };
+        let nodes: Vec<Primary> = servers.iter().map(|server| Primary::clone(server)).collect();
+        let config = Config::builder().ttl(10 * limit).operation_timeout(limit).build().unwrap();
+        let manager = match &nodes[..] {
+            [node] => Manager::single(node.url(), config).unwrap(),
+            nodes => Manager::redlock(nodes.iter().map(Primary::url), config).unwrap(),
+        };
+        let (lock, (mut old, _)) = (manager.lock("r").label("a new program"), programs(&nodes));
+
+        let lease = lock.acquire().await.unwrap();
+        wait_until("all nodes have the key", limit, || nodes.iter().all(|node| node.get("r").is_some()));
+        assert_eq!(old.ask("try r"), "taken");
+        old.tell("wait r");
+        wait_until("the old program watches the key", limit, || {
+            nodes.iter().any(|node| node.info("tracking_total_keys").as_deref() == Some("1"))
+        });
+        lease.release().await.unwrap();
+        assert_eq!(old.line(), "held");
+
+        assert!(matches!(lock.try_acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken()));
+        assert_eq!(manager.holder("r").await.unwrap().unwrap().label(), None);
+        assert_eq!(old.ask("release"), "released");
+        old.finish();
     }
 }
 

@@ -77,3 +77,27 @@ async fn user_with_the_right_to_one_key_waits_without_a_line() {
     lease.release().await.unwrap();
     waits.await.unwrap().unwrap().release().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiters_are_served_in_order_and_leave_nothing_after_close() {
+    let servers = EtcdCluster::start(1);
+    let lease = manager(&servers, patient()).lock("r").acquire().await.unwrap();
+    let mut waiters = Vec::new();
+    for count in 1..=4 {
+        let manager = manager(&servers, patient());
+        let lock = manager.lock("r");
+        let token = tokio::spawn(async move { lock.acquire_within(HANG_LIMIT).await.ok()?.fencing_token() });
+        waiters.push((manager, token));
+        eventually("it has a place", async || places(&servers).len() == count).await;
+    }
+    waiters.remove(1).0.close().await;
+    assert_eq!(places(&servers).len(), 3);
+    lease.release().await.unwrap();
+    let mut tokens = Vec::new();
+    for (manager, token) in waiters {
+        tokens.push(token.await.unwrap().unwrap());
+        manager.close().await;
+    }
+    assert!(tokens.is_sorted(), "{tokens:?}");
+    assert_eq!(servers.ctl(&["get", "--prefix", "", "--keys-only"]).trim(), "");
+}

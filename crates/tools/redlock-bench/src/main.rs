@@ -61,6 +61,7 @@ fn run(options: &Options) -> Result<(), Failure> {
             Group::Faults => waiting::faults::run(options)?,
             Group::Sites => waiting::sites::run(options)?,
             Group::Several => several::run(options)?,
+            Group::Etcd => waiting::etcd::run(options)?,
             Group::Fencing => fencing(options)?,
             Group::Blocking => blocking(options)?,
             Group::Core if options.wants(group, "rounds", false) => {

@@ -12,6 +12,7 @@ pub(crate) enum Group {
     Faults,
     Sites,
     Several,
+    Etcd,
     Fencing,
     Blocking,
     Held,
@@ -19,7 +20,7 @@ pub(crate) enum Group {
 }
 
 impl Group {
-    pub(crate) const ALL: [Self; 11] = [
+    pub(crate) const ALL: [Self; 12] = [
         Self::Cycles,
         Self::HandOver,
         Self::Contention,
@@ -27,6 +28,7 @@ impl Group {
         Self::Faults,
         Self::Sites,
         Self::Several,
+        Self::Etcd,
         Self::Fencing,
         Self::Blocking,
         Self::Held,
@@ -42,6 +44,7 @@ impl Group {
             Self::Faults => "faults",
             Self::Sites => "sites",
             Self::Several => "several",
+            Self::Etcd => "etcd",
             Self::Fencing => "fencing",
             Self::Blocking => "blocking",
             Self::Held => "held",

@@ -15,8 +15,11 @@ pub(crate) fn run(options: &[String]) -> Result<(), String> {
     }
     let servers = servers::provide()?;
     println!("{}", servers.description);
+    // Only one group needs it.
+    println!("{}", servers::provide_etcd().map_or_else(|reason| reason, |etcd| etcd.version));
     // The bench runs the other programs of its package, and `redlock`.
-    execute(&mut cargo(&["build", "--release", "--locked", "-p", "redlock-bench", "-p", "redlock-cli"]))?;
+    let packages = ["-p", "redlock-bench", "-p", "redlock-cli", "--features", "redlock-cli/etcd"];
+    execute(cargo(&["build", "--release", "--locked"]).args(packages))?;
     let mut command = Command::new(Workspace::read()?.target_directory().join("release/redlock-bench"));
     if let Some(program) = &servers.program {
         command.env("REDLOCK_REDIS_SERVER", program);

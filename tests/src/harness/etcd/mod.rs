@@ -134,6 +134,11 @@ impl EtcdCluster {
         Self { members: members.collect(), options, root: OnceLock::new() }
     }
 
+    /// The program `etcdctl`.
+    pub fn etcdctl() -> std::ffi::OsString {
+        program::client()
+    }
+
     /// The URLs of all members.
     pub fn urls(&self) -> Vec<String> {
         self.members.iter().map(|member| self.options.url(member.port)).collect()

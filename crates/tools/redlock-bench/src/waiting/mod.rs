@@ -1,5 +1,6 @@
 //! Measures clients that wait for one resource, each with connections of its own, as separate processes have.
 
+pub(crate) mod etcd;
 pub(crate) mod faults;
 pub(crate) mod growth;
 mod plot;
