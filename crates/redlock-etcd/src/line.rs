@@ -4,8 +4,9 @@
 //! three writes, however long the wait is: its etcd lease is kept alive, which needs no consensus. The line decides only who
 //! asks. If a place is lost or stays too long, leases are as safe as without it.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::future::{pending, ready};
+use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -22,10 +23,17 @@ use crate::watch::watch;
 pub(crate) struct Lines {
     cluster: Arc<Cluster>,
     keys: Arc<Keys>,
-    /// The key and the etcd lease of each place that is the first of its line.
-    first: Mutex<BTreeSet<(Arc<str>, i64)>>,
+    /// By the key that they wait for.
+    first: Mutex<BTreeMap<Arc<str>, First>>,
     /// Has one receiver for each waiter whose place may exist.
     waiters: Sender<()>,
+}
+
+/// A place that is the first of its line.
+struct First {
+    lease: i64,
+    /// A watch has reported the key as free since the last attempt, so the next one need not read it.
+    is_free: bool,
 }
 
 impl Lines {
@@ -46,7 +54,7 @@ impl Lines {
                 _ = lines.wait(&key, &is_first, &mut lease) => {}
             }
             drop(is_first);
-            lines.leave(key, lease).await;
+            lines.leave(&key, lease).await;
             drop(waiter);
         });
         stream::unfold(changes, |mut changes| async {
@@ -61,13 +69,27 @@ impl Lines {
         self.waiters.closed().await;
     }
 
+    /// Notes what a watch has reported.
+    pub(crate) fn on_watched(&self, key: &str, is_free: bool) {
+        if let Some(first) = self.first().get_mut(key) {
+            first.is_free = is_free;
+        }
+    }
+
+    /// Returns the first place in the line for a key, if this transport has it.
+    pub(crate) fn first_place(&self, key: &str) -> Option<String> {
+        Some(place(key, self.first().get(key)?.lease))
+    }
+
     /// Whether an acquire would be refused. Writes nothing.
     ///
     /// If the key is free and others wait for it, they get a moment to take it. A race with them would cost the loser
     /// three writes. A refusal without that wait could be wrong, because they may have crashed.
     pub(crate) async fn is_taken(&self, key: &Arc<str>, end: Instant) -> Result<bool, CallError> {
-        let id = |lease| (Arc::clone(key), lease);
-        let is_first = self.first().range(id(0)..=id(i64::MAX)).next().is_some();
+        let is_first = match self.first().get_mut(key).map(|first| mem::take(&mut first.is_free)) {
+            Some(true) => return Ok(false),
+            known => known.is_some(),
+        };
         let others_wait = async {
             !is_first && self.cluster.call(&places(key), end).await.is_ok_and(|reply| !reply.kvs.is_empty())
         };
@@ -89,11 +111,13 @@ impl Lines {
         loop {
             let id = *lease.insert(self.keys.grant(Ttl::new(PLACE_TTL).ok()?, self.end()).await.ok()?);
             let in_line = async {
-                let place = format!("{key}{MARKER}{id:016x}");
-                let created =
-                    self.keys.create(place.as_bytes(), &[], id, &mut Tries::default(), self.end()).await;
+                let place = place(key, id);
+                let created = self
+                    .keys
+                    .create(place.as_bytes(), &[], id, None, &mut Tries::default(), self.end())
+                    .await;
                 self.advance(key, created.ok()??, is_first).await.ok()?;
-                self.first().insert((Arc::clone(key), id));
+                self.first().insert(Arc::clone(key), First { lease: id, is_free: false });
                 is_first.send_replace(true);
                 pending().await
             };
@@ -103,7 +127,7 @@ impl Lines {
                 failed = in_line => return failed,
             }
             // This process has stood still for the ttl of its place.
-            self.first().remove(&(Arc::clone(key), id));
+            self.forget(key, id);
         }
     }
 
@@ -143,11 +167,18 @@ impl Lines {
     }
 
     /// Revokes the lease of a place. That deletes the place, and refuses a transaction that is still on its way.
-    async fn leave(&self, key: Arc<str>, lease: Option<i64>) {
+    async fn leave(&self, key: &str, lease: Option<i64>) {
         let Some(id) = lease else { return };
+        self.forget(key, id);
         // After an error the place expires.
         let _ = self.cluster.change(&LeaseRevokeRequest { id }, &mut Tries::default(), self.end()).await;
-        self.first().remove(&(key, id));
+    }
+
+    fn forget(&self, key: &str, lease: i64) {
+        let mut first = self.first();
+        if first.get(key).is_some_and(|first| first.lease == lease) {
+            first.remove(key);
+        }
     }
 
     async fn pause(&self) {
@@ -158,7 +189,7 @@ impl Lines {
         self.cluster.after(TIMEOUT)
     }
 
-    fn first(&self) -> MutexGuard<'_, BTreeSet<(Arc<str>, i64)>> {
+    fn first(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, First>> {
         self.first.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -166,6 +197,10 @@ impl Lines {
 /// Whether this key is the place of a waiter.
 pub(crate) fn is_place(key: &[u8]) -> bool {
     key.split_last_chunk::<16>().is_some_and(|(start, _)| start.ends_with(MARKER.as_bytes()))
+}
+
+fn place(key: &str, lease: i64) -> String {
+    format!("{key}{MARKER}{lease:016x}")
 }
 
 /// Reads one place in the line for a key.

@@ -4,8 +4,8 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::TryFutureExt as _;
 use futures_util::future::BoxFuture;
+use futures_util::{StreamExt as _, TryFutureExt as _};
 use redlock_driver::{
     Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, HolderInfo, Instant, Intent, Reply,
     Runtime as _, StoredValue, Stream, Transport, Ttl,
@@ -81,10 +81,14 @@ impl EtcdTransport {
             cluster.until(cluster.after(third), releases.finished(&key)).await;
             let mut tries = Tries::default();
             let created = match lines.is_taken(&key, end).await {
-                Ok(false) => keys.acquire(key.as_bytes(), value.as_bytes(), ttl, &mut tries, end).await,
+                Ok(false) => {
+                    let place = lines.first_place(&key);
+                    keys.acquire(key.as_bytes(), value.as_bytes(), ttl, place.as_deref(), &mut tries, end)
+                        .await
+                }
                 taken => taken.map(|_| None),
             };
-            if created == Ok(None) && !tries.may_be_executed() {
+            if !tries.may_be_executed() {
                 releases.on_refused(token);
             }
             created.map(reply).map_err(|error| tries.into_fault(error.cause))
@@ -125,7 +129,9 @@ impl Transport for EtcdTransport {
     }
 
     fn watch(&self, key: &Arc<str>) -> Option<impl Stream<Item = Option<Vec<u8>>> + Send + 'static> {
-        Some(watch(Arc::clone(&self.cluster), key.as_bytes().to_vec()))
+        let (lines, key) = (Arc::clone(&self.lines), Arc::clone(key));
+        let values = watch(Arc::clone(&self.cluster), key.as_bytes().to_vec());
+        Some(values.inspect(move |value| lines.on_watched(&key, value.is_none())))
     }
 
     fn join_line(&self, key: &Arc<str>) -> Option<impl Stream<Item = bool> + Send + 'static> {

@@ -31,16 +31,19 @@ impl Keys {
     }
 
     /// Sets the key if there is none. Returns the revision at which it was created, or `None` if the key is taken.
+    ///
+    /// The caller's place in the line is deleted in the same step, so the next waiter gets ready without another write.
     pub(crate) async fn acquire(
         &self,
         key: &[u8],
         value: &[u8],
         ttl: Ttl,
+        place: Option<&str>,
         tries: &mut Tries,
         end: Instant,
     ) -> Result<Option<i64>, CallError> {
         let lease = self.grant(ttl, end).await?;
-        let created = self.create(key, value, lease, tries, end).await;
+        let created = self.create(key, value, lease, place, tries, end).await;
         if !matches!(created, Ok(Some(_))) {
             // If the transaction is still on its way, it will find no lease and change nothing.
             self.revoke(lease);
@@ -54,10 +57,13 @@ impl Keys {
         key: &[u8],
         value: &[u8],
         lease: i64,
+        place: Option<&str>,
         tries: &mut Tries,
         end: Instant,
     ) -> Result<Option<i64>, CallError> {
-        let reply = self.change(&transaction::put(&Condition::Free, key, value, lease), tries, end).await?;
+        let mut put = transaction::put(&Condition::Free, key, value, lease);
+        put.success.extend(place.map(transaction::also_delete));
+        let reply = self.change(&put, tries, end).await?;
         if reply.succeeded {
             return Ok(Some(revision(reply.header)));
         }

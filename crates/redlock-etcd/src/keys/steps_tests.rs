@@ -39,7 +39,7 @@ async fn late_extension_does_not_give_the_key_back_to_an_older_lease() {
     let servers = EtcdCluster::start(1);
     let keys = keys(&servers);
     for (key, by_revision) in [(b"revision", true), (b"value...", false)] {
-        keys.acquire(key, OURS, ttl(), &mut Tries::default(), keys.end()).await.unwrap().unwrap();
+        keys.acquire(key, OURS, ttl(), None, &mut Tries::default(), keys.end()).await.unwrap().unwrap();
         let first = keys.ours(key).await.unwrap();
         let older = keys.grant(ttl(), keys.end()).await.unwrap();
         assert!(keys.extend(key, OURS, &extension(), &mut Tries::default(), keys.end()).await.unwrap());
@@ -76,7 +76,7 @@ async fn requests_may_be_executed_twice() {
     keys.cluster.prefer(frozen);
     servers.freeze(frozen);
     let key = b"key";
-    let created = keys.acquire(key, OURS, ttl(), &mut Tries::default(), keys.end()).await.unwrap();
+    let created = keys.acquire(key, OURS, ttl(), None, &mut Tries::default(), keys.end()).await.unwrap();
     keys.cluster.prefer(frozen);
     assert!(keys.extend(key, OURS, &extension(), &mut Tries::default(), keys.end()).await.unwrap());
     servers.thaw(frozen);

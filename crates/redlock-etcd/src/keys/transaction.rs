@@ -39,6 +39,11 @@ pub(crate) fn delete(condition: &Condition<'_>, key: &[u8]) -> TxnRequest {
     }
 }
 
+/// Returns the step that deletes a further key.
+pub(crate) fn also_delete(key: &str) -> RequestOp {
+    op(Request::RequestDeleteRange(DeleteRangeRequest { key: key.into(), prev_kv: false }))
+}
+
 /// Returns the key that the transaction has read or deleted.
 pub(crate) fn found(reply: TxnResponse) -> Option<KeyValue> {
     match reply.responses.into_iter().next()?.response? {

@@ -12,8 +12,10 @@ use crate::failure::Failure;
 use crate::options::{Group, Options};
 
 const CONTENDERS: usize = 32;
-const ROUNDS: u32 = 3;
-const ROUND: Duration = Duration::from_secs(4);
+const ROUNDS: u32 = 2;
+const ROUND: Duration = Duration::from_secs(8);
+/// Longer than the ttl of a place in the line.
+const STANDBY: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Copy)]
 enum Program {
@@ -119,8 +121,8 @@ impl Program {
             etcd.ctl(&["get", "--prefix", "r", "--keys-only"]).split_whitespace().count() == all.len()
         });
         let before = writes(etcd);
-        thread::sleep(ROUND);
-        let rate = (writes(etcd) - before) as f64 / ROUND.as_secs_f64();
+        thread::sleep(STANDBY);
+        let rate = (writes(etcd) - before) as f64 / STANDBY.as_secs_f64();
         all.iter_mut().for_each(|child| child.stdout = None);
         all.iter_mut().try_for_each(|child| child.wait().map(drop))?;
         Ok(rate)
