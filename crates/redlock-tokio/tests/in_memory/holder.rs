@@ -1,5 +1,7 @@
 //! Labels, and who holds a resource.
 
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
 use std::time::{Duration, SystemTime};
 
 use redlock_tokio::{Config, ConfigError, Error, Manager, MemoryServer, Node, Renewal, Tokio};
