@@ -41,6 +41,8 @@
 
 #![forbid(unsafe_code)]
 
+#[cfg(feature = "claims")]
+pub mod claims;
 mod runtime;
 
 #[doc(inline)]

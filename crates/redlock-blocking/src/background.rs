@@ -41,11 +41,11 @@ pub(crate) fn is_started() -> bool {
 }
 
 /// Calls `start` and blocks until its future is ready. In a forked child this fails without a call.
-pub(crate) fn wait<F, T>(start: impl FnOnce() -> F) -> Result<T, Error>
+pub(crate) fn wait<F, T, E: From<Error>>(start: impl FnOnce() -> F) -> Result<T, E>
 where
-    F: Future<Output = Result<T, Error>>,
+    F: Future<Output = Result<T, E>>,
 {
-    if is_forked() { Err(Error::NoRuntime) } else { async_io::block_on(start()) }
+    if is_forked() { Err(Error::NoRuntime.into()) } else { async_io::block_on(start()) }
 }
 
 /// Starts the thread if it does not run yet.

@@ -48,6 +48,8 @@
 
 mod any_lock;
 mod background;
+#[cfg(feature = "claims")]
+pub mod claims;
 mod close_on_drop;
 mod holder_watch;
 mod lease;

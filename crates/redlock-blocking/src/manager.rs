@@ -19,7 +19,7 @@ use crate::lock::Lock;
 /// when it ends. A manager in a `static` is never dropped: call [`close`](Self::close).
 #[derive(Clone, Debug)]
 pub struct Manager {
-    shared: Arc<CloseOnDrop>,
+    pub(crate) shared: Arc<CloseOnDrop>,
 }
 
 impl Manager {

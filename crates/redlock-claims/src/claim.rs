@@ -43,7 +43,7 @@ impl<R: Runtime> Claim<R> {
         &self.item.id
     }
 
-    /// The payload with which the item was added.
+    /// The payload that the item had when it was claimed.
     #[must_use]
     pub fn payload(&self) -> &[u8] {
         &self.item.payload
@@ -72,6 +72,14 @@ impl<R: Runtime> Claim<R> {
     #[must_use]
     pub fn is_valid(&self) -> bool {
         self.lease.is_valid()
+    }
+
+    /// Fails if the claim is lost. Call `claim.check()?` between the steps of your work. Needs no network.
+    ///
+    /// # Errors
+    /// [`LockLost`], with the reason.
+    pub fn check(&self) -> Result<(), LockLost> {
+        self.lease.check()
     }
 
     /// Returns a future that resolves with the reason when the claim is lost. See [`Lease::lost`].
@@ -106,6 +114,7 @@ impl<R: Runtime> Claim<R> {
     /// Once the future was polled, the item is completed even if the future is dropped.
     ///
     /// # Errors
+    /// None of them is a reason for the worker to stop: at worst the item is handed out again.
     /// - [`Error::LockLost`] if another worker has got the item, or the queue was closed. Also if the claim has run out
     ///   and there is no reply in time.
     /// - [`Error::NotReleased`] if there is no reply in time. The command is sent again in the background until the
@@ -114,7 +123,8 @@ impl<R: Runtime> Claim<R> {
         self.end(End::Complete).await
     }
 
-    /// Gives the item back because its work has failed. It is handed out again after `delay`, if attempts are left.
+    /// Gives the item back because its work has failed. It is handed out again after `delay`. After its last attempt
+    /// it is set aside at once.
     ///
     /// # Cancel safety
     /// As for [`complete`](Self::complete).

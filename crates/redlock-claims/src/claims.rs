@@ -12,22 +12,26 @@ use redlock_driver::{
 
 use crate::claim::Claim;
 use crate::error::Error;
-use crate::item::MAX_PAYLOAD;
+use crate::item::{MAX_ID, MAX_PAYLOAD};
 use crate::keys::Keys;
 use crate::queue::{ClaimTransport, Queue, unexpected};
 use crate::scripts;
-use crate::time::spawned;
+use crate::time::{delay_argument, spawned};
 
 /// A queue whose items are claimed by one worker at a time. Cheap to clone.
 ///
 /// Any number of processes may add and claim items. A queue need not be created, and its fencing tokens go on growing
 /// when it is empty.
+///
+/// With their feature `claims`, the adapters have this type without a parameter, such as `redlock_tokio::claims::Claims`.
 pub struct Claims<R> {
     name: Arc<str>,
     pub(crate) queue: Arc<Queue<R>>,
     /// Its leases go to the queue, and not to keys of their own.
     pub(crate) manager: Manager<R>,
     lock: Lock<R>,
+    /// The manager of the handle that [`new`](Self::new) has made. Closing it closes those of all configured clones.
+    owner: Manager<R>,
     /// Held by the caller who is the next to get an item that is added. The others wait for their turn.
     pub(crate) turn: Arc<Mutex<()>>,
 }
@@ -37,7 +41,8 @@ pub struct Claims<R> {
 pub enum Added {
     /// The item was added.
     New,
-    /// The queue already has an item with this id: it waits, a worker has it, or it was set aside. It stays as it is.
+    /// The queue already has an item with this id: it waits, a worker has it, or it was set aside. Only
+    /// [`Claims::add_or_update`] changes it.
     Known,
 }
 
@@ -64,7 +69,7 @@ impl<R: Runtime> Claims<R> {
     /// if the manager has no automatic renewal, and an item has 5 attempts.
     ///
     /// # Errors
-    /// - [`Error::NoServer`] for a manager with several nodes, or without a Redis server.
+    /// - [`Error::NoServer`] for a manager with several nodes, or with neither Redis nor a `MemoryServer`.
     /// - [`Error::InvalidName`] for a name that is empty or has braces.
     /// - [`Error::Unsupported`] for a manager with `restart_guard` or `hold_at_least`.
     pub fn new(manager: &Manager<R>, name: impl Into<Arc<str>>) -> Result<Self, Error> {
@@ -74,7 +79,7 @@ impl<R: Runtime> Claims<R> {
             Renewal::Off => settings.auto_renew(Renewal::ThirdOfTtl),
             _ => settings,
         };
-        Self::build(scripts, name.into(), settings)
+        Self::build(scripts, name.into(), settings, None)
     }
 
     /// Changes the settings of the claims. `attempts` is how often an item is handed out before it is set aside, and
@@ -93,10 +98,15 @@ impl<R: Runtime> Claims<R> {
     /// and `repair`.
     pub fn configure(self, change: impl FnOnce(ConfigBuilder) -> ConfigBuilder) -> Result<Self, Error> {
         let settings = change(self.config().to_builder());
-        Self::build(self.queue.scripts.clone(), self.name, settings)
+        Self::build(self.queue.scripts.clone(), self.name, settings, Some(self.owner))
     }
 
-    fn build(scripts: ScriptRunner<R>, name: Arc<str>, settings: ConfigBuilder) -> Result<Self, Error> {
+    fn build(
+        scripts: ScriptRunner<R>,
+        name: Arc<str>,
+        settings: ConfigBuilder,
+        owner: Option<Manager<R>>,
+    ) -> Result<Self, Error> {
         let keys = Keys::new(&name)?;
         let config = settings.build()?;
         for (setting, is_set) in [
@@ -110,20 +120,22 @@ impl<R: Runtime> Claims<R> {
         }
         let fence = Arc::clone(&keys.items);
         let queue = Arc::new(Queue::new(scripts, keys, config.attempts().get()));
-        let manager = queue.scripts.manager(ClaimTransport(Arc::clone(&queue)), config)?;
+        let manager = queue.scripts.manager(ClaimTransport(Arc::clone(&queue)), config, owner.as_ref())?;
+        let owner = owner.unwrap_or_else(|| manager.clone());
         let lock = manager.lock(Arc::clone(&name)).fencing(fence);
-        Ok(Self { name, queue, manager, lock, turn: Arc::default() })
+        Ok(Self { name, queue, manager, lock, owner, turn: Arc::default() })
     }
 
     /// Adds an item at the end of the queue. Nothing happens if the queue has an item with this id, so an `add` that
-    /// has failed may be repeated.
+    /// has failed may be repeated. If a worker may have the item and must not miss the change, use
+    /// [`add_or_update`](Self::add_or_update).
     ///
     /// # Cancel safety
     /// If the future is dropped after its first poll, the item may be added all the same.
     ///
     /// # Errors
-    /// - [`Error::EmptyId`] and [`Error::PayloadTooLarge`]: nothing was sent.
-    /// - [`Error::Server`] if the server has not replied as expected.
+    /// - [`Error::EmptyId`], [`Error::IdTooLong`] and [`Error::PayloadTooLarge`]: nothing was sent.
+    /// - [`Error::Server`] if the server is full, or has not replied as expected.
     /// - [`Error::Lease`] with `NoRuntime` if no async runtime runs here.
     pub async fn add(&self, id: &str, payload: impl AsRef<[u8]>) -> Result<Added, Error> {
         self.add_in(Duration::ZERO, id, payload).await
@@ -135,19 +147,42 @@ impl<R: Runtime> Claims<R> {
     /// As for [`add`](Self::add).
     pub async fn add_in(&self, delay: Duration, id: &str, payload: impl AsRef<[u8]>) -> Result<Added, Error> {
         let payload = payload.as_ref();
-        if id.is_empty() {
-            return Err(Error::EmptyId);
-        }
-        if payload.len() > MAX_PAYLOAD {
-            return Err(Error::PayloadTooLarge { size: payload.len() });
-        }
+        check_item(id, payload)?;
         let Keys { items, ready, later, added, .. } = &self.queue.keys;
-        let (keys, delay) = ([&**items, ready, later, added], delay.as_millis().to_string());
+        let (keys, delay) = ([&**items, ready, later, added], delay_argument(delay));
         let is_new = self.change(&scripts::ADD, &keys, &[id.as_bytes(), payload, delay.as_bytes()]).await?;
         Ok(if is_new { Added::New } else { Added::Known })
     }
 
+    /// Adds an item, or gives the one with this id a new payload and all of its attempts. Either way, a claim that
+    /// begins after this call gets the item. Use it if the id names something that has changed.
+    ///
+    /// | the item | what happens |
+    /// | --- | --- |
+    /// | waits | it keeps its place and its delay |
+    /// | is claimed | the worker goes on with the old payload. When it completes the item, that goes to the end of the queue |
+    /// | was set aside | it goes to the end of the queue |
+    ///
+    /// All workers of the queue must be of a version that has this method. An older one deletes the new payload when it
+    /// completes the old one.
+    ///
+    /// # Cancel safety
+    /// As for [`add`](Self::add).
+    ///
+    /// # Errors
+    /// As for [`add`](Self::add). A call that has failed may still arrive, also after a later one.
+    pub async fn add_or_update(&self, id: &str, payload: impl AsRef<[u8]>) -> Result<Added, Error> {
+        let payload = payload.as_ref();
+        check_item(id, payload)?;
+        let Keys { items, ready, failed, added, .. } = &self.queue.keys;
+        let keys = [&**items, ready, failed, added];
+        let is_new = self.change(&scripts::UPDATE, &keys, &[id.as_bytes(), payload]).await?;
+        Ok(if is_new { Added::New } else { Added::Known })
+    }
+
     /// Claims the next item, or returns `None` if there is none at the moment.
+    ///
+    /// It takes one request, and one more for each 64 items on its way that it has to set aside.
     ///
     /// # Cancel safety
     /// The future may be dropped at any point. An item that the server has handed out meanwhile is given back, and the
@@ -157,10 +192,17 @@ impl<R: Runtime> Claims<R> {
     /// [`Error::Lease`], as for [`Lock::try_acquire`]: if the server cannot be reached or refuses the script, if the
     /// manager or the queue is closed, or if no async runtime runs here.
     pub async fn try_claim(&self) -> Result<Option<Claim<R>>, Error> {
-        let lease = match self.lock.try_acquire().await {
-            Ok(lease) => lease,
-            Err(LeaseError::NotAcquired(failure)) if failure.is_taken() => return Ok(None),
-            Err(error) => return Err(error.into()),
+        let lease = loop {
+            let unfinished = self.queue.unfinished();
+            match self.lock.try_acquire().await {
+                Ok(lease) => break lease,
+                Err(LeaseError::NotAcquired(failure)) if failure.is_taken() => {}
+                Err(error) => return Err(error.into()),
+            }
+            // The unfinished claim may be another caller's, which costs this one a request.
+            if self.queue.unfinished() == unfinished {
+                return Ok(None);
+            }
         };
         // It is missing if this task was not polled for longer than the ttl. Then the lease is over too.
         let item = self.queue.tokens.hand_over(lease.token());
@@ -191,12 +233,13 @@ impl<R: Runtime> Claims<R> {
         }
     }
 
-    /// Gives back the items of all claims that this handle and its clones have made, and waits until the server has
-    /// replied. Later claims fail. Call it before the program ends, or close the manager, which does this too.
+    /// Gives back the items of all claims that this handle and its clones have made, configured ones too, and waits
+    /// until the server has replied. Callers that wait for an item fail at once, and so do later claims.
+    /// Call it before the program ends, or close the manager, which does this too.
     ///
     /// The attempts count, because the work may have begun. To avoid that, [`release`](Claim::release) the claims.
     pub async fn close(&self) {
-        self.manager.close().await;
+        self.owner.close_within(self.config().operation_timeout()).await;
     }
 
     /// The settings of the claims.
@@ -232,6 +275,15 @@ impl<R: Runtime> Claims<R> {
     }
 }
 
+const fn check_item(id: &str, payload: &[u8]) -> Result<(), Error> {
+    match (id.len(), payload.len()) {
+        (0, _) => Err(Error::EmptyId),
+        (size, _) if size > MAX_ID => Err(Error::IdTooLong { size }),
+        (_, size) if size > MAX_PAYLOAD => Err(Error::PayloadTooLarge { size }),
+        _ => Ok(()),
+    }
+}
+
 /// How often an item is handed out unless [`Claims::configure`] says otherwise.
 const ATTEMPTS: u32 = 5;
 
@@ -242,6 +294,7 @@ impl<R> Clone for Claims<R> {
             queue: Arc::clone(&self.queue),
             manager: self.manager.clone(),
             lock: self.lock.clone(),
+            owner: self.owner.clone(),
             turn: Arc::clone(&self.turn),
         }
     }

@@ -1,21 +1,23 @@
 //! The errors of a queue.
 
-use redlock_driver::{ConfigError, Error as LeaseError, Fault};
+use std::fmt;
+
+use redlock_driver::{Cause, CauseKind, ConfigError, Error as LeaseError, Fault, NotAcquiredReason, Outcome};
 use thiserror::Error as ThisError;
 
-use crate::item::MAX_PAYLOAD;
+use crate::item::{MAX_ID, MAX_PAYLOAD};
 
 /// An error of an operation on a queue.
 #[derive(Clone, Debug, PartialEq, ThisError)]
 #[non_exhaustive]
 pub enum Error {
-    /// An item was not claimed, for a reason other than that there is none. Reported like the errors of a lease.
-    #[error(transparent)]
-    Lease(#[from] LeaseError),
+    /// An item was not claimed, for a reason other than that there is none. Also a setting that cannot work.
+    #[error(fmt = describe_lease)]
+    Lease(LeaseError),
     /// The server has not replied as expected. After [`Fault::Unknown`] it may have done what it was asked to.
     #[error("the queue cannot be used: {}{}", .0, remedy(.0))]
     Server(Fault),
-    /// The manager has several independent nodes, which have no common queue, or a node that is not a Redis server.
+    /// The manager has several independent nodes, which have no common queue, or a node that is etcd or a transport.
     #[error("a queue needs one logical Redis: make a manager with `Manager::single` and an address")]
     NoServer,
     /// A setting of the manager or of the queue does not work for claims.
@@ -41,6 +43,66 @@ pub enum Error {
         /// The size in bytes.
         size: usize,
     },
+    /// The id of an item is too long.
+    #[error("an id of {size} bytes is too long ({MAX_ID} bytes at most)")]
+    #[non_exhaustive]
+    IdTooLong {
+        /// The size in bytes.
+        size: usize,
+    },
+}
+
+impl Error {
+    /// Whether the same call may work later: the server is out of reach, restarts or is full, or does not accept the
+    /// login, which a provider of credentials may cure.
+    ///
+    /// False for a closed queue, for missing rights, for a key of another type, and for input that cannot work.
+    #[must_use]
+    pub fn is_transient(&self) -> bool {
+        match self {
+            Self::Server(fault) => !is_lasting(fault.cause()),
+            Self::Lease(LeaseError::NotAcquired(failure)) => {
+                let lasts =
+                    |outcome: &_| matches!(outcome, Outcome::Fault(fault) if is_lasting(fault.cause()));
+                failure.reason != NotAcquiredReason::Cancelled
+                    && !failure.quorum.nodes.iter().any(|node| lasts(&node.outcome))
+            }
+            // From a claim, converted by `?`.
+            Self::Lease(
+                LeaseError::NotExtended(_) | LeaseError::NotReleased(_) | LeaseError::LockLost(_),
+            ) => true,
+            _ => false,
+        }
+    }
+}
+
+fn is_lasting(cause: &Cause) -> bool {
+    match cause.code() {
+        Some("NOPERM" | "WRONGTYPE" | "CROSSSLOT") => true,
+        // Those with a remedy are about rights, scripts that are not allowed, and a counter that is no number.
+        Some("ERR") if cause.remedy().is_some() => true,
+        _ => matches!(cause.kind(), CauseKind::Closed | CauseKind::NoScripts),
+    }
+}
+
+/// Says what the error of a lease means for a queue.
+fn describe_lease(error: &LeaseError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    match error {
+        LeaseError::NotAcquired(failure) if failure.is_unreachable() => {
+            write!(f, "no item was claimed: {}", failure.quorum)
+        }
+        LeaseError::NotAcquired(failure) => write!(f, "no item was claimed: {}", failure.reason),
+        LeaseError::NotReleased(replies) => write!(f, "the end of the claim is not confirmed: {replies}"),
+        LeaseError::LockLost(lost) => write!(f, "the claim was lost: {}", lost.reason),
+        LeaseError::Closed => f.write_str("the queue or its manager is closed"),
+        error => write!(f, "{error}"),
+    }
+}
+
+impl From<LeaseError> for Error {
+    fn from(error: LeaseError) -> Self {
+        Self::Lease(error)
+    }
 }
 
 impl From<ConfigError> for Error {

@@ -11,19 +11,23 @@
 //! let images = Claims::new(&manager, "thumbnails")?;
 //! images.add("image-17", "s3://in/17.png").await?;
 //!
-//! while let Some(claim) = images.claim_within(Duration::from_secs(60)).await? {
-//!     match claim.run(resize(claim.payload())).await? {
-//!         Ok(()) => claim.complete().await?,
-//!         Err(_) => claim.retry_in(Duration::from_secs(30)).await?,
+//! // Waits through restarts and failovers. Fails only for a lasting reason, such as `images.close()`.
+//! while let Some(claim) = images.claim_within(Duration::MAX).await? {
+//!     let ended = match claim.run(resize(claim.payload())).await {
+//!         Ok(Ok(())) => claim.complete().await,
+//!         Ok(Err(_)) => claim.retry_in(Duration::from_secs(30)).await,
+//!         Err(lost) => Err(lost.into()),
+//!     };
+//!     if let Err(error) = ended {
+//!         eprintln!("the item may be handed out again: {error}");
 //!     }
 //! }
-//! images.close().await; // before the program ends, or an item that was just dropped waits for the ttl
 //! # Ok(())
 //! # }
 //! ```
 //!
 //! [`Claims`] is the queue, and a [`Claim`] is an item that a worker has. Both work on each runtime for which there is
-//! a manager.
+//! a manager, and in tests on a `MemoryServer`. For threads, `redlock-blocking` has them with its feature `claims`.
 //!
 //! # What is guaranteed, and what is not
 //!
@@ -61,6 +65,8 @@ pub use claims::{Added, Claims, Counts};
 pub use error::Error;
 pub use item::{Item, MAX_PAYLOAD};
 pub use redlock_driver::Runtime;
+#[doc(hidden)]
+pub use scripts::SCRIPTS;
 
 /// Compiles the program in the README.
 #[cfg(doctest)]

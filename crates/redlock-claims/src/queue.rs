@@ -1,5 +1,6 @@
 //! One queue on the server: runs its scripts, and is the transport of the leases that are its claims.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use redlock_driver::{
 use crate::item::Item;
 use crate::keys::Keys;
 use crate::scripts;
+use crate::time::delay_argument;
 use crate::tokens::{End, Ending, Tokens};
 
 /// A queue, with the settings of one [`Claims`](crate::Claims).
@@ -22,11 +24,24 @@ pub(crate) struct Queue<R> {
     pub(crate) tokens: Tokens,
     /// When the next item is due, by the last reply that there was none.
     next_due: Mutex<Option<Instant>>,
+    /// How many claims have stopped without an item although there was more to look at.
+    unfinished: AtomicUsize,
 }
 
 impl<R: Runtime> Queue<R> {
     pub(crate) fn new(scripts: ScriptRunner<R>, keys: Keys, attempts: u32) -> Self {
-        Self { scripts, keys, attempts, tokens: Tokens::default(), next_due: Mutex::default() }
+        Self {
+            scripts,
+            keys,
+            attempts,
+            tokens: Tokens::default(),
+            next_due: Mutex::default(),
+            unfinished: AtomicUsize::new(0),
+        }
+    }
+
+    pub(crate) fn unfinished(&self) -> usize {
+        self.unfinished.load(Ordering::Relaxed)
     }
 
     pub(crate) fn next_due(&self) -> Option<Instant> {
@@ -51,6 +66,7 @@ impl<R: Runtime> Queue<R> {
             }
             Ok(Reply::Int(millis)) => {
                 nothing();
+                self.unfinished.fetch_add(usize::from(millis == 0), Ordering::Relaxed);
                 let due =
                     u64::try_from(millis).map(|millis| now.saturating_add(Duration::from_millis(millis)));
                 *self.next_due.lock().unwrap_or_else(PoisonError::into_inner) = due.ok();
@@ -70,19 +86,20 @@ impl<R: Runtime> Queue<R> {
             Ending::Nothing => return Ok(Reply::Int(0)),
             Ending::Of(end, accepted) => (end, accepted),
         };
-        let Keys { items, ready, later, claimed, added, .. } = &self.keys;
+        let Keys { items, ready, later, claimed, failed, added } = &self.keys;
         let reply = match end {
             End::Complete => {
-                self.scripts.send(&scripts::COMPLETE, &[items, claimed], &[], command, false).await
+                self.scripts
+                    .send(&scripts::COMPLETE, &[items, ready, claimed, added], &[], command, false)
+                    .await
             }
             End::GiveBack { delay, counted } => {
-                let delay = delay.as_millis().to_string();
+                let (delay, most) = (delay_argument(delay), self.attempts.to_string());
                 let counted: &[u8] = if counted { b"1" } else { b"0" };
-                let keys = [&**items, ready, later, claimed, added];
+                let keys = [&**items, ready, later, claimed, failed, added];
+                let arguments = [delay.as_bytes(), counted, most.as_bytes()];
                 let is_dropped = accepted.is_none();
-                self.scripts
-                    .send(&scripts::GIVE_BACK, &keys, &[delay.as_bytes(), counted], command, is_dropped)
-                    .await
+                self.scripts.send(&scripts::GIVE_BACK, &keys, &arguments, command, is_dropped).await
             }
         };
         if let (Some(accepted), Ok(Reply::Int(ended))) = (accepted, &reply) {

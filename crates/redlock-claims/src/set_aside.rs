@@ -4,32 +4,64 @@ use redlock_driver::{Reply, Runtime};
 
 use crate::claims::Claims;
 use crate::error::Error;
-use crate::item::Item;
+use crate::item::{Item, Position};
 use crate::keys::Keys;
 use crate::queue::unexpected;
 use crate::scripts;
 
 impl<R: Runtime> Claims<R> {
     /// Returns items that were set aside because they have used up their attempts, the oldest first. At most `most` of
-    /// them.
+    /// them; [`failed_after`](Self::failed_after) returns the next ones.
+    ///
+    /// They are read in small pages, each within the operation timeout, so a long list delays no other command.
     ///
     /// # Errors
     /// [`Error::Server`] if the server has not replied as expected.
     pub async fn failed(&self, most: u32) -> Result<Vec<Item>, Error> {
-        if most == 0 {
-            return Ok(Vec::new());
-        }
+        self.read_failed(None, most).await
+    }
+
+    /// Returns the next page of [`failed`](Self::failed): at most `most` items behind `last`. Items may be revived or
+    /// removed between two pages, `last` too.
+    ///
+    /// ```
+    /// # use redlock_tokio::claims::{Claims, Error};
+    /// # async fn example(images: Claims) -> Result<(), Error> {
+    /// let mut page = images.failed(100).await?;
+    /// while let Some(last) = page.last() {
+    ///     page.iter().for_each(|item| println!("{:?}", item.id));
+    ///     page = images.failed_after(last, 100).await?;
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As for [`failed`](Self::failed).
+    pub async fn failed_after(&self, last: &Item, most: u32) -> Result<Vec<Item>, Error> {
+        self.read_failed(last.position.clone(), most).await
+    }
+
+    async fn read_failed(&self, mut after: Option<Position>, most: u32) -> Result<Vec<Item>, Error> {
         let Keys { items, failed, .. } = &self.queue.keys;
-        let found = self.call(&scripts::FAILED, &[items, failed], &[most.to_string().as_bytes()]).await?;
-        let item = |reply| match reply {
-            Reply::Array(fields) => Item::from_reply(fields.try_into().ok()?),
-            _ => None,
-        };
-        let items = match found {
-            Reply::Array(found) => found.into_iter().map(item).collect(),
-            _ => None,
-        };
-        items.ok_or(Error::Server(unexpected()))
+        let (mut found, most) = (Vec::new(), usize::try_from(most).unwrap_or(usize::MAX));
+        while found.len() < most {
+            let count = (most - found.len()).min(PAGE).to_string();
+            let mut arguments = vec![count.as_bytes()];
+            arguments.extend(after.iter().flatten().map(|part| &**part));
+            let Reply::Array(page) = self.call(&scripts::FAILED, &[items, failed], &arguments).await? else {
+                return Err(Error::Server(unexpected()));
+            };
+            if page.is_empty() {
+                break;
+            }
+            for entry in page {
+                let (position, item) = read_entry(entry).ok_or(Error::Server(unexpected()))?;
+                after = Some(position);
+                found.extend(item.map(|item| Item { position: after.clone(), ..item }));
+            }
+        }
+        Ok(found)
     }
 
     /// Puts an item that was set aside at the end of the queue, with all of its attempts. Returns false if there is
@@ -42,8 +74,8 @@ impl<R: Runtime> Claims<R> {
         self.change(&scripts::REVIVE, &[items, ready, failed, added], &[id.as_bytes()]).await
     }
 
-    /// Deletes an item, in whatever state it is. A worker that has it loses its claim. Returns false if there is none
-    /// with this id.
+    /// Deletes an item, in whatever state it is. A worker that has it loses its claim, and learns that at its next
+    /// renewal. Returns false if there is none with this id.
     ///
     /// It looks through all items that are ready, which delays other commands if there are very many.
     ///
@@ -53,5 +85,19 @@ impl<R: Runtime> Claims<R> {
         let Keys { items, ready, later, claimed, failed, .. } = &self.queue.keys;
         let keys = [&**items, ready, later, claimed, failed];
         self.change(&scripts::REMOVE, &keys, &[id.as_bytes()]).await
+    }
+}
+
+/// The most items that one script returns.
+const PAGE: usize = 256;
+
+/// Reads an entry of a page. It has no item if the payload was deleted.
+fn read_entry(entry: Reply) -> Option<(Position, Option<Item>)> {
+    let Reply::Array(fields) = entry else { return None };
+    let [Reply::Text(time), Reply::Text(id), ..] = fields.as_slice() else { return None };
+    let position = [time.clone(), id.clone()];
+    match <[Reply; 4]>::try_from(fields) {
+        Ok([_, fields @ ..]) => Some((position, Some(Item::from_reply(fields)?))),
+        Err(_) => Some((position, None)),
     }
 }

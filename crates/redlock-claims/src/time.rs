@@ -1,6 +1,7 @@
 //! Waits on the clock of a runtime, also for callers that run elsewhere.
 
 use std::pin::pin;
+use std::time::Duration;
 
 use futures_channel::oneshot;
 use futures_util::future::{Either, select};
@@ -51,4 +52,11 @@ pub(crate) async fn spawned<T: Send + 'static>(
     };
     scripts.spawn(task).ok()?;
     output.await.ok()
+}
+
+/// Returns a delay as a script takes it: milliseconds, rounded up, and few enough for the numbers of Lua.
+pub(crate) fn delay_argument(delay: Duration) -> String {
+    // More than a thousand years.
+    const LONGEST: u128 = 1 << 45;
+    delay.as_nanos().div_ceil(1_000_000).min(LONGEST).to_string()
 }

@@ -32,7 +32,13 @@ impl End {
 /// A lease ends with the delete of its token, which does not say why. This is where the end of a claim finds out
 /// whether its item is completed.
 #[derive(Debug, Default)]
-pub(crate) struct Tokens(Mutex<BTreeMap<Token, Entry>>);
+pub(crate) struct Tokens(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    entries: BTreeMap<Token, Entry>,
+    replies_until_cleanup: usize,
+}
 
 #[derive(Debug)]
 enum Entry {
@@ -55,21 +61,23 @@ pub(crate) enum Ending {
 impl Tokens {
     /// Notes the reply to a claim. The entry is forgotten after `until` if nothing asks for it.
     pub(crate) fn on_reply(&self, now: Instant, until: Instant, token: Token, item: Option<Item>) {
-        let mut entries = self.lock();
-        // Entries of callers that went away may be left. They are removed each time that the number doubles.
-        if entries.len().is_power_of_two() {
+        let State { entries, replies_until_cleanup } = &mut *self.lock();
+        // Entries of callers that went away may be left. A cleanup comes after as many replies as the last one has
+        // left entries, so each reply costs the same.
+        *replies_until_cleanup = replies_until_cleanup.checked_sub(1).unwrap_or_else(|| {
             entries.retain(|_, entry| match entry {
                 Entry::Nothing { until } | Entry::Answered { until, .. } => *until > now,
                 Entry::Handed(..) => true,
             });
-        }
+            entries.len()
+        });
         let entry = item.map_or(Entry::Nothing { until }, |item| Entry::Answered { item, until });
         entries.insert(token, entry);
     }
 
     /// Returns the item of a token to its caller. From here on the attempt counts.
     pub(crate) fn hand_over(&self, token: Token) -> Option<Item> {
-        let mut entries = self.lock();
+        let entries = &mut self.lock().entries;
         let entry = entries.get_mut(&token)?;
         match std::mem::replace(entry, Entry::Handed(End::DROPPED, None)) {
             Entry::Answered { item, .. } => Some(item),
@@ -82,7 +90,7 @@ impl Tokens {
 
     /// Sets how the claim ends. The receiver gets the reply of the server. `None` if the claim has ended already.
     pub(crate) fn set_end(&self, token: Token, end: End) -> Option<oneshot::Receiver<bool>> {
-        let mut entries = self.lock();
+        let entries = &mut self.lock().entries;
         let entry = entries.get_mut(&token)?;
         let (sender, accepted) = oneshot::channel();
         *entry = Entry::Handed(end, Some(sender));
@@ -92,14 +100,14 @@ impl Tokens {
     /// Returns how to end the claim of a token, and forgets the token. A second call for the same token comes only if
     /// the claim had no reply in time, and then there is nothing to complete.
     pub(crate) fn end(&self, token: Token) -> Ending {
-        match self.lock().remove(&token) {
+        match self.lock().entries.remove(&token) {
             Some(Entry::Nothing { .. }) => Ending::Nothing,
             Some(Entry::Handed(end, accepted)) => Ending::Of(end, accepted),
             Some(Entry::Answered { .. }) | None => Ending::Of(End::UNUSED, None),
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Token, Entry>> {
+    fn lock(&self) -> MutexGuard<'_, State> {
         // No entry is ever left half changed.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

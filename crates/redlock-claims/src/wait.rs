@@ -23,18 +23,20 @@ impl<R: Runtime> Claims<R> {
     /// Claims the next item, and waits for one for at most `patience`. Returns `None` if there was none.
     ///
     /// The server reports new items. Items whose delay is over, and those of workers that have crashed, are claimed
-    /// when they are due. A server that cannot be reached is asked again as long as there is time.
+    /// when they are due. A server that cannot be reached is asked again as long as there is time. The last request may
+    /// end one operation timeout after `patience`.
     ///
     /// # Cancel safety
     /// As for [`try_claim`](Self::try_claim).
     ///
     /// # Errors
-    /// As for [`try_claim`](Self::try_claim), with the reason why the last attempt has failed.
+    /// As for [`try_claim`](Self::try_claim), with the reason why the last attempt has failed. An error that is
+    /// not [transient](Error::is_transient) ends the wait at once.
     pub async fn claim_within(&self, patience: Duration) -> Result<Option<Claim<R>>, Error> {
         let runtime = self.queue.scripts.runtime();
         let end = runtime.now().saturating_add(patience);
         let mut claimed = self.try_claim().await;
-        if is_final(&claimed) || patience.is_zero() {
+        if is_final(&claimed) || runtime.now() >= end {
             return claimed;
         }
         let mut turn = self.turn.try_lock();
@@ -61,9 +63,10 @@ impl<R: Runtime> Claims<R> {
 
     /// Wakes a waiting process for each item that can be claimed.
     async fn wake_others(self) {
-        let Keys { ready, later, claimed, added, .. } = &self.queue.keys;
+        let Keys { items, ready, later, claimed, added, .. } = &self.queue.keys;
         // The next in line takes one of them anyway.
-        if let Ok(Reply::Int(items @ 2..)) = self.call(&scripts::BACKLOG, &[ready, later, claimed], &[]).await
+        if let Ok(Reply::Int(items @ 2..)) =
+            self.call(&scripts::BACKLOG, &[items, ready, later, claimed], &[]).await
         {
             self.queue.scripts.wake_line(added, items.unsigned_abs() - 1).await;
         }
@@ -129,8 +132,8 @@ impl Waiter {
 }
 
 /// Whether waiting would not change the result.
-const fn is_final<R: Runtime>(claimed: &Result<Option<Claim<R>>, Error>) -> bool {
-    !matches!(claimed, Ok(None) | Err(Error::Lease(LeaseError::NotAcquired(_))))
+fn is_final<R: Runtime>(claimed: &Result<Option<Claim<R>>, Error>) -> bool {
+    claimed.as_ref().map_or_else(|error| !error.is_transient(), Option::is_some)
 }
 
 /// The pauses between two looks at a queue that reports no changes.

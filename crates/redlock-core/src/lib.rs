@@ -81,6 +81,8 @@ pub use holder::{HolderInfo, KeyReading, StoredValue, Verdict};
 pub use id::{CommandId, NodeId};
 pub use lease::{Event, LeaseMachine, LeaseState, MachineStats, Output, Patience, TimerKind};
 pub use memory::{MemoryNode, Pttl};
+#[doc(hidden)]
+pub use memory::{QueueCall, QueueScript};
 pub use quarantine::Quarantine;
 pub use quorum::quorum;
 pub use settlement::{Settlement, SettlementStep};

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
 
 use futures_channel::oneshot;
 use futures_util::FutureExt as _;
@@ -227,6 +228,12 @@ impl<R: Runtime> Manager<R> {
     /// # Cancel safety
     /// The manager is closed even if the future is dropped after its first poll.
     pub async fn close(&self) {
+        self.close_within(self.config().operation_timeout()).await;
+    }
+
+    /// Does what [`close`](Self::close) does, and waits for at most `limit`.
+    #[doc(hidden)]
+    pub async fn close_within(&self, limit: Duration) {
         if self.check_process().is_err() {
             return;
         }
@@ -240,7 +247,7 @@ impl<R: Runtime> Manager<R> {
         let nodes: Vec<_> = contexts.iter().flat_map(|context| context.nodes.iter().cloned()).collect();
         let lines: Vec<_> = contexts.iter().map(|context| Arc::clone(&context.lines)).collect();
         let stop = OnDrop::new(move || contexts.iter().for_each(|context| stop(context)));
-        let (runtime, limit) = (self.runtime().clone(), self.config().operation_timeout());
+        let runtime = self.runtime().clone();
         let (sender, closed) = oneshot::channel();
         let finish = async move {
             let settled = async {
@@ -271,6 +278,12 @@ impl<R: Runtime> Manager<R> {
     /// Makes a manager on the same runtime that is closed together with this one.
     pub(crate) fn dependent(&self, node: Node, config: Config) -> Result<Self, ConfigError> {
         let manager = Self::new(self.runtime().clone(), [node].into(), config)?;
+        self.add_dependent(&manager);
+        Ok(manager)
+    }
+
+    /// Closes `manager` together with this one.
+    pub(crate) fn add_dependent(&self, manager: &Self) {
         let mut dependents = lock(&self.inner.dependents);
         if dependents.len() == dependents.capacity() {
             dependents.retain(|context| context.strong_count() > 0);
@@ -285,12 +298,15 @@ impl<R: Runtime> Manager<R> {
             drop(manager.inner.context.leases.close());
             stop(&manager.inner.context);
         }
-        Ok(manager)
     }
 
     /// Fails in a forked child of the process that has used the manager.
     pub(crate) fn check_process(&self) -> Result<(), Error> {
         self.inner.context.check_process()
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.inner.context.leases.is_closed()
     }
 
     pub(crate) fn runtime(&self) -> &R {

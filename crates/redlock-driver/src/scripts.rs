@@ -11,7 +11,9 @@ use std::task::{Poll, ready};
 use std::time::Duration;
 
 use futures_util::{FutureExt as _, Stream, StreamExt as _};
-use redlock_core::{Cause, CauseKind, Command, Config, ConfigError, Error, Fault, Instant, Reply};
+use redlock_core::{
+    Cause, CauseKind, Command, Config, ConfigError, Error, Fault, Instant, QueueScript, Reply,
+};
 
 use crate::contention::wake_line;
 use crate::manager::Manager;
@@ -20,11 +22,14 @@ use crate::runtime::{Runtime, fork, timeout};
 use crate::transport::{Description, KeyState, KeyWatch, Request, SendOptions, Transport};
 
 impl<R: Runtime> Manager<R> {
-    /// Returns a way to run scripts. `None` if the manager has several nodes, or a node that is not a Redis server.
+    /// Returns a way to run scripts. `None` if the manager has several nodes, or a node with a [`Transport`].
     #[doc(hidden)]
     #[must_use]
     pub fn script_runner(&self) -> Option<ScriptRunner<R>> {
-        let node = self.nodes().first().filter(|node| self.nodes().len() == 1 && node.is_redis())?;
+        let node = self
+            .nodes()
+            .first()
+            .filter(|node| self.nodes().len() == 1 && node.features().supports_overrides)?;
         let own = self.dependent(node.with_own_connections(), Config::default()).ok()?;
         let node = own.nodes().first()?.clone();
         Some(ScriptRunner { parent: self.clone(), own, node })
@@ -36,16 +41,32 @@ impl<R: Runtime> Manager<R> {
 pub struct LuaScript(Description);
 
 impl LuaScript {
-    /// Makes a script with this text.
+    /// Makes a script with this text. A server in memory runs `model` in its place.
     #[must_use]
-    pub const fn new(text: &'static str) -> Self {
-        Self(Description::new(text))
+    pub const fn new(model: QueueScript, text: &'static str) -> Self {
+        let mut description = Description::new(text);
+        description.model = Some(model);
+        Self(description)
     }
 
-    /// Makes a script that the manager's `replicas` must confirm. With replicas, it must write whatever it replies.
+    /// Lets the manager's `replicas` confirm the script. With replicas, it must write whatever it replies, because
+    /// `WAIT` covers only the writes of its own connection.
     #[must_use]
-    pub const fn replicated(text: &'static str) -> Self {
-        Self(Description::new(text).replicated())
+    pub const fn replicated(mut self) -> Self {
+        self.0.is_replicated = true;
+        self
+    }
+
+    /// Returns the text, for tests.
+    #[must_use]
+    pub const fn text(&self) -> &'static str {
+        self.0.script
+    }
+
+    /// Returns the model, for tests.
+    #[must_use]
+    pub const fn model(&self) -> Option<QueueScript> {
+        self.0.model
     }
 }
 
@@ -68,15 +89,25 @@ impl<R: Runtime> ScriptRunner<R> {
         self.own.runtime()
     }
 
-    /// Makes a manager whose transport uses this runner. Its leases end before the connection is closed.
+    /// Makes a manager whose transport uses this runner. Its leases end before the connection is closed, and when
+    /// `owner` is closed.
     ///
     /// # Errors
     /// As for [`Manager::single`].
-    pub fn manager(&self, transport: impl Transport, config: Config) -> Result<Manager<R>, ConfigError> {
+    pub fn manager(
+        &self,
+        transport: impl Transport,
+        config: Config,
+        owner: Option<&Manager<R>>,
+    ) -> Result<Manager<R>, ConfigError> {
         if config.replicas() != self.parent.config().replicas() {
             return Err(ConfigError::PerManager { field: "replicas" });
         }
-        self.parent.dependent(self.node.with_transport(transport), config)
+        let manager = self.parent.dependent(self.node.with_transport(transport), config)?;
+        if let Some(owner) = owner {
+            owner.add_dependent(&manager);
+        }
+        Ok(manager)
     }
 
     /// Runs a task in the background, in this process only.
@@ -120,7 +151,12 @@ impl<R: Runtime> ScriptRunner<R> {
         };
         let request = Request::script(&script.0, keys, arguments, deadline, options);
         let (runtime, node) = (self.runtime().clone(), self.node.clone());
+        let is_closed = self.own.is_closed();
         async move {
+            // A server in memory has no connection that would refuse it.
+            if is_closed {
+                return Err(Fault::NotExecuted(Cause::new(CauseKind::Closed)));
+            }
             loop {
                 let mut reply = pin!(node.send_and_wait(&request));
                 let reply = timeout::timeout_at(&runtime, deadline, &mut reply).await.or_else(|| {

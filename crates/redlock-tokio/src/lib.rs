@@ -37,6 +37,8 @@
 
 #![forbid(unsafe_code)]
 
+#[cfg(feature = "claims")]
+pub mod claims;
 mod runtime;
 
 #[doc(inline)]

@@ -1,9 +1,11 @@
 //! Input that cannot work, and keys that another client has changed.
 
+use std::sync::Arc;
+
 use redis::cmd;
 use redlock_claims::{Added, Claims, Error, MAX_PAYLOAD};
 use redlock_tests::harness::{HANG_LIMIT, Server, may_own_servers};
-use redlock_tokio::{Config, Manager, MemoryServer, Tokio};
+use redlock_tokio::{Config, IntoNode as _, Manager, MemoryServer, Node, Tokio};
 
 use crate::support::{Fixture, claim, ms, next, numbers, queue};
 
@@ -18,6 +20,7 @@ async fn unusable_input_is_refused_before_anything_is_sent() {
     assert_eq!(queue.add("", "").await, Err(Error::EmptyId));
     let size = MAX_PAYLOAD + 1;
     assert_eq!(queue.add("a", vec![0; size]).await, Err(Error::PayloadTooLarge { size }));
+    assert!(matches!(queue.add_or_update(&"a".repeat(size), "").await, Err(Error::IdTooLong { .. })));
     assert!(matches!(queue.add("a", "").await, Err(Error::Server(_))));
     assert!(matches!(queue.try_claim().await, Err(Error::Lease(_))));
 
@@ -35,8 +38,10 @@ async fn unusable_input_is_refused_before_anything_is_sent() {
 async fn manager_without_one_redis_has_no_queue() {
     let several = ["redis://a", "redis://b", "redis://c"];
     let several = Manager::redlock(several, Config::default()).unwrap();
-    let memory = Manager::single(MemoryServer::new(Tokio::default()), Config::default()).unwrap();
-    for manager in [several, memory] {
+    let node = MemoryServer::new(Tokio::default()).into_node(&Tokio::default()).unwrap();
+    let transport =
+        Manager::single(Node::transport("own", Arc::<[Node]>::from([node])), Config::default()).unwrap();
+    for manager in [several, transport] {
         assert_eq!(Claims::new(&manager, "a").unwrap_err(), Error::NoServer);
     }
 }
@@ -104,12 +109,12 @@ async fn items_without_a_payload_are_skipped() {
     let fixture = Fixture::new();
     let queue = &fixture.queue;
     // More than one script looks at.
-    for number in 0..40 {
+    for number in 0..140 {
         queue.add(&number.to_string(), "").await.unwrap();
         fixture.ask::<()>(cmd("HDEL").arg(fixture.key("items")).arg(format!("p:{number}")));
     }
     queue.add("last", "").await.unwrap();
-    let claim = next(queue).await;
+    let claim = claim(queue).await;
     assert_eq!(claim.id(), "last");
     // Its payload is deleted while it is claimed, and it is added again.
     fixture.ask::<()>(cmd("HDEL").arg(fixture.key("items")).arg("p:last"));
@@ -136,4 +141,23 @@ async fn clock_that_is_set_forward_ends_claims_early() {
     server.shift_clock(0);
     queue.add("b", "").await.unwrap();
     assert_eq!(claim(&queue).await.id(), "b");
+}
+
+#[tokio::test]
+async fn wait_ends_at_an_error_that_lasts() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = Server::builder().direct().start();
+    cmd("SET").arg(&["{foreign}:ready", "text"]).exec(&mut server.connection()).unwrap();
+    for (name, right) in
+        [("foreign", "+eval"), ("keys", "resetkeys"), ("command", "-lindex"), ("scripts", "-@scripting")]
+    {
+        let user = ["SETUSER", name, "on", ">secret", "~*", "+@all", right];
+        cmd("ACL").arg(&user).exec(&mut server.connection()).unwrap();
+        let queue = queue(&format!("redis://{name}:secret@{}", server.address()), name, |settings| settings);
+        let waited = tokio::time::timeout(HANG_LIMIT, queue.claim_within(2 * HANG_LIMIT)).await;
+        let error = waited.expect(name).unwrap_err();
+        assert!(!error.is_transient() && error.to_string().starts_with("no item was claimed: "), "{error}");
+    }
 }

@@ -142,6 +142,7 @@ async fn documented_rights_are_enough() {
     }
     assert!(queue.revive("b").await.unwrap());
     next(&queue).await.release().await.unwrap();
+    assert_eq!(queue.add_or_update("b", "").await, Ok(Added::Known));
     assert!(queue.remove("b").await.unwrap());
     assert_eq!(queue.counts().await.unwrap().completed, 1);
     let refused: Vec<redis::Value> = cmd("ACL").arg("LOG").query(&mut server.connection()).unwrap();

@@ -90,7 +90,7 @@ async fn part_of_a_script_in_the_log_loses_no_item() {
     if !may_own_servers() {
         return;
     }
-    for script in ["add", "claim", "complete", "retry", "release"] {
+    for script in ["add", "claim", "complete", "retry", "release", "update"] {
         let server = Server::builder().appendonly(true).start();
         let queue = queue(&server.url(), "log", short);
         queue.add("a", "").await.unwrap();
@@ -99,6 +99,11 @@ async fn part_of_a_script_in_the_log_loses_no_item() {
             "add" => drop(queue.add("c", "").await.unwrap()),
             "claim" => std::mem::forget(next(&queue).await),
             "complete" => next(&queue).await.complete().await.unwrap(),
+            "update" => {
+                let claim = next(&queue).await;
+                queue.add_or_update("a", "").await.unwrap();
+                claim.complete().await.unwrap();
+            }
             "retry" => next(&queue).await.retry_in(ms(1)).await.unwrap(),
             _ => next(&queue).await.release().await.unwrap(),
         }

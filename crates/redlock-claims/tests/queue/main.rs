@@ -3,10 +3,15 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod bad_input;
+mod blocking;
 mod claims;
 mod connection;
 mod deployments;
 mod faults;
 mod idle_workers;
 mod items;
+mod limits;
+mod memory;
+mod readme;
+mod stored;
 mod support;

@@ -4,19 +4,21 @@ use alloc::sync::Arc;
 
 use super::clock::{Reading, after};
 use super::keyspace::Keyspace;
+use super::queue::QueueCall;
 use crate::command::{CommandExtras, Intent, Override, Reply, ServerError};
 use crate::config::Ttl;
 use crate::holder::{HolderInfo, StoredValue};
 use crate::token::Token;
 
 /// Which script a command runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Script {
     /// That of its intent.
     OfIntent,
     /// A delayed release, which leaves this value in the keys.
     DelayedRelease(Token),
     Override(Override),
+    Queue(Arc<QueueCall>),
 }
 
 /// Executes `intent`.
@@ -27,6 +29,9 @@ pub(super) fn execute(
     extras: &CommandExtras,
     script: Script,
 ) -> Reply {
+    if let Script::Queue(call) = &script {
+        return server.execute_on_queue(key, call).unwrap_or_else(Reply::Error);
+    }
     let all_keys = || extras.resources.clone().unwrap_or_else(|| [key.into()].into());
     if let Script::Override(overridden) = script {
         return server

@@ -8,11 +8,13 @@ mod inspect;
 mod keyspace;
 mod node;
 mod overrides;
+mod queue;
 mod run;
 mod several;
 
 pub use self::inspect::Pttl;
 pub use self::node::MemoryNode;
+pub use self::queue::{QueueCall, QueueScript};
 
 #[cfg(test)]
 mod tests;

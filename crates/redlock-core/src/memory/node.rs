@@ -7,6 +7,7 @@ use core::time::Duration;
 use super::clock::NodeClock;
 use super::commands::{self, Script, Server};
 use super::keyspace::Keyspace;
+use super::queue::QueueCall;
 use super::run::Run;
 use crate::command::{
     Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, Intent, Override, Reply,
@@ -226,6 +227,25 @@ impl MemoryNode {
         self.queue_request(now, ticket, command, extras, Script::Override(overridden))
     }
 
+    /// Does what [`execute`](Self::execute) does, for the queue that has this key. Not part of the API.
+    #[doc(hidden)]
+    pub fn execute_on_queue(&mut self, now: Instant, key: &str, call: &QueueCall) -> Reply {
+        self.run_until(now);
+        self.server(now).execute_on_queue(key, call).unwrap_or_else(Reply::Error)
+    }
+
+    /// Does what [`submit`](Self::submit) does, for the queue that has the key of the command. Not part of the API.
+    #[doc(hidden)]
+    pub fn submit_to_queue(
+        &mut self,
+        now: Instant,
+        ticket: u64,
+        command: &Command,
+        call: QueueCall,
+    ) -> Result<(), Fault> {
+        self.queue_request(now, ticket, command, &CommandExtras::default(), Script::Queue(call.into()))
+    }
+
     fn queue_request(
         &mut self,
         now: Instant,
@@ -280,8 +300,9 @@ impl MemoryNode {
         }
         while let Some(request) = self.next_request(now) {
             let Request { due, key, intent, extras, script, holder, .. } = &request;
-            let reply =
-                self.with_holder(holder.clone(), |node| node.execute_now(*due, key, intent, extras, *script));
+            let reply = self.with_holder(holder.clone(), |node| {
+                node.execute_now(*due, key, intent, extras, script.clone())
+            });
             if !self.faults.loses_replies {
                 self.queue_reply(request, reply);
             }
@@ -311,8 +332,11 @@ impl MemoryNode {
         extras: &CommandExtras,
         script: Script,
     ) -> Reply {
+        commands::execute(self.server(now), key, intent, extras, script)
+    }
+
+    fn server(&mut self, now: Instant) -> Server<'_> {
         let (now, read_only) = (self.clock.read(now), self.faults.read_only);
-        let server = Server { keys: &mut self.keys, now, read_only, holder: self.holder.as_deref() };
-        commands::execute(server, key, intent, extras, script)
+        Server { keys: &mut self.keys, now, read_only, holder: self.holder.as_deref() }
     }
 }

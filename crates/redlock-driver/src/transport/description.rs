@@ -3,7 +3,7 @@
 use std::ptr;
 use std::sync::OnceLock;
 
-use redlock_core::{Reply, script};
+use redlock_core::{QueueScript, Reply, script};
 
 /// A script, the ways to send it, and its reply if a key is taken.
 #[derive(Debug)]
@@ -15,6 +15,8 @@ pub(crate) struct Description {
     pub(crate) is_taken: fn(&Reply) -> bool,
     /// Whether replicas must confirm it in any role.
     pub(crate) is_replicated: bool,
+    /// What a server in memory runs in place of the script of a queue.
+    pub(crate) model: Option<QueueScript>,
     digest: OnceLock<String>,
 }
 
@@ -53,14 +55,7 @@ impl Description {
         syntaxes: &'static [Syntax],
         is_taken: fn(&Reply) -> bool,
     ) -> Self {
-        Self { script, syntaxes, is_taken, is_replicated: false, digest: OnceLock::new() }
-    }
-
-    /// Lets replicas confirm the script. It must write also if it finds its work done, because `WAIT` covers only the
-    /// writes of its own connection.
-    pub(crate) const fn replicated(mut self) -> Self {
-        self.is_replicated = true;
-        self
+        Self { script, syntaxes, is_taken, is_replicated: false, model: None, digest: OnceLock::new() }
     }
 
     /// Returns the SHA-1 digest by which a server finds the script.

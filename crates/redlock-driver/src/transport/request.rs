@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use redlock_core::{
     Command, CommandExtras, CommandId, DelayedRelease, Fault, HolderInfo, Instant, Intent, NodeId, Override,
-    Quarantine, StoredValue, Token, Ttl,
+    Quarantine, QueueCall, StoredValue, Token, Ttl,
 };
 
 use super::description::{self, Description};
@@ -175,6 +175,14 @@ impl Request {
         };
         let Self { id, node, deadline, .. } = *self;
         (Command { id, node, deadline, key: Arc::clone(&self.key), intent }, extras)
+    }
+
+    /// Returns the script of a queue for a server in memory.
+    pub(crate) fn to_queue_call(&self) -> Option<QueueCall> {
+        let (script, last) = (self.description.model?, self.details.as_ref()?.arguments.clone()?);
+        let token = self.token.map(|token| token.to_hex().as_bytes().to_vec());
+        let ttl = self.ttl.map(|ttl| ttl.as_millis().to_string().into_bytes());
+        Some(QueueCall { script, arguments: token.into_iter().chain(ttl).chain(last).collect() })
     }
 
     /// Returns the request that deletes the token from the same keys.

@@ -197,7 +197,7 @@ impl MemoryServer {
         self.with(|node, now| node.pttl(now, key))
     }
 
-    /// All keys, sorted.
+    /// All keys, sorted. Of a queue, only the key `:added` is shown.
     #[must_use]
     pub fn keys(&self) -> Vec<String> {
         self.with(|node, now| node.keys(now).map(String::from).collect())
@@ -244,6 +244,9 @@ impl State {
         self.last_ticket += 1;
         let (command, extras) = request.to_command();
         let submitted = self.node.with_holder(request.holder().cloned(), |node| {
+            if let Some(call) = request.to_queue_call() {
+                return node.submit_to_queue(now, self.last_ticket, &command, call);
+            }
             match (request.overridden(), request.delayed()) {
                 (Some(overridden), _) => {
                     node.submit_override(now, self.last_ticket, &command, &extras, overridden)

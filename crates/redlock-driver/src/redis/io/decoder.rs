@@ -20,9 +20,17 @@ pub(super) struct ReplyDecoder {
 #[derive(Default)]
 struct Partial {
     parser: Parser,
+    progress: Progress,
+}
+
+/// How far the parser has read a reply.
+#[derive(Default)]
+struct Progress {
     /// How much of [`MOST_WORK`] the reply has used up.
     work: usize,
-    /// The last bytes that the parser read did not end a line.
+    /// How many bytes of the current piece are left.
+    left: usize,
+    /// The current piece does not end a line.
     mid_line: bool,
 }
 
@@ -57,13 +65,13 @@ impl ReplyDecoder {
                 Short::Other => {}
             }
         }
-        let Partial { mut parser, work, mid_line } = self.partial.take().unwrap_or_default();
-        let mut lines = Lines { rest, room: self.bytes.len(), work, mid_line, needs_more: false };
-        let reply = parser.parse_value(&mut lines);
-        let Lines { rest: left, work, mid_line, needs_more, .. } = lines;
+        let Partial { mut parser, progress } = self.partial.take().unwrap_or_default();
+        let mut pieces = Pieces { rest, room: self.bytes.len(), progress, needs_more: false };
+        let reply = parser.parse_value(&mut pieces);
+        let Pieces { rest: left, progress, needs_more, .. } = pieces;
         self.begin = self.end - left.len();
         if needs_more {
-            self.partial = Some(Partial { parser, work, mid_line });
+            self.partial = Some(Partial { parser, progress });
             return Ok(None);
         }
         reply.map(Some)
@@ -105,59 +113,82 @@ fn decode_short(bytes: &[u8]) -> Short {
     }
 }
 
-/// Passes the parser one line at a time. Every reply ends with a line, so the parser never reads bytes of the next
-/// reply, which it would keep.
+/// Passes the parser one piece at a time: a line, and the bulk string that it announces. Every reply ends with a piece,
+/// so the parser never reads bytes of the next reply, which it would keep.
 ///
-/// Avoids passing a single byte: if no reply begins with that byte, the parser skips it and takes the following bytes
-/// for the reply.
-struct Lines<'a> {
+/// Avoids beginning with a single byte: if no reply begins with that byte, the parser skips it and takes the following
+/// bytes for the reply.
+struct Pieces<'a> {
     rest: &'a [u8],
     /// The size of the buffer that `rest` is a part of.
     room: usize,
-    work: usize,
-    /// The last bytes that the parser read did not end a line.
-    mid_line: bool,
+    progress: Progress,
     needs_more: bool,
 }
 
-impl Read for Lines<'_> {
-    fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
-        if self.work > MOST_WORK {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "the reply is too long"));
-        }
-        let least = usize::from(!self.mid_line);
+impl Pieces<'_> {
+    /// Begins the next piece, if its line has arrived.
+    fn begin_piece(&mut self) {
+        let Progress { work, left, mid_line } = &mut self.progress;
+        let least = usize::from(!*mid_line);
         let line = match self.rest.iter().skip(least).position(|&byte| byte == b'\n') {
-            Some(before) => least + before + 1,
-            // The buffer is full and the line has not ended. Two bytes stay, so that the next read is not a single
-            // byte.
-            None if self.rest.len() == self.room => self.rest.len() - 2,
-            None => {
-                // The parser continues here when more bytes have arrived.
-                self.needs_more = true;
-                return Err(io::ErrorKind::WouldBlock.into());
-            }
+            Some(before) => &self.rest[..=least + before],
+            // The buffer is full and the line has not ended. Two bytes stay, so that its end is seen as a whole.
+            None if self.rest.len() == self.room => &self.rest[..self.room - 2],
+            None => return,
         };
-        let (line, rest) = self.rest.split_at(line.min(room.len()));
-        room[..line.len()].copy_from_slice(line);
-        self.rest = rest;
-        self.mid_line = line.last() != Some(&b'\n');
-        self.work += line.len().max(WORK_FOR_A_LINE);
-        Ok(line.len())
+        let string = if *mid_line { None } else { announced_length(line) };
+        *left = line.len().saturating_add(string.unwrap_or(0));
+        *mid_line = !line.ends_with(b"\r\n");
+        *work += WORK_FOR_A_PIECE;
     }
 }
 
-/// The most work that one reply may take, in bytes. Replies to a lease's commands are far shorter. A longer reply
+/// Returns the length of the string that follows this line, with its line end. Such a string may have any bytes.
+fn announced_length(line: &[u8]) -> Option<usize> {
+    let [b'$' | b'=' | b'!', digits @ .., b'\r', b'\n'] = line else { return None };
+    str::from_utf8(digits).ok()?.trim().parse::<usize>().ok()?.checked_add(2)
+}
+
+impl Read for Pieces<'_> {
+    fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
+        if self.progress.work > MOST_WORK {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the reply is too long"));
+        }
+        if self.progress.left == 0 {
+            self.begin_piece();
+        }
+        let arrived = self.progress.left.min(self.rest.len());
+        if arrived == 0 {
+            // The parser continues here when more bytes have arrived.
+            self.needs_more = true;
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        let (bytes, rest) = self.rest.split_at(arrived.min(room.len()));
+        room[..bytes.len()].copy_from_slice(bytes);
+        self.rest = rest;
+        self.progress.left -= bytes.len();
+        self.progress.work += bytes.len();
+        Ok(bytes.len())
+    }
+}
+
+/// The most work that one reply may take, in bytes. Replies to leases and queues are far shorter. A longer reply
 /// would fill the memory, and hold up all replies behind it.
 const MOST_WORK: usize = 4 * 1024 * 1024;
 
-/// The least that a line counts, in bytes: the parser has some work with each line.
-const WORK_FOR_A_LINE: usize = 256;
+/// What a piece counts besides its bytes: the parser has some work with each.
+const WORK_FOR_A_PIECE: usize = 256;
 
 /// The size of the buffer in bytes.
 const ROOM: usize = 16 * 1024;
 
 #[cfg(test)]
 mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+    use proptest::sample::select;
+
     use super::*;
 
     /// Decodes `bytes`, which arrive in pieces of this length.
@@ -236,10 +267,44 @@ mod tests {
         }
     }
 
+    /// Up to 64 KiB of any bytes, most of which look like the protocol.
+    fn string() -> impl Strategy<Value = Vec<u8>> {
+        let protocol = select(&["\n", "\r", "\r\n", "$7\r\n", "*2\r\n", ":1\r\n", "-ERR\r\n"][..]);
+        let part = prop_oneof![3 => protocol.prop_map(Vec::from), 1 => vec(any::<u8>(), 1..40)];
+        let length = prop_oneof![0..12_usize, 0..1_usize << 16, ROOM - 20..ROOM + 20, Just(1 << 16)];
+        (vec(part, 1..5), length)
+            .prop_map(|(parts, length)| parts.concat().into_iter().cycle().take(length).collect())
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn any_bytes_in_strings_arrive(strings in vec(string(), 1..4), pieces in 1..300_usize) {
+            let encode = |string: &Vec<u8>| [format!("${}\r\n", string.len()).as_bytes(), string, b"\r\n"].concat();
+            let encoded = strings.iter().map(encode).collect::<Vec<_>>().concat();
+            // In a list, and then each as a reply of its own.
+            let bytes = [format!("*{}\r\n", strings.len()).as_bytes(), &encoded, &encoded, b":1\r\n"].concat();
+            let values: Vec<_> = strings.into_iter().map(Value::BulkString).collect();
+            let expected = [vec![Value::Array(values.clone())], values, vec![Value::Int(1)]].concat();
+            prop_assert!(read(&bytes, bytes.len().div_ceil(pieces))? == expected);
+        }
+    }
+
+    #[test]
+    fn newline_within_a_line_announces_no_string() {
+        let expected = [Value::SimpleString("a\n$2".into()), Value::Int(1)];
+        assert_eq!(read(b"+a\n$2\r\n:1\r\n", ROOM).unwrap(), expected);
+    }
+
     #[test]
     fn endless_reply_is_an_error() {
-        // One endless line, and an endless number of short ones.
-        for (begin, more, most) in [("+", "x", 2 * MOST_WORK), ("*999999999\r\n", ":1\r\n", MOST_WORK / 32)] {
+        // One endless line, one endless string, and an endless number of short lines.
+        for (begin, more, most) in [
+            ("+", "x", 2 * MOST_WORK),
+            ("$999999999\r\n", "\n", 2 * MOST_WORK),
+            ("*999999999\r\n", ":1\r\n", MOST_WORK / 32),
+        ] {
             let bytes = [begin, &more.repeat(most / more.len())].concat();
             let end = read(bytes.as_bytes(), ROOM).unwrap_err();
             assert!(end.is_io_error(), "{begin}: {end}");

@@ -8,7 +8,7 @@ use crate::node::{IntoNode, Node};
 use crate::redis::io::Connect as _;
 use crate::scripts::{LuaScript, ScriptRunner};
 
-static SCRIPT: LuaScript = LuaScript::new("return 1");
+static SCRIPT: LuaScript = LuaScript::new(redlock_core::QueueScript::Counts, "return 1");
 
 fn runner(server: &FakeServer, node: impl IntoNode<FakeServer>) -> ScriptRunner<FakeServer> {
     Manager::single_on(server.clone(), node, Config::default()).unwrap().script_runner().unwrap()

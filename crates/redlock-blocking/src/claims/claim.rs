@@ -1,0 +1,111 @@
+//! An item that was claimed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use redlock_driver::{Error, FencingToken, LockLost};
+
+use crate::background::{BackgroundThread, wait};
+use crate::close_on_drop::CloseOnDrop;
+use crate::lost::Lost;
+
+/// An item that this worker has, until [`valid_for`](Self::valid_for) is over. It is renewed in the background.
+///
+/// If a claim is dropped, in a panic too, the next worker gets the item, and the attempt counts.
+#[must_use = "a claim that is dropped gives its item back"]
+#[derive(Debug)]
+pub struct Claim {
+    claim: redlock_claims::Claim<BackgroundThread>,
+    /// Dropped after the claim, because the last handle of a manager waits until all items are given back.
+    _manager: Arc<CloseOnDrop>,
+}
+
+impl Claim {
+    pub(super) const fn new(
+        manager: Arc<CloseOnDrop>,
+        claim: redlock_claims::Claim<BackgroundThread>,
+    ) -> Self {
+        Self { claim, _manager: manager }
+    }
+
+    /// The id with which the item was added.
+    #[must_use]
+    pub fn id(&self) -> &str {
+        self.claim.id()
+    }
+
+    /// The payload of the item.
+    #[must_use]
+    pub fn payload(&self) -> &[u8] {
+        self.claim.payload()
+    }
+
+    /// The number of this attempt, counted from 1.
+    #[must_use]
+    pub fn attempt(&self) -> u32 {
+        self.claim.attempt()
+    }
+
+    /// A number that is larger than those of all earlier claims of the queue.
+    #[must_use]
+    pub fn fencing_token(&self) -> Option<FencingToken> {
+        self.claim.fencing_token()
+    }
+
+    /// How long the item is still this worker's if the claim is not renewed; zero if it is lost. Needs no network.
+    #[must_use]
+    pub fn valid_for(&self) -> Duration {
+        self.claim.valid_for()
+    }
+
+    /// Whether the item is still this worker's. Needs no network.
+    #[must_use]
+    pub fn is_valid(&self) -> bool {
+        self.claim.is_valid()
+    }
+
+    /// Fails if the claim is lost. Call `claim.check()?` between the steps of your work. Needs no network.
+    ///
+    /// # Errors
+    /// [`LockLost`], with the reason.
+    pub fn check(&self) -> Result<(), LockLost> {
+        self.claim.check()
+    }
+
+    /// Returns a handle that waits for the end of the claim, on any thread.
+    pub fn lost(&self) -> Lost {
+        Lost::new(self.claim.lost())
+    }
+
+    /// Sets the ttl of the claim, starting now, and that of later automatic renewals.
+    ///
+    /// # Errors
+    /// As for [`redlock_claims::Claim::extend`].
+    pub fn extend(&self, ttl: Duration) -> Result<(), Error> {
+        wait(|| self.claim.extend(ttl))
+    }
+
+    /// Removes the item from the queue, because its work is done.
+    ///
+    /// # Errors
+    /// As for [`redlock_claims::Claim::complete`].
+    pub fn complete(self) -> Result<(), Error> {
+        wait(|| self.claim.complete())
+    }
+
+    /// Gives the item back because its work has failed. It is handed out again after `delay`, if attempts are left.
+    ///
+    /// # Errors
+    /// As for [`redlock_claims::Claim::retry_in`].
+    pub fn retry_in(self, delay: Duration) -> Result<(), Error> {
+        wait(|| self.claim.retry_in(delay))
+    }
+
+    /// Gives the item back untouched. The next worker gets it, and the attempt does not count.
+    ///
+    /// # Errors
+    /// As for [`redlock_claims::Claim::release`].
+    pub fn release(self) -> Result<(), Error> {
+        wait(|| self.claim.release())
+    }
+}

@@ -1,0 +1,28 @@
+//! Queues whose items are leased to one worker at a time: [`redlock_claims`] without `async`. Needs the feature `claims`.
+//!
+//! ```
+//! use redlock_blocking::claims::Claims;
+//! use redlock_blocking::{BackgroundThread, Config, Manager, MemoryServer};
+//!
+//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let config = Config::builder().operation_timeout(std::time::Duration::from_secs(20)).build()?;
+//! let manager = Manager::single(MemoryServer::new(BackgroundThread::default()), config)?;
+//! let mails = Claims::new(&manager, "mails")?;
+//! mails.add("welcome-7", "ann@example.com")?;
+//!
+//! while let Some(claim) = mails.try_claim()? {
+//!     claim.check()?; // between the steps of the work; the claim is renewed in the background
+//!     claim.complete()?;
+//! }
+//! assert_eq!(mails.counts()?.completed, 1);
+//! # Ok(())
+//! # }
+//! ```
+
+mod claim;
+mod queue;
+
+pub use redlock_claims::{Added, Counts, Error, Item, MAX_PAYLOAD};
+
+pub use self::claim::Claim;
+pub use self::queue::Claims;

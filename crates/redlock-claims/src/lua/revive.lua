@@ -1,0 +1,9 @@
+local _, ready, failed, added = unpack(KEYS)
+local id = unpack(ARGV)
+if not redis.call('ZSCORE', failed, id) then return unchanged() end
+allow_oom()
+redis.call('INCR', added)
+redis.call('RPUSH', ready, id)
+redis.call('HDEL', items, 'a:' .. id)
+redis.call('ZREM', failed, id)
+return 1

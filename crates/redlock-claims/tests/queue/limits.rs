@@ -1,0 +1,103 @@
+//! Large items, long lists, and a server that is full.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use redis::cmd;
+use redlock_claims::{Error, MAX_PAYLOAD};
+use redlock_tests::harness::{HANG_LIMIT, Server, may_own_servers};
+
+use crate::support::{Fixture, claim, ms, next, numbers, queue};
+
+#[tokio::test]
+async fn items_that_look_like_the_protocol_arrive() {
+    let queue = Fixture::new().client(|settings| settings.attempts(1));
+    for part in ["\n", "7\n", "\r\n", "$1\r\n", "*9\r\n", "\0"] {
+        let text = part.repeat(MAX_PAYLOAD / part.len());
+        queue.add(&text, &text).await.unwrap();
+        let claim = claim(&queue).await;
+        assert!(claim.id() == text && claim.payload() == text.as_bytes(), "{part:?}");
+        claim.retry_in(ms(0)).await.unwrap();
+    }
+    let failed = queue.failed(9).await.unwrap();
+    assert!(failed.len() == 6 && failed.iter().all(|item| item.id.as_bytes() == &*item.payload));
+}
+
+#[tokio::test]
+async fn longest_delay_keeps_no_other_item_waiting() {
+    let queue = Fixture::new().queue;
+    queue.add_in(Duration::MAX, "never", "").await.unwrap();
+    assert!(queue.claim_within(ms(10)).await.unwrap().is_none());
+    queue.add_in(ms(10), "soon", "").await.unwrap();
+    assert_eq!(next(&queue).await.id(), "soon");
+}
+
+/// Each list is longer than one reply may be.
+#[tokio::test]
+async fn long_list_of_failed_items_comes_in_pages() {
+    for (count, size) in [(70, MAX_PAYLOAD), (3_000, 10)] {
+        let fixture = Fixture::new();
+        let (mut payloads, mut times) = (cmd("HSET"), cmd("ZADD"));
+        payloads.arg(fixture.key("items"));
+        times.arg(fixture.key("failed"));
+        // Many have the same time, and other programs have added ids that are not UTF-8.
+        for number in 0..count {
+            let id = [&b"\xff"[..], format!("{number:04}").as_bytes()].concat();
+            payloads.arg([&b"p:"[..], &id].concat()).arg(vec![b'\n'; size]);
+            times.arg(number / 500).arg(id);
+        }
+        (0..300).for_each(|number| _ = times.arg(0).arg(format!("deleted {number}")));
+        fixture.ask::<()>(&payloads);
+        fixture.ask::<()>(&times);
+
+        let queue = &fixture.queue;
+        let (all, added) = tokio::join!(queue.failed(u32::MAX), queue.add("beside", ""));
+        let (all, _) = (all.unwrap(), added.unwrap());
+        assert!(all.len() == count && all.is_sorted_by(|first, second| first.id < second.id));
+        assert!(queue.failed(7).await.unwrap() == all[..7]);
+        assert!(queue.failed_after(&all[6], 50).await.unwrap() == all[7..57]);
+        fixture.ask::<()>(cmd("DEL").arg(fixture.key("items")));
+    }
+}
+
+#[tokio::test]
+async fn workers_alone_drain_a_full_server() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = Server::builder().arg("--maxmemory", "8mb").arg("--maxmemory-policy", "noeviction").start();
+    let client = || queue(&server.url(), "full", |settings| settings.attempts(2));
+    let (queue, mut added) = (client(), 0);
+    let refused = loop {
+        match queue.add(&added.to_string(), [0; 20_000]).await {
+            Ok(_) => added += 1,
+            Err(error) => break error,
+        }
+    };
+    assert!(matches!(&refused, Error::Server(fault) if fault.cause().code() == Some("OOM")), "{refused}");
+    assert!(refused.is_transient() && added > 100, "{added}");
+
+    // From here on the server is full, whatever is deleted.
+    server.config_set("maxmemory", "100kb");
+    assert!(queue.add_or_update("0", "").await.is_err() && queue.add_in(ms(1), "new", "").await.is_err());
+    claim(&queue).await.release().await.unwrap();
+    for _ in 0..2 {
+        claim(&queue).await.retry_in(ms(0)).await.unwrap();
+    }
+    assert_eq!(queue.failed(9).await.unwrap().len(), 1);
+    assert_eq!(queue.revive("0").await, Ok(true));
+    let last = claim(&queue).await;
+    claim(&queue).await.retry_in(ms(1)).await.unwrap();
+    let work = async |_| {
+        let queue = client();
+        while let Some(claim) = queue.try_claim().await.unwrap() {
+            claim.extend(HANG_LIMIT).await.unwrap();
+            claim.complete().await.unwrap();
+        }
+    };
+    join_all((0..4).map(work)).await;
+    // A worker that has to wait gets its item too.
+    last.retry_in(ms(200)).await.unwrap();
+    next(&queue).await.complete().await.unwrap();
+    assert_eq!((numbers(&queue).await, queue.counts().await.unwrap().completed), ([0; 4], added));
+}

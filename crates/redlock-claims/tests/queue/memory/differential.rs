@@ -1,0 +1,124 @@
+//! Runs the same random calls with the scripts on a real server and on a `MemoryNode`, and compares each reply.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::sample::select;
+use proptest::test_runner::TestRunner;
+use redis::{Value, cmd};
+use redlock_claims::{MAX_PAYLOAD, SCRIPTS};
+use redlock_core::{Instant, MemoryNode, QueueCall, QueueScript, Reply};
+
+use crate::support::{Fixture, ms};
+
+/// The milliseconds since the last call, a script, and its arguments.
+type Step = (u64, QueueScript, Vec<String>);
+
+const START: u64 = 1_800_000_000_000;
+
+fn step() -> impl Strategy<Value = Step> {
+    use QueueScript::*;
+    let words = |words: &'static [&'static str]| select(words).prop_map(str::to_owned).boxed();
+    let id = || words(&["a", "B", "ab", "ü", "c", "d"]);
+    let (token, payload) = (|| words(&["t", "u", "v"]), || words(&["", "x", "\r\n"]));
+    let (delay, ttl, most) =
+        (|| words(&["0", "0", "1", "5"]), || words(&["2", "30"]), || words(&["1", "2", "3"]));
+    let (flag, time) = (|| words(&["0", "1"]), (START..START + 40).prop_map(|time| time.to_string()).boxed());
+    let call = prop_oneof![
+        5 => (Just(Add), vec![id(), payload(), delay(), flag()]),
+        2 => (Just(Update), vec![id(), payload(), flag()]),
+        8 => (Just(Claim), vec![token(), ttl(), most(), words(&["0", "0", "0", "1800000000000000"])]),
+        1 => (Just(Prolong), vec![token(), ttl()]),
+        3 => (Just(Complete), vec![token()]),
+        5 => (Just(GiveBack), vec![token(), delay(), flag(), most()]),
+        1 => (Just(Backlog), Just(Vec::new())),
+        2 => (Just(Counts), Just(Vec::new())),
+        1 => (Just(Failed), vec![most()]),
+        2 => (Just(Failed), vec![most(), time, id()]),
+        1 => (Just(Revive), vec![id(), flag()]),
+        1 => (Just(Remove), vec![id(), flag()]),
+    ];
+    (select(&[0, 0, 0, 1, 2][..]), call).prop_map(|(pause, (script, arguments))| (pause, script, arguments))
+}
+
+/// Runs the steps on a new queue, and returns the replies, which are the same for both.
+fn compare(steps: &[Step]) -> Vec<Reply> {
+    let (fixture, mut model, mut now) = (Fixture::new(), MemoryNode::new(), START);
+    let (mut connection, added) = (fixture.node.connection(), fixture.key("added"));
+    let run = |(pause, script, arguments): &Step| {
+        now += pause;
+        let text = SCRIPTS.iter().find(|it| it.model() == Some(*script)).unwrap().text();
+        let names =
+            text.lines().find_map(|line| line.strip_prefix("local _, ")?.strip_suffix(" = unpack(KEYS)"));
+        let keys: Vec<_> =
+            ["items"].into_iter().chain(names.unwrap().split(", ")).map(|key| fixture.key(key)).collect();
+        // The test sets the clock.
+        let text = format!(
+            "local test_time = {{0, table.remove(ARGV)}}\n{}",
+            text.replace("redis.call('TIME')", "test_time")
+        );
+        let real = cmd("EVAL")
+            .arg(text)
+            .arg(keys.len())
+            .arg(&keys)
+            .arg(arguments)
+            .arg(now * 1_000)
+            .query(&mut connection);
+
+        let call =
+            QueueCall { script: *script, arguments: arguments.iter().cloned().map(Vec::from).collect() };
+        let now = Instant::from_epoch(ms(now));
+        let reply = model.execute_on_queue(now, &keys[0], &call);
+        match (real, &reply) {
+            (Err(real), Reply::Error(error)) => assert!(real.to_string().contains(error.message()), "{real}"),
+            (real, reply) => assert_eq!(&convert(real.unwrap()), reply, "{script:?} {arguments:?}"),
+        }
+        let wakes: Option<String> = cmd("GET").arg(&added).query(&mut connection).unwrap();
+        assert_eq!(wakes.as_deref(), model.get(now, &added), "wake-ups after {script:?}");
+        reply
+    };
+    steps.iter().map(run).collect()
+}
+
+fn convert(value: Value) -> Reply {
+    match value {
+        Value::Int(number) => Reply::Int(number),
+        Value::BulkString(bytes) => Reply::Text(bytes.into()),
+        Value::Array(values) => Reply::Array(values.into_iter().map(convert).collect()),
+        other => panic!("no script has this reply: {other:?}"),
+    }
+}
+
+#[test]
+fn random_calls_have_the_same_replies() {
+    let cases = if std::env::var_os("REDLOCK_LONG").is_some() { 1_000 } else { 40 };
+    let mut runner =
+        TestRunner::new(ProptestConfig { cases, failure_persistence: None, ..ProptestConfig::default() });
+    let effective = RefCell::new(BTreeSet::new());
+    let result = runner.run(&vec(step(), 1..200), |steps| {
+        let done = steps
+            .iter()
+            .zip(compare(&steps))
+            .filter(|(_, reply)| matches!(reply, Reply::Int(1) | Reply::Array(_)));
+        effective.borrow_mut().extend(done.map(|((_, script, _), _)| *script as usize));
+        Ok(())
+    });
+    result.unwrap();
+    assert_eq!(effective.into_inner().len(), SCRIPTS.len(), "a script has never done anything");
+}
+
+#[test]
+fn claims_and_pages_stop_at_the_same_item() {
+    let step =
+        |pause, script, words: &[&str]| (pause, script, words.iter().copied().map(str::to_owned).collect());
+    let mut steps = Vec::new();
+    for id in (0..70).map(|id| id.to_string()) {
+        steps.push(step(0, QueueScript::Add, &[&id, &"x".repeat(MAX_PAYLOAD / 8), "0", "0"]));
+        steps.push(step(0, QueueScript::Claim, &[&id, "1", "1", "0"]));
+    }
+    steps.push(step(1, QueueScript::Claim, &["last", "1", "1", "0"]));
+    steps.extend([step(0, QueueScript::Counts, &[]), step(0, QueueScript::Failed, &["256"])]);
+    assert!(matches!(&compare(&steps)[..], [.., Reply::Int(0), _, Reply::Array(page)] if page.len() == 32));
+}
