@@ -15,11 +15,24 @@ use crate::world::runtime::{Simulated, manager};
 use crate::world::state::{RECOVERY, Report};
 
 pub(crate) fn run(seed: u64, traces: bool) -> Report {
+    let mut choices = Choices::new(seed);
+    simulate(Scenario::choose(seed, &mut choices), choices, traces, phases)
+}
+
+/// Runs `phases` in the world of this scenario.
+pub(crate) fn simulate<F>(
+    scenario: Scenario,
+    mut choices: Choices,
+    traces: bool,
+    phases: fn(World, Choices) -> F,
+) -> Report
+where
+    F: Future<Output = ()> + Send + 'static,
+{
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(async {
-        let mut choices = Choices::new(seed);
-        let world = World::start(Scenario::choose(seed, &mut choices), choices.split(), traces);
+        let world = World::start(scenario, choices.split(), traces);
         let has_ended =
             timeout(duration(LONGEST_RUN), world.spawn(phases(world.clone(), choices))).await.is_ok();
         let mut state = world.state();
@@ -58,8 +71,13 @@ async fn phases(world: World, mut choices: Choices) {
             close(&world, client, &manager).await;
         }
     }
+    check_no_leak(&world).await;
+}
+
+/// Checks that no task and no connection stays. All managers must be gone.
+pub(crate) async fn check_no_leak(world: &World) {
     // A release without a reply is repeated for the longest life of its key and a minute.
-    pause(3 * scenario.ttl + 120_000).await;
+    pause(3 * world.scenario.ttl + 120_000).await;
     let mut state = world.state();
     let (tasks, link) = (state.tasks, state.links.iter().position(|link| !link.closed_by_client));
     let message = format_args!("without a manager, {tasks} tasks run, and this connection is open: {link:?}");
@@ -98,7 +116,7 @@ async fn close(world: &World, client: usize, manager: &Manager<Simulated>) {
 }
 
 /// Ends the faults, and gives the clients the time to release what they have left.
-async fn end_faults(world: &World) {
+pub(crate) async fn end_faults(world: &World) {
     // The last releases can have faults too.
     pause(2 * world.scenario.timeout).await;
     world.state().has_faults = false;

@@ -6,18 +6,29 @@ use crate::coverage::{Coverage, Situation, methods, settings};
 use crate::run::run;
 use crate::scenario::{CommandFault, Feature, NodeFault};
 use crate::world::protocol::Script;
+use crate::world::state::Report;
 
 const DEFAULT_SEEDS: u64 = 400;
 const LONG_SEEDS: u64 = 10_000;
 
 #[test]
 fn seeds_pass_all_checks_and_use_all_features() {
+    // Queues have seeds of their own.
+    run_seeds(run, DEFAULT_SEEDS, expected().filter(|name| *name != Script::Queue.name()));
+}
+
+/// Fails if a seed has a violation, or if none uses something that is `expected`.
+pub(crate) fn run_seeds(
+    run: fn(u64, bool) -> Report,
+    default: u64,
+    expected: impl Iterator<Item = &'static str>,
+) {
     if let Some(seed) = variable("REDLOCK_SEED") {
         let report = run(seed, true);
         println!("{}", report.trace.unwrap());
         return assert_eq!(report.violation, None);
     }
-    let usual = if std::env::var_os("REDLOCK_LONG").is_some() { LONG_SEEDS } else { DEFAULT_SEEDS };
+    let usual = if std::env::var_os("REDLOCK_LONG").is_some() { LONG_SEEDS } else { default };
     let seeds = variable("REDLOCK_SEEDS").unwrap_or(usual);
     let mut coverage = Coverage::default();
     let mut violations = BTreeMap::<_, Vec<_>>::new();
@@ -34,10 +45,10 @@ fn seeds_pass_all_checks_and_use_all_features() {
     }
     assert!(
         violations.is_empty(),
-        "for a trace: REDLOCK_SEED=<seed> cargo test -p redlock-simulation seeds_pass"
+        "for a trace: REDLOCK_SEED=<seed> cargo test -p redlock-simulation <this test>"
     );
     coverage.0.iter().for_each(|(name, times)| println!("{times:>10} {name}"));
-    let unused: Vec<_> = expected().filter(|name| !coverage.0.contains_key(name)).collect();
+    let unused: Vec<_> = expected.filter(|name| !coverage.0.contains_key(name)).collect();
     assert!(unused.is_empty(), "none of {seeds} seeds has used {unused:?}");
 }
 

@@ -36,7 +36,7 @@ impl State {
             NodeFault::Loading => server.loading_until = end,
             NodeFault::ReadOnly => server.read_only_until = end,
             NodeFault::ReplicaCut | NodeFault::Failover => {
-                self.cut_replica(node, end, fault == NodeFault::Failover)
+                self.cut_replica(node, end, fault == NodeFault::Failover);
             }
             NodeFault::KillClients => self.cut_all(node),
             NodeFault::Restart => self.restart(node, end),

@@ -7,6 +7,7 @@ mod line;
 mod link;
 mod network;
 pub(crate) mod protocol;
+pub(crate) mod queue;
 mod replica;
 pub(crate) mod runtime;
 mod server;

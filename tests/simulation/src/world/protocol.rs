@@ -13,6 +13,8 @@ listed! {
     /// The scripts of the library. No Lua runs here: `MemoryNode` does what they do.
     Script {
         Line,
+        /// Any of those that only queues use.
+        Queue,
         Nothing,
         Set,
         SetAll,
@@ -57,6 +59,9 @@ impl Script {
         if let Some((script, _)) = PUBLIC.iter().find(|(_, public)| *public == text) {
             return *script;
         }
+        if super::queue::find_script(text).is_some() {
+            return Self::Queue;
+        }
         assert!(text.contains("'MGET'"), "the simulated server does not know this script: {text}");
         Self::JoinedDeletes
     }
@@ -65,7 +70,8 @@ impl Script {
         static DIGESTS: LazyLock<Vec<String>> =
             LazyLock::new(|| PUBLIC.iter().map(|(_, text)| digest(text)).collect());
         let place = DIGESTS.iter().position(|digest| digest == wanted);
-        place.map_or(Self::JoinedDeletes, |place| PUBLIC[place].0)
+        let other = || super::queue::find_script(wanted).map_or(Self::JoinedDeletes, |_| Self::Queue);
+        place.map_or_else(other, |place| PUBLIC[place].0)
     }
 }
 
@@ -88,7 +94,7 @@ const PUBLIC: &[(Script, &str)] = &[
     (Script::DelayedRelease, script::DELAYED_RELEASE),
 ];
 
-fn digest(text: &str) -> String {
+pub(super) fn digest(text: &str) -> String {
     redis::Script::new(text).get_hash().to_owned()
 }
 
@@ -121,6 +127,9 @@ impl fmt::Display for Readable<'_> {
         f.write_str(name)?;
         for (place, word) in arguments.iter().enumerate() {
             match (name.as_str(), place, parse_token(word)) {
+                (_, 0, _) if Script::of(self.0) == Some(Script::Queue) => {
+                    write!(f, " {}", super::queue::find_script(word).unwrap().name)?;
+                }
                 ("EVAL", 0, _) => write!(f, " {:?}", Script::by_text(word))?,
                 ("EVALSHA", 0, _) => write!(f, " {:?}", Script::by_digest(word))?,
                 ("EVAL" | "EVALSHA", 1, _) => {}

@@ -79,6 +79,9 @@ impl State {
             }
             [name @ ("EVAL" | "EVALSHA"), _, keys, ref rest @ ..] => {
                 let script = Script::of(&command.words).unwrap();
+                if script == Script::Queue {
+                    return self.run_queue_script(link, &words);
+                }
                 if !server.scripts.contains(&script) {
                     if name == "EVALSHA" {
                         self.count(Situation::NoScript.name());
@@ -120,6 +123,9 @@ impl State {
                 .map_or_else(|| encode(&Reply::Nil), bulk);
         }
         let value = self.servers[node].memory.get(self.instant(), key).map(str::to_owned);
+        if key == super::queue::ADDED {
+            return value.as_deref().map_or_else(|| encode(&Reply::Nil), bulk);
+        }
         let holder = value.as_ref().map(|value| Holder::from_value(value.as_bytes()));
         self.history.reads.push(Read { at: self.now, node, key: key.to_owned(), holder });
         let Some((value, (_, expires_at))) = value.zip(self.lock_at(node, key)) else {
@@ -136,7 +142,7 @@ impl State {
         let mut extras = CommandExtras::default();
         let (role, intent) = match script {
             Script::Nothing => return Reply::Int(0),
-            Script::Line => unreachable!("it changes no lock"),
+            Script::Line | Script::Queue => unreachable!("it changes no lock"),
             Script::JoinedDeletes => return self.delete_each(source, keys, arguments),
             Script::Set | Script::SetAll | Script::TakeOver => {
                 (Role::Acquire, Intent::SetNxPx { token, ttl: ttl() })

@@ -10,6 +10,7 @@ use redlock_core::{Instant, MemoryNode, Pttl, Token};
 use super::history::History;
 use super::link::{Event, Link};
 use super::protocol::{Script, parse_token};
+use super::queue::QueueState;
 use super::replica::Replica;
 use crate::choices::{Choices, Millis, duration, millis};
 use crate::coverage::Coverage;
@@ -53,6 +54,7 @@ pub(crate) struct Server {
     pub(crate) started_at: Option<Millis>,
     /// When it has last lost its locks.
     pub(crate) emptied_at: Option<Millis>,
+    pub(crate) queue: QueueState,
     pub(crate) replica: Replica,
     pub(super) scripts: Vec<Script>,
     /// The links with `CLIENT TRACKING`.

@@ -1,0 +1,130 @@
+//! Runs producers and workers of one queue, with the connections and faults of the other runs.
+
+mod worker;
+
+use std::sync::{Arc, Mutex};
+
+use futures_util::future::join_all;
+use redlock_claims::{Claims, Counts};
+use redlock_core::{Config, Renewal};
+
+use self::worker::{Ledger, Worker};
+use crate::choices::{Choices, duration};
+use crate::run::{check_no_leak, end_faults, simulate};
+use crate::scenario::{CommandFault, Feature, NodeFault, Scenario};
+use crate::seeds::run_seeds;
+use crate::world::faults::disturb_nodes;
+use crate::world::handle::{World, pause};
+use crate::world::queue::{NAME, SCRIPTS};
+use crate::world::runtime::manager;
+use crate::world::state::Report;
+
+#[test]
+fn queue_passes_all_checks() {
+    let scripts = SCRIPTS.iter().map(|script| &*script.name);
+    run_seeds(run, 100, scripts.chain(CommandFault::ALL.iter().map(|fault| fault.name())));
+}
+
+/// How often an item is handed out.
+const ATTEMPTS: u32 = 2;
+
+fn run(seed: u64, traces: bool) -> Report {
+    let mut choices = Choices::new(seed);
+    let mut scenario = Scenario::choose(seed, &mut choices);
+    // A queue has one server with scripts, which keeps its data.
+    (scenario.nodes, scenario.has_scripts, scenario.restart_guard, scenario.focus) = (1, true, None, None);
+    scenario.faulty_nodes.retain(|node| *node == 0);
+    scenario.node_faults.retain(|fault| *fault != NodeFault::RestartEmpty);
+    for client in &mut scenario.clients {
+        let settings = Config::builder()
+            .ttl(duration(scenario.ttl))
+            .operation_timeout(duration(scenario.timeout))
+            .retry_delay(client.config.retry_delay())
+            .replicas(client.config.replicas())
+            .fencing_by_clock(choices.one_in(4));
+        client.config = settings.build().unwrap();
+    }
+    simulate(scenario, choices, traces, phases)
+}
+
+async fn phases(world: World, mut choices: Choices) {
+    let (scenario, ledger) = (&world.scenario, Arc::default());
+    world.spawn(disturb_nodes(world.clone(), choices.split()));
+    let clients =
+        (0..scenario.clients.len()).map(|client| run_client(&world, client, &ledger, choices.split()));
+    let mut open: Vec<_> = join_all(clients).await.into_iter().flatten().collect();
+    end_faults(&world).await;
+    let counts = open[0].queue.counts().await.unwrap();
+    let has_had_faults = (0..scenario.clients.len()).any(|client| world.state().is_disturbed(client, 0, 0));
+    world.state().require("leftover", has_had_faults || counts.claimed == 0, format_args!("{counts:?}"));
+
+    pause(2 * scenario.ttl).await;
+    open[0].drain().await;
+    let counts @ Counts { ready, later, claimed, failed, .. } = open[0].queue.counts().await.unwrap();
+    world.state().require("drained", ready + later + claimed + failed == 0, format_args!("{counts:?}"));
+    let lost = ledger.lock().unwrap().lost();
+    world.state().require("loss", lost.is_empty(), format_args!("no worker has completed {lost:?}"));
+
+    open.truncate(8);
+    wake(&world, &open).await;
+    drop(open);
+    check_no_leak(&world).await;
+}
+
+/// Runs the callers of a client. Returns a further one, unless the queue was closed. That of the first client never is.
+async fn run_client(
+    world: &World,
+    client: usize,
+    ledger: &Arc<Mutex<Ledger>>,
+    mut choices: Choices,
+) -> Option<Worker> {
+    let (scenario, manager) = (&world.scenario, manager(world, client));
+    let queue = Claims::new(&manager, NAME).unwrap();
+    let [renewed, unrenewed] = [Renewal::ThirdOfTtl, Renewal::Off].map(|renewal| {
+        queue.clone().configure(|settings| settings.attempts(ATTEMPTS).auto_renew(renewal)).unwrap()
+    });
+    let worker = |mut choices: Choices| {
+        let queue = choices.one_of(&[&renewed, &renewed, &unrenewed]).clone();
+        Worker { world: world.clone(), client, queue, ledger: Arc::clone(ledger), choices }
+    };
+    let callers =
+        join_all((0..scenario.clients[client].callers).map(|_| world.spawn(worker(choices.split()).run())));
+    let closes = client > 0 && scenario.has(Feature::Close) && choices.one_in(2);
+    if closes {
+        pause(choices.within(0..=8 * scenario.timeout)).await;
+        let begun = world.now();
+        world.state().note(format_args!("client {client} closes"));
+        world.state().closed_at[client] = Some(begun);
+        if choices.one_in(2) {
+            manager.close().await;
+        } else {
+            queue.close().await;
+        }
+        world.state().check_duration(client, "close", begun, scenario.timeout);
+    }
+    callers.await;
+    (!closes).then(|| worker(choices))
+}
+
+/// Adds an item for each of these idle workers. They get them before they would look by themselves.
+async fn wake(world: &World, workers: &[Worker]) {
+    let timeout = world.scenario.timeout;
+    let wait = workers.iter().map(|worker| async {
+        let claim = worker.queue.claim_within(duration(60_000)).await.unwrap().expect("an item");
+        claim.complete().await.unwrap();
+    });
+    let add = async {
+        pause(2 * timeout).await;
+        let ids: Vec<_> = (0..workers.len()).map(|number| format!("wake{number}")).collect();
+        join_all(ids.iter().map(|id| async { workers[0].queue.add(id, "").await.unwrap() })).await;
+        world.now()
+    };
+    let (_, added_at) = futures_util::future::join(join_all(wait), add).await;
+    // A worker on a connection of the user's looks after each retry delay.
+    let took = world.now() - added_at;
+    world.state().require(
+        "wake",
+        took <= (3 + workers.len() as u64) * timeout,
+        format_args!("it took {took} ms"),
+    );
+}

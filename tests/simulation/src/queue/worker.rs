@@ -1,0 +1,193 @@
+//! Makes random calls of a queue, and checks what they return.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use redlock_claims::{Claim, Claims, Error};
+
+use super::ATTEMPTS;
+use crate::choices::{Choices, Millis, duration};
+use crate::scenario::Feature;
+use crate::world::handle::{World, pause};
+use crate::world::runtime::Simulated;
+
+/// An id and a payload. Each is sent once: the payload is 0 for an add, and 1 for an update.
+type Version = (String, u8);
+
+/// What all callers were told.
+#[derive(Default)]
+pub(super) struct Ledger {
+    ids: u64,
+    updated: BTreeSet<String>,
+    removed: BTreeSet<String>,
+    /// The versions whose add or update was `Ok`.
+    stored: BTreeSet<Version>,
+    /// The versions for which a worker has called `complete`, and whether that was `Ok`.
+    completed: BTreeMap<Version, bool>,
+    fencing: BTreeMap<String, u64>,
+}
+
+impl Ledger {
+    /// Returns the versions that were stored, and neither completed, replaced by a completed one, nor removed.
+    pub(super) fn lost(&self) -> Vec<Version> {
+        let is_done = |(id, payload): &Version| {
+            self.removed.contains(id)
+                || (*payload..=1).any(|newer| self.completed.contains_key(&(id.clone(), newer)))
+        };
+        self.stored.iter().filter(|version| !is_done(version)).cloned().collect()
+    }
+}
+
+pub(super) struct Worker {
+    pub(super) world: World,
+    pub(super) client: usize,
+    pub(super) queue: Claims<Simulated>,
+    pub(super) ledger: Arc<Mutex<Ledger>>,
+    pub(super) choices: Choices,
+}
+
+impl Worker {
+    pub(super) async fn run(mut self) {
+        let timeout = self.world.scenario.timeout;
+        for _ in 0..4 * self.world.scenario.clients[self.client].calls {
+            let ids = self.ledger().ids;
+            let recent = ids.saturating_sub(self.choices.within(0..=2)).to_string();
+            match self.choices.below(20) {
+                0..6 => self.add().await,
+                6..8 => self.update(recent).await,
+                8 => _ = self.call("revive", timeout, self.queue.revive(&recent)).await,
+                9 => {
+                    self.ledger().removed.insert(recent.clone());
+                    self.call("remove", timeout, self.queue.remove(&recent)).await;
+                }
+                10..13 if self.world.scenario.has(Feature::Cancel) => {
+                    let longest = self.choices.one_of(&[timeout / 10, 2 * timeout]);
+                    _ = tokio::time::timeout(self.choices.span(0..=longest), self.work()).await;
+                }
+                _ => self.work().await,
+            }
+            if self.world.scenario.has(Feature::LongPauses) && self.choices.one_in(8) {
+                pause(self.choices.one_of(&[1_500, 40_000])).await;
+            }
+        }
+    }
+
+    /// Completes all items, also those that were set aside. There must be no faults.
+    pub(super) async fn drain(&self) {
+        for _ in 0..2 {
+            for item in self.queue.failed(u32::MAX).await.unwrap() {
+                assert_eq!(self.queue.revive(&item.id).await, Ok(true));
+            }
+            while let Some(claim) = self.queue.try_claim().await.unwrap() {
+                self.check_new(&claim);
+                self.complete(claim).await;
+            }
+        }
+    }
+
+    async fn add(&mut self) {
+        self.ledger().ids += 1;
+        let (id, timeout) = (self.ledger().ids.to_string(), self.world.scenario.timeout);
+        let delay = duration(self.choices.one_of(&[0, 0, 1, 2 * timeout]));
+        if self.call("add", timeout, self.queue.add_in(delay, &id, [0])).await.is_some() {
+            self.ledger().stored.insert((id, 0));
+        }
+    }
+
+    async fn update(&self, id: String) {
+        let (is_first, timeout) = (self.ledger().updated.insert(id.clone()), self.world.scenario.timeout);
+        if is_first && self.call("update", timeout, self.queue.add_or_update(&id, [1])).await.is_some() {
+            self.ledger().stored.insert((id, 1));
+        }
+    }
+
+    async fn work(&mut self) {
+        let (timeout, ttl) = (self.world.scenario.timeout, self.world.scenario.ttl);
+        let patience = self.choices.one_of(&[0, timeout / 2, 6 * timeout]);
+        let claimed =
+            self.call("claim", patience + timeout, self.queue.claim_within(duration(patience))).await;
+        let Some(claim) = claimed.flatten() else { return };
+        self.check_new(&claim);
+        if self.world.scenario.has(Feature::Extend) && self.choices.one_in(3) {
+            _ = claim.extend(self.choices.span(ttl / 2..=ttl)).await;
+        }
+        let longest = self.choices.one_of(&[0, 1, 1, 12]) * timeout;
+        pause(self.choices.within(0..=longest)).await;
+        self.check_exclusion(&claim);
+        match self.choices.below(8) {
+            0 => drop(claim),
+            1 => _ = claim.release().await,
+            2 | 3 => _ = claim.retry_in(duration(self.choices.one_of(&[0, timeout]))).await,
+            _ => self.complete(claim).await,
+        }
+    }
+
+    async fn complete(&self, claim: Claim<Simulated>) {
+        let (version, begun) = (version(&claim), self.world.now());
+        self.ledger().completed.entry(version.clone()).or_default();
+        let completed = claim.complete().await;
+        let is_second =
+            completed.is_ok() && self.ledger().completed.insert(version.clone(), true) == Some(true);
+        let mut state = self.world.state();
+        state.note(format_args!("client {}: complete of {version:?} = {completed:?}", self.client));
+        state.require("once", !is_second, format_args!("{version:?} is completed twice"));
+        state.check_duration(self.client, "complete", begun, 2 * self.world.scenario.timeout);
+    }
+
+    /// Makes a call that may take `bound`, and that fails only for a reason.
+    async fn call<T: std::fmt::Debug>(
+        &self,
+        name: &str,
+        bound: Millis,
+        call: impl Future<Output = Result<T, Error>>,
+    ) -> Option<T> {
+        let (client, begun) = (self.client, self.world.now());
+        let result = call.await;
+        let text = format!("client {client}: {name} = {result:?}");
+        let mut state = self.world.state();
+        state.note(format_args!("{text}"));
+        state.check_duration(client, name, begun, bound);
+        if let Err(error) = &result {
+            let has_reason = state.closed_at[client].is_some()
+                || (error.is_transient() && state.is_disturbed(client, 0, begun));
+            state.require("error", has_reason, format_args!("{text}"));
+        }
+        result.ok()
+    }
+
+    fn check_new(&self, claim: &Claim<Simulated>) {
+        self.check_exclusion(claim);
+        let (version, fence) = (version(claim), claim.fencing_token().unwrap().get());
+        if !claim.is_valid() || self.ledger().removed.contains(claim.id()) {
+            return;
+        }
+        let (mut ledger, mut state) = (self.ledger(), self.world.state());
+        let before = ledger.fencing.insert(claim.id().to_owned(), fence);
+        state.require("fencing", before < Some(fence), format_args!("{version:?}: {fence} after {before:?}"));
+        let is_done = ledger.completed.get(&version) == Some(&true);
+        state.require("once", !is_done, format_args!("{version:?} was completed, and is handed out again"));
+        state.require("attempts", (1..=ATTEMPTS).contains(&claim.attempt()), format_args!("{version:?}"));
+    }
+
+    fn check_exclusion(&self, claim: &Claim<Simulated>) {
+        // An id that is removed and added again is another item.
+        if claim.check().is_ok() && !self.ledger().removed.contains(claim.id()) {
+            let (id, fence) = (claim.id(), claim.fencing_token().unwrap().get());
+            let mut state = self.world.state();
+            let last = state.servers[0].queue.granted[id];
+            state.require(
+                "exclusion",
+                last == fence,
+                format_args!("{id} is valid as {fence}, and was granted as {last}"),
+            );
+        }
+    }
+
+    fn ledger(&self) -> MutexGuard<'_, Ledger> {
+        self.ledger.lock().unwrap()
+    }
+}
+
+fn version(claim: &Claim<Simulated>) -> Version {
+    (claim.id().to_owned(), claim.payload()[0])
+}

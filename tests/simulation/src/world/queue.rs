@@ -1,0 +1,107 @@
+//! Runs the scripts of a queue on a `MemoryNode`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
+
+use redlock_core::{QueueCall, QueueScript, Reply};
+
+use super::protocol::{Script, digest, encode};
+use super::state::State;
+use crate::choices::duration;
+
+pub(crate) const NAME: &str = "q";
+pub(super) const ADDED: &str = "{q}:added";
+
+/// What a server knows of the queue, besides its keys.
+#[derive(Default)]
+pub(crate) struct QueueState {
+    /// The fencing token of the last claim of each id.
+    pub(crate) granted: BTreeMap<String, u64>,
+    loaded: BTreeSet<&'static str>,
+}
+
+pub(crate) struct KnownScript {
+    pub(crate) name: String,
+    text: &'static str,
+    digest: String,
+    /// `None` for the script that wakes a line.
+    model: Option<QueueScript>,
+}
+
+pub(crate) static SCRIPTS: LazyLock<Vec<KnownScript>> = LazyLock::new(|| {
+    let wake = include_str!("../../../../crates/redlock-driver/src/contention/line/wake.lua");
+    let all =
+        redlock_claims::SCRIPTS.iter().map(|script| (script.text(), script.model())).chain([(wake, None)]);
+    let name = |model: Option<_>| model.map_or_else(|| "WakeLine".to_owned(), |model| format!("{model:?}"));
+    all.map(|(text, model)| KnownScript { name: name(model), text, digest: digest(text), model }).collect()
+});
+
+/// Finds a script by its text or its digest.
+pub(super) fn find_script(word: &str) -> Option<&'static KnownScript> {
+    SCRIPTS.iter().find(|script| script.digest == word || script.text == word)
+}
+
+impl State {
+    /// Executes an `EVAL` or `EVALSHA`, and returns the bytes of its reply.
+    pub(super) fn run_queue_script(&mut self, link: usize, words: &[&str]) -> String {
+        let (script, node, now) = (find_script(words[1]).unwrap(), self.links[link].node, self.instant());
+        let server = &mut self.servers[node];
+        // Faults clear the list of all scripts.
+        if !server.scripts.contains(&Script::Queue) {
+            server.scripts.push(Script::Queue);
+            server.queue.loaded.clear();
+        }
+        if words[0] == "EVALSHA" && !server.queue.loaded.contains(&*script.name) {
+            return "-NOSCRIPT No matching script. Please use EVAL.\r\n".to_owned();
+        }
+        server.queue.loaded.insert(&script.name);
+        self.report.coverage.count(&script.name);
+        let (keys, arguments) = words[3..].split_at(words[2].parse().unwrap());
+        let Some(script) = script.model else { return self.wake_line(node, keys[0], arguments) };
+
+        let before = server.memory.get(now, ADDED).map(str::to_owned);
+        let call = QueueCall { script, arguments: arguments.iter().copied().map(Vec::from).collect() };
+        let reply = server.memory.execute_on_queue(now, keys[0], &call);
+        let has_written = match (script, &reply) {
+            (_, Reply::Error(_)) | (QueueScript::Backlog | QueueScript::Counts | QueueScript::Failed, _) => {
+                false
+            }
+            (QueueScript::Claim, Reply::Array(fields)) => {
+                let [Reply::Text(fence), Reply::Text(id), ..] = &fields[..] else { panic!("{fields:?}") };
+                let [fence, id] = [fence, id].map(|text| str::from_utf8(text).unwrap());
+                server.queue.granted.insert(id.to_owned(), fence.parse().unwrap());
+                true
+            }
+            (QueueScript::Claim, _) => false,
+            (QueueScript::Prolong | QueueScript::Complete | QueueScript::GiveBack, reply) => {
+                *reply == Reply::Int(1)
+            }
+            (QueueScript::Add | QueueScript::Update | QueueScript::Revive | QueueScript::Remove, _) => true,
+        };
+        if has_written {
+            self.links[link].replicated_at = server.replica.gets_write_at(self.now);
+        }
+        if server.memory.get(now, ADDED) != before.as_deref() {
+            self.invalidate(node, ADDED);
+        }
+        encode(&reply)
+    }
+
+    fn wake_line(&mut self, node: usize, line: &str, arguments: &[&str]) -> String {
+        let (now, number) = (self.instant(), |text: &str| text.parse::<u64>().unwrap());
+        let (first, last) = self.servers[node].lines.get(now, line).unwrap_or("1 0").split_once(' ').unwrap();
+        let (first, last) = (number(first), number(last));
+        for ticket in (first + 1..=last.min(first + number(arguments[1]))).rev() {
+            let (keys, woken) = (&mut self.servers[node].lines, format!("{line}:{ticket}:first"));
+            if keys.get(now, &format!("{line}:{ticket}")).is_none() {
+                continue;
+            }
+            if keys.get(now, &woken).is_some() {
+                break;
+            }
+            keys.set(now, &woken, "1", Some(duration(number(arguments[0]))));
+            self.invalidate(node, &woken);
+        }
+        encode(&Reply::Int(0))
+    }
+}
