@@ -66,7 +66,10 @@ fn run(
         keys.remove(now, line);
         return ([number, last + 1, ttl], None);
     };
-    keys.set(now, line, &format!("{first} {last}"), Some(duration(ttl)));
+    let value = format!("{first} {last}");
+    if number == first || keys.get(now, line) != Some(&value) {
+        keys.set(now, line, &value, Some(duration(2 * ttl)));
+    }
     let woken = (first != before).then(|| format!("{line}:{first}:first"));
     ([number, first, left], woken.inspect(|key| keys.set(now, key, "1", Some(duration(ttl)))))
 }

@@ -1,6 +1,7 @@
 local line, ttl, number, stays = KEYS[1], tonumber(ARGV[1]), tonumber(ARGV[2]), ARGV[3] == 'stay'
 local function ticket(n) return line .. string.format(':%d', n) end
-local first, last = string.match(redis.call('GET', line) or '1 0', '^(%d+) (%d+)$')
+local stored = redis.call('GET', line) or '1 0'
+local first, last = string.match(stored, '^(%d+) (%d+)$')
 if not first then return redis.error_reply('WRONGTYPE this key is not a waiting line') end
 first, last = tonumber(first), tonumber(last)
 
@@ -30,7 +31,9 @@ end
 if first > last then
   redis.call('DEL', line)
 else
-  redis.call('SET', line, string.format('%d %d', first, last), 'PX', ARGV[1])
+  -- The first renews the line. If it dies, the line must last until another has noticed that.
+  local value = string.format('%d %d', first, last)
+  if value ~= stored or number == first then redis.call('SET', line, value, 'PX', string.format('%d', 2 * ttl)) end
   if first ~= before then redis.call('SET', ticket(first) .. ':first', 1, 'PX', ARGV[1]) end
 end
 return {number, first, left}

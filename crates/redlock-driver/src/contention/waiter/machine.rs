@@ -5,7 +5,7 @@ use std::mem;
 use std::time::Duration;
 
 use foldhash::quality::FixedState;
-use redlock_core::{Instant, NodeId, Outcome, QuorumError};
+use redlock_core::{CauseKind, Instant, NodeId, Outcome, QuorumError};
 
 use crate::contention::line::Place;
 
@@ -14,7 +14,6 @@ use crate::contention::line::Place;
 pub(super) struct WaitMachine {
     stage: Stage,
     may_join: bool,
-    /// Attempts before this instant are left out.
     skip_until: Instant,
     /// The last attempt was caused by a release.
     was_woken: bool,
@@ -24,6 +23,10 @@ pub(super) struct WaitMachine {
     lost_races: u32,
     /// Failed attempts in a row that no other client has caused.
     troubles: u32,
+    /// A node has refused the caller, or it was in a line.
+    has_met_others: bool,
+    /// When the caller last asked for a ticket after a refusal, until it has a place.
+    joining_since: Option<Instant>,
     longest_backoff: Duration,
     seed: u64,
 }
@@ -48,6 +51,8 @@ pub(super) enum Stage {
 pub(crate) struct Votes {
     /// Another client has the key, and without it the attempt could have succeeded.
     is_refused: bool,
+    /// A node has not replied in time.
+    is_late: bool,
     /// A bit for each node that said yes.
     granted: u64,
 }
@@ -59,12 +64,12 @@ impl Votes {
             outcomes().filter(|it| !matches!(it, Outcome::Fault(_) | Outcome::Silent { .. })).count();
         Self {
             is_refused: usable >= attempt.required && outcomes().any(|it| *it == Outcome::No),
+            is_late: outcomes().any(|it| match it {
+                Outcome::Fault(fault) => fault.cause().kind() == CauseKind::Timeout,
+                other => matches!(other, Outcome::Silent { .. }),
+            }),
             granted: outcomes().fold(0, |bits, it| bits.rotate_left(1) | u64::from(*it == Outcome::Yes)),
         }
-    }
-
-    pub(crate) const fn is_refused(self) -> bool {
-        self.is_refused
     }
 }
 
@@ -78,6 +83,8 @@ impl WaitMachine {
             granted: 0,
             lost_races: 0,
             troubles: 0,
+            has_met_others: false,
+            joining_since: None,
             longest_backoff: retry_delay.saturating_mul(8).min(LONGEST_BACKOFF),
             seed,
         }
@@ -87,8 +94,13 @@ impl WaitMachine {
         self.stage
     }
 
-    pub(super) const fn skip_until(&self) -> Instant {
-        self.skip_until
+    /// Returns the instant before which attempts are left out.
+    pub(super) fn skip_until(&self) -> Instant {
+        self.joining_since.map_or(self.skip_until, |since| since.saturating_add(LONGEST_SILENCE))
+    }
+
+    pub(super) const fn has_met_others(&self) -> bool {
+        self.has_met_others
     }
 
     pub(super) fn join(&mut self) {
@@ -107,7 +119,13 @@ impl WaitMachine {
 
     /// Takes the next item of the ticket.
     pub(super) fn on_place(&mut self, now: Instant, place: Option<Place>) {
+        let was_slow =
+            self.joining_since.take().is_some_and(|since| now.saturating_since(since) >= SLOW_JOIN);
+        self.has_met_others |= place.is_some_and(|place| !place.is_first);
         (self.stage, self.skip_until) = match (place, self.stage) {
+            (None, Stage::Joining) if was_slow => (Stage::Outside, self.within(now, OVERLOAD_BACKOFF)),
+            // All that were in the line come here at the same time.
+            (None, Stage::Behind) => (Stage::Outside, self.within(now, self.longest_backoff)),
             (None, Stage::Joining) => (Stage::Outside, self.skip_until),
             (None, _) => (Stage::Outside, Instant::EPOCH),
             (Some(Place { is_first: false, .. }), _) => (Stage::Behind, now.saturating_add(LONGEST_SILENCE)),
@@ -119,10 +137,11 @@ impl WaitMachine {
     pub(super) fn on_attempt_failed(&mut self, now: Instant, votes: Votes) {
         let was_woken = mem::take(&mut self.was_woken);
         self.troubles = if votes.is_refused { 0 } else { self.troubles.saturating_add(1) };
+        self.has_met_others |= votes.is_refused;
         match self.stage {
-            // The others may have better connections. One failure says little: its attempt may have been cut short.
-            _ if self.troubles > 1 => (self.stage, self.skip_until) = (Stage::Outside, Instant::EPOCH),
             Stage::Behind => self.skip_until = now.saturating_add(LONGEST_SILENCE),
+            // The others may have better connections. One failure says little: its attempt may have been cut short.
+            Stage::Next(_) | Stage::First if self.troubles > 1 => self.stage = Stage::Outside,
             Stage::Next(_) | Stage::First => self.stage = Stage::First,
             Stage::Outside | Stage::Joining if votes.is_refused => {
                 // The same votes each time come from a holder that lacks these nodes, and not from a race.
@@ -132,6 +151,11 @@ impl WaitMachine {
                     self.back_off(now);
                 }
                 self.join();
+                self.joining_since =
+                    self.joining_since.or(Some(now)).filter(|_| self.stage == Stage::Joining);
+            }
+            Stage::Outside if votes.is_late && self.has_met_others && !was_woken => {
+                self.skip_until = self.within(now, OVERLOAD_BACKOFF);
             }
             Stage::Outside | Stage::Joining => {}
         }
@@ -143,10 +167,22 @@ impl WaitMachine {
         let longest =
             BACKOFF_UNIT.saturating_mul(4_u32.saturating_pow(self.lost_races) - 1).min(self.longest_backoff);
         self.lost_races = self.lost_races.saturating_add(1);
-        let random = FixedState::with_seed(self.seed).hash_one(self.lost_races) as u8;
-        self.skip_until = now.saturating_add(longest * u32::from(random) / 256);
+        self.skip_until = self.within(now, longest);
+    }
+
+    /// Returns a random instant.
+    fn within(&self, now: Instant, longest: Duration) -> Instant {
+        let random = FixedState::with_seed(self.seed).hash_one((now, self.lost_races)) as u8;
+        now.saturating_add(longest * u32::from(random) / 256)
     }
 }
+
+/// The longest backoff if nodes reply late while others wait too. The waiters themselves may be the cause: each late
+/// reply costs a new connection.
+const OVERLOAD_BACKOFF: Duration = Duration::from_secs(4);
+
+/// A join that fails after this time has had no reply, and not a refusal.
+const SLOW_JOIN: Duration = Duration::from_millis(700);
 
 /// A caller in a line that does not move asks after this time, in case the first cannot acquire a free resource.
 const LONGEST_SILENCE: Duration = Duration::from_secs(10);
@@ -160,8 +196,8 @@ mod tests {
 
     const NOW: Instant = Instant::EPOCH;
     const NODE: NodeId = NodeId::new(1);
-    const TAKEN: Votes = Votes { is_refused: true, granted: 0 };
-    const TROUBLE: Votes = Votes { is_refused: false, granted: 0 };
+    const TAKEN: Votes = Votes { is_refused: true, is_late: false, granted: 0 };
+    const TROUBLE: Votes = Votes { is_refused: false, is_late: true, granted: 0 };
 
     fn refused(may_join: bool) -> WaitMachine {
         let mut machine = WaitMachine::new(may_join, Duration::from_millis(200), 1);
@@ -170,17 +206,34 @@ mod tests {
     }
 
     #[test]
-    fn only_a_caller_behind_another_leaves_out_attempts() {
-        for (next, stage) in
-            [(Some(Place { node: NODE, is_first: true }), Stage::Next(NODE)), (None, Stage::Outside)]
-        {
-            let mut machine = refused(true);
-            assert_eq!((machine.stage, machine.skip_until), (Stage::Joining, NOW));
-            machine.on_place(NOW, Some(Place { node: NODE, is_first: false }));
-            assert_eq!(machine.skip_until.saturating_since(NOW), LONGEST_SILENCE);
-            machine.on_place(NOW, next);
-            assert_eq!((machine.stage, machine.skip_until), (stage, NOW));
+    fn caller_leaves_out_attempts_until_it_is_the_first() {
+        let mut machine = refused(true);
+        for is_first in [false, true] {
+            assert_eq!(machine.skip_until().saturating_since(NOW), LONGEST_SILENCE);
+            machine.on_place(NOW, Some(Place { node: NODE, is_first }));
         }
+        assert_eq!((machine.stage, machine.skip_until()), (Stage::Next(NODE), NOW));
+    }
+
+    #[test]
+    fn late_replies_cause_a_backoff_only_among_others() {
+        let backs_off = |may_join, events: fn(&mut WaitMachine)| {
+            (0..8).any(|seed| {
+                let mut machine = WaitMachine::new(may_join, Duration::from_millis(200), seed);
+                events(&mut machine);
+                machine.skip_until().saturating_since(NOW) > SLOW_JOIN
+            })
+        };
+        assert!(!backs_off(true, |it| it.on_attempt_failed(NOW, TROUBLE)));
+        assert!(backs_off(false, |it| _ = [TAKEN, TROUBLE].map(|votes| it.on_attempt_failed(NOW, votes))));
+        assert!(!backs_off(true, |it| {
+            it.on_attempt_failed(NOW, TAKEN);
+            it.on_place(NOW, None);
+        }));
+        assert!(backs_off(true, |it| {
+            it.on_attempt_failed(NOW, TAKEN);
+            it.on_place(NOW.saturating_add(SLOW_JOIN), None);
+        }));
     }
 
     #[test]

@@ -34,8 +34,6 @@ pub(crate) struct Waiter<R> {
     backoff: Option<BoxFuture<'static, ()>>,
     /// The first attempt waits for the answer of the line.
     defers_first_attempt: bool,
-    /// Another client has refused an attempt, or was before this one in the line.
-    has_met_others: bool,
     /// What the caller was told last.
     skip_until: Option<Instant>,
 }
@@ -73,7 +71,6 @@ impl<R: Runtime> Waiter<R> {
             watch: ReleaseWatch::new(runtime.clone(), Arc::clone(nodes), key, wakes, token),
             backoff: None,
             defers_first_attempt: false,
-            has_met_others: false,
             skip_until: None,
         }
     }
@@ -97,13 +94,12 @@ impl<R: Runtime> Waiter<R> {
     pub(crate) fn on_attempt_failed(&mut self, votes: Votes) {
         self.machine.on_attempt_failed(self.runtime.now(), votes);
         self.watch.on_attempt();
-        self.has_met_others |= votes.is_refused();
         (self.defers_first_attempt, self.backoff) = (false, None);
     }
 
     /// Returns what is known of other clients.
     pub(crate) fn contention(&self) -> Option<Contention> {
-        self.has_met_others.then(|| match self.machine.stage() {
+        self.machine.has_met_others().then(|| match self.machine.stage() {
             Stage::Outside => Contention::NoLine,
             _ => Contention::Line(Arc::clone(self.key())),
         })
@@ -144,7 +140,6 @@ impl<R: Runtime> Waiter<R> {
             let Poll::Ready(place) = self.ticket.get_or_insert_with(join).poll_next_unpin(cx) else { return };
             self.machine.on_place(self.runtime.now(), place);
             if self.machine.stage() == Stage::Behind {
-                self.has_met_others = true;
                 self.watch.stop();
             }
         }

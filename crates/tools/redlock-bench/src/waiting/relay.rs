@@ -4,7 +4,7 @@
 //! its sockets do not count towards the clients' limit of open files.
 
 use std::io::{self, BufRead as _, BufReader};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -30,15 +30,21 @@ impl Zones {
     /// Starts relays that delay bytes by `millis` each way, and by up to 1 ms more. With 0, all nodes are near.
     pub(super) fn start(servers: &[Server], millis: u64) -> Result<Self, Failure> {
         let mut zones = Self { near: urls(servers), far: urls(servers), relays: Vec::new() };
-        for (server, url) in servers.iter().zip(&mut zones.far).filter(|_| millis > 0) {
+        for (index, server) in servers.iter().enumerate().filter(|_| millis > 0) {
+            // In real zones all clients have the same names for the nodes. With a host for each node, they sort alike.
+            let host = format!("127.0.0.{}", 2 + index);
+            let bind = format!("127.0.0.1 {host}");
+            redis::cmd("CONFIG").arg(&["SET", "bind", &bind]).exec(&mut server.connection())?;
+            let address = format!("{host}:{}", server.port());
+            zones.near[index] = format!("redis://{address}/");
             let mut relay = Command::new(std::env::current_exe()?)
-                .args([ROLE, server.address(), &millis.to_string()])
+                .args([ROLE, &address, &millis.to_string()])
                 .stdin(Stdio::piped())
                 .stdout(Stdio::piped())
                 .spawn()?;
             let output = BufReader::new(relay.stdout.take().ok_or("a relay without a pipe")?);
             zones.relays.push(relay);
-            *url = output.lines().next().ok_or("a relay has not started")??;
+            zones.far[index] = output.lines().next().ok_or("a relay has not started")??;
         }
         Ok(zones)
     }
@@ -65,10 +71,10 @@ impl Drop for Zones {
 /// Runs the child: prints its URL, and relays until its parent closes the pipe.
 pub(crate) fn main(arguments: &[String]) -> Result<(), Failure> {
     let [target, millis] = arguments else { return Err("a relay needs an address and a delay".into()) };
-    let (target, delay) = (target.parse()?, Duration::from_millis(millis.parse()?));
+    let (target, delay) = (target.parse::<SocketAddr>()?, Duration::from_millis(millis.parse()?));
     in_one_thread(async {
         let socket = TcpSocket::new_v4()?;
-        socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
+        socket.bind((target.ip(), 0).into())?;
         let listener = socket.listen(4096)?;
         println!("redis://{}/", listener.local_addr()?);
         let mut input = tokio::io::stdin();
