@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use redis::aio::{ConnectionManager, MultiplexedConnection};
 use redlock_driver::{Command, Fault, Reply, Transport};
-use redlock_tests::harness::{HANG_LIMIT, Stopwatch, own_servers, shared_primaries, unique};
+use redlock_tests::harness::{HANG_LIMIT, Relay, Stopwatch, own_servers, shared_primaries, unique};
 use redlock_tokio::{AioConnection, Config, ConfigError, Error, Manager, MemoryServer, Node, Renewal, Tokio};
 
 fn config() -> Config {
@@ -83,6 +83,35 @@ async fn lock_and_fencing_key_must_share_a_cluster_slot() {
     let lease = manager.lock(tagged.as_str()).fencing(fence.as_str()).acquire().await.unwrap();
     lease.release().await.unwrap();
     nodes[0].del(&fence);
+}
+
+#[tokio::test]
+async fn connection_from_a_function_is_replaced_when_it_breaks_or_falls_silent() {
+    let Some(servers) = own_servers(1) else { return };
+    let relay = Relay::start(servers[0].address());
+    let client = redis::Client::open(relay.url()).unwrap();
+    let node = Node::from_fn("pool", move || {
+        let client = client.clone();
+        async move {
+            Ok(AioConnection::from(redlock_driver::dial(&client, &redlock_driver::dial_settings()).await?))
+        }
+    });
+    let unprovable = Manager::single(node.clone(), Config::builder().replicas(1).build().unwrap());
+    assert!(matches!(unprovable, Err(ConfigError::ReplicasUnsupported { .. })));
+    let manager = Manager::single(node, Config::default()).unwrap();
+    for (fault, connections) in
+        [Relay::reset_all, Relay::black_hole_existing, Relay::reset_all].into_iter().zip(1..)
+    {
+        let _lease = manager.lock(unique("pool")).acquire_within(HANG_LIMIT).await.unwrap();
+        assert!(relay.connections() >= connections);
+        fault(&relay);
+    }
+
+    let empty =
+        Node::from_fn("pool", async || Err::<AioConnection<MultiplexedConnection>, _>("it is empty".into()));
+    let manager = Manager::single(empty, Config::builder().operation_timeout(HANG_LIMIT).build().unwrap());
+    let refused = manager.unwrap().lock("a").try_acquire().await.unwrap_err().to_string();
+    assert!(refused.contains("pool") && refused.contains("it is empty"), "{refused}");
 }
 
 /// Counts the commands for a server in memory.

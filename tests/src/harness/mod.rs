@@ -69,7 +69,7 @@ mod relay;
 mod server;
 mod util;
 
-pub use deployments::{Cluster, SentinelDeployment};
+pub use deployments::{Cluster, Migration, SentinelDeployment};
 pub use etcd::{EtcdBuilder, EtcdCluster};
 pub use fake::{
     Capabilities, Commands, FakeRedis, FakeReply, FakeServer, Refusal, SERVICES, Service, ServiceRelay, bulk,

@@ -15,7 +15,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
     KeyUsagePurpose, date_time_ymd,
 };
-use redlock_tests::harness::{Server, system_program, unique, unused_address};
+use redlock_tests::harness::{Server, ServerBuilder, system_program, unique, unused_address};
 
 /// A new certificate authority.
 #[derive(Debug)]
@@ -89,10 +89,21 @@ impl TlsServer {
     /// If there is no `redis-server` with TLS on the `PATH`, with the package to install.
     #[track_caller]
     pub fn start(authority: &Authority, identity: &Identity, clients_too: bool) -> Self {
+        Self::start_with(Server::builder(), authority, identity, clients_too)
+    }
+
+    /// The same with further settings.
+    #[track_caller]
+    pub fn start_with(
+        server: ServerBuilder,
+        authority: &Authority,
+        identity: &Identity,
+        clients_too: bool,
+    ) -> Self {
         assert_tls_is_there();
         let address = unused_address();
         let port = address.rsplit_once(':').expect("an address has a port").1.to_owned();
-        let server = Server::builder()
+        let server = server
             .of_the_system()
             .file("ca.crt", &authority.certificate())
             .file("own.crt", &identity.certificate)

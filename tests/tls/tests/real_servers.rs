@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use redis::{Client, ClientTlsConfig, TlsCertificates};
-use redlock_driver::{Cause, CauseKind, Config, Connect, Error, Manager, Node, Outcome};
-use redlock_tests::harness::{HANG_LIMIT, Stopwatch, may_own_servers};
+use redlock_driver::{Address, Cause, CauseKind, Config, Connect, Error, Manager, Node, Outcome};
+use redlock_tests::harness::{HANG_LIMIT, Server, Stopwatch, may_own_servers, wait_until};
 use redlock_tls_tests::{Authority, Identity, TlsServer};
 
 fn config() -> Config {
@@ -20,14 +20,17 @@ fn provider() {
 }
 
 fn client(url: &str, authority: &Authority, identity: Option<&Identity>) -> Client {
-    let certificates = TlsCertificates {
+    Client::build_with_tls(url, certificates(authority, identity)).unwrap()
+}
+
+fn certificates(authority: &Authority, identity: Option<&Identity>) -> TlsCertificates {
+    TlsCertificates {
         client_tls: identity.map(|identity| ClientTlsConfig {
             client_cert: identity.certificate.clone().into_bytes(),
             client_key: identity.key.clone().into_bytes(),
         }),
         root_cert: Some(authority.certificate().into_bytes()),
-    };
-    Client::build_with_tls(url, certificates).unwrap()
+    }
 }
 
 async fn all_of_it<R: Connect + Default>(client: Client, server: &TlsServer) {
@@ -138,6 +141,41 @@ async fn sentinels_are_reached_over_tls<R: Connect + Default>() {
         assert!(watch.elapsed() < HANG_LIMIT, "{refused}");
         R::default().sleep_until(R::default().now().saturating_add(Duration::from_millis(100))).await;
     }
+}
+
+#[tokio::test]
+async fn certificates_reach_the_servers_that_sentinels_and_clusters_name() {
+    if !may_own_servers() {
+        return;
+    }
+    provider();
+    let authority = Authority::new();
+    let identity = authority.identity("127.0.0.1");
+    let start = |server| TlsServer::start_with(server, &authority, &identity, true);
+    let address =
+        |url: String| Address::from(url).set_certificates(certificates(&authority, Some(&identity)));
+    let shard = start(Server::builder().direct().arg("--cluster-enabled", "yes").arg("--tls-cluster", "yes"));
+    let (mut admin, slots) = (shard.server.connection(), (0..16_384).collect::<Vec<_>>());
+    redis::cmd("CLUSTER").arg("ADDSLOTS").arg(slots).exec(&mut admin).unwrap();
+    let primary = start(Server::builder().direct());
+    let monitor =
+        format!("tls-replication yes\nsentinel monitor m {} 1\n", primary.address().replace(':', " "));
+    let sentinel = start(Server::builder().sentinel().config(&monitor));
+    wait_until("the cluster is ready", HANG_LIMIT, || redis::cmd("GET").arg("tls").exec(&mut admin).is_ok());
+
+    for (url, server) in [
+        (format!("rediss+cluster://{}", shard.address()), &shard),
+        (format!("rediss+sentinel://{}/m", sentinel.address()), &primary),
+    ] {
+        let refused = redlock_tokio::Manager::single(address(url.replace("rediss", "redis")), config());
+        assert!(refused.unwrap_err().to_string().contains("certificates need TLS"));
+        let manager = redlock_tokio::Manager::single(address(url), config()).unwrap();
+        let _lease = manager.lock("tls").acquire().await.unwrap();
+        assert!(server.server.get("tls").is_some());
+    }
+    let manager = redlock_tokio::Manager::single(Node::sentinel([address(sentinel.url())], "m"), config());
+    let refused = manager.unwrap().lock("other").acquire().await.unwrap_err().to_string();
+    assert!(refused.contains("primary_like(\"rediss://any\")"), "{refused}");
 }
 
 macro_rules! tests {

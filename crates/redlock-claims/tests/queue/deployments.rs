@@ -35,6 +35,30 @@ async fn queue_works_on_a_cluster() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn queue_follows_its_slot_to_another_shard() {
+    if !may_own_servers() {
+        return;
+    }
+    let cluster = Cluster::start();
+    let (queue, [new, _, old]) = (queue(cluster.url(), "a"), cluster.shards()) else {
+        panic!("three shards")
+    };
+    queue.add("first", "").await.unwrap();
+    let (held, worker) = (next(&queue).await, queue.clone());
+    let work = tokio::spawn(async move { next(&worker).await.complete().await });
+    wait_until("the worker watches", HANG_LIMIT, || old.info("tracking_total_keys").as_deref() != Some("0"));
+    let migration = cluster.begin_migration("a", old, new);
+    migration.move_keys();
+    let completed = tokio::spawn(held.complete());
+    wait_until("a script is put off", HANG_LIMIT, || new.info("errorstat_TRYAGAIN").is_some());
+    migration.finish();
+    completed.await.unwrap().unwrap();
+    queue.add("second", "").await.unwrap();
+    work.await.unwrap().unwrap();
+    assert_eq!(queue.counts().await.unwrap().completed, 2);
+}
+
 #[tokio::test]
 async fn queue_follows_a_failover() {
     if !may_own_servers() {

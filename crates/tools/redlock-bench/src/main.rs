@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 mod blocking;
+mod cluster;
 mod contention;
 mod core_program;
 mod cycles;
@@ -62,6 +63,7 @@ fn run(options: &Options) -> Result<(), Failure> {
             Group::Sites => waiting::sites::run(options)?,
             Group::Several => several::run(options)?,
             Group::Etcd => waiting::etcd::run(options)?,
+            Group::Cluster => cluster::run(options)?,
             Group::Fencing => fencing(options)?,
             Group::Blocking => blocking(options)?,
             Group::Core if options.wants(group, "rounds", false) => {

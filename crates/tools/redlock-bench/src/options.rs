@@ -13,6 +13,7 @@ pub(crate) enum Group {
     Sites,
     Several,
     Etcd,
+    Cluster,
     Fencing,
     Blocking,
     Held,
@@ -20,7 +21,7 @@ pub(crate) enum Group {
 }
 
 impl Group {
-    pub(crate) const ALL: [Self; 12] = [
+    pub(crate) const ALL: [Self; 13] = [
         Self::Cycles,
         Self::HandOver,
         Self::Contention,
@@ -29,6 +30,7 @@ impl Group {
         Self::Sites,
         Self::Several,
         Self::Etcd,
+        Self::Cluster,
         Self::Fencing,
         Self::Blocking,
         Self::Held,
@@ -45,6 +47,7 @@ impl Group {
             Self::Sites => "sites",
             Self::Several => "several",
             Self::Etcd => "etcd",
+            Self::Cluster => "cluster",
             Self::Fencing => "fencing",
             Self::Blocking => "blocking",
             Self::Held => "held",

@@ -166,4 +166,4 @@ type Replies = FuturesUnordered<BoxFuture<'static, RedisResult<Value>>>;
 pub(crate) type Stragglers = [Replies; 2];
 
 /// Has the length of a lease's token.
-const TOKEN: &str = "0123456789abcdef0123456789abcdef01234567";
+pub(crate) const TOKEN: &str = "0123456789abcdef0123456789abcdef01234567";

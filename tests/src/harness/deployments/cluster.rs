@@ -5,13 +5,14 @@ use std::thread;
 
 use redis::cmd;
 
-use crate::harness::server::Server;
+use crate::harness::server::{Server, ServerBuilder};
 use crate::harness::util::clock::{HANG_LIMIT, wait_until};
 
-/// Three primaries without replicas, each with a third of the slots.
+/// Three primaries, each with a third of the slots.
 #[derive(Debug)]
 pub struct Cluster {
-    shards: Vec<Server>,
+    /// The primaries, and then their replicas.
+    servers: Vec<Server>,
 }
 
 impl Cluster {
@@ -20,33 +21,87 @@ impl Cluster {
     /// # Panics
     /// Like [`ServerBuilder::start`](crate::harness::ServerBuilder::start).
     #[track_caller]
-    #[allow(clippy::needless_collect, reason = "all of them are started before the first one is waited for")]
     pub fn start() -> Self {
-        let shards: Vec<Server> = thread::scope(|scope| {
-            let started: Vec<_> = SLOTS.iter().map(|_| scope.spawn(start_shard)).collect();
-            started.into_iter().map(|shard| shard.join().expect("the shard has started")).collect()
+        Self::launch(SLOTS.len(), |server| server)
+    }
+
+    /// The same with a replica for each shard, and further settings for all servers.
+    #[track_caller]
+    pub fn with_replicas(configure: impl Fn(ServerBuilder) -> ServerBuilder + Sync) -> Self {
+        let this = Self::launch(2 * SLOTS.len(), configure);
+        for (shard, replica) in this.shards().iter().zip(this.replicas()) {
+            replica.ask::<()>(cmd("CLUSTER").arg("REPLICATE").arg(id(shard)));
+        }
+        this.replicas().iter().for_each(|replica| this.wait_for_replica(replica));
+        this
+    }
+
+    #[track_caller]
+    #[allow(clippy::needless_collect, reason = "all of them are started before the first one is waited for")]
+    fn launch(count: usize, configure: impl Fn(ServerBuilder) -> ServerBuilder + Sync) -> Self {
+        let servers: Vec<Server> = thread::scope(|scope| {
+            let started: Vec<_> = (0..count).map(|_| scope.spawn(|| configure(member()).start())).collect();
+            started.into_iter().map(|server| server.join().expect("the server has started")).collect()
         });
-        for (number, (shard, slots)) in shards.iter().zip(SLOTS).enumerate() {
+        for (number, server) in servers.iter().enumerate() {
             // With different epochs, the shards need not resolve a conflict first.
-            shard.ask::<()>(cmd("CLUSTER").arg("SET-CONFIG-EPOCH").arg(number + 1));
-            shard.ask::<()>(cmd("CLUSTER").arg("ADDSLOTS").arg(slots.collect::<Vec<_>>()));
+            server.ask::<()>(cmd("CLUSTER").arg("SET-CONFIG-EPOCH").arg(number + 1));
+            if let Some(slots) = SLOTS.get(number) {
+                server.ask::<()>(cmd("CLUSTER").arg("ADDSLOTS").arg(slots.clone().collect::<Vec<_>>()));
+            }
+            servers[..number].iter().for_each(|other| meet(server, other));
         }
-        for other in &shards[1..] {
-            shards[0].ask::<()>(cmd("CLUSTER").arg("MEET").arg("127.0.0.1").arg(other.port()));
-        }
-        let this = Self { shards };
+        let this = Self { servers };
         wait_until("the shards know each other", HANG_LIMIT, || this.is_ready());
         this
     }
 
+    /// Waits until a server is a replica with all data, and all servers know it as one.
+    pub fn wait_for_replica(&self, replica: &Server) {
+        wait_until("the replica is connected", HANG_LIMIT, || {
+            replica.info("master_link_status").as_deref() == Some("up")
+        });
+        let id = id(replica);
+        // By gossip, this takes seconds.
+        self.servers
+            .iter()
+            .filter(|other| other.port() != replica.port())
+            .for_each(|other| meet(replica, other));
+        wait_until("all servers know the replica", HANG_LIMIT, || {
+            self.servers.iter().all(|server| {
+                let nodes: String = server.ask(cmd("CLUSTER").arg("NODES"));
+                nodes.lines().any(|line| line.starts_with(&id) && line.contains("slave "))
+            })
+        });
+    }
+
+    /// The servers that begin as replicas, in the order of their shards.
+    pub fn replicas(&self) -> &[Server] {
+        &self.servers[SLOTS.len()..]
+    }
+
+    /// The URL of the whole cluster, without a password.
+    pub fn url(&self) -> String {
+        let hosts: Vec<_> = self.shards().iter().map(|shard| shard.address()).collect();
+        format!("redis+cluster://{}", hosts.join(","))
+    }
+
+    /// Begins to move the slot of `key` from one primary to another.
+    pub fn begin_migration<'a>(&self, key: &str, from: &'a Server, to: &'a Server) -> Migration<'a> {
+        let slot = self.slot_of(key);
+        to.ask::<()>(cmd("CLUSTER").arg("SETSLOT").arg(slot).arg("IMPORTING").arg(id(from)));
+        from.ask::<()>(cmd("CLUSTER").arg("SETSLOT").arg(slot).arg("MIGRATING").arg(id(to)));
+        Migration { slot, from, to }
+    }
+
     /// The shards, in the order of their slots.
     pub fn shards(&self) -> &[Server] {
-        &self.shards
+        &self.servers[..SLOTS.len()]
     }
 
     /// The URLs of all shards.
     pub fn urls(&self) -> Vec<String> {
-        self.shards.iter().map(|shard| shard.url()).collect()
+        self.shards().iter().map(|shard| shard.url()).collect()
     }
 
     /// The number of the shard that serves `key`, if no slot was moved.
@@ -58,35 +113,74 @@ impl Cluster {
     /// Moves the slot of `key`, which must be empty, to another shard, and tells all shards.
     pub fn move_slot_of(&self, key: &str, to: usize) {
         let slot = self.slot_of(key);
-        let new_owner: String = self.shards[to].ask(cmd("CLUSTER").arg("MYID"));
+        let new_owner = id(&self.shards()[to]);
         // The new owner first, so that the slot always has one.
-        for shard in std::iter::once(&self.shards[to]).chain(&self.shards) {
+        for shard in std::iter::once(&self.shards()[to]).chain(self.shards()) {
             shard.ask::<()>(cmd("CLUSTER").arg("SETSLOT").arg(slot).arg("NODE").arg(&new_owner));
         }
     }
 
     fn slot_of(&self, key: &str) -> u16 {
-        self.shards[0].ask(cmd("CLUSTER").arg("KEYSLOT").arg(key))
+        self.shards()[0].ask(cmd("CLUSTER").arg("KEYSLOT").arg(key))
     }
 
     fn is_ready(&self) -> bool {
-        self.shards.iter().all(|shard| {
+        self.servers.iter().all(|shard| {
             let info: String = shard.ask(cmd("CLUSTER").arg("INFO"));
             let has = |line: &str| info.lines().any(|other| other.trim_end() == line);
-            has("cluster_state:ok") && has("cluster_slots_ok:16384") && has("cluster_known_nodes:3")
+            let nodes: String = shard.ask(cmd("CLUSTER").arg("NODES"));
+            let known = nodes.lines().filter(|line| !line.contains("handshake")).count();
+            has("cluster_state:ok") && has("cluster_slots_ok:16384") && known == self.servers.len()
         })
     }
 }
 
+/// A slot on its way to another primary.
+#[derive(Debug)]
+pub struct Migration<'a> {
+    slot: u16,
+    from: &'a Server,
+    to: &'a Server,
+}
+
+impl Migration<'_> {
+    /// Moves the keys, one at a time.
+    pub fn move_keys(&self) {
+        let password = self.to.config_get("requirepass");
+        let login = (!password.is_empty()).then(|| vec!["AUTH", &password]);
+        while let Some(key) =
+            self.from.ask::<Vec<String>>(cmd("CLUSTER").arg("GETKEYSINSLOT").arg(self.slot).arg(1)).pop()
+        {
+            self.from
+                .ask::<()>(cmd("MIGRATE").arg(("127.0.0.1", self.to.port(), key, 0, 60_000)).arg(&login));
+        }
+    }
+
+    /// Gives the slot to the new primary, once it has all keys.
+    pub fn finish(self) {
+        for server in [self.to, self.from] {
+            server.ask::<()>(cmd("CLUSTER").arg("SETSLOT").arg(self.slot).arg("NODE").arg(id(self.to)));
+        }
+    }
+}
+
+fn id(server: &Server) -> String {
+    server.ask(cmd("CLUSTER").arg("MYID"))
+}
+
+fn meet(server: &Server, other: &Server) {
+    server.ask::<()>(cmd("CLUSTER").arg("MEET").arg("127.0.0.1").arg(other.port()));
+}
+
 /// Shards talk to each other on a port that is 10000 higher. Before Redis 7 this cannot be changed.
-fn start_shard() -> Server {
+fn member() -> ServerBuilder {
     Server::builder()
         .direct()
         .arg("--cluster-enabled", "yes")
-        .arg("--cluster-node-timeout", "1000")
+        // A busy machine must not look like a failure.
+        .arg("--cluster-node-timeout", "60000")
         // With full coverage, the failure of one shard would stop the others.
         .arg("--cluster-require-full-coverage", "no")
-        .start()
 }
 
 const SLOTS: [Range<u16>; 3] = [0..5_461, 5_461..10_923, 10_923..16_384];

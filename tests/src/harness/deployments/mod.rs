@@ -3,5 +3,5 @@
 mod cluster;
 mod sentinel;
 
-pub use cluster::Cluster;
+pub use cluster::{Cluster, Migration};
 pub use sentinel::SentinelDeployment;

@@ -7,7 +7,7 @@ mod ping;
 
 use std::time::{Duration, Instant};
 
-use redlock_tests::harness::Server;
+use redlock_tests::harness::{Cluster, Server};
 
 use crate::failure::Failure;
 use crate::measure::command_count;
@@ -42,7 +42,7 @@ impl HandOver {
 
     pub(crate) fn run(&self, servers: &[Server]) -> Result<(), Failure> {
         let measured = if self.between_processes {
-            between_processes(servers)?
+            between_processes(servers, &urls(servers))?
         } else {
             in_one_thread(within_one_process(servers))?
         };
@@ -50,6 +50,14 @@ impl HandOver {
         measured.print(self.name, sent);
         Ok(())
     }
+}
+
+/// Measures the hand-over between two processes on a cluster.
+pub(crate) fn on_cluster(name: &str, cluster: &Cluster) -> Result<(), Failure> {
+    let measured = between_processes(cluster.shards(), &[cluster.url()])?;
+    let sent = command_count::executed(cluster.shards())?.saturating_sub(measured.sent_before);
+    measured.print(name, sent);
+    Ok(())
 }
 
 pub(crate) const HEAD: &str = "\
@@ -120,13 +128,13 @@ async fn within_one_process(servers: &[Server]) -> Result<Measured, Failure> {
 
 /// Hands the lease over between two processes with a manager each.
 #[expect(clippy::disallowed_methods, reason = "a bench measures real time")]
-fn between_processes(servers: &[Server]) -> Result<Measured, Failure> {
+fn between_processes(servers: &[Server], nodes: &[String]) -> Result<Measured, Failure> {
     let runtime = Threads::One.runtime()?;
     let urls = urls(servers);
     let mut ping = runtime.block_on(Ping::connect(first(&urls)?))?;
     let resource = "bench:hand-over:two";
     let (mut holder, mut waiter) =
-        (WorkerProcess::start(&urls, resource)?, WorkerProcess::start(&urls, resource)?);
+        (WorkerProcess::start(nodes, resource)?, WorkerProcess::start(nodes, resource)?);
     for process in [&mut holder, &mut waiter] {
         process.read_time("ready ")?;
     }

@@ -14,7 +14,7 @@ const TESTS: [(&str, &[&str]); 8] = [
     ("tests/tests/differential/main.rs", &[]),
     ("crates/redlock-tokio/tests/real_servers.rs", &[]),
     ("crates/redlock-tokio/tests/custom_nodes.rs", &[]),
-    ("crates/redlock-tokio/tests/cluster.rs", &[]),
+    ("crates/redlock-tokio/tests/cluster/main.rs", &[]),
     ("crates/redlock-tokio/tests/clock.rs", &[]),
     ("crates/redlock-claims/tests/queue/main.rs", &[]),
     ("crates/redlock-cli/tests/black_box/main.rs", &["check::", "status::", DOCUMENTED]),

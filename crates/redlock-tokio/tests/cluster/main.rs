@@ -1,6 +1,9 @@
-//! Leases on a Redis Cluster, through connections of the `redis` crate.
+//! Leases on a Redis Cluster: here through connections of the `redis` crate, and in the modules by its URL.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+
+mod failovers;
+mod urls;
 
 use std::future::Future;
 use std::sync::{Arc, Mutex};
