@@ -70,7 +70,7 @@ async fn leases_go_on_after_failovers_and_a_resharding() {
         seen.lock().unwrap().is_out = kind != Failover::Planned;
         promote(kind, old, new, is_long);
         let [free, contended] = wait_for_leases(seen);
-        println!("{kind:?}: free keys after {free:.0?}, the contended key after {contended:.0?}");
+        println!("{kind:?}: free keys after {free:.2?}, the contended key after {contended:.2?}");
         assert!(!is_long || contended < Duration::from_secs(2));
         match kind {
             Failover::Killed => old.restart(),

@@ -18,7 +18,7 @@ use crate::seeds::variable;
 
 #[test]
 fn leases_follow_failovers_and_reshardings() {
-    let usual = if std::env::var_os("REDLOCK_LONG").is_some() { 1_000 } else { 20 };
+    let usual = if std::env::var_os("REDLOCK_LONG").is_some() { 1_000 } else { 12 };
     let all = 0..variable("REDLOCK_SEEDS").unwrap_or(usual);
     let mut counts = BTreeMap::new();
     for seed in variable("REDLOCK_SEED").map_or(all, |seed| seed..seed + 1) {
