@@ -135,7 +135,7 @@ impl From<Error> for Failure {
 ///
 /// Nodes whose reply was not awaited count as reachable, because the other replies had decided the result by then.
 pub(crate) fn not_acquired_code(failure: &NotAcquired) -> Code {
-    if failure.is_taken() {
+    if failure.is_taken() || failure.reason == NotAcquiredReason::SplitVote {
         return Code::TAKEN;
     }
     if failure.reason == NotAcquiredReason::ExpiredWhileAcquiring {

@@ -4,7 +4,7 @@ use std::future::pending;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use redlock_tokio::{Error, Lease, NotAcquired};
+use redlock_tokio::{Error, Lease, NotAcquired, NotAcquiredReason};
 use tokio::time::{Instant, sleep};
 
 use super::not_acquired;
@@ -65,7 +65,10 @@ impl Acquisition<'_> {
         let taken = not_acquired::taken(failure, &status) + others;
         match not_acquired::never_free(&status) {
             Some(reason) => reporter.print(reason),
-            None if self.always_reports => reporter.print(taken),
+            // After a split vote the job may run nowhere.
+            None if self.always_reports || failure.reason == NotAcquiredReason::SplitVote => {
+                reporter.print(taken);
+            }
             // This is the normal case for a cron job on several machines, and must not send a mail.
             None => reporter.print_interactive(taken),
         }

@@ -52,10 +52,12 @@ pub(super) fn taken(failure: &NotAcquired, status: &Status) -> String {
             format!("{waited}{resource} is locked by {}", holder::describe(&key))
         }
         Some(key) => format!("{waited}{resource} is locked by another client ({})", holder::times(&key)),
-        None if status.verdict() == Verdict::Split => format!(
-            "{waited}several clients want {resource} at the same time, and none has got a majority of the nodes: give \
-             each some time, such as --wait 5s"
-        ),
+        None if failure.reason == NotAcquiredReason::SplitVote || status.verdict() == Verdict::Split => {
+            format!(
+                "{waited}the vote on {resource} is split: no client has a majority of the nodes. Others ask at the same \
+             time, or have crashed during an attempt: use a --wait that is longer than their ttl"
+            )
+        }
         None => format!("{waited}{resource} is locked by another client"),
     }
 }

@@ -27,7 +27,7 @@ pub(super) async fn wait_for_lease(
 ) -> WaitResult {
     let acquire = async {
         match limit {
-            WaitLimit::Once => lock.try_acquire().await,
+            WaitLimit::Once => lock.acquire_once().await,
             WaitLimit::For(duration) => lock.acquire_within(duration).await,
             WaitLimit::Forever => lock.acquire_within(Duration::MAX).await,
         }

@@ -69,10 +69,11 @@ impl Wanted {
         matches!(self, Self::Any(lock) if lock.resources().count() > 1)
     }
 
-    pub(super) async fn try_acquire(&self) -> Result<Lease, Error> {
+    /// Makes one attempt, and more only after a split vote. With `try_acquire`, a job could run on no machine.
+    pub(super) async fn acquire_once(&self) -> Result<Lease, Error> {
         match self {
-            Self::All(lock) => lock.try_acquire().await,
-            Self::Any(lock) => lock.try_acquire().await,
+            Self::All(lock) => lock.clone().configure(|config| config.attempts(1)).acquire().await,
+            Self::Any(lock) => lock.clone().configure(|config| config.attempts(1)).acquire().await,
         }
     }
 

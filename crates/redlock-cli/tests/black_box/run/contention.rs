@@ -2,9 +2,9 @@
 
 use std::process::Command;
 
-use redlock_tests::harness::{HANG_LIMIT, unique, wait_until};
+use redlock_tests::harness::{HANG_LIMIT, Relay, unique, wait_until};
 
-use crate::support::{Files, Finished, Running, run_script, shared};
+use crate::support::{Files, Finished, Running, ms, run_script, shared};
 
 /// Returns a script that detects a second one running at the same time: `mkdir` fails if the directory exists.
 fn detect_overlap(files: &Files) -> String {
@@ -84,4 +84,37 @@ fn one_of_ten_programs_without_wait_runs() {
     assert_eq!(codes.iter().filter(|code| **code == 0).count(), 1, "{codes:?}");
     assert_eq!(codes.iter().filter(|code| **code == 75).count(), 9, "{codes:?}");
     assert_eq!(files.read("ran"), "ran\n");
+}
+
+/// Each program is near another node, and gets that one first.
+#[test]
+fn a_cron_job_at_three_sites_runs_once() {
+    let (nodes, urls) = shared(3);
+    let far: Vec<_> = nodes.iter().map(|node| Relay::start(node.address())).collect();
+    far.iter().for_each(|relay| relay.delay_requests(ms(30)));
+    for _ in 0..if std::env::var_os("REDLOCK_LONG").is_some() { 100 } else { 1 } {
+        let resource = unique("cli:sites");
+        far.iter().for_each(|relay| relay.hold_requests(true));
+        let sites = [0, 1, 2].map(|site| {
+            let urls = [0, 1, 2].map(|node| if node == site { urls[node].clone() } else { far[node].url() });
+            Running::start(&mut run_script(&urls, &resource, &["--ttl", "10m", "--at-least", "10m"], "true"))
+        });
+        wait_until("the vote is split", HANG_LIMIT, || {
+            nodes.iter().all(|node| node.get(&resource).is_some())
+        });
+        far.iter().for_each(|relay| relay.hold_requests(false));
+        let mut finished = sites.map(|mut site| site.finish());
+        finished.sort_by_key(|site| site.code);
+        assert_eq!(finished.each_ref().map(|site| site.code), [0, 75, 75], "{finished:?}");
+    }
+}
+
+#[test]
+fn a_vote_that_stays_split_is_always_reported() {
+    let ((nodes, urls), resource) = (shared(3), unique("cli:split"));
+    nodes.iter().for_each(|node| node.set_px(&resource, node.address(), 10 * HANG_LIMIT));
+    let jobs = [&["--timeout", "10s"][..], &["--timeout", "10s", "--any"]];
+    for finished in run_all(jobs.map(|options| run_script(&urls, &resource, options, "true")).into()) {
+        finished.assert(75, "is split");
+    }
 }
