@@ -13,6 +13,9 @@ use crate::coverage::{changed_settings, listed};
 /// The key of the fencing counter, which all resources share.
 pub(crate) const COUNTER: &str = "counter";
 
+/// So many resources that the callers of `lock_any` share a search.
+pub(crate) const LARGE_POOL: &[&str] = &["a", "b", "c", "d", "e", "f", "g", "h", "i"];
+
 pub(crate) struct Scenario {
     pub(crate) nodes: usize,
     pub(crate) resources: &'static [&'static str],
@@ -191,6 +194,9 @@ impl Scenario {
             commands_per_fault: choices.one_of(&[5, 12, 40]),
             focus,
         };
+        if seed % 8 == 3 && scenario.has(Feature::LockAny) {
+            scenario.resources = LARGE_POOL;
+        }
         // The cost of a run grows with the square of the number of clients that wait.
         let clients = match choices.below(200) {
             // Not by chance, so that any 200 seeds in a row have one.

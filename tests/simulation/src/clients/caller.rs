@@ -9,7 +9,7 @@ use super::holder::Holder;
 use crate::checks::call::{Call, LockKind, Mode};
 use crate::choices::{Choices, duration};
 use crate::coverage::counted;
-use crate::scenario::{COUNTER, Feature, Focus};
+use crate::scenario::{COUNTER, Feature, Focus, LARGE_POOL};
 use crate::world::handle::{World, pause};
 use crate::world::runtime::Simulated;
 
@@ -206,6 +206,10 @@ impl Caller {
             .find(|(feature, _)| self.uses(*feature, 3))
             .map_or(LockKind::Lock, |(_, kind)| kind);
         let mut left = self.world.scenario.resources.to_vec();
+        // The other kinds take all of it too, or it would never be full.
+        if kind != LockKind::Lock && left == LARGE_POOL {
+            return (kind, left.into_iter().map(Arc::from).collect());
+        }
         let count = if kind == LockKind::Lock { 1 } else { self.choices.one_of(&[2, 2, 3]).min(left.len()) };
         (kind, (0..count).map(|_| left.swap_remove(self.choices.below(left.len())).into()).collect())
     }
