@@ -94,9 +94,12 @@ impl<R: Runtime> Acquirer<R> {
         let may_split = matches!(mode, AcquireMode::Attempts) && self.context.nodes.len() > 1;
         let acquired = match self.try_acquire(&spec, mode, part_of).await {
             Err(Error::NotAcquired(failure)) if may_split => {
-                let attempt = || self.try_acquire(&spec, AcquireMode::Once, part_of);
+                // The call has been counted with its failure.
+                let begun = part_of.unwrap_or_else(|| self.runtime().now());
+                let attempt = || self.try_acquire(&spec, AcquireMode::Once, Some(begun));
                 // Boxed, so that the future of each acquire stays small.
-                Box::pin(settle_split_vote(&self.context, &spec, failure, attempt)).await
+                let settled = Box::pin(settle_split_vote(&self.context, &spec, failure, attempt)).await;
+                if part_of.is_none() { settled.map(Lease::part_into_use) } else { settled }
             }
             acquired => acquired,
         };

@@ -8,13 +8,14 @@
 //! None of this decides who holds a lease. If it fails, that costs time and nothing else.
 
 mod line;
+mod pace;
 mod pool;
 mod queue;
 mod recent;
 mod waiter;
 
 pub(crate) use self::line::{Lines, wake_line};
-pub(crate) use self::pool::{PoolKey, Pools};
+pub(crate) use self::pool::{Member, PoolKey, Pools};
 pub(crate) use self::queue::{AcquireMode, Permit, WaitQueue};
 pub(crate) use self::recent::{Contention, RecentLeases, Start};
 pub(crate) use self::waiter::{Advice, Votes, Waiter};

@@ -12,7 +12,7 @@ use futures_util::future::{Either, maybe_done, select};
 use futures_util::stream::FuturesUnordered;
 use redlock_core::{Config, ConfigError, Error, Instant, NotAcquired, NotAcquiredReason};
 
-use crate::contention::{AcquireMode, PoolKey};
+use crate::contention::{AcquireMode, Member, PoolKey};
 use crate::lease::Lease;
 use crate::lock::Lock;
 use crate::runtime::{Runtime, timeout};
@@ -37,8 +37,11 @@ impl<R: Runtime> Choice<'_, R> {
             locks.sort_by_cached_key(|lock| lock.is_contended(self.begun));
             return self.try_each(locks).await.map_err(|error| error.unwrap_or_else(no_resource));
         }
-        let acquired =
-            if self.locks.len() <= MAX_LINES { self.wait_for_each().await } else { self.search().await };
+        let acquired = if self.locks.len() <= MAX_LINES {
+            self.wait_for_each().await
+        } else {
+            self.search(self.join()).await
+        };
         acquired.map_err(|error| match (error, self.mode) {
             (Error::NotAcquired(failure), AcquireMode::Within(_)) => waited_in_vain(failure).into(),
             (error, _) => error,
@@ -80,6 +83,13 @@ impl<R: Runtime> Choice<'_, R> {
             Err(earlier @ (None | Some(Error::NotAcquired(_)))) => earlier,
             Err(Some(error)) => return Err(error),
         };
+        // Otherwise the cost would be callers times resources. Those at the back search when their time is nearly over.
+        let member = self.join();
+        let end = self.begun.saturating_add(AcquireMode::Within(self.patience()).max_queue_time(self.config));
+        let timeout = timeout::sleep_in_task(self.runtime, end);
+        if matches!(select(pin!(member.reach_front()), pin!(timeout)).await, Either::Right(_)) {
+            return self.search(member).await;
+        }
         let mode = match self.mode {
             AcquireMode::Within(patience) => AcquireMode::Within(patience.saturating_sub(self.elapsed())),
             mode => mode,
@@ -107,8 +117,7 @@ impl<R: Runtime> Choice<'_, R> {
     }
 
     /// Acquires one of many resources, in a search that the callers of the manager share.
-    async fn search(&self) -> Result<Lease<R>, Error> {
-        let member = self.locks[0].acquirer().pools().join(self.key, self.config, self.seed);
+    async fn search(&self, member: Member<'_>) -> Result<Lease<R>, Error> {
         let mut attempts = FuturesUnordered::new();
         let end = timeout::sleep_in_task(self.runtime, self.begun.saturating_add(self.patience()));
         let (mut end, mut limit) = (pin!(maybe_done(end)), pin!(maybe_done(self.limit())));
@@ -160,6 +169,10 @@ impl<R: Runtime> Choice<'_, R> {
             }
         })
         .await
+    }
+
+    fn join(&self) -> Member<'_> {
+        self.locks[0].acquirer().pools().join(self.key, self.config, self.seed)
     }
 
     /// How long the caller waits.

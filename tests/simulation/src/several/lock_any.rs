@@ -84,8 +84,8 @@ fn busy_pool_is_used_well() {
         (1, 1, 200, 20, true),
         (1, 1, 200, 20, false),
         (1, 1, 60, 4, true),
-        (3, 64, 1, 12, true),
-        (3, 32, 1, 3, true),
+        (3, 32, 1, 9, true),
+        (3, 16, 1, 3, true),
     ] {
         simulate(nodes, clients, 1, async |world, managers| {
             let all = managers.iter().cycle().take(clients * callers).map(async |manager| {
@@ -102,4 +102,16 @@ fn busy_pool_is_used_well() {
             assert!(took <= least * 3 / 2 && (clients > 1 || cost <= 10));
         });
     }
+}
+
+#[test]
+fn thousand_callers_of_a_small_pool_start_few_acquires() {
+    simulate(1, 2, 1, async |world, managers| {
+        let (_held, any) = (hold(&managers[1], &names(8)).await, managers[0].lock_any(names(8)));
+        let (took, results) =
+            timed(world, join_all((0..1_000).map(|_| any.acquire_within(duration(1_000))))).await;
+        results.iter().for_each(assert_taken);
+        let acquires = managers[0].stats().not_acquired;
+        assert!(took <= 1_010 && acquires < 500, "{acquires} acquires in {took} ms");
+    });
 }

@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use redlock_driver::Error;
 
-use super::setup::{attempts, hold, hold_renewed, names, simulate};
+use super::setup::{HOUR, assert_taken, attempts, hold, hold_renewed, names, simulate};
 use crate::choices::duration;
 use crate::world::handle::pause;
 
@@ -45,4 +45,31 @@ fn callers_of_few_resources_share_their_last_attempt() {
 #[test]
 fn callers_of_as_many_resources_leave_room_for_renewals() {
     assert!(wait_together(5_000).1 > 0, "their last attempts fill the connection");
+}
+
+#[test]
+fn callers_whose_attempts_end_together_are_told_taken_by_three_nodes() {
+    simulate(3, 2, 5, async |_, managers| {
+        let (_held, renewed) = (hold(&managers[1], &names(1)).await, hold_renewed(&managers[0]).await);
+        let lock = managers[0].lock("slot:0");
+        join_all((0..2_500).map(|_| lock.acquire())).await.iter().for_each(assert_taken);
+        assert!(renewed.is_valid());
+    });
+}
+
+#[test]
+fn thousands_of_callers_ask_less_often_and_are_still_woken() {
+    simulate(1, 2, 1, async |world, managers| {
+        let mut held = hold(&managers[1], &names(2_000)).await;
+        for lock in names(2_000).into_iter().map(|name| managers[0].lock(name)) {
+            world.spawn(async move { drop(lock.acquire_within(HOUR).await) });
+        }
+        pause(500).await;
+        let before = attempts(world);
+        pause(1_000).await;
+        assert!(attempts(world) - before < 3_000, "{} attempts in a second", attempts(world) - before);
+        held.truncate(1_900);
+        pause(15).await;
+        assert_eq!(managers[0].stats().acquired, 100);
+    });
 }

@@ -15,6 +15,7 @@ use self::script::ScriptTicket;
 pub(crate) use self::script::wake_line;
 use self::ticket::PlaceSender;
 pub(crate) use self::ticket::{LineTicket, Place};
+use super::pace::Pace;
 use crate::node::Node;
 use crate::runtime::{OnDrop, Runtime, fork, lock, timeout};
 use crate::transport::hash_slot;
@@ -24,6 +25,7 @@ pub(crate) struct Lines {
     /// Sorted by name, so that all managers choose the same node, whatever the order of their lists.
     nodes: Vec<LineNode>,
     tickets: AtomicUsize,
+    pub(super) pace: Pace,
 }
 
 struct LineNode {
@@ -42,7 +44,7 @@ impl Lines {
         };
         let mut nodes: Vec<_> = (0..=u8::MAX).zip(nodes).map(new).collect();
         nodes.sort_by(|one, other| one.node.name().cmp(other.node.name()));
-        Arc::new(Self { nodes, tickets: AtomicUsize::new(0) })
+        Arc::new(Self { nodes, tickets: AtomicUsize::new(0), pace: Pace::default() })
     }
 
     /// Joins the line for a key. If its node fails, the ticket moves to the end of the line at the next node.

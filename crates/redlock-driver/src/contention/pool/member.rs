@@ -1,9 +1,10 @@
 //! The pools of a manager, and the part of one caller in a search.
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::{Arc, Mutex};
-use std::task::Context;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -60,7 +61,11 @@ impl Pools {
         *callers += 1;
         let pool = Arc::clone(pool);
         drop(pools);
-        let (number, since) = pool.change(|state, _| (state.search.join(), state.search.results));
+        let (number, since) = pool.change(|state, _| {
+            let number = state.search.join();
+            state.callers.insert(number, None);
+            (number, state.search.results)
+        });
         Member { pools: self, id, pool, number, since }
     }
 
@@ -84,6 +89,20 @@ pub(crate) struct Member<'a> {
 }
 
 impl Member<'_> {
+    /// Resolves when the caller is one of the first [`FRONT`] of the pool.
+    pub(crate) async fn reach_front(&self) {
+        poll_fn(|cx| {
+            let mut state = lock(&self.pool.state);
+            if state.callers.keys().take(FRONT).any(|number| *number == self.number) {
+                return Poll::Ready(());
+            }
+            let _stale = state.callers.insert(self.number, Some(cx.waker().clone()));
+            drop(state);
+            Poll::Pending
+        })
+        .await;
+    }
+
     /// Returns an attempt for a caller that has none. Otherwise the caller is woken when it is its turn.
     pub(crate) fn poll_attempt(
         &self,
@@ -132,8 +151,10 @@ impl Member<'_> {
 
 impl Drop for Member<'_> {
     fn drop(&mut self) {
-        let _wakers = self.pool.change(|State { search, .. }, _| {
-            (search.idle.remove(&self.number), search.overdue.remove(&self.number))
+        let _wakers = self.pool.change(|State { search, callers, .. }, woken| {
+            let caller = callers.remove(&self.number);
+            woken.extend(callers.values_mut().nth(FRONT - 1).and_then(Option::take));
+            (caller, search.idle.remove(&self.number), search.overdue.remove(&self.number))
         });
         let mut pools = lock(&self.pools.pools);
         let Some((_, callers)) = pools.get_mut(&self.id) else { return };
@@ -184,3 +205,6 @@ impl Drop for Attempt<'_> {
         });
     }
 }
+
+/// How many callers of a small pool wait in the lines of its resources: enough to take all that are released at once.
+const FRONT: usize = 16;

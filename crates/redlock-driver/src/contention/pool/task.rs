@@ -1,5 +1,6 @@
 //! The state of a pool, and the task that it has while callers wait: it watches the keys, and keeps the scan going.
 
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::hash::BuildHasher as _;
 use std::pin::pin;
@@ -30,6 +31,8 @@ pub(super) struct Pool {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) search: Search,
+    /// All callers by their numbers, with the waker of each that waits until it is one of the first.
+    pub(super) callers: BTreeMap<u64, Option<Waker>>,
     /// The manager is closed, or the last caller has left.
     pub(super) is_closed: bool,
     pub(super) has_task: bool,

@@ -18,6 +18,7 @@ pub(crate) use self::machine::Votes;
 use self::machine::{Stage, WaitMachine};
 use self::release_watch::ReleaseWatch;
 use super::line::{LineTicket, Lines};
+use super::pace::Pace;
 use super::recent::Contention;
 use crate::node::Node;
 use crate::runtime::{Runtime, timeout};
@@ -30,6 +31,9 @@ pub(crate) struct Waiter<R> {
     machine: WaitMachine,
     ticket: Option<LineTicket>,
     kept: KeptPlaces,
+    pace: Pace,
+    /// Attempts before this instant are left out because so many callers wait.
+    paced_until: Instant,
     watch: ReleaseWatch<R>,
     backoff: Option<BoxFuture<'static, ()>>,
     /// The first attempt waits for the answer of the line.
@@ -67,6 +71,8 @@ impl<R: Runtime> Waiter<R> {
             operation_timeout: config.operation_timeout(),
             machine: WaitMachine::new(has_permit && wakes, config.retry_delay(), seed),
             ticket: None,
+            pace: lines.pace.clone(),
+            paced_until: Instant::EPOCH,
             kept: KeptPlaces::new(config.retry_delay()),
             watch: ReleaseWatch::new(runtime.clone(), Arc::clone(nodes), key, wakes, token),
             backoff: None,
@@ -93,6 +99,9 @@ impl<R: Runtime> Waiter<R> {
 
     pub(crate) fn on_attempt_failed(&mut self, votes: Votes) {
         self.machine.on_attempt_failed(self.runtime.now(), votes);
+        if let Some(pause) = self.pace.pause() {
+            self.paced_until = self.runtime.now().saturating_add(pause);
+        }
         self.watch.on_attempt();
         (self.defers_first_attempt, self.backoff) = (false, None);
     }
@@ -110,8 +119,9 @@ impl<R: Runtime> Waiter<R> {
         self.kept.poll(cx);
         self.poll_ticket(cx);
         let skip_until = self.machine.skip_until();
-        if self.skip_until.replace(skip_until) != Some(skip_until) {
-            return Poll::Ready(Advice::SkipUntil(skip_until));
+        let until = skip_until.max(self.paced_until);
+        if self.skip_until.replace(until) != Some(until) {
+            return Poll::Ready(Advice::SkipUntil(until));
         }
         let advice = match self.machine.stage() {
             Stage::Joining | Stage::Behind => return Poll::Pending,
@@ -130,6 +140,8 @@ impl<R: Runtime> Waiter<R> {
             }
         };
         self.machine.on_woken();
+        // At the end of a pause, the attempt that is due takes the place of this one.
+        self.paced_until = Instant::EPOCH;
         self.defers_first_attempt = false;
         Poll::Ready(advice)
     }
