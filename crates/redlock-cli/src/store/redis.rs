@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::TryFutureExt as _;
-use futures_util::future::{join, join_all, try_join_all};
+use futures_util::future::try_join;
 use redis::{Cmd, FromRedisValue, RedisError, RedisResult, cmd};
 use redlock_core::script::COMPARE_AND_DELETE;
 use redlock_driver::AnyConnection;
@@ -60,7 +60,7 @@ impl RedisStore {
     async fn read_at_once(&mut self, resources: &[&str], limit: Duration) -> Result<Vec<Option<Key>>, Cause> {
         let Some(first) = resources.first() else { return Ok(Vec::new()) };
         let read_all = async |connection: AnyConnection| {
-            let keys = try_join_all(resources.iter().map(|resource| read_key(&connection, resource))).await;
+            let keys = read_keys(&connection, resources).await;
             keys.map(|keys| (keys, connection)).map_err(cause)
         };
         let (keys, connection) = within(limit, async {
@@ -125,11 +125,8 @@ impl RedisStore {
             let (next, names): (String, Vec<Vec<u8>>) =
                 within(limit, connection.query(&scan).map_err(cause)).await?;
             // The name of a resource is text.
-            let names: Vec<_> = names.into_iter().filter_map(|name| String::from_utf8(name).ok()).collect();
-            let keys = try_join_all(names.iter().map(|name| peek(connection, name)));
-            let keys = within(limit, keys.map_err(cause)).await?;
-            let lease = |(name, key): (String, Option<Key>)| Some((name, key.filter(Key::is_lease)?));
-            let leases = names.into_iter().zip(keys).filter_map(lease).collect();
+            let names: Vec<_> = names.iter().filter_map(|name| str::from_utf8(name).ok()).collect();
+            let leases = read_leases(connection, &names, limit).await?;
             if !found(leases).await || next == "0" {
                 return Ok(());
             }
@@ -138,45 +135,63 @@ impl RedisStore {
     }
 }
 
-async fn read_key(connection: &AnyConnection, name: &str) -> RedisResult<Option<Key>> {
-    // Both commands are written together.
-    let (value, expiry) =
-        join(read_value(connection, cmd("GET").arg(name)), read_expiry(connection, name)).await;
-    let Some(value) = value? else { return Ok(None) };
-    match expiry {
-        Err(error) if error.code() == Some("NOPERM") => Ok(Some(Key { value, expiry: Expiry::Unknown })),
-        expiry => Ok(expiry?.map(|expiry| Key { value, expiry })),
+async fn read_keys(connection: &AnyConnection, names: &[&str]) -> RedisResult<Vec<Option<Key>>> {
+    let (values, ttls) =
+        try_join(connection.query_each("GET", names, &[]), connection.query_each("PTTL", names, &[])).await?;
+    let key = |(reply, ttl): (_, RedisResult<i64>)| {
+        let Some(value) = value(reply)? else { return Ok(None) };
+        match ttl {
+            Err(error) if error.code() == Some("NOPERM") => Ok(Some(Key { value, expiry: Expiry::Unknown })),
+            ttl => Ok(expiry(ttl?).map(|expiry| Key { value, expiry })),
+        }
+    };
+    values.into_iter().zip(ttls).map(key).collect()
+}
+
+/// Returns the leases among these keys. Reads only values that expire, and only their start: one can have 512 MiB.
+async fn read_leases(
+    connection: &AnyConnection,
+    names: &[&str],
+    limit: Duration,
+) -> Result<Vec<(String, Key)>, Cause> {
+    let ttls = within(limit, connection.query_each("PTTL", names, &[]).map_err(cause)).await?;
+    let ttls: Vec<i64> = ttls.into_iter().collect::<Result<_, _>>().map_err(cause)?;
+    let (names, ttls): (Vec<_>, Vec<_>) =
+        names.iter().copied().zip(ttls).filter(|(_, ttl)| *ttl >= 0).unzip();
+    let values =
+        within(limit, connection.query_each("GETRANGE", &names, &LEASE_RANGE).map_err(cause)).await?;
+    let mut leases = Vec::new();
+    for ((name, ttl), reply) in names.into_iter().zip(ttls).zip(values) {
+        let key = value(reply).map_err(cause)?.zip(expiry(ttl)).map(|(value, expiry)| Key { value, expiry });
+        leases.extend(key.filter(Key::is_lease).map(|key| (name.to_owned(), key)));
     }
+    Ok(leases)
 }
 
-/// Reads a key if it expires, and no more of its value than a lease can have. Other values can have 512 MiB.
-async fn peek(connection: &AnyConnection, name: &str) -> RedisResult<Option<Key>> {
-    let Some(expiry @ Expiry::In(_)) = read_expiry(connection, name).await? else { return Ok(None) };
-    let value = read_value(connection, cmd("GETRANGE").arg(name).arg(0).arg(MAX_VALUE_LEN)).await?;
-    Ok(value.map(|value| Key { value, expiry }))
-}
-
-async fn read_value(connection: &AnyConnection, command: &Cmd) -> RedisResult<Option<Value>> {
-    match connection.query::<Option<Vec<u8>>>(command).await {
+/// Converts the reply to `GET` or `GETRANGE`.
+fn value(reply: RedisResult<Option<Vec<u8>>>) -> RedisResult<Option<Value>> {
+    match reply {
         Err(error) if error.code() == Some("WRONGTYPE") => Ok(Some(Value::OtherType)),
         value => Ok(value?.map(Value::Bytes)),
     }
 }
 
-/// Returns `None` if there is no such key.
-async fn read_expiry(connection: &AnyConnection, name: &str) -> RedisResult<Option<Expiry>> {
-    Ok(match connection.query::<i64>(cmd("PTTL").arg(name)).await? {
+/// Converts the reply to `PTTL`. Returns `None` if there is no such key.
+fn expiry(reply: i64) -> Option<Expiry> {
+    match reply {
         -1 => Some(Expiry::Never),
         millis => u64::try_from(millis).ok().map(|millis| Expiry::In(Duration::from_millis(millis))),
-    })
+    }
 }
 
 /// Fails if the server is a sentinel, or one of several shards, whose `SCAN` would find only a part of the leases. Asks
 /// for keys in different slots, which needs no further right.
 async fn check_has_all_keys(connection: &AnyConnection, prefix: &str) -> Result<(), Cause> {
-    let replies =
-        join_all((0..16).map(async |number| read_expiry(connection, &format!("{prefix}{number}")).await))
-            .await;
+    let names: [String; 16] = std::array::from_fn(|number| format!("{prefix}{number}"));
+    let replies = connection
+        .query_each::<i64>("PTTL", &names.each_ref().map(String::as_str), &[])
+        .await
+        .map_err(cause)?;
     let refusal = replies.into_iter().filter_map(Result::err).find(|error| error.code() != Some("NOPERM"));
     refusal.map_or(Ok(()), |error| Err(cause(error)))
 }
@@ -207,8 +222,8 @@ fn cause(error: RedisError) -> Cause {
     }
 }
 
-/// How many keys the server looks at for one `SCAN`. That takes it about a millisecond.
+/// How many keys the server looks at for one `SCAN`.
 const SCAN_COUNT: usize = 1_000;
 
-/// More than the length of a token with time, process, host and label.
-const MAX_VALUE_LEN: usize = 1_024;
+/// The first and the last byte to read: more than a token with time, process, host and label.
+const LEASE_RANGE: [&str; 2] = ["0", "1023"];

@@ -103,6 +103,22 @@ impl AnyConnection {
     pub async fn query<T: redis::FromRedisValue>(&self, command: &redis::Cmd) -> redis::RedisResult<T> {
         Ok(redis::from_redis_value(self.0.call(command.clone()).await?.extract_error()?)?)
     }
+
+    /// Sends `command key arguments` for each key, all at once, and converts the replies.
+    pub async fn query_each<T: redis::FromRedisValue>(
+        &self,
+        command: &str,
+        keys: &[&str],
+        arguments: &[&str],
+    ) -> redis::RedisResult<Vec<redis::RedisResult<T>>> {
+        let mut commands = PackedPipeline::with_capacity(keys.len());
+        for key in keys {
+            commands.push([command.as_bytes(), key.as_bytes()], arguments.len());
+            arguments.iter().for_each(|argument| commands.word(argument.as_bytes()));
+        }
+        let replies = if keys.is_empty() { Vec::new() } else { self.0.call_all(commands).await? };
+        Ok(replies.into_iter().map(|reply| Ok(redis::from_redis_value(reply.extract_error()?)?)).collect())
+    }
 }
 
 impl Connection for AnyConnection {
@@ -114,14 +130,24 @@ impl Connection for AnyConnection {
     }
 }
 
-/// The method of [`Connection`] that needs no type parameters.
+/// The methods of [`Connection`], without type parameters.
 trait Erased: Send + Sync {
     fn call(&self, command: redis::Cmd) -> BoxFuture<'static, redis::RedisResult<redis::Value>>;
+
+    fn call_all(&self, commands: PackedPipeline)
+    -> BoxFuture<'static, redis::RedisResult<Vec<redis::Value>>>;
 }
 
 impl<C: Connection> Erased for C {
     fn call(&self, command: redis::Cmd) -> BoxFuture<'static, redis::RedisResult<redis::Value>> {
         Box::pin(Connection::call(self, command))
+    }
+
+    fn call_all(
+        &self,
+        commands: PackedPipeline,
+    ) -> BoxFuture<'static, redis::RedisResult<Vec<redis::Value>>> {
+        Box::pin(Connection::call_all(self, commands))
     }
 }
 
