@@ -42,6 +42,20 @@ pub enum Action {
         /// The number of commands of the other client.
         ahead: usize,
     },
+    /// A node executes a command, whose reply arrives at once.
+    Exchange {
+        /// The client that sent the command.
+        client: usize,
+        /// The node.
+        node: usize,
+        /// The position among the commands in flight.
+        position: usize,
+    },
+    /// An acquire of another resource takes a number from the fencing counter.
+    TakeNumber {
+        /// The server.
+        server: usize,
+    },
     /// The moment ends: until the next tick only nodes act, and only to execute commands.
     EndMoment,
     /// A reply arrives.
@@ -104,6 +118,8 @@ pub enum Request {
     Extend(u8),
     /// Releases the lease.
     Release,
+    /// Hands the lease over. All other clients get the ticket.
+    HandOver,
     /// Abandons the handle.
     Abandon,
 }

@@ -2,7 +2,7 @@
 
 use std::hash::{Hash, Hasher};
 
-use redlock_core::{Event, LossReason, NotAcquiredReason, ReleaseOutcome};
+use redlock_core::{Event, LossReason, NotAcquiredReason, Override, ReleaseOutcome};
 
 /// The outcome of the step that led to a world. It is ignored when worlds are compared, because the future does not
 /// depend on it.
@@ -16,6 +16,10 @@ pub(crate) struct StepOutcome {
     pub(crate) hinted: bool,
     /// An extension has shortened the lease.
     pub(crate) shortened: bool,
+    /// The override of the command whose reply has arrived.
+    pub(crate) answered: Option<Override>,
+    /// A repair has stored a key.
+    pub(crate) repaired: bool,
 }
 
 /// A situation that must occur on some path. Without it, a property could hold only because the model does too little.
@@ -42,6 +46,9 @@ pub enum Coverage {
     NotReleased,
     DeletedAgain,
     Hinted,
+    AcquiredBySecondStep,
+    TakenOver,
+    Repaired,
 }
 
 impl StepOutcome {
@@ -50,6 +57,13 @@ impl StepOutcome {
             Coverage::DeletedAgain => self.deleted_again,
             Coverage::Shortened => self.shortened,
             Coverage::Hinted => self.hinted,
+            Coverage::Repaired => self.repaired,
+            Coverage::AcquiredBySecondStep => {
+                matches!(self.answered, Some(Override::RaiseCounter(_))) && self.covers(Coverage::Acquired)
+            }
+            Coverage::TakenOver => {
+                matches!(self.answered, Some(Override::TakeOver(_))) && self.covers(Coverage::Acquired)
+            }
             _ => self.events.iter().any(|(_, event)| matches_event(event, covered)),
         }
     }
@@ -76,7 +90,12 @@ fn matches_event(event: &Event, covered: Coverage) -> bool {
         Coverage::Released => matches!(event, Event::Released(ReleaseOutcome::Released)),
         Coverage::AlreadyExpired => matches!(event, Event::Released(ReleaseOutcome::AlreadyExpired)),
         Coverage::NotReleased => matches!(event, Event::ReleaseFailed(_)),
-        Coverage::DeletedAgain | Coverage::Shortened | Coverage::Hinted => false,
+        Coverage::DeletedAgain
+        | Coverage::Shortened
+        | Coverage::Hinted
+        | Coverage::AcquiredBySecondStep
+        | Coverage::TakenOver
+        | Coverage::Repaired => false,
     }
 }
 

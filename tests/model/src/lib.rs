@@ -1,6 +1,6 @@
 //! An exhaustive check of the real `LeaseMachine` on real `MemoryNode`s.
 //!
-//! No part of the algorithm is written a second time. A [`World`] holds the machines of two clients, some nodes, and
+//! No part of the algorithm is written a second time. A [`World`] holds the machines of a few clients, some nodes, and
 //! the commands in flight. Each [`Action`] is a single step. `stateright` tries every order of actions within the
 //! bounds of a [`Setup`]. `docs/model-checking.md` says what this shows and what it cannot show.
 

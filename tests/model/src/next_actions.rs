@@ -7,7 +7,7 @@ use crate::world::{World, other};
 impl World {
     pub(crate) fn actions(&self, setup: &Setup, actions: &mut Vec<Action>) {
         match (setup.grain, self.closing) {
-            (Grain::Fine, _) => {
+            (Grain::Fine | Grain::Whole, _) => {
                 if self.time_may_pass(setup) {
                     actions.push(Action::Tick);
                 }
@@ -62,6 +62,9 @@ impl World {
             if matters && node.may_expire_early(setup, self.instant()) {
                 actions.push(Action::ExpireEarly { server });
             }
+            if matters && self.other_acquires_left > 0 {
+                actions.push(Action::TakeNumber { server });
+            }
             match setup.sabotage {
                 Sabotage::RestartEmpty if self.sabotage_left => actions.push(Action::RestartEmpty { server }),
                 Sabotage::ClockJump if self.sabotage_left => actions.push(Action::JumpClock { server }),
@@ -71,8 +74,13 @@ impl World {
     }
 
     fn fine_traffic(&self, setup: &Setup, client: usize, node: usize, actions: &mut Vec<Action>) {
-        self.executions(setup, client, node, actions);
         let connection = self.connection(setup, client, node);
+        if setup.grain == Grain::Whole {
+            let positions = connection.executable(setup.order);
+            actions.extend(positions.map(|position| Action::Exchange { client, node, position }));
+        } else {
+            self.executions(setup, client, node, actions);
+        }
         if self.faults_left.refusals > 0 {
             let refusable = connection.executable(setup.order);
             actions.extend(refusable.map(|position| Action::Refuse { client, node, position }));

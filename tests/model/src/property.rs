@@ -10,7 +10,7 @@ use crate::world::World;
 pub const ONE_HOLDER: &str = "at most one holder";
 /// The promise that [`ONE_HOLDER`] depends on. It breaks earlier.
 pub const QUORUM_HOLDS_TOKEN: &str = "a majority keeps the holder's token to the end";
-/// The promise of a successful release with `hold_at_least`.
+/// The promise of a successful release with `hold_at_least`, and of a ticket that is not used.
 pub const SPAN_IS_KEPT: &str = "a majority keeps the resource locked for the span";
 pub(crate) const IN_TIME: &str = "every request ends in time";
 /// Everything else that is checked at single steps, fencing tokens among it.
@@ -49,5 +49,6 @@ fn sometimes(covered: Coverage) -> Property<Setup> {
     each! {
         Acquired AcquiredLater NotAcquired ExpiredWhileAcquiring Cancelled NumbersDiffered FencingDisagreement Extended Shortened NotExtended
         Renewed NotRenewed LostExpired LostRefused LostClosed Released AlreadyExpired NotReleased DeletedAgain Hinted
+        AcquiredBySecondStep TakenOver Repaired
     }
 }

@@ -32,6 +32,8 @@ pub struct Setup {
     pub fenced: bool,
     /// The fencing counters of the servers at the start. The rest have none.
     pub counters: Vec<u8>,
+    /// How often on the whole path an acquire of another resource takes a number from a counter.
+    pub other_acquires: u8,
     /// The order in which commands and replies arrive.
     pub order: Order,
     /// The largest number of connections that may have commands in flight or lost when time advances.
@@ -76,6 +78,14 @@ pub struct Plan {
     pub releases: bool,
     /// Whether the client may abandon its handle.
     pub abandons: bool,
+    /// Whether renewals repair nodes.
+    pub repairs: bool,
+    /// Whether different fencing numbers are settled in a second step.
+    pub shares_counter: bool,
+    /// Whether the client may hand the lease over after an extension.
+    pub hands_over: bool,
+    /// Whether its acquires are take-overs. They wait for a ticket.
+    pub takes_over: bool,
 }
 
 /// The order in which commands and replies between one client and one node arrive.
@@ -102,6 +112,8 @@ pub enum Grain {
     /// [`Action::ExecuteAndReply`]: crate::Action::ExecuteAndReply
     /// [`Action::EndMoment`]: crate::Action::EndMoment
     Coarse,
+    /// Both are always one step: commands may be late, but replies are not. For any order and any number of clients.
+    Whole,
 }
 
 /// How punctual clients handle timers.
@@ -152,13 +164,19 @@ pub enum Sabotage {
     OldReplies,
     /// A delayed release is sent as an extension, so the token stays in the key.
     TokenKept,
+    /// The second step raises a counter without comparing the token.
+    OwnerNotCompared,
+    /// In the second step, a node that gave more than the chosen number counts for it.
+    LargerNumberCounts,
+    /// A take-over replaces any token.
+    TicketNotCompared,
 }
 
 impl Setup {
     /// Creates a model with one connection per client and node, and with clocks as fast as the drift allows. There are
     /// no other faults.
     #[must_use]
-    pub fn new(nodes: usize, horizon: u8, plans: [Plan; 2]) -> Self {
+    pub fn new(nodes: usize, horizon: u8, plans: impl Into<Vec<Plan>>) -> Self {
         Self {
             nodes,
             plans: plans.into(),
@@ -167,6 +185,7 @@ impl Setup {
             timeout: 2,
             fenced: false,
             counters: Vec::new(),
+            other_acquires: 0,
             order: Order::Fifo,
             behind: usize::MAX,
             grain: Grain::Fine,
@@ -188,6 +207,7 @@ impl Setup {
             .attempts(plan.attempts.into())
             // A delay of 0 becomes a pause of a millisecond without jitter: the next attempt is due at the next tick.
             .retry_delay(ticks(plan.pause))
+            .repair(plan.repairs)
             .drift_factor(0.0);
         if let Some(interval) = plan.renewal {
             config = config.auto_renew(ticks(interval));
@@ -199,6 +219,9 @@ impl Setup {
         let mut spec = LeaseSpec::new(RESOURCE, names, config.build().unwrap()).unwrap();
         if self.fenced {
             spec = spec.with_fencing(FENCING_KEY).unwrap();
+        }
+        if plan.shares_counter {
+            spec = spec.with_shared_counter();
         }
         LeaseMachine::new(spec, base_token(client), 0)
     }
@@ -231,6 +254,10 @@ impl Plan {
             hold_at_least: None,
             releases: false,
             abandons: false,
+            repairs: false,
+            shares_counter: false,
+            hands_over: false,
+            takes_over: false,
         }
     }
 

@@ -7,7 +7,7 @@ use stateright::Path;
 
 use crate::action::{Action, Request};
 use crate::setup::{Setup, base_token, instant};
-use crate::world::World;
+use crate::world::{PendingCommand, World};
 
 /// Formats a path: one line for each action, with the events that it leads to.
 pub(crate) fn timeline(setup: &Setup, path: Path<World, Action>) -> String {
@@ -41,7 +41,7 @@ pub(crate) fn timeline(setup: &Setup, path: Path<World, Action>) -> String {
 
 fn describe_action(setup: &Setup, world: &World, action: Action) -> String {
     let command = |client, node, position: usize| {
-        describe_command(&world.connection(setup, client, node).in_flight[position].command.intent)
+        describe_command(&world.connection(setup, client, node).in_flight[position])
     };
     match action {
         Action::Tick | Action::EndMoment => "time goes on".to_owned(),
@@ -61,6 +61,10 @@ fn describe_action(setup: &Setup, world: &World, action: Action) -> String {
             let first = if ahead > 0 { format!("{ahead} of the other's, then ") } else { String::new() };
             format!("n{node} carries out {first}{} and answers", command(client, node, 0))
         }
+        Action::Exchange { client, node, position } => {
+            format!("n{node} carries out {} and answers", command(client, node, position))
+        }
+        Action::TakeNumber { server } => format!("another resource takes a number at server {server}"),
         Action::Reply { client, node, position } => {
             let reply = world.connection(setup, client, node).in_flight[position].reply.as_ref();
             let to = command(client, node, position);
@@ -75,7 +79,7 @@ fn describe_action(setup: &Setup, world: &World, action: Action) -> String {
         Action::ExecuteLeftover { client, node, position } => {
             format!(
                 "n{node} carries out a lost {}",
-                describe_command(&world.connection(setup, client, node).leftovers[position].command.intent)
+                describe_command(&world.connection(setup, client, node).leftovers[position])
             )
         }
         Action::ExpireEarly { server } => format!("the key at server {server} goes early"),
@@ -89,6 +93,7 @@ fn describe_request(request: Request) -> String {
         Request::Acquire => "acquire".to_owned(),
         Request::Extend(ttl) => format!("extend by {} ms", millis(instant(ttl))),
         Request::Release => "release".to_owned(),
+        Request::HandOver => "hand over".to_owned(),
         Request::Abandon => "be left alone".to_owned(),
     }
 }
@@ -113,8 +118,11 @@ fn describe_event(event: &Event) -> String {
     }
 }
 
-fn describe_command(intent: &Intent) -> String {
+fn describe_command(pending: &PendingCommand) -> String {
+    let intent = &pending.command.intent;
     let verb = match intent {
+        _ if pending.raises_to().is_some() => "raise",
+        _ if pending.overridden.is_some() => "take over as",
         Intent::SetNxPx { .. } | Intent::FencedAcquire { .. } => "set",
         Intent::CompareAndDelete { .. } => "delete",
         Intent::CompareAndPexpire { .. } => "extend",

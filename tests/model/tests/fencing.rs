@@ -35,3 +35,51 @@ fn lost_counter_gives_a_token_twice() {
     let found = counterexample(&setup, NO_FLAW);
     assert!(found.contains("two leases have the same fencing token"), "{found}");
 }
+
+/// The same with a second step at both clients.
+fn shared(counters: &[u8], other_acquires: u8) -> Setup {
+    let plans = vec![Plan { shares_counter: true, ..Plan::once() }; 2];
+    Setup { plans, other_acquires, ..overlapping(counters, &[Coverage::AcquiredBySecondStep]) }
+}
+
+#[test]
+fn shared_counter() {
+    verify(&shared(&[2, 1], 0), 37_490);
+}
+
+#[test]
+fn shared_counter_that_others_move() {
+    verify(&shared(&[], 1), 204_205);
+}
+
+#[test]
+fn shared_counter_that_others_move_more_often() {
+    if is_long() {
+        verify(&shared(&[], 2), 897_775);
+    }
+}
+
+/// The other client needs one number from a majority, as `fencing` does, and all programs without `shared_fencing`.
+#[test]
+fn shared_counter_beside_repetitions() {
+    let mut setup = shared(&[1], 0);
+    setup.plans[1] = Plan::once();
+    setup.coverage.push(Coverage::NumbersDiffered);
+    verify(&setup, 112_168);
+}
+
+#[test]
+fn shared_counter_with_repair() {
+    let mut setup = Setup { horizon: 1, grain: Grain::Whole, ..shared(&[1], 0) };
+    setup.plans[0] = Plan { renewal: Some(1), repairs: true, ..setup.plans[0].clone() };
+    setup.coverage.push(Coverage::Repaired);
+    verify(&setup, 164_071);
+}
+
+#[test]
+fn shared_counter_with_a_weaker_second_step_gives_a_token_twice() {
+    for sabotage in [Sabotage::OwnerNotCompared, Sabotage::LargerNumberCounts] {
+        let found = counterexample(&Setup { sabotage, grain: Grain::Whole, ..shared(&[], 2) }, NO_FLAW);
+        assert!(found.contains("two leases have the same fencing token"), "{sabotage:?}: {found}");
+    }
+}

@@ -1,7 +1,9 @@
 //! Models with three nodes. The number of connections that may be behind is limited. Two are enough for the narrowest
 //! case, in which the majorities of two clients share a single node.
 
-use redlock_model::{Coverage, Grain, Plan, Setup, is_long, verify};
+use redlock_model::{
+    Coverage, Grain, ONE_HOLDER, Order, Plan, Sabotage, Setup, counterexample, is_long, verify,
+};
 
 fn three(horizon: u8, behind: usize, holder: Plan, coverage: &[Coverage]) -> Setup {
     let setup = Setup::new(3, horizon, [holder, Plan::once()]);
@@ -130,21 +132,21 @@ fn fenced(horizon: u8, behind: usize, counters: &[u8], coverage: &[Coverage]) ->
 #[test]
 fn fencing() {
     let coverage = [Coverage::Acquired, Coverage::NotAcquired, Coverage::LostExpired];
-    verify(&fenced(3, 1, &[], &coverage), 39_601);
+    verify(&fenced(3, 1, &[], &coverage), 42_511);
 }
 
 #[test]
 fn fencing_with_more_behind() {
     if is_long() {
         let coverage = [Coverage::Acquired, Coverage::NotAcquired, Coverage::LostExpired];
-        verify(&fenced(3, 2, &[], &coverage), 1_556_319);
+        verify(&fenced(3, 2, &[], &coverage), 2_009_675);
     }
 }
 
 #[test]
 fn fencing_with_different_counters() {
     if is_long() {
-        verify(&fenced(2, 1, &[1], &[Coverage::Acquired, Coverage::NumbersDiffered]), 5_412_470);
+        verify(&fenced(2, 1, &[1], &[Coverage::Acquired, Coverage::NumbersDiffered]), 5_934_064);
     }
 }
 
@@ -153,4 +155,32 @@ fn fencing_with_different_counters() {
 fn hold_at_least() {
     let holder = Plan { hold_at_least: Some(6), releases: true, ..Plan::once() };
     verify(&three(2, 1, holder, &[Coverage::Released, Coverage::NotReleased]), 179_861);
+}
+
+/// A giver and two receivers of its ticket. Commands overtake each other, so those of the giver come at any moment.
+fn two_receivers() -> Setup {
+    let giver = Plan { extensions: 1, ttls: vec![2], hands_over: true, ..Plan::once() };
+    let receiver = Plan { takes_over: true, ..Plan::once() };
+    let setup = Setup::new(3, 0, [giver, receiver.clone(), receiver]);
+    let coverage = vec![Coverage::TakenOver, Coverage::NotAcquired];
+    Setup { grain: Grain::Whole, order: Order::Any, coverage, ..setup }
+}
+
+#[test]
+fn ticket_with_two_receivers() {
+    verify(&two_receivers(), 37_496);
+}
+
+#[test]
+fn ticket_with_different_counters() {
+    let mut setup = Setup { fenced: true, counters: vec![1], order: Order::Fifo, ..two_receivers() };
+    setup.coverage.push(Coverage::AcquiredBySecondStep);
+    verify(&setup, 17_743);
+}
+
+#[test]
+fn ticket_that_is_not_compared_gives_two_holders() {
+    let setup = Setup { sabotage: Sabotage::TicketNotCompared, order: Order::Fifo, ..two_receivers() };
+    let found = counterexample(&setup, ONE_HOLDER);
+    assert!(found.contains("held by: B until 4 ms, C until 4 ms"), "{found}");
 }

@@ -208,3 +208,21 @@ fn hold_at_least() {
     let coverage = vec![Coverage::Renewed, Coverage::Released, Coverage::NotReleased];
     verify(&Setup { order: Order::Any, coverage, ..Setup::new(1, 3, [holder, Plan::once()]) }, 27_019);
 }
+
+/// A renewal on a broken connection may be executed before the hand-over, after it, or after a take-over.
+fn late_renewal_of_the_giver(third: Plan) -> Setup {
+    let giver = Plan { renewal: Some(1), extensions: 1, ttls: vec![3, 5], hands_over: true, ..Plan::once() };
+    let setup = Setup::new(1, 2, [giver, Plan { takes_over: true, ..Plan::once() }, third]);
+    let coverage = vec![Coverage::TakenOver, Coverage::NotAcquired, Coverage::NotExtended];
+    Setup { faults: Faults { breaks: 1, refusals: 0 }, coverage, ..setup }
+}
+
+#[test]
+fn ticket_with_two_receivers() {
+    verify(&late_renewal_of_the_giver(Plan { takes_over: true, ..Plan::once() }), 36_217);
+}
+
+#[test]
+fn ticket_beside_an_ordinary_client() {
+    verify(&late_renewal_of_the_giver(Plan::once()), 90_355);
+}

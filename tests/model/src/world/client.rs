@@ -1,6 +1,6 @@
 //! A client: its machine, the requests that it may still make, and their deadlines.
 
-use redlock_core::{Event, LeaseMachine, LeaseState, ReleaseOutcome};
+use redlock_core::{Event, LeaseMachine, LeaseState, ReleaseOutcome, Ticket};
 
 use crate::action::Request;
 use crate::setup::{Plan, Setup, instant, ticks};
@@ -14,10 +14,11 @@ pub(crate) struct Client {
     acquire_by: Option<u8>,
     extend_by: Option<u8>,
     release_by: Option<u8>,
-    /// The tick at which `hold_at_least` of the last lease ends on the fastest clock.
+    /// The tick at which `hold_at_least` of the last lease, or the span of its hand-over, ends on the fastest clock.
     span_end: Option<u8>,
     /// The same for the last lease that was reported as released.
     pub(crate) promised_span_end: Option<u8>,
+    pub(crate) ticket: Option<Ticket>,
 }
 
 impl Client {
@@ -31,6 +32,7 @@ impl Client {
             release_by: None,
             span_end: None,
             promised_span_end: None,
+            ticket: None,
         }
     }
 
@@ -39,7 +41,10 @@ impl Client {
         let plan = &setup.plans[client];
         let state = self.machine.state();
         let mut possible_requests = Vec::new();
-        if matches!(state, LeaseState::Idle | LeaseState::Lost(_)) && self.acquires_left > 0 {
+        if matches!(state, LeaseState::Idle | LeaseState::Lost(_))
+            && self.acquires_left > 0
+            && (!plan.takes_over || self.ticket.is_some())
+        {
             possible_requests.push(Request::Acquire);
         }
         if state == LeaseState::Held && self.extend_by.is_none() && self.extensions_left > 0 {
@@ -51,6 +56,10 @@ impl Client {
         if matches!(state, LeaseState::Acquiring | LeaseState::Held | LeaseState::Lost(_)) && plan.abandons {
             possible_requests.push(Request::Abandon);
         }
+        if state == LeaseState::Held && plan.hands_over && self.extend_by.is_none() && self.span_end.is_some()
+        {
+            possible_requests.push(Request::HandOver);
+        }
         possible_requests
     }
 
@@ -60,12 +69,21 @@ impl Client {
         let at = instant(now);
         match request {
             Request::Acquire => {
-                self.machine.acquire(at, plan.patience(now)).unwrap();
+                match self.ticket.as_ref().filter(|_| plan.takes_over) {
+                    Some(ticket) => self.machine.take_over(at, ticket).unwrap(),
+                    None => self.machine.acquire(at, plan.patience(now)).unwrap(),
+                }
                 self.acquires_left -= 1;
                 self.acquire_by = Some(now + longest_acquire(setup, client));
             }
             Request::Extend(ttl) => {
-                if self.machine.extend(at, ticks(ttl)).is_ok() {
+                let extended = if plan.hands_over {
+                    self.span_end = Some(now + ttl - 1);
+                    self.machine.prepare_hand_over(at, ticks(ttl))
+                } else {
+                    self.machine.extend(at, ticks(ttl))
+                };
+                if extended.is_ok() {
                     // The extension may have to wait for a renewal that has just begun.
                     let rounds = 1 + u8::from(plan.renewal.is_some());
                     self.extend_by = Some(now + rounds * setup.timeout);
@@ -76,6 +94,10 @@ impl Client {
                 self.machine.release(at).unwrap();
                 self.release_by = Some(now + setup.timeout);
             }
+            Request::HandOver => {
+                self.ticket = self.machine.hand_over(at).ok();
+                self.promised_span_end = self.span_end.filter(|_| self.ticket.is_some());
+            }
             Request::Abandon => self.machine.abandon(at),
         }
     }
@@ -85,6 +107,7 @@ impl Client {
         match event {
             Event::Acquired { .. } => self.span_end = plan.hold_at_least.map(|span| now + span - 1),
             Event::Released(ReleaseOutcome::Released) => self.promised_span_end = self.span_end,
+            Event::ExtendFailed(_) if plan.hands_over => self.span_end = None,
             _ => {}
         }
         match event {

@@ -1,6 +1,6 @@
 //! The commands and replies in flight between one client and one node.
 
-use redlock_core::{Command, CommandExtras, CommandId, DelayedRelease, Fault, Reply};
+use redlock_core::{Command, CommandExtras, CommandId, DelayedRelease, Fault, FencingToken, Override, Reply};
 
 use crate::setup::Order;
 
@@ -21,8 +21,16 @@ pub(crate) struct PendingCommand {
     /// The number that it proposes to the fencing counter.
     pub(crate) extras: CommandExtras,
     pub(crate) delayed_release: Option<DelayedRelease>,
+    pub(crate) overridden: Option<Override>,
     /// The reply, once the node has sent it.
     pub(crate) reply: Option<Result<Reply, Fault>>,
+}
+
+impl PendingCommand {
+    /// Returns the chosen number, if this is a command of a second step.
+    pub(crate) const fn raises_to(&self) -> Option<FencingToken> {
+        if let Some(Override::RaiseCounter(number)) = self.overridden { Some(number) } else { None }
+    }
 }
 
 impl Connection {

@@ -2,14 +2,15 @@
 
 mod client;
 mod connection;
+mod overrides;
 mod server;
 mod tokens;
 
 use std::sync::Arc;
 
 use redlock_core::{
-    Cause, CauseKind, Command, Event, Fault, Instant, Intent, LeaseState, NodeId, Output, ReleaseOutcome,
-    Reply, Token, quorum,
+    Cause, CauseKind, Command, Event, Fault, Instant, Intent, LeaseState, NodeId, NotAcquiredReason, Output,
+    ReleaseOutcome, Reply, Token, quorum,
 };
 
 use crate::action::{Action, Request};
@@ -17,7 +18,8 @@ use crate::coverage::StepOutcome;
 use crate::setup::{Clocks, Faults, Sabotage, Setup, Timers, base_token, instant};
 
 use client::Client;
-use connection::{Connection, PendingCommand};
+use connection::Connection;
+pub(crate) use connection::PendingCommand;
 use server::Server;
 use tokens::FencingTokens;
 
@@ -34,6 +36,7 @@ pub struct World {
     fencing_tokens: FencingTokens,
     pub(crate) faults_left: Faults,
     pub(crate) hints_left: u8,
+    pub(crate) other_acquires_left: u8,
     pub(crate) sabotage_left: bool,
     /// The first promise of a machine that was broken in some other way than the properties cover.
     pub(crate) flaw: Option<&'static str>,
@@ -52,6 +55,7 @@ impl World {
             fencing_tokens: FencingTokens::default(),
             faults_left: setup.faults,
             hints_left: setup.hints,
+            other_acquires_left: setup.other_acquires,
             sabotage_left: matches!(setup.sabotage, Sabotage::RestartEmpty | Sabotage::ClockJump),
             flaw: None,
             outcome: StepOutcome::default(),
@@ -75,6 +79,7 @@ impl World {
                     next.fencing_tokens.on_acquire(setup, client);
                 }
                 next.change(setup, client, |state| state.request(setup, client, now, request));
+                next.share_ticket(setup, client, request);
             }
             Action::Hint { client, node } => next.hint(setup, client, node),
             Action::HandleTimer { client } => next.handle_timer(setup, client),
@@ -84,7 +89,11 @@ impl World {
                     next.closing = Some(node);
                 }
             }
-            Action::Reply { client, node, position } => {
+            Action::TakeNumber { server } => next.take_number(server),
+            Action::Reply { client, node, position } | Action::Exchange { client, node, position } => {
+                if matches!(action, Action::Exchange { .. }) {
+                    next.execute(setup, client, node, position);
+                }
                 let pending = next.connection_mut(setup, client, node).in_flight.remove(position);
                 next.deliver_reply(setup, client, node, pending);
             }
@@ -182,8 +191,11 @@ impl World {
     }
 
     fn deliver_reply(&mut self, setup: &Setup, client: usize, node: usize, pending: PendingCommand) {
-        let PendingCommand { command, reply, .. } = pending;
+        let PendingCommand { command, reply, overridden, .. } = pending;
         let Some(reply) = reply else { return };
+        let reply = reply.map(|reply| self.alter_number(setup, client, reply));
+        self.outcome.answered = overridden;
+        self.outcome.repaired = setup.fenced && reply == Ok(Reply::Ok);
         let now = self.instant();
         let id = match self.connection(setup, client, node).newest_acquire {
             Some(newest) if command.intent.acquires() => newest,
@@ -255,6 +267,7 @@ impl World {
             replace_token(&mut command.intent, base_token(client));
         }
         let extras = self.clients[client].machine.extras(&command);
+        let overridden = self.clients[client].machine.override_of(&command);
         let delayed_release = self.clients[client]
             .machine
             .delayed_release(&command)
@@ -265,7 +278,13 @@ impl World {
         }
         // The model does not use deadlines. Without them, worlds that behave alike are equal.
         command.deadline = Instant::EPOCH;
-        connection.in_flight.push(PendingCommand { command, extras, delayed_release, reply: None });
+        connection.in_flight.push(PendingCommand {
+            command,
+            extras,
+            delayed_release,
+            overridden,
+            reply: None,
+        });
     }
 
     fn on_event(&mut self, setup: &Setup, client: usize, event: Event) {
@@ -283,6 +302,12 @@ impl World {
                 if free < quorum(setup.nodes) {
                     self.flaw = Some("released, but no quorum is free of the token for good");
                 }
+            }
+            Event::AcquireFailed(failure)
+                if setup.plans[client].shares_counter
+                    && failure.reason == NotAcquiredReason::FencingDisagreement =>
+            {
+                self.flaw = Some("different numbers have made a second step fail");
             }
             Event::Lost { .. } if self.clients[client].machine.state() == LeaseState::Held => {
                 self.flaw = Some("lost, but held");

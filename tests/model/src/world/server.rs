@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use redlock_core::{Instant, MemoryNode, Pttl, Reply, Token, Vote, interpret};
+use redlock_core::{Instant, MemoryNode, Override, Pttl, Reply, Token, Vote, interpret};
 
 use super::connection::PendingCommand;
-use crate::setup::{Clocks, FENCING_KEY, RESOURCE, Setup, TICK};
+use crate::setup::{Clocks, FENCING_KEY, RESOURCE, Sabotage, Setup, TICK};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Server {
@@ -26,16 +26,42 @@ impl Server {
         let PendingCommand { command, extras, delayed_release, .. } = pending;
         let intent = &command.intent;
         let is_repeated = delayed_release.is_some_and(|release| self.holds(now, release.replacement));
-        let reply = match delayed_release {
-            Some(release) => self.node.execute_delayed_release(now, command, extras, *release),
-            None => self.node.execute_with_extras(now, RESOURCE, intent, extras),
+        let reply = match (pending.overridden, delayed_release) {
+            (Some(overridden), _) => self.execute_override(setup, now, pending, overridden),
+            (None, Some(release)) => self.node.execute_delayed_release(now, command, extras, *release),
+            (None, None) => self.node.execute_with_extras(now, RESOURCE, intent, extras),
         };
-        let writes = !intent.deletes() && !is_repeated;
+        let writes = !intent.deletes() && !is_repeated && pending.raises_to().is_none();
         if setup.clocks == Clocks::Fast && writes && interpret(intent, Ok(reply.clone())) != Vote::No {
             // The clock gains all that the drift allows right after the write, which is the worst case.
             self.shorten_ttl(now, TICK);
         }
         reply
+    }
+
+    fn execute_override(
+        &mut self,
+        setup: &Setup,
+        now: Instant,
+        pending: &PendingCommand,
+        overridden: Override,
+    ) -> Reply {
+        match (setup.sabotage, overridden) {
+            (Sabotage::OwnerNotCompared, Override::RaiseCounter(number)) => {
+                self.change_counter(now, |counter| counter.max(number.get()));
+                return Reply::Int(1);
+            }
+            (Sabotage::TicketNotCompared, Override::TakeOver(ticket)) => {
+                self.node.set(now, RESOURCE, ticket.to_hex().as_str(), None);
+            }
+            _ => {}
+        }
+        self.node.execute_override(now, RESOURCE, &pending.command.intent, &pending.extras, overridden)
+    }
+
+    pub(crate) fn change_counter(&mut self, now: Instant, change: impl FnOnce(u64) -> u64) {
+        let counter = self.node.get(now, FENCING_KEY).map_or(0, |counter| counter.parse().unwrap());
+        self.node.set(now, FENCING_KEY, &change(counter).to_string(), None);
     }
 
     /// Removes expired keys.
