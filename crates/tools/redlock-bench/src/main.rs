@@ -125,6 +125,13 @@ fn fencing(options: &Options) -> Result<(), Failure> {
             workload.run(&servers(workload.nodes)?)?;
         }
     }
+    let mut head = Head::new(fencing::shared::HEAD.to_owned());
+    for workload in fencing::shared::ALL {
+        if options.wants(Group::Fencing, workload.name, false) {
+            head.print();
+            workload.run()?;
+        }
+    }
     Ok(())
 }
 
