@@ -41,6 +41,18 @@ fn lease_is_acquired_extended_and_released() {
 }
 
 #[test]
+fn lease_outlives_its_manager_when_it_is_handed_over() {
+    let (server, giver) = server();
+    let receiver = Manager::single(&server, giver.config().clone()).unwrap();
+    let lease = giver.lock_any(["a"]).shared_fencing("fence").acquire().unwrap();
+    drop(giver);
+    let ticket = lease.hand_over(HANG).unwrap();
+    let lock = receiver.lock("a").shared_fencing("fence");
+    assert_eq!(lock.take_over(&ticket).unwrap().fencing_token().unwrap().get(), 2);
+    assert!(matches!(lock.take_over(&ticket), Err(Error::LockLost(_))));
+}
+
+#[test]
 fn lease_is_renewed_while_its_thread_is_busy() {
     let (_server, manager) = server();
     let ttl = Duration::from_secs(3);

@@ -11,6 +11,8 @@ mod inputs;
 mod node;
 #[path = "support/probe.rs"]
 mod probe;
+#[path = "support/shared_counter.rs"]
+mod shared_counter;
 #[path = "support/steps.rs"]
 mod steps;
 #[path = "support/tally.rs"]

@@ -8,6 +8,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "these are tests")]
 
 mod model;
+mod overrides;
 mod play;
 mod real;
 mod step;

@@ -1,4 +1,4 @@
-//! Releases that keep the resource locked.
+//! Releases and hand-overs that keep the resource locked.
 
 use std::time::Duration;
 
@@ -57,4 +57,17 @@ async fn resource_is_free_after_the_span() {
     servers.ctl(&["put", "r", "another holder"]);
     assert!(next.release().await.is_err());
     assert!(servers.ctl(&["get", "r"]).contains("another holder"));
+}
+
+#[tokio::test]
+async fn lease_can_be_handed_over_but_not_taken_over() {
+    let servers = EtcdCluster::start(1);
+    let manager = manager(&servers, patient());
+    let ticket =
+        manager.lock("r").shared_fencing("fence").acquire().await.unwrap().hand_over(HOUR).await.unwrap();
+    let refused = manager.lock("r").take_over(&ticket).await.unwrap_err();
+    assert!(refused.to_string().contains("it needs Redis"), "{refused}");
+    manager.close().await;
+    assert!(time_left(&servers, "r").await > Some(HOUR / 2));
+    assert!(servers.ctl(&["get", "r"]).contains(ticket.token().to_hex().as_str()));
 }

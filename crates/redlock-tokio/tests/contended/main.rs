@@ -5,6 +5,7 @@
 mod faults;
 mod line;
 mod stale_writes;
+mod tickets;
 mod witness;
 
 use std::sync::Arc;

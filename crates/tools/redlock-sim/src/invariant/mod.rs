@@ -158,6 +158,12 @@ impl Oracle {
         self.deadline.requested(handle, machine, machine_time, kind);
     }
 
+    /// Records that a lease has ended without an event, and leaves its keys.
+    pub(crate) fn handed_over(&mut self, handle: usize) {
+        self.one_final_event.handed_over(handle);
+        self.leftover.disturbed(handle);
+    }
+
     pub(crate) fn event(
         &mut self,
         participants: &Participants,

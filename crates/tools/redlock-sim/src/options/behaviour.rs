@@ -9,6 +9,8 @@ pub(crate) struct UserBehaviour {
     pub(crate) extend: u64,
     /// Extensions ask for the configured ttl only.
     pub(crate) extend_by_config_ttl: bool,
+    /// Chance of handing a lease over, and of trying the last ticket instead of an acquire.
+    pub(crate) hand_over: u64,
     /// Chance of abandoning the handle during a request or while the lease is held.
     pub(crate) abandon: u64,
     /// Chance of a request that the state of the handle does not allow.
@@ -26,6 +28,7 @@ impl UserBehaviour {
             think_time: (ttl / 20, ttl * choices.pick(&[2, 1, 4, 8]) / 4),
             extend: if choices.chance(700) { 350 } else { 0 },
             extend_by_config_ttl: choices.chance(100),
+            hand_over: 0,
             abandon: if choices.chance(500) { 150 } else { 0 },
             invalid_request: if choices.chance(300) { 100 } else { 0 },
             acquire_until: choices.pick(&[300, 0, 1_000]),

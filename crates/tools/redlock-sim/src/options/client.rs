@@ -13,6 +13,8 @@ pub(crate) struct ClientOptions {
     /// By how much its wall clock is wrong, in microseconds.
     pub(crate) wall_clock_error: i64,
     pub(crate) config: Config,
+    /// Whether it settles different fencing numbers in a second step.
+    pub(crate) shares_counter: bool,
     /// The resource of each handle of the client.
     pub(crate) handles: Vec<usize>,
 }
@@ -24,6 +26,7 @@ impl ClientOptions {
             clock: Clock::new(0, 0),
             wall_clock_error: 0,
             config: draw_config(choices, scale, drift_ppm),
+            shares_counter: false,
             handles: (0..handles).map(|_| choices.index(resources)).collect(),
         }
     }

@@ -34,5 +34,8 @@ impl Options {
                 client.config = config.unwrap_or_default();
             }
         }
+        if choices.chance(500) {
+            self.clients.iter_mut().for_each(|client| client.shares_counter = choices.chance(700));
+        }
     }
 }

@@ -154,10 +154,11 @@ impl Options {
         }
     }
 
-    /// Decides which clients use `hold_at_least`. `choices` must be a fork, as for
-    /// [`draw_batching`](Self::draw_batching).
+    /// Decides which clients use `hold_at_least`, or else whether leases are handed over. `choices` must be a
+    /// fork, as for [`draw_batching`](Self::draw_batching).
     pub(crate) fn draw_spans(&mut self, choices: &mut Choices) {
         if !choices.chance(300) {
+            self.behaviour.hand_over = choices.pick(&[0, 0, 400]);
             return;
         }
         for client in &mut self.clients {

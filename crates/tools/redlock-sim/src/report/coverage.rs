@@ -1,8 +1,8 @@
 //! Counts what a scenario covers: see [`Coverage`].
 
 use redlock_core::{
-    Command, Event, ExtendError, Instant, Intent, LossReason, NotAcquired, NotAcquiredReason, ReleaseOutcome,
-    Reply, Token,
+    Command, Event, ExtendError, Instant, Intent, LossReason, NotAcquired, NotAcquiredReason, Override,
+    ReleaseOutcome, Reply, Token,
 };
 
 use crate::options::RESOURCES;
@@ -78,6 +78,10 @@ impl CoverageCounter {
             summary.count(Coverage::Overtaken);
         }
         *newest = id.max(*newest);
+        if matches!(request.overridden, Some(Override::TakeOver(_))) {
+            let is_accepted = matches!(reply, Reply::Ok | Reply::Text(_));
+            summary.count(if is_accepted { Coverage::TicketAccepted } else { Coverage::TicketRefused });
+        }
         match request.command.intent {
             Intent::CompareAndDelete { .. } => record.deletes_done.push((server, token)),
             Intent::SetNxPx { .. } | Intent::FencedAcquire { .. }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redlock_core::{CommandId, Event, Fault, Instant, Intent, Patience, Reply};
+use redlock_core::{CommandId, Event, Fault, Instant, Intent, Override, Patience, Reply};
 
 use crate::clock::format_ms;
 use crate::options::Options;
@@ -131,7 +131,13 @@ pub(crate) fn command(participants: &Participants, request: &Request) -> String 
     let (name, id, token) =
         (participants.name(request.handle), request.command.id, participants.token_name(intent.token()));
     let what = if request.delayed_release.is_some() { "delayed-release" } else { intent.name() };
-    format!("{name} {id} {what} {token}{ttl}{proposal}")
+    match request.overridden {
+        Some(Override::RaiseCounter(number)) => format!("{name} {id} raise-counter {token} to {number}"),
+        Some(Override::TakeOver(ticket)) => {
+            format!("{name} {id} take-over {} as {token}{ttl}{proposal}", participants.token_name(ticket))
+        }
+        None => format!("{name} {id} {what} {token}{ttl}{proposal}"),
+    }
 }
 
 pub(crate) fn sent(participants: &Participants, request: &Request, arrives: Option<u64>) -> String {

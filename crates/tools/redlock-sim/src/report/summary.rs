@@ -65,6 +65,12 @@ pub enum Coverage {
     FencingDisagreement,
     /// A fencing token was larger than one from before a loss of counters, because the clients have clocks.
     FencedByClock,
+    /// A command of a second step was sent.
+    CounterRaised,
+    /// A server replaced the token of a ticket.
+    TicketAccepted,
+    /// A server did not have the token of a ticket.
+    TicketRefused,
     /// A command was executed after one that was sent later.
     Overtaken,
     /// An acquire was executed after the delete that should undo it.
@@ -131,7 +137,7 @@ pub enum Coverage {
 
 impl Coverage {
     /// All situations.
-    pub const ALL: [Self; 61] = [
+    pub const ALL: [Self; 64] = [
         Self::Acquired,
         Self::AcquiredBoth,
         Self::AcquiredLater,
@@ -162,6 +168,9 @@ impl Coverage {
         Self::FencingRepeated,
         Self::FencingDisagreement,
         Self::FencedByClock,
+        Self::CounterRaised,
+        Self::TicketAccepted,
+        Self::TicketRefused,
         Self::Overtaken,
         Self::SetAfterDelete,
         Self::DeletedAgain,

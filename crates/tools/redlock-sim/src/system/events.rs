@@ -4,7 +4,7 @@ use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 
 use redlock_core::{
-    Command, CommandExtras, CommandId, DelayedRelease, Fault, Instant, Intent, NodeId, Reply,
+    Command, CommandExtras, CommandId, DelayedRelease, Fault, Instant, Intent, NodeId, Override, Reply,
 };
 
 /// An event of the simulation. The engine handles the events in order of time.
@@ -49,6 +49,7 @@ pub(crate) struct Request {
     /// The number that the command proposes to the fencing counter.
     pub(crate) extras: CommandExtras,
     pub(crate) delayed_release: Option<DelayedRelease>,
+    pub(crate) overridden: Option<Override>,
     /// The time of the machine when it sent the command.
     pub(crate) sent_at: Instant,
     /// The true time at that moment.

@@ -93,6 +93,7 @@ impl Participants {
                     *resource,
                     client.config.clone(),
                     options.counter(*resource),
+                    client.shares_counter,
                 )?;
             }
         }
@@ -117,6 +118,7 @@ impl Participants {
         resource: usize,
         config: Config,
         counter: Option<&str>,
+        shares_counter: bool,
     ) -> Result<usize, InvariantViolation> {
         let nodes = self.clients[client].route.len();
         let names: Vec<Arc<str>> = NODES.iter().take(nodes).map(|name| Arc::from(*name)).collect();
@@ -126,6 +128,9 @@ impl Participants {
             .map_err(InvariantViolation::setup)?;
         if let Some(counter) = counter {
             spec = spec.with_fencing(counter).map_err(InvariantViolation::setup)?;
+        }
+        if shares_counter {
+            spec = spec.with_shared_counter();
         }
         let handle = self.handles.len();
         let (machine, sabotage) = self.make_machine(&spec, handle, 0);

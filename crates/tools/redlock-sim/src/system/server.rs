@@ -62,9 +62,10 @@ impl Server {
             Some(Err(fault)) => return Err(Box::new((request, fault.clone()))),
         };
         let (now, id, extras) = (instant(now), self.last_id, &request.extras);
-        let submitted = match request.delayed_release {
-            Some(release) => self.node.submit_delayed_release(now, id, command, extras, release),
-            None => self.node.submit_with_extras(now, id, command, extras),
+        let submitted = match (request.overridden, request.delayed_release) {
+            (Some(overridden), _) => self.node.submit_override(now, id, command, extras, overridden),
+            (None, Some(release)) => self.node.submit_delayed_release(now, id, command, extras, release),
+            (None, None) => self.node.submit_with_extras(now, id, command, extras),
         };
         match submitted {
             Ok(()) => {

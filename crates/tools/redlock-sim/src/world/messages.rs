@@ -1,6 +1,6 @@
 //! Sends and delivers commands and replies.
 
-use redlock_core::{Cause, CauseKind, Command, Fault, Reply, ServerError};
+use redlock_core::{Cause, CauseKind, Command, Fault, Override, Reply, ServerError};
 
 use crate::clock::format_ms;
 use crate::report::describe;
@@ -18,10 +18,16 @@ impl World {
         let extras = sender.machine.extras(&command);
         let delayed_release = sender.machine.delayed_release(&command);
         self.summary.count_many(Coverage::ReleaseDelayed, u64::from(delayed_release.is_some()));
+        let overridden = sender.machine.override_of(&command);
         sender.sabotage.alter_command(&mut command);
         let (client, incarnation) = (sender.client, sender.incarnation);
         let server = self.participants.clients[client].route[command.node.index()];
-        self.oracle.sent(&self.participants, handle, server, &command);
+        if matches!(overridden, Some(Override::RaiseCounter(_))) {
+            // It changes no lock.
+            self.summary.count(Coverage::CounterRaised);
+        } else {
+            self.oracle.sent(&self.participants, handle, server, &command);
+        }
         self.coverage.sent(handle, server, &command, &mut self.summary);
         let local = self.participants.clients[client].clock.read(now);
         let guard = self.participants.clients[client].guards.get_mut(server);
@@ -35,6 +41,7 @@ impl World {
             command,
             extras,
             delayed_release,
+            overridden,
             sent_at,
             sent: now,
             gets_reply: true,

@@ -82,7 +82,7 @@ impl World {
         let config = self.options.newcomer_config();
         let resource = if self.options.has_sets { BOTH } else { 0 };
         let counter = self.options.counter(resource);
-        let handle = self.participants.add_handle(client, resource, config, counter)?;
+        let handle = self.participants.add_handle(client, resource, config, counter, false)?;
         self.reset_handle(handle);
         let patience = Patience::Until(
             self.participants.machine_time(handle).saturating_add(self.options.longest_wait()),

@@ -1,11 +1,13 @@
 //! The state of a running scenario.
 
+use redlock_core::Ticket;
+
 use crate::choices::Choices;
 use crate::invariant::Oracle;
 use crate::invariant::observation::Drained;
 use crate::mode::Mode;
-use crate::options::Options;
 use crate::options::network::HintOptions;
+use crate::options::{Options, RESOURCES};
 use crate::report::coverage::CoverageCounter;
 use crate::report::describe;
 use crate::report::summary::Summary;
@@ -32,6 +34,8 @@ pub(crate) struct World {
     pub(super) coverage: CoverageCounter,
     /// The inputs to each machine whose outputs were not taken yet.
     pub(super) drained: PerHandle<Drained>,
+    /// The last ticket of each resource.
+    pub(super) tickets: [Option<Ticket>; RESOURCES],
     pub(super) event_count: u64,
     /// The number of faults that have got an id.
     pub(super) last_fault_id: u64,
@@ -81,6 +85,7 @@ impl World {
             events: EventQueue::default(),
             coverage: CoverageCounter::default(),
             drained: PerHandle::default(),
+            tickets: Default::default(),
             event_count: 0,
             last_fault_id: 0,
             healing: false,

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use redlock_core::{Error, Instant, LeaseState, Patience};
+use redlock_core::{Error, Instant, LeaseMachine, LeaseState, Patience, Ticket};
 
 use crate::clock::MS;
 use crate::invariant::observation::RequestKind;
@@ -57,6 +57,7 @@ impl World {
         }
         match self.participants.handles[handle].machine.state() {
             LeaseState::Idle => self.acquire(handle),
+            LeaseState::Held if self.uses_ticket(handle) => self.hand_over(handle),
             LeaseState::Acquiring | LeaseState::Releasing if self.choices.chance(abandon) => {
                 self.abandon(handle)
             }
@@ -82,6 +83,11 @@ impl World {
     }
 
     pub(super) fn acquire(&mut self, handle: usize) -> Step {
+        if let Some(ticket) = self.tickets[self.participants.handles[handle].resource].clone()
+            && self.uses_ticket(handle)
+        {
+            return self.take_over(handle, &ticket);
+        }
         let attempts = self.participants.handles[handle].machine.spec().config().attempts().get();
         let patience = if self.choices.chance(self.options.behaviour.acquire_until) {
             let span = self.choices.between(0, 3 * self.options.ttl / 2);
@@ -95,13 +101,38 @@ impl World {
     pub(super) fn acquire_with(&mut self, handle: usize, patience: Patience) -> Step {
         let machine_time =
             self.before_request(handle, |machine_time| describe::acquire(patience, machine_time));
-        let wall_clock = self.participants.wall_clock(handle);
-        let target = &mut self.participants.handles[handle];
-        if let Some(micros) = wall_clock {
-            target.machine.set_wall_clock(machine_time, micros);
-        }
-        let accepted = target.machine.acquire(machine_time, patience).is_ok();
+        let accepted = self.with_wall_clock(handle, machine_time).acquire(machine_time, patience).is_ok();
         self.after_request(handle, RequestKind::Acquire(patience), accepted, false)
+    }
+
+    fn with_wall_clock(&mut self, handle: usize, machine_time: Instant) -> &mut LeaseMachine {
+        let wall_clock = self.participants.wall_clock(handle);
+        let machine = &mut self.participants.handles[handle].machine;
+        if let Some(micros) = wall_clock {
+            machine.set_wall_clock(machine_time, micros);
+        }
+        machine
+    }
+
+    fn uses_ticket(&mut self, handle: usize) -> bool {
+        self.participants.keys(handle).len() == 1 && self.choices.chance(self.options.behaviour.hand_over)
+    }
+
+    /// Hands the lease over at any moment, so that extensions, renewals and repairs are on their way.
+    fn hand_over(&mut self, handle: usize) -> Step {
+        let machine_time = self.before_request(handle, |_| "hands over".to_owned());
+        let target = &mut self.participants.handles[handle];
+        if let Ok(ticket) = target.machine.hand_over(machine_time) {
+            self.tickets[target.resource] = Some(ticket);
+            self.oracle.handed_over(handle);
+        }
+        self.drain(handle)
+    }
+
+    fn take_over(&mut self, handle: usize, ticket: &Ticket) -> Step {
+        let machine_time = self.before_request(handle, |_| "asks to take over".to_owned());
+        let accepted = self.with_wall_clock(handle, machine_time).take_over(machine_time, ticket).is_ok();
+        self.after_request(handle, RequestKind::Acquire(Patience::Attempts(1)), accepted, false)
     }
 
     fn extend(&mut self, handle: usize) -> Step {
@@ -111,8 +142,9 @@ impl World {
             false => Duration::from_nanos(self.choices.between(3 * MS, longest_extension(self.options.ttl))),
         };
         let machine_time = self.before_request(handle, |_| describe::extend(ttl));
-        let target = &mut self.participants.handles[handle];
-        match target.machine.extend(machine_time, ttl) {
+        let extend =
+            if self.uses_ticket(handle) { LeaseMachine::prepare_hand_over } else { LeaseMachine::extend };
+        match extend(&mut self.participants.handles[handle].machine, machine_time, ttl) {
             Ok(()) => self.after_request(handle, RequestKind::Extend, true, false),
             Err(Error::Config(_) | Error::ExtensionPending | Error::LockLost(_)) => {
                 self.after_request(handle, RequestKind::Extend, false, false)

@@ -38,6 +38,10 @@ impl OneFinalEvent {
         }
     }
 
+    pub(crate) fn handed_over(&mut self, handle: usize) {
+        self.records[handle].held = false;
+    }
+
     /// Records an event and returns the kind of the request that it ends.
     pub(crate) fn event(
         &mut self,
