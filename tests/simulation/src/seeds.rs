@@ -9,7 +9,8 @@ use crate::world::protocol::Script;
 use crate::world::state::Report;
 
 const DEFAULT_SEEDS: u64 = 400;
-const LONG_SEEDS: u64 = 10_000;
+/// How many times as many seeds run with `REDLOCK_LONG`.
+const LONG_FACTOR: u64 = 25;
 
 #[test]
 fn seeds_pass_all_checks_and_use_all_features() {
@@ -28,7 +29,7 @@ pub(crate) fn run_seeds(
         println!("{}", report.trace.unwrap());
         return assert_eq!(report.violation, None);
     }
-    let usual = if std::env::var_os("REDLOCK_LONG").is_some() { LONG_SEEDS } else { default };
+    let usual = if std::env::var_os("REDLOCK_LONG").is_some() { LONG_FACTOR * default } else { default };
     let seeds = variable("REDLOCK_SEEDS").unwrap_or(usual);
     let mut coverage = Coverage::default();
     let mut violations = BTreeMap::<_, Vec<_>>::new();
