@@ -195,7 +195,8 @@ pub async fn zero_retry_delay_is_no_busy_loop<R: Adapter>() {
     let nodes = shared_primaries(1);
     let key = key("no-delay");
     nodes[0].set(&key, "another client");
-    let config = long_timeouts().attempts(100).retry_delay(ms(0)).build().unwrap();
+    // Without a line, because attempts are left out until the place in it is known.
+    let config = long_timeouts().attempts(100).retry_delay(ms(0)).wake_on_release(false).build().unwrap();
     let manager: Manager<R> = Manager::single(nodes[0].url(), config).unwrap();
     let watch = Stopwatch::start();
     let failure = refusal(manager.lock(key.clone()).acquire().await.unwrap_err());

@@ -30,7 +30,11 @@ async fn fault<R: Adapter>(manager: &Manager<R>, fenced: bool) -> Fault {
             let message = failure.to_string();
             assert!(message.contains(&format!("{}: ", node.name)), "{message}");
             assert_eq!(message.matches("remedy: ").count(), usize::from(remedy.is_some()), "{message}");
-            assert!(message.contains(remedy.unwrap_or_default()), "{message}");
+            let remedy = remedy.unwrap_or_default();
+            assert!(
+                message.contains(remedy) || message.contains(&remedy.replace("HOST:PORT", &node.name)),
+                "{message}"
+            );
             fault.clone()
         }
         other => panic!("{other:?}"),

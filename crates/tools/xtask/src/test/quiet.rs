@@ -32,6 +32,9 @@ const QUIET: &[&str] = &[
     "burst_of_items_reaches_many_distant_managers_at_once",
     // A queue must have left the old primary after 2 s.
     "busy_queue_loses_no_add_from_two_seconds_after_a_planned_failover",
+    // Their processes would stall other tests.
+    "fifty_programs_on_three_nodes_never_overlap",
+    "one_of_64_clients_gets_a_ticket",
     // It counts late replies, and its 128 callers would slow down other tests.
     "frozen_node_under_load_uses_bounded_resources",
 ];
