@@ -56,6 +56,7 @@ fn run(options: &Options) -> Result<(), Failure> {
     for group in Group::ALL {
         match group {
             Group::Cycles => cycles(options)?,
+            Group::Connections => cycles::connections::run(options)?,
             Group::HandOver => hand_overs(options)?,
             Group::Contention => contentions(options)?,
             Group::Waiting => waiting::growth::run(options)?,

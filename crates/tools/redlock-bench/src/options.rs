@@ -6,6 +6,7 @@ use crate::failure::Failure;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Group {
     Cycles,
+    Connections,
     HandOver,
     Contention,
     Waiting,
@@ -23,6 +24,7 @@ pub(crate) enum Group {
 impl Group {
     pub(crate) const ALL: [Self; 13] = [
         Self::Cycles,
+        Self::Connections,
         Self::HandOver,
         Self::Contention,
         Self::Waiting,
@@ -40,6 +42,7 @@ impl Group {
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Cycles => "cycles",
+            Self::Connections => "connections",
             Self::HandOver => "hand-over",
             Self::Contention => "contention",
             Self::Waiting => "waiting",

@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use redis::aio::MultiplexedConnection;
-use redis::{Cmd, RedisResult, Script, Value};
+use redis::{Cmd, IntoConnectionInfo, RedisResult, Script, Value};
 use redlock_tokio::{Config, Manager};
 use rslock::LockManager;
 
@@ -113,12 +113,12 @@ pub(crate) struct Baseline {
 }
 
 impl Baseline {
-    async fn connect(urls: &[String]) -> Result<Self, Failure> {
+    pub(crate) async fn connect(urls: &[impl IntoConnectionInfo + Clone]) -> Result<Self, Failure> {
         let release = Script::new(COMPARE_AND_DELETE);
         let mut nodes = Vec::with_capacity(urls.len());
         for url in urls {
             let config = redis::AsyncConnectionConfig::new().set_response_timeout(None);
-            let client = redis::Client::open(url.as_str())?;
+            let client = redis::Client::open(url.clone())?;
             let mut connection = client.get_multiplexed_async_connection_with_config(&config).await?;
             release.prepare_invoke().load_async(&mut connection).await?;
             nodes.push(connection);

@@ -1,5 +1,6 @@
 //! Measures acquiring and releasing without contention.
 
+pub(crate) mod connections;
 pub(crate) mod figures;
 pub(crate) mod workload;
 

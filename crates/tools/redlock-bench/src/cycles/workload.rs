@@ -65,7 +65,13 @@ impl Workload {
         Self::new("alone, one of 5 down", 5, 1, 500, Outage::Down),
     ];
 
-    const fn new(name: &'static str, nodes: usize, tasks: usize, cycles: usize, outage: Outage) -> Self {
+    pub(super) const fn new(
+        name: &'static str,
+        nodes: usize,
+        tasks: usize,
+        cycles: usize,
+        outage: Outage,
+    ) -> Self {
         // With a single task, a second thread would only wake up and go to sleep again. That makes round trips longer
         // or shorter, differently for each subject.
         let threads = if tasks == 1 { Threads::One } else { Threads::All };
