@@ -172,3 +172,38 @@ async fn documented_rights_are_enough() {
     let refused: Vec<redis::Value> = cmd("ACL").arg("LOG").query(&mut server.connection()).unwrap();
     assert!(refused.is_empty(), "{refused:?}");
 }
+
+#[tokio::test]
+async fn writes_count_only_when_the_replica_has_them() {
+    if !may_own_servers() {
+        return;
+    }
+    let start = |()| Server::builder().direct().password("sesame").arg("--masterauth", "sesame").start();
+    let [primary, replica] = [(); 2].map(start);
+    replica.follow(&primary);
+    let client = |timeout| {
+        let config = Config::builder().ttl(10 * HANG_LIMIT).operation_timeout(timeout).replicas(1);
+        Claims::new(&Manager::single(primary.url(), config.build().unwrap()).unwrap(), "q").unwrap()
+    };
+    let patient = client(HANG_LIMIT);
+    assert!(patient.clone().configure(|settings| settings.replicas(0)).is_err());
+    patient.add("first", "").await.unwrap();
+    patient.add("second", "").await.unwrap();
+    let [producer, again, worker, other] = [(); 4].map(|()| client(ms(6_000)));
+    let claim = next(&worker).await;
+
+    // It stays connected, so a `WAIT` that covers no write counts it.
+    replica.freeze();
+    // One of the two finds the item there.
+    let (added, known, completed, claimed) =
+        tokio::join!(producer.add("third", ""), again.add("third", ""), claim.complete(), other.try_claim());
+    let errors = [added.unwrap_err(), known.unwrap_err(), claimed.unwrap_err()].map(|it| it.to_string());
+    for error in errors.into_iter().chain([completed.unwrap_err().to_string()]) {
+        assert!(error.contains("not confirmed by replicas: 0 of 1"), "{error}");
+    }
+    assert_eq!(patient.counts().await.unwrap().completed, 1, "reads need no replica");
+
+    replica.thaw();
+    assert_eq!(patient.add("third", "").await.unwrap(), Added::Known);
+    crate::support::eventually(&patient, [2, 0, 0, 0]).await;
+}

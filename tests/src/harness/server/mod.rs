@@ -126,6 +126,18 @@ impl Server {
         });
     }
 
+    /// Cuts a replica off from its primary, until [`resume_replication`](Self::resume_replication). Sentinels still see
+    /// it as a replica of that primary, which must have a password.
+    pub fn cut_replication(&self) {
+        self.config_set("masterauth", "not-the-password");
+        self.ask::<()>(cmd("CLIENT").arg(&["KILL", "TYPE", "master"]));
+    }
+
+    /// Lets a replica log in at its primary again, with its own password.
+    pub fn resume_replication(&self) {
+        self.config_set("masterauth", &self.config_get("requirepass"));
+    }
+
     /// Stops the process (`SIGSTOP`), and returns when it has stopped. The system still accepts connections for it, but
     /// no command gets a reply.
     ///
