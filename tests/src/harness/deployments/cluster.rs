@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::thread;
+use std::time::Duration;
 
 use redis::cmd;
 
@@ -144,7 +145,7 @@ pub struct Migration<'a> {
 }
 
 impl Migration<'_> {
-    /// Moves the keys, one at a time.
+    /// Moves the keys one at a time, with pauses in which clients find some of them at each server.
     pub fn move_keys(&self) {
         let password = self.to.config_get("requirepass");
         let login = (!password.is_empty()).then(|| vec!["AUTH", &password]);
@@ -153,6 +154,7 @@ impl Migration<'_> {
         {
             self.from
                 .ask::<()>(cmd("MIGRATE").arg(("127.0.0.1", self.to.port(), key, 0, 60_000)).arg(&login));
+            thread::sleep(Duration::from_millis(20));
         }
     }
 

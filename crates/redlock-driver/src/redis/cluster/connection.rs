@@ -12,7 +12,7 @@ use crate::redis::connect::{Endpoint, Members};
 use crate::redis::io::Connect;
 use crate::redis::managed::{ManagedConnection, Router, reply_to};
 use crate::runtime::lock;
-use crate::transport::{KeyWatch, ReplySink, Request, RequestId, SendOptions, hash_slot};
+use crate::transport::{KeyWatch, ReplySink, Request, RequestId, Role, SendOptions, hash_slot};
 
 /// The primaries of a cluster. Each has its own connection, limits and restart guard, so one that fails holds up no
 /// other.
@@ -81,10 +81,14 @@ impl<R: Connect> ClusterConnection<R> {
     pub(crate) fn send(
         self: &Arc<Self>,
         now: Instant,
-        request: Request,
+        mut request: Request,
         sink: Arc<dyn ReplySink>,
         options: SendOptions,
     ) -> Result<RequestId, Box<Request>> {
+        // The renewal of a claim adds and removes no key.
+        if request.is_script() && request.role != Role::Extend {
+            add_missing_key(&mut request);
+        }
         let id = self.shard(self.owner(&request.key)).send(now, request, sink, options)?;
         self.start_monitor();
         Ok(id)
@@ -194,6 +198,18 @@ impl<R: Connect> Router for ClusterConnection<R> {
             self.last_id.fetch_add(1, Ordering::SeqCst);
         }
         self.start_monitor();
+    }
+}
+
+/// Declares one more key, which never exists, so that no server runs the script while its slot moves (`TRYAGAIN`).
+///
+/// A waiting line writes keys that it cannot declare. They would be at both servers, and `MIGRATE` would abort the
+/// resharding. A script of a queue would fail halfway at a list that it has just emptied.
+fn add_missing_key(script: &mut Request) {
+    let missing = format!("{}:none", script.key).into();
+    let keys = script.keys().iter().cloned().chain([missing]).collect();
+    if let Some(details) = &mut script.details {
+        Arc::make_mut(details).extras.resources = Some(keys);
     }
 }
 
