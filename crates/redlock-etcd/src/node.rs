@@ -159,7 +159,7 @@ mod tests {
     fn node_is_named_after_its_members() {
         let node = EtcdNode::new(["http://a:2379", "b:2379"]).user("locker", "secret");
         assert!(!format!("{node:?}").contains("secret"), "{node:?}");
-        assert_eq!(&**node.into_node(&Tokio::default()).unwrap().name(), "a:2379,b:2379");
+        assert_eq!(&**node.into_node(&Tokio::default()).unwrap().name(), "etcd://a:2379,b:2379");
     }
 
     #[test]

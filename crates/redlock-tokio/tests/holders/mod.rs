@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use redlock_tests::harness::{HANG_LIMIT, Relay, Server, may_own_servers};
+use redlock_tests::harness::{Cluster, HANG_LIMIT, Relay, Server, may_own_servers};
 use redlock_tokio::{Config, Error, Manager};
 
 fn config() -> Config {
@@ -66,4 +66,20 @@ async fn all_scripts_take_labels_with_one_node_down_and_one_far_away() {
     assert!(
         matches!(manager.holder("r4").await, Err(Error::HolderUnknown(unknown)) if unknown.failures.len() == 2)
     );
+}
+
+#[tokio::test]
+async fn watch_follows_a_key_to_another_shard() {
+    if !may_own_servers() {
+        return;
+    }
+    let cluster = Cluster::start();
+    let manager = || Manager::single(cluster.url(), config()).unwrap();
+    let mut watch = manager().watch_holder("r");
+    assert_eq!(watch.next().await, Some(Ok(None)));
+    cluster.move_slot_of("r", (cluster.shard_of("r") + 1) % 3);
+    let lease = manager().lock("r").label("moved").acquire().await.unwrap();
+    assert_eq!(watch.next().await.unwrap().unwrap().unwrap().label(), Some("moved"));
+    lease.release().await.unwrap();
+    assert_eq!(watch.next().await, Some(Ok(None)));
 }
