@@ -47,8 +47,8 @@ pub struct Settlement {
     parts: Vec<Part>,
     /// How many parts are requested.
     requested: usize,
-    /// When the first step began, until it ends.
-    first: Option<Instant>,
+    /// Whether this is the first step.
+    first: bool,
     /// Grows each time that the client has waited in vain with its parts in order.
     backoff: Duration,
     longest_pause: Duration,
@@ -108,7 +108,7 @@ impl Settlement {
         Self {
             parts,
             requested: 0,
-            first: None,
+            first: false,
             backoff,
             longest_pause,
             longest_hold: longest_pause,
@@ -129,7 +129,7 @@ impl Settlement {
 
     /// Starts to acquire all parts.
     pub fn start(&mut self, now: Instant) -> SettlementStep {
-        self.first = Some(now);
+        self.first = true;
         self.request_missing(usize::MAX, now.min(self.end))
     }
 
@@ -162,7 +162,7 @@ impl Settlement {
         if self.is_over(now) {
             return SettlementStep::Failed;
         }
-        if self.first.is_some() {
+        if self.first {
             return self.next_step(now);
         }
         if self.is_in_order() && self.parts.contains(&Part::Held) {
@@ -204,23 +204,22 @@ impl Settlement {
         if self.requested > 0 {
             return SettlementStep::Wait;
         }
-        let first = self.first.take();
+        let first = core::mem::take(&mut self.first);
         if !self.parts.contains(&Part::Missing) {
             return SettlementStep::Done;
         }
         if !self.parts.contains(&Part::Held) {
             return self.start_over();
         }
-        let pause = match first {
-            _ if self.is_in_order() => {
-                let grown =
-                    if self.has_common_order { self.backoff.saturating_mul(8) } else { self.backoff / 8 };
-                grown.min(self.longest_hold).max(self.longest_pause).max(MIN_PAUSE)
-            }
-            // The releases of the last holder may have reached the servers a round trip apart.
-            Some(begun) => now.saturating_since(begun).min(self.longest_pause / 8),
+        let pause = if self.is_in_order() {
+            let grown = if self.has_common_order { self.backoff.saturating_mul(8) } else { self.backoff / 8 };
+            grown.min(self.longest_hold).max(self.longest_pause).max(MIN_PAUSE)
+        } else if first && !self.has_common_order {
+            // The other client may be out of order too, by its own numbers. If both gave up at once, neither would win.
+            self.longest_pause / 8
+        } else {
             // One attempt at first. More if the order does not help, because a later part is seldom free.
-            None => self.backoff.saturating_sub(self.longest_pause / 4).min(self.longest_pause / 2),
+            self.backoff.saturating_sub(self.longest_pause / 4).min(self.longest_pause / 2)
         };
         // At most half of the time that is left, with the random part. So there is time to start over.
         let left = self.end.saturating_since(now);
@@ -241,7 +240,7 @@ impl Settlement {
         self.parts.fill(Part::Missing);
         self.requested = 0;
         self.set(part, Part::Requested);
-        self.first = None;
+        self.first = false;
         self.until = self.end;
         SettlementStep::StartOver { part, until: self.end }
     }
@@ -308,7 +307,7 @@ mod tests {
                 assert_eq!(settlement.acquired(at(2), held), SettlementStep::Wait);
                 until(settlement.refused(at(2), 1 - held))
             });
-            assert!(out_of_order <= at(5) && (at(202)..=at(302)).contains(&in_order));
+            assert!((at(27)..=at(40)).contains(&out_of_order) && (at(202)..=at(302)).contains(&in_order));
             pauses.push(in_order);
         }
         pauses.sort_unstable();
@@ -343,7 +342,7 @@ mod tests {
         assert!(until(settlement.start(at(0))) <= at(6));
         assert_eq!(settlement.acquired(at(1), 1), SettlementStep::Wait);
         let pause_end = until(settlement.refused(at(3), 0));
-        assert!(pause_end >= at(6) && pause_end <= at(8));
+        assert!(pause_end >= at(12) && pause_end <= at(17));
         assert_eq!(settlement.refused(pause_end, 0), SettlementStep::StartOver { part: 0, until: at(30) });
         assert_eq!(until(settlement.acquired(at(29), 0)), at(30), "no time is left for another pause");
         assert_eq!(settlement.refused(at(30), 1), SettlementStep::Failed);

@@ -54,8 +54,10 @@ async fn impossible_sets_are_refused_before_anything_is_sent() {
 /// Each of two callers holds what the other one wants. One of them gives up after its pause.
 #[tokio::test(start_paused = true)]
 async fn deadlock_lasts_one_pause() {
-    for _ in 0..50 {
-        let servers = [server(), server()];
+    for round in 0..50 {
+        let mut servers = [server(), server()];
+        // The names of the servers decide the order of the locks.
+        servers.rotate_left(round % 2);
         let acquire = || {
             let both = Locks::new(servers.each_ref().map(|server| manager(server).lock("r")));
             tokio::spawn(async move {
@@ -74,7 +76,7 @@ async fn deadlock_lasts_one_pause() {
         let other = acquire();
         let mut acquired = [one.await.unwrap(), other.await.unwrap()].map(|at| at - start);
         acquired.sort();
-        // The caller with the second key keeps it for about as long as its first attempt took.
+        // The caller whose key is out of order keeps it for up to 37.5 ms.
         assert!(acquired[0] > ms(15) && acquired[1] < ms(300), "{acquired:?}");
         settle().await;
         assert!(servers.iter().all(|server| server.keys().is_empty()));
