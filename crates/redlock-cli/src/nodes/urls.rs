@@ -89,11 +89,21 @@ fn urls(options: &[String], variable: Result<String, env::VarError>) -> Result<V
 
 /// Splits a list into URLs. `place` is where it stands, for messages.
 fn split(place: &str, list: &str) -> Result<Vec<String>, String> {
-    let urls = split_list(pasted::trim_stored(list));
+    let trimmed = pasted::trim_stored(list);
+    let urls = whole_etcd_url(trimmed).map_or_else(|| split_list(trimmed), |url| vec![url]);
     match mistake(list, &urls) {
         Some(mistake) => Err(format!("{place} {mistake}")),
         None => Ok(urls),
     }
+}
+
+/// Returns the list as one URL of etcd, if it is one. Its password may have commas, and its members `http://`.
+fn whole_etcd_url(list: &str) -> Option<String> {
+    let (list, members) = (list.trim(), host(list.trim()));
+    let members_alone =
+        if has_tls(list) { members.replace("https://", "") } else { members.replace("http://", "") };
+    let url = format!("{}{}", list.strip_suffix(members)?, members_alone.trim_end_matches(','));
+    (is_etcd(list) && url.matches(":/").count() == 1 && !members.contains(char::is_whitespace)).then_some(url)
 }
 
 /// Splits a list at commas and white space, but not between the hosts of sentinels, a cluster or etcd.
@@ -200,6 +210,7 @@ mod tests {
                 &["redis-sentinel://a:1,b:2/x", "redis://[::1]:1"],
             ),
             ("ETCD://locker@a:1,b:2\n", &["ETCD://locker@a:1,b:2"]),
+            ("etcd://http://a:1,http://b:2", &["etcd://a:1,b:2"]),
             ("etcds://a:1,b:2", &["etcds://a:1,b:2"]),
             ("unix:/a,redis+unix:///b", &["unix:/a", "redis+unix:///b"]),
         ] {
@@ -207,7 +218,7 @@ mod tests {
             assert_eq!(parse(&[list], None).unwrap(), expected);
         }
         assert_eq!(parse(&["unix:///a b,c"], None).unwrap(), ["unix:///a b,c"]);
-        for url in ["redis://:$ecret@a", "redis://:a;b=c@a", "unix:///s?pass=a;b"] {
+        for url in ["etcd://u:a,b@h:1", "redis://:$ecret@a", "redis://:a;b=c@a", "unix:///s?pass=a;b"] {
             assert_eq!(parse(&[], Some(url)).unwrap(), [url]);
         }
     }

@@ -5,10 +5,14 @@ use std::io::{self, Write as _};
 
 use redlock_tokio::printable;
 
-/// Writes to standard output. Returns false if its reader has gone.
+/// Writes to standard output. Returns false if that has failed.
 pub(crate) fn print(text: &str) -> bool {
+    write(text).is_ok()
+}
+
+pub(crate) fn write(text: &str) -> io::Result<()> {
     let mut stdout = io::stdout().lock();
-    stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()).is_ok()
+    stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush())
 }
 
 /// Replaces control characters in JSON by `\uXXXX`, so that they cannot change a terminal. They occur in strings only,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, RandomState};
-use std::mem;
+use std::{io, mem};
 
 use redlock_tokio::{Cause, Holder, printable};
 
@@ -12,7 +12,7 @@ use crate::exit::{Code, Failure};
 use crate::nodes::Target;
 use crate::output::holder;
 use crate::output::stderr::note;
-use crate::output::stdout::{escape_json, print};
+use crate::output::stdout::{escape_json, write};
 use crate::output::table::table;
 use crate::runtime::block_on;
 use crate::store::{Key, NodeReply, Status, Store, Verdict, count_replies};
@@ -36,6 +36,12 @@ pub(crate) fn run(args: &ListArgs) -> Result<Code, Failure> {
         Ok(scans)
     })?;
     listing.flush();
+    // A reader such as `head` closes the pipe when it has enough.
+    if let Err(error) = &listing.written
+        && error.kind() != io::ErrorKind::BrokenPipe
+    {
+        return Err(Failure::new(Code::INTERNAL, format!("the list cannot be written: {error}")));
+    }
     if count_replies(&scans) < majority {
         let mut failure = listing.store.failure("the list is not complete", &scans);
         if listing.failed.values().any(|cause| cause.code() == Some("NOPERM")) {
@@ -67,7 +73,7 @@ struct Listing {
     /// What is not yet printed.
     pending: Vec<Status>,
     header: Option<[&'static str; 8]>,
-    has_reader: bool,
+    written: io::Result<()>,
 }
 
 impl Listing {
@@ -80,11 +86,11 @@ impl Listing {
             hasher: RandomState::new(),
             pending: Vec::new(),
             header: Some(["resource", "state", "holder", "host", "pid", "age", "left", "label"]),
-            has_reader: true,
+            written: Ok(()),
         }
     }
 
-    /// Asks the other nodes about the leases that the node `scanned` has. Returns false if the reader has gone.
+    /// Asks the other nodes about the leases that the node `scanned` has. Returns false if the output has failed.
     async fn add(&mut self, scanned: &str, mut leases: Vec<(String, Key)>) -> bool {
         leases.retain(|(name, _)| {
             !name.contains(WAITING_LINE) && !self.listed.contains(&self.hasher.hash_one(name))
@@ -112,16 +118,16 @@ impl Listing {
         if self.pending.len() > SORTED_ROWS {
             self.flush();
         }
-        self.has_reader
+        self.written.is_ok()
     }
 
     fn flush(&mut self) {
         let mut statuses = mem::take(&mut self.pending);
-        if statuses.is_empty() {
+        if statuses.is_empty() || self.written.is_err() {
             return;
         }
         statuses.sort_unstable_by(|a, b| a.resource.cmp(&b.resource));
-        self.has_reader = print(&if self.json {
+        self.written = write(&if self.json {
             let line = |status| escape_json(&format!("{}\n", Report { status, full_tokens: false }.json()));
             statuses.iter().map(line).collect()
         } else {
