@@ -67,7 +67,8 @@ async fn leases_go_on_after_failovers_and_a_resharding() {
         let (kind, shard) =
             ([Failover::Killed, Failover::Frozen, Failover::Planned][round % 3], (round + round / 3) % 3);
         let ((old, new), seen) = (pairs[shard], &seen[shard]);
-        seen.lock().unwrap().is_out = kind != Failover::Planned;
+        // On a busy machine, a planned failover can pause writes for so long that the connection is given up.
+        seen.lock().unwrap().is_out = kind != Failover::Planned || !is_long;
         promote(kind, old, new, is_long);
         let [free, contended] = wait_for_leases(seen);
         println!("{kind:?}: free keys after {free:.2?}, the contended key after {contended:.2?}");

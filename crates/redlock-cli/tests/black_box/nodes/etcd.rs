@@ -32,7 +32,9 @@ fn etcd_is_used_by_all_subcommands_but_fence_and_bench() {
     let check = subcommand(&["check"]);
     // The server may have a version with a known problem, which is a warning.
     assert!(check.code <= 1, "{}", check.stdout);
-    find_and_end_a_stuck_job(|words| crate::support::subcommand(&urls, words));
+    // With several members, a slow delete is sent twice, and its result may stay unknown.
+    let member = [format!("etcd://{}", members[0])];
+    find_and_end_a_stuck_job(|words| crate::support::subcommand(&member, words));
 
     servers.ctl(&["put", "settings", "{}"]);
     subcommand(&["release", "--force", "--resource", "settings"]).assert(1, "no lock of redlock");
