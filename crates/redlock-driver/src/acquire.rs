@@ -92,11 +92,13 @@ impl<R: Runtime> Acquirer<R> {
     ) -> Result<Lease<R>, Error> {
         self.context.check_process()?;
         let may_split = matches!(mode, AcquireMode::Attempts) && self.context.nodes.len() > 1;
-        let acquired = match self.try_acquire(&spec, mode, part_of).await {
-            Err(Error::NotAcquired(failure)) if may_split => {
+        // Callers whose time ends together share one attempt. Only the caller that has made it settles the vote.
+        let mut has_asked = false;
+        let acquired = match self.try_acquire(&spec, mode, part_of, || has_asked = true).await {
+            Err(Error::NotAcquired(failure)) if may_split && has_asked => {
                 // The call has been counted with its failure.
                 let begun = part_of.unwrap_or_else(|| self.runtime().now());
-                let attempt = || self.try_acquire(&spec, AcquireMode::Once, Some(begun));
+                let attempt = || self.try_acquire(&spec, AcquireMode::Once, Some(begun), || ());
                 // Boxed, so that the future of each acquire stays small.
                 let settled = Box::pin(settle_split_vote(&self.context, &spec, failure, attempt)).await;
                 if part_of.is_none() { settled.map(Lease::part_into_use) } else { settled }
@@ -144,6 +146,7 @@ impl<R: Runtime> Acquirer<R> {
         spec: &LeaseSpec,
         mode: AcquireMode,
         part_of: Option<Instant>,
+        on_queue_left: impl FnOnce(),
     ) -> Result<Lease<R>, Error> {
         let runtime = &self.context.runtime;
         let begun = runtime.now();
@@ -151,6 +154,7 @@ impl<R: Runtime> Acquirer<R> {
         let stopwatch = Stopwatch::start(begun, part_of);
         let (permit, waited, turn) = (self.queue.acquire_permit(runtime, spec, mode).await)
             .inspect_err(|error| self.context.on_queue_error(spec, stopwatch, error))?;
+        on_queue_left();
         let now = begun.saturating_add(waited);
         let (token, jitter_seed) =
             self.token(self.random.next(now, |bytes| runtime.fill_with_random(bytes))?)?;

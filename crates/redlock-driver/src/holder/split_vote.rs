@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use redlock_core::{Error, LeaseSpec, NotAcquired, NotAcquiredReason};
+use redlock_core::{CauseKind, Error, LeaseSpec, NotAcquired, NotAcquiredReason, Outcome};
 
 use super::reader::{HolderReader, HolderResult};
 use crate::drive::Context;
@@ -33,6 +33,10 @@ pub(crate) async fn settle_split_vote<R: Runtime, T, F: Future<Output = Result<T
         if !matches!(failure.reason, NotAcquiredReason::Taken | NotAcquiredReason::Mixed) {
             break;
         }
+        // A node that has restarted may have forgotten the key of a holder.
+        if failure.quorum.nodes.iter().any(|node| is_quarantined(&node.outcome)) {
+            break;
+        }
         let asked = runtime.now();
         match reader.clone().in_task(any_holder).await {
             Ok(None) => {}
@@ -47,7 +51,10 @@ pub(crate) async fn settle_split_vote<R: Runtime, T, F: Future<Output = Result<T
         }
         // Attempts split the vote again if they begin within a round trip of each other.
         let round_trip = now.saturating_since(asked).max(Duration::from_millis(1));
-        let longest = round_trip.saturating_mul(4 << repetition).min(timeout).min(end.saturating_since(now));
+        let longest = round_trip
+            .saturating_mul(4 << repetition)
+            .min(timeout.min(LONGEST_PAUSE))
+            .min(end.saturating_since(now));
         let pause = longest / 1_024 * (runtime.random_seed()? % 1_024) as u32;
         timeout::sleep_in_task(runtime, now.saturating_add(pause)).await.map_err(|_| Error::NoRuntime)?;
         match attempt().await {
@@ -56,6 +63,10 @@ pub(crate) async fn settle_split_vote<R: Runtime, T, F: Future<Output = Result<T
         }
     }
     Err(failure.into())
+}
+
+fn is_quarantined(outcome: &Outcome) -> bool {
+    matches!(outcome, Outcome::Fault(fault) if fault.cause().kind() == CauseKind::Quarantined)
 }
 
 /// Returns the holder of one of the resources of a lease.
@@ -77,3 +88,4 @@ async fn any_holder<R: Runtime>(reader: HolderReader<R>) -> HolderResult {
 }
 
 const MAX_REPETITIONS: u32 = 8;
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);

@@ -3,6 +3,7 @@
 mod script;
 mod ticket;
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -31,8 +32,8 @@ pub(crate) struct Lines {
 struct LineNode {
     id: NodeId,
     node: Node,
-    /// After a failure, the node gets no new ticket before this instant.
-    avoid_until: Mutex<Instant>,
+    /// After a failure, the node gets no new ticket before this instant: for the keys of one slot, or with `None` for all.
+    avoid_until: Mutex<BTreeMap<Option<u16>, Instant>>,
 }
 
 impl Lines {
@@ -40,7 +41,7 @@ impl Lines {
         let new = |(id, node): (u8, &Node)| LineNode {
             id: NodeId::new(id),
             node: node.clone(),
-            avoid_until: Mutex::new(Instant::EPOCH),
+            avoid_until: Mutex::default(),
         };
         let mut nodes: Vec<_> = (0..=u8::MAX).zip(nodes).map(new).collect();
         nodes.sort_by(|one, other| one.node.name().cmp(other.node.name()));
@@ -67,13 +68,13 @@ impl Lines {
             let (last, first) =
                 lines.nodes.split_at(usize::from(hash_slot(key.as_bytes())) % lines.nodes.len().max(1));
             for node in first.iter().chain(last) {
-                if places.is_dropped() || clock.now() < *lock(&node.avoid_until) {
+                if places.is_dropped() || node.is_avoided(clock.now(), &key) {
                     continue;
                 }
                 places.node = node.id;
                 if let Err(cause) = node.keep_ticket(&clock, &key, operation_timeout, &mut places).await {
                     debug!(node = %node.node.name(), %cause, "waiting line unavailable");
-                    *lock(&node.avoid_until) = clock.now().saturating_add(pause_after(&cause));
+                    node.avoid(clock.now(), &key, &cause);
                 }
             }
         };
@@ -89,6 +90,20 @@ impl Lines {
 }
 
 impl LineNode {
+    fn is_avoided(&self, now: Instant, key: &str) -> bool {
+        let pauses = lock(&self.avoid_until);
+        [None, Some(hash_slot(key.as_bytes()))]
+            .iter()
+            .filter_map(|keys| pauses.get(keys))
+            .any(|end| now < *end)
+    }
+
+    /// Notes a failure. That of a shard, and an error of a server, may not concern other keys.
+    fn avoid(&self, now: Instant, key: &str, cause: &Cause) {
+        let slot = (self.node.is_cluster() || cause.code().is_some()).then(|| hash_slot(key.as_bytes()));
+        lock(&self.avoid_until).insert(slot, now.saturating_add(pause_after(cause)));
+    }
+
     /// Keeps a ticket until it is dropped. Returns at once if the node has no lines.
     async fn keep_ticket<R: Runtime>(
         &self,
