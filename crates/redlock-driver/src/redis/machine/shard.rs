@@ -106,7 +106,7 @@ impl<S> NodeMachine<S> {
             shard.leaving.extract_if(.., |(_, redirect)| ends_pauses || redirect.is_some()).collect();
         let stays = |entry: &Entry<S>| entry.asking || !has_moved(&entry.request);
         for (not_before, mut entry) in mem::take(&mut self.releases.waiting) {
-            if !has_moved(&entry.request) {
+            if stays(&entry) {
                 self.releases.waiting.push_back((not_before, entry));
                 continue;
             }
@@ -158,6 +158,8 @@ impl<S> NodeMachine<S> {
             {
                 self.on_broken(now, generation, cause.clone());
             }
+            // The primary of their slot knows who imports it from here on.
+            self.releases.waiting.iter_mut().for_each(|(_, entry)| entry.asking = false);
         }
         ShardHealth {
             doubts_map,
@@ -189,3 +191,22 @@ const SILENCE: Duration = Duration::from_millis(200);
 
 /// How many redirects in a row a request follows without a pause.
 pub(crate) const MOST_REDIRECTS: u8 = 4;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::redis::testing::delete;
+
+    #[test]
+    fn repeated_release_stays_at_the_target_of_an_ask_until_that_is_replaced() {
+        let (mut machine, now) = (NodeMachine::<()>::new(None), Instant::EPOCH);
+        machine.join_cluster(Arc::default());
+        let mut entry = Entry::new(RequestId(1), delete(1, 10), None);
+        (entry.repeat, entry.asking) = (Some(machine.releases.first_repeat(&entry.request)), true);
+        machine.adopt(now, entry);
+        machine.check_shard(now, false);
+        assert!(machine.take_leaving(true, |_| true).is_empty());
+        machine.check_shard(now.saturating_add(SILENCE), true);
+        assert_eq!(machine.take_leaving(true, |_| true).len(), 1);
+    }
+}
