@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use futures_util::future::{Either, pending, select};
+use futures_util::future::{Either, join, pending, select};
 use futures_util::stream::BoxStream;
 use redlock_driver::{Error as LeaseError, Instant, KeyChanges, Reply, Runtime};
 
@@ -47,8 +47,16 @@ impl<R: Runtime> Claims<R> {
         let mut waiter = Waiter { line: None, join_at: runtime.now(), is_first: false, changes: None };
         while turn.is_some() && !is_final(&claimed) && runtime.now() < end {
             let (this, due) = (self.clone(), self.queue.next_due().filter(|_| claimed.is_ok()));
+            // A claim that has failed may give an item back, and so report a change to its own caller.
+            let pause = if claimed.is_ok() {
+                Duration::ZERO
+            } else {
+                self.config().retry_delay().max(SHORTEST_PAUSE)
+            };
+            let not_before = end.min(runtime.now().saturating_add(pause));
             let wait = async move {
-                select(pin!(this.manager.closing()), pin!(waiter.wait(&this, due, end))).await;
+                let pause = sleep_until(this.queue.scripts.runtime(), not_before);
+                select(pin!(this.manager.closing()), pin!(join(pause, waiter.wait(&this, due, end)))).await;
                 waiter
             };
             waiter = spawned(&self.queue.scripts, wait).await.ok_or(LeaseError::NoRuntime)?;

@@ -207,3 +207,18 @@ async fn writes_count_only_when_the_replica_has_them() {
     assert_eq!(patient.add("third", "").await.unwrap(), Added::Known);
     crate::support::eventually(&patient, [2, 0, 0, 0]).await;
 }
+
+#[tokio::test]
+async fn worker_pauses_between_claims_that_are_not_confirmed() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = Server::builder().direct().config("rename-command WAIT other\n").start();
+    queue(server.url(), "q").add("item", "").await.unwrap();
+    let config = Config::builder().operation_timeout(HANG_LIMIT).retry_delay(HANG_LIMIT).replicas(1);
+    let worker = Claims::new(&Manager::single(server.url(), config.build().unwrap()).unwrap(), "q").unwrap();
+    let error = worker.claim_within(ms(500)).await.unwrap_err().to_string();
+    assert!(error.contains("WAIT has failed"), "{error}");
+    let claims: u64 = cmd("HGET").arg("{q}:items").arg("fence").query(&mut server.connection()).unwrap();
+    assert!(claims <= 2, "{claims} claims");
+}
