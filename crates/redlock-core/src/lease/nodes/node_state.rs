@@ -4,7 +4,7 @@ use super::extensions::{Extension, Extensions};
 use super::key_state::{KeyState, NO_COMMAND, PendingWrite};
 use super::release_view::ReleaseView;
 use super::vote_state::VoteState;
-use crate::command::{Fault, Vote};
+use crate::command::{CauseKind, Fault, Vote};
 use crate::config::Ttl;
 use crate::id::{CommandId, NodeId};
 
@@ -155,6 +155,8 @@ impl NodeState {
                 }
             }
             Vote::No => self.reported_missing |= !extension.answered_out_of_order,
+            // The primary has executed it, so it comes before all later ones, also at the replicas.
+            Vote::Fault(fault) if fault.cause().kind() == CauseKind::NotReplicated => {}
             Vote::Fault(Fault::Unknown(_)) => self.add_uncertain(extension.ttl),
             Vote::Fault(Fault::NotExecuted(_)) => {}
         }
@@ -170,7 +172,7 @@ impl NodeState {
 mod tests {
     use super::super::extensions::MAX_PENDING;
     use super::*;
-    use crate::command::{Cause, CauseKind};
+    use crate::command::Cause;
 
     /// The state of one node and its extensions.
     struct Node {

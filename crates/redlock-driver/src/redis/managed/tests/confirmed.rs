@@ -1,6 +1,9 @@
 //! Writes that replicas must confirm.
 
+use redlock_core::Config;
+
 use super::*;
+use crate::manager::Manager;
 use crate::redis::testing::delayed_release;
 
 /// Replies to the last commands of a connection.
@@ -87,4 +90,21 @@ async fn nothing_is_sent_through_a_proxy_with_connections_of_its_own() {
         assert!(cause.to_string().contains("may be a proxy"), "{cause}");
         assert_eq!(server.calls(0).len(), 2);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn unconfirmed_extension_does_not_limit_a_later_one() {
+    let (server, config) = (FakeServer::new([]), Config::builder().replicas(1).build().unwrap());
+    let manager = Manager::single_on(server.clone(), FakeServer::client(), config).unwrap();
+    let valid_for = tokio::spawn(async move {
+        let lease = manager.lock("k").acquire().await.unwrap();
+        lease.extend(Duration::from_secs(30)).await.unwrap_err();
+        lease.extend(Duration::from_secs(600)).await.unwrap();
+        lease.valid_for()
+    });
+    settle().await;
+    for (first, second) in [(Value::Int(7), 7), (Value::Okay, 1), (Value::Int(1), 0), (Value::Int(1), 1)] {
+        reply(&server, 0, [first, Value::Int(second)]).await;
+    }
+    assert!(valid_for.await.unwrap() > Duration::from_secs(500));
 }
