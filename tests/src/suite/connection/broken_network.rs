@@ -150,7 +150,7 @@ pub async fn a_release_cut_in_mid_flight<R: Adapter>() {
         if let Err(seen) = released {
             break assert!(matches!(seen, Error::NotReleased(_)), "not reported as lost: {seen}");
         }
-        // The machine was paused, so that the connection was idle, and a copy of the delete came first on a new one.
+        // The machine was paused, so that the idle connection was tested, and replaced before the delete.
     }
 }
 

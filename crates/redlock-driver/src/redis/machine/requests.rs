@@ -191,16 +191,13 @@ impl<S> NodeMachine<S> {
         if self.releases.needs_repeat(&answer) && !matches!(self.phase, Phase::Idle | Phase::Closed) {
             self.repeat_later(now, answer.copy(), answer.reply().is_ok());
         }
-        if answer.entry().after_silence {
-            self.decide_race(&mut answer);
-        }
         if let Some(reply) = answer.finish() {
             self.replies.push_back(reply);
         }
     }
 
-    /// Whether a request whose connection broke gets one more try while its caller waits: it was not written, it is
-    /// a delayed release, whose second reply is as good as the first, or it is a release after a silence.
+    /// Whether a request whose connection broke gets one more try while its caller waits: it was not written, or it
+    /// is a delayed release, whose second reply is as good as the first.
     #[inline]
     fn may_move(&self, answer: &Answer<S>) -> bool {
         let (entry, Err(fault)) = (answer.entry(), answer.reply()) else { return false };
@@ -209,9 +206,7 @@ impl<S> NodeMachine<S> {
             && entry.is_first_try()
             && !matches!(self.phase, Phase::Idle | Phase::Down(_) | Phase::Closed)
             && !self.is_unmanaged
-            && (matches!(fault, Fault::NotExecuted(_))
-                || entry.request.delayed().is_some()
-                || (entry.after_silence && entry.request.role == Role::Release))
+            && (matches!(fault, Fault::NotExecuted(_)) || entry.request.delayed().is_some())
     }
 }
 

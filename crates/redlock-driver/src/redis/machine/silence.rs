@@ -3,18 +3,19 @@
 //! If its first reply takes long, another connection is opened. Requests that can go on there are written at once:
 //!
 //! - An acquire fails as stale when the new connection has replied first. Its lease repeats it with a new token.
-//! - A release is copied to the new connection. Its caller gets the reply of the one that has removed the token.
+//! - The release of a dropped lease is copied to the new connection.
 //!
-//! Other requests wait for the reply to a probe. An extension with an unknown result would limit the ttl of all later
-//! ones, and a take-over or a script of a queue would find its own work done.
+//! Other requests wait for the reply to a probe. A second release could not tell whether the lease was lost, an
+//! extension with an unknown result would limit the ttl of all later ones, and a take-over or a script of a queue would
+//! find its own work done.
 
 use std::time::Duration;
 
-use redlock_core::{Instant, Reply};
+use redlock_core::Instant;
 
 use super::node::{Dial, NodeMachine, Phase};
 use crate::redis::connect::CONNECT_TIMEOUT;
-use crate::redis::pipeline::{Answer, Entry, Liveness, Pipeline, is_replicated};
+use crate::redis::pipeline::{Answer, Entry, Liveness, Pipeline};
 use crate::transport::{Request, RequestId, Role};
 
 impl<S> NodeMachine<S> {
@@ -36,7 +37,7 @@ impl<S> NodeMachine<S> {
             Role::Acquire => {
                 !request.is_repair && request.details.as_ref().is_none_or(|it| it.overridden.is_none())
             }
-            Role::Release => urgent || self.may_race(request),
+            Role::Release => urgent,
             Role::Extend | Role::Other => false,
         };
         if let (Phase::Testing { has_probe: has_probe @ false, .. }, Some(connection), false) =
@@ -45,11 +46,6 @@ impl<S> NodeMachine<S> {
             *has_probe = true;
             connection.push(probe(request));
         }
-    }
-
-    /// Whether the reply to a copy of this release is as good as its own.
-    fn may_race(&self, release: &Request) -> bool {
-        !release.is_script() && (self.replicas == 0 || !is_replicated(release))
     }
 
     /// Gives a new connection the releases of the untested ones before it, and a probe for their acquires. That it is
@@ -79,21 +75,6 @@ impl<S> NodeMachine<S> {
             self.replies.extend(failed.into_iter().filter_map(Answer::finish));
             self.timer = connection.entries().filter_map(|entry| entry.timeout).chain(self.timer).min();
         }
-    }
-
-    /// Chooses whether the caller of a release gets this result, or that of the other of its two tries.
-    pub(super) fn decide_race(&mut self, answer: &mut Answer<S>) {
-        let Entry { id, request, .. } = answer.entry();
-        let Some(token) = request.token_of(Role::Release).filter(|_| self.may_race(request)) else { return };
-        // Behind an acquire without a reply, the other try is not worth waiting for.
-        let is_final = *answer.reply() == Ok(Reply::Int(1))
-            || self.retired.iter().any(|connection| connection.acquiring().contains(&token));
-        let mut written = self.current.iter_mut().chain(&mut self.retired).flat_map(Pipeline::entries_mut);
-        let Some(other) = written.find(|it| it.id == *id && it.after_silence && it.is_wanted()) else {
-            return;
-        };
-        let sink = answer.sink_mut().take().or_else(|| other.sink.take());
-        *(if is_final { answer.sink_mut() } else { &mut other.sink }) = sink;
     }
 }
 

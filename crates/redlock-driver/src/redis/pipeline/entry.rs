@@ -26,7 +26,7 @@ pub(crate) struct Entry<S> {
     pub(crate) asking: bool,
     /// How many redirects of a cluster it has followed without a pause.
     pub(crate) redirects: u8,
-    /// It was written on a connection that was idle and not tested, or is the copy of such a release.
+    /// It was written on a connection that was idle and not tested.
     pub(crate) after_silence: bool,
     /// Chosen when the request is first written on a connection.
     pub(super) syntax: Option<SyntaxFallback>,
@@ -128,7 +128,6 @@ impl<S> Entry<S> {
             doubt,
             patience: self.patience,
             asking: self.asking,
-            after_silence: self.after_silence,
             is_retry: true,
             ..Self::new(self.id, self.request.clone(), sink)
         }
@@ -138,10 +137,6 @@ impl<S> Entry<S> {
 impl<S> Answer<S> {
     pub(crate) const fn entry(&self) -> &Entry<S> {
         &self.entry
-    }
-
-    pub(crate) const fn sink_mut(&mut self) -> &mut Option<S> {
-        &mut self.entry.sink
     }
 
     /// Returns the result of this try alone.

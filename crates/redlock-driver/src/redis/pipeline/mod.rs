@@ -8,5 +8,4 @@ mod silence;
 
 pub(super) use self::connection::{Batch, BatchId, CallResult, LARGEST_BATCH, Mode, Pipeline};
 pub(super) use self::entry::{Answer, Delivery, Entry, Repeat};
-pub(super) use self::replicas::is_replicated;
 pub(super) use self::silence::Liveness;

@@ -11,7 +11,7 @@ use crate::redis::command::{self, PackedPipeline};
 use crate::transport::{Request, Role};
 
 /// Whether replicas must confirm a request. The delete of a lease needs none: if it is lost, the key expires.
-pub(crate) fn is_replicated(request: &Request) -> bool {
+fn is_replicated(request: &Request) -> bool {
     match request.role {
         Role::Acquire | Role::Extend => true,
         Role::Release if request.delayed().is_some() || request.is_script() => true,

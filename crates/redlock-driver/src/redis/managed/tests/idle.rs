@@ -145,13 +145,13 @@ async fn dropped_lease_does_not_wait_for_the_test() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn acquires_and_releases_are_written_at_once() {
+async fn acquires_are_written_at_once() {
     let (server, node) = idle([]).await;
-    let (first, second) = (send(&node, &delete(1, 1_500)).await, send(&node, &set(2, 1_500)).await);
-    assert_eq!(server.calls(0)[1..], ["EVAL 01", "SET 02"]);
-    server.reply(0, 1, Ok(Value::Int(0)));
+    let (first, second) = (send(&node, &set(1, 1_500)).await, send(&node, &set(2, 1_500)).await);
+    assert_eq!(server.calls(0)[1..], ["SET 01", "SET 02"]);
+    server.reply(0, 1, Ok(Value::Nil));
     server.reply(0, 2, Ok(Value::Okay));
-    assert_eq!((first.await.unwrap(), second.await.unwrap()), (Ok(Reply::Int(0)), Ok(Reply::Ok)));
+    assert_eq!((first.await.unwrap(), second.await.unwrap()), (Ok(Reply::Nil), Ok(Reply::Ok)));
     after(2_000).await;
     assert_eq!(server.dialled(), 1);
 }
@@ -184,18 +184,12 @@ async fn slow_server_that_accepts_connections_fails_no_acquire() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn release_gets_the_reply_of_the_try_that_has_deleted_the_key() {
-    // Each is a connection and its reply.
-    for replies in [&[(1, 1)][..], &[(0, 1)], &[(1, 0), (0, 1)], &[(0, 0), (1, 1)]] {
-        let (server, node) = idle([]).await;
-        let sent = send(&node, &delete(1, 1_500)).await;
-        after(100).await;
-        for &(connection, deleted) in replies {
-            server.reply(connection, 1 - connection, Ok(Value::Int(deleted)));
-            settle().await;
-        }
-        assert_eq!(sent.now_or_never().unwrap().unwrap(), Ok(Reply::Int(1)), "{replies:?}");
-    }
+async fn release_on_a_forgotten_connection_learns_that_the_key_is_gone() {
+    let (server, node) = idle([]).await;
+    let sent = send(&node, &delete(1, 1_500)).await;
+    after(100).await;
+    server.reply(1, 0, Ok(Value::Int(0)));
+    assert_eq!(sent.await.unwrap(), Ok(Reply::Int(0)));
 }
 
 #[tokio::test(start_paused = true)]
