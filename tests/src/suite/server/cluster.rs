@@ -104,7 +104,7 @@ pub async fn moved_slot_is_followed<R: Adapter, C: Connection>(connect: impl Asy
     assert!(cluster.shards()[old].del("{a}:fence"));
     cluster.move_slot_of(key, new);
 
-    let lease = lock.acquire().await.unwrap();
+    let lease = lock.acquire_within(HANG_LIMIT).await.unwrap();
     assert!(manager.stats().attempts_failed > 0, "the first attempt reached the old shard");
     assert_eq!(cluster.shards()[new].get(key).as_deref(), Some(lease.token().to_hex().as_str()));
     lease.extend(ms(600_000)).await.unwrap();

@@ -38,6 +38,8 @@ const QUIET: &[&str] = &[
     // Their processes would stall other tests.
     "fifty_programs_on_three_nodes_never_overlap",
     "one_of_64_clients_gets_a_ticket",
+    // Each single attempt must succeed soon after a failover, beside 64 clients.
+    "leases_go_on_after_failovers_and_a_resharding",
     // It counts late replies, and its 128 callers would slow down other tests.
     "frozen_node_under_load_uses_bounded_resources",
 ];
