@@ -229,7 +229,7 @@ mod tests {
             tokio::task::yield_now().await;
         }
         let overloaded = Some(Err(Fault::NotExecuted(Cause::new(CauseKind::Overloaded))));
-        assert_eq!(node.send(&set(1, 10)).now_or_never(), overloaded);
+        assert_eq!(node.send(&set(2, 10)).now_or_never(), overloaded);
         assert_eq!(node.send(&delete(1, 10)).now_or_never(), None);
     }
 

@@ -1,7 +1,9 @@
 //! A `lock_all` that waits blocks no free resource, and is not starved.
 
+use futures_util::future::join_all;
+
 use super::setup::{HOUR, keep_busy, simulate, timed};
-use crate::choices::duration;
+use crate::choices::{Choices, duration};
 use crate::world::handle::pause;
 
 #[test]
@@ -20,7 +22,7 @@ fn free_resource_is_acquired_at_once() {
                 other.unwrap().release().await.unwrap();
             }
             drop(lease);
-            let (took, _) = timed(world, futures_util::future::join_all(waiting)).await;
+            let (took, _) = timed(world, join_all(waiting)).await;
             assert!(took < 100, "{took} ms");
         });
     }
@@ -72,4 +74,27 @@ fn holder_gets_a_reserved_resource_after_one_retry_delay() {
         drop((inner.unwrap(), outer));
         assert!(timed(world, waiting).await.0 < 15);
     });
+}
+
+/// Sixteen callers in four managers lock random pairs of twenty accounts.
+#[test]
+fn transfers_never_stand_still() {
+    for nodes in [1, 3] {
+        simulate(nodes, 4, 1, async |world, managers| {
+            let times = join_all(managers.iter().cycle().zip(0..16).map(async |(manager, seed)| {
+                let (mut choices, mut longest) = (Choices::new(seed), 0);
+                for _ in 0..15 {
+                    let pair = manager.lock_all([(); 2].map(|()| choices.below(20).to_string()));
+                    let (took, lease) = timed(world, pair.acquire_within(HOUR)).await;
+                    longest = took.max(longest);
+                    pause(2).await;
+                    lease.unwrap().release().await.unwrap();
+                }
+                longest
+            }));
+            let (took, longest) = timed(world, times).await;
+            println!("{nodes} nodes: 240 transfers in {took} ms, longest waits {longest:?}");
+            assert!(longest.iter().all(|wait| *wait < 200), "no wait lasts a retry_delay");
+        });
+    }
 }

@@ -1,7 +1,7 @@
 //! `Locks` is as fast as its locks one after the other.
 
-use futures_util::future::join_all;
-use redlock_driver::Locks;
+use futures_util::future::{join_all, try_join_all};
+use redlock_driver::{Lease, Locks};
 
 use super::setup::{HOUR, keep_busy, names, simulate, timed};
 use crate::choices::duration;
@@ -23,7 +23,7 @@ fn contenders_are_as_fast_as_with_one_lock_after_the_other() {
                             vec![a.acquire_within(HOUR).await.unwrap(), b.acquire_within(HOUR).await.unwrap()]
                         };
                         pause(2).await;
-                        join_all(leases.into_iter().map(async |lease| lease.release().await.unwrap())).await;
+                        try_join_all(leases.into_iter().map(Lease::release)).await.unwrap();
                     }
                 }));
                 timed(world, clients).await.0

@@ -44,6 +44,12 @@ impl<S> PendingReleases<S> {
         }
     }
 
+    /// Whether the node has certainly not stored the token of this release.
+    #[inline]
+    pub(super) fn is_needless(&self, release: &Request) -> bool {
+        release.token.is_some_and(|token| self.refused.contains(&token))
+    }
+
     /// Learns from the result of a try. Returns whether it is that of a release which has to be sent again.
     #[inline]
     pub(super) fn needs_repeat(&mut self, answer: &Answer<S>) -> bool {

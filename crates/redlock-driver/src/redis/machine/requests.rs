@@ -59,6 +59,8 @@ impl<S> NodeMachine<S> {
             self.on_use(now, &entry.request, options.urgent);
         }
         let limit = match entry.request.role {
+            // Otherwise each acquire that finds no room would take some with its delete.
+            Role::Release if self.releases.is_needless(&entry.request) => MOST_UNANSWERED,
             // They clean up after a server has stalled.
             Role::Release => MAX_UNANSWERED,
             // Acquires and their deletes must not crowd out the renewals of leases that are held.

@@ -10,7 +10,8 @@ async fn unanswered_commands_are_bounded() {
     let mut sent: Vec<_> =
         (0..MOST_UNANSWERED).map(|_| tokio::spawn(node.send_and_wait(&set(1, 1_000)))).collect();
     settle_all().await;
-    assert_eq!(node.send_and_wait(&set(1, 1_000)).now_or_never(), overloaded);
+    assert_eq!(node.send_and_wait(&set(2, 1_000)).now_or_never(), overloaded);
+    assert_eq!(node.send_and_wait(&delete(2, 1_000)).now_or_never(), overloaded, "it has nothing to delete");
     sent.extend((0..2 * MOST_UNANSWERED).map(|_| tokio::spawn(node.send_and_wait(&extend(1, 1_000)))));
     settle_all().await;
     assert!(sent.iter().all(|sent| !sent.is_finished()), "acquires leave room for renewals");
@@ -39,7 +40,7 @@ async fn waiting_commands_are_bounded() {
         (0..MOST_UNANSWERED).map(|_| tokio::spawn(node.send_and_wait(&set(1, 1_000)))).collect();
     settle_all().await;
     let overloaded = Some(Err(Fault::NotExecuted(Cause::new(CauseKind::Overloaded))));
-    assert_eq!(node.send_and_wait(&set(1, 1_000)).now_or_never(), overloaded);
+    assert_eq!(node.send_and_wait(&set(2, 1_000)).now_or_never(), overloaded);
     let deleted = send(&node, &delete(1, 1_000)).await;
     after(50).await;
     settle_all().await;
