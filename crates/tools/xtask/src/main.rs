@@ -28,9 +28,9 @@ Tasks:
   api --write     writes the listing of the public API again, which each `test` compares with the sources
   bench [ROUNDS] [--only SUBSTRING] [--long]
                   measures what leases cost, as ratios to the bare commands or to a round trip in the same run,
-                  beside another library: groups cycles, blocking, hand-over, contention, core, and with --long held.
+                  beside other libraries. docs/performance.md lists the groups.
                   --only takes a part of the name of a group or a workload.
-                  Takes three minutes, and means something only on a machine that does nothing else
+                  Takes many minutes, and means something only on a machine that does nothing else
   bench --instructions [--check]
                   counts instructions instead, with valgrind. --check fails when the core takes more than 5 %
                   more than are on record

@@ -15,7 +15,7 @@ use self::builds::{BUILDS, Build};
 use self::environment::TestEnvironment;
 pub(crate) use self::options::Options;
 use self::output::Count;
-use self::side_by_side::Job;
+use self::side_by_side::{Job, Kind};
 pub(crate) use self::upgrade::run as upgrade;
 use self::valkey::Valkey;
 use crate::cargo::{Workspace, cargo, execute, output};
@@ -124,7 +124,9 @@ fn run_tests(steps: &mut Steps, servers: &Servers, valkey: &Valkey, long: bool) 
         jobs.sort_by_key(|job| !LONGEST.iter().any(|name| job.name.contains(name)));
         quiet::set_apart(&mut jobs)?;
         quiet::check_names(&jobs)?;
-        let only_computes = |job: &&mut Job| COMPUTING.iter().any(|folder| job.name.starts_with(folder));
+        let only_computes = |job: &&mut Job| {
+            job.kind == Kind::Tests && COMPUTING.iter().any(|folder| job.name.starts_with(folder))
+        };
         jobs.iter_mut().filter(only_computes).for_each(Job::set_computation);
         jobs.extend(fuzz::smoke_build()?.as_ref().map(Job::build));
         jobs.extend(lint_alone()?);

@@ -40,6 +40,8 @@ const QUIET: &[&str] = &[
     "one_of_64_clients_gets_a_ticket",
     // Each single attempt must succeed soon after a failover, beside 64 clients.
     "leases_go_on_after_failovers_and_a_resharding",
+    // It has a real server, so it must not get the low priority of the simulator.
+    "model_agrees_with_the_script",
     // It counts late replies, and its 128 callers would slow down other tests.
     "frozen_node_under_load_uses_bounded_resources",
 ];
