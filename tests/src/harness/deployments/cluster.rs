@@ -74,6 +74,7 @@ impl Cluster {
                 nodes.lines().any(|line| line.starts_with(&id) && line.contains("slave "))
             })
         });
+        wait_until("all servers know its primary", HANG_LIMIT, || self.is_ready());
     }
 
     /// The servers that begin as replicas, in the order of their shards.

@@ -54,7 +54,9 @@ impl HandOver {
 
 /// Measures the hand-over between two processes on a cluster.
 pub(crate) fn on_cluster(name: &str, cluster: &Cluster) -> Result<(), Failure> {
-    let measured = between_processes(cluster.shards(), &[cluster.url()])?;
+    // One member only, because the processes split their nodes at commas.
+    let url = first(&cluster.urls())?.replace("redis:", "redis+cluster:");
+    let measured = between_processes(cluster.shards(), &[url])?;
     let sent = command_count::executed(cluster.shards())?.saturating_sub(measured.sent_before);
     measured.print(name, sent);
     Ok(())
