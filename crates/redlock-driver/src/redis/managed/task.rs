@@ -77,7 +77,10 @@ impl<R: Connect> Future for NodeTask<R> {
         this.calls.append(&mut task.new_calls);
         (task.polls, task.has_missed_call) = (task.polls + 1, false);
         let waker = task.waker.take().filter(|waker| waker.will_wake(cx.waker()));
-        let budget = WakeBudget::new(state.machine.unanswered() + this.replies.len());
+        let budget = match shared.router {
+            Some(_) => WakeBudget::ALL,
+            None => WakeBudget::new(state.machine.unanswered() + this.replies.len()),
+        };
         drop(state);
 
         // Replies come before timeouts: after a pause of the process, both are there.

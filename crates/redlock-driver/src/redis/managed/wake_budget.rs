@@ -17,6 +17,10 @@ pub(super) struct WakeBudget {
 }
 
 impl WakeBudget {
+    /// Wakes all callers at once, for a shard of a cluster: the other shards keep servers and program busy. With a share,
+    /// 64 callers on three shards need more than three times as many packets.
+    pub(super) const ALL: Self = Self::new(usize::MAX);
+
     pub(super) const fn new(unanswered: usize) -> Self {
         Self { unanswered, replies: 0, callers: 0, nodes: 0 }
     }
