@@ -67,8 +67,11 @@ pub trait Runtime: Clone + Send + Sync + 'static {
     /// Returns the name of this machine and the id of this process. Not part of the API: only a simulation replaces it.
     #[doc(hidden)]
     fn host_and_pid(&self) -> (Arc<str>, u32) {
-        let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-        (host.trim_end().into(), std::process::id())
+        #[cfg(unix)]
+        let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+        #[cfg(not(unix))]
+        let host = std::env::var("COMPUTERNAME").unwrap_or_default();
+        (host.into(), std::process::id())
     }
 }
 
