@@ -120,7 +120,7 @@ impl Series {
         let interval = self.yielded.saturating_mul(8).clamp(shortest, LONGEST_INTERVAL);
         (lasted.saturating_sub(self.yielded) >= interval).then(|| {
             self.yielded = lasted;
-            Start::AfterMoment { checks_line: lasted >= LONGEST_INTERVAL }
+            Start::AfterMoment { checks_line: lasted >= FIRST_CHECK }
         })
     }
 
@@ -136,6 +136,9 @@ const RECENT: Duration = Duration::from_millis(100);
 
 /// For how long after a release the line is expected to be still there.
 const LINE_MEMORY: Duration = Duration::from_secs(1);
+
+/// A shorter series sends nothing but the commands of its leases.
+const FIRST_CHECK: Duration = Duration::from_millis(80);
 
 /// The longest time for which a series goes on without a chance for others.
 const LONGEST_INTERVAL: Duration = Duration::from_secs(1);
@@ -167,7 +170,7 @@ mod tests {
     fn lone_manager_gives_a_chance_each_second() {
         let all = starts(None, 0..10_000, 0);
         assert!((11..=12).contains(&all.len()) && all[0].0 <= 20, "{all:?}");
-        assert!(all.iter().all(|(at, start)| *start == Start::AfterMoment { checks_line: *at >= 1_000 }));
+        assert!(all.iter().all(|(at, start)| *start == Start::AfterMoment { checks_line: *at >= 80 }));
         assert_eq!(starts(None, 0..10_000, 101), []);
     }
 
