@@ -134,7 +134,7 @@ mod tests {
         let (lease, _) = include_str!("lease.rs").split_once("pub struct Lost").unwrap();
         let types = [
             ("Manager", concat!(include_str!("manager.rs"), include_str!("verify.rs")), manager_methods!()),
-            ("Lock", include_str!("lock.rs"), lock_methods!()),
+            ("Lock", include_str!("lock/mod.rs"), lock_methods!()),
             ("Lease", lease, lease_methods!()),
             ("Locks", include_str!("locks/mod.rs"), locks_methods!()),
             ("Leases", include_str!("locks/leases.rs"), leases_methods!()),

@@ -6,14 +6,14 @@ use core::time::Duration;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
-use super::cleanup::CleanupLog;
-use super::early_end::EarlyEnd;
+use super::fencing::proposer::Proposer;
 use super::nodes::{Extensions, NodeState, PendingWrite, Round};
 use super::outbox::{Broadcast, Outbox};
 use super::output::IgnoredByEq;
 use super::overrides::Overrides;
 use super::phase::{MIN_PAUSE, Phase};
-use super::proposer::Proposer;
+use super::release::cleanup::CleanupLog;
+use super::release::early_end::EarlyEnd;
 use crate::command::{Fault, Kind, Reply, Vote, interpret_kind};
 use crate::error::LossReason;
 use crate::id::CommandId;

@@ -3,7 +3,7 @@
 use alloc::boxed::Box;
 use core::time::Duration;
 
-use super::attempt_report::{AttemptFailure, AttemptReport};
+use super::acquire::attempt_report::{AttemptFailure, AttemptReport};
 use crate::config::Ttl;
 use crate::error::LossReason;
 use crate::lease::TimerKind;

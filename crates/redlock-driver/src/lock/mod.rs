@@ -1,19 +1,20 @@
 //! The resource and the settings of a lease.
 
+mod part;
+mod spec;
+
 use std::fmt;
 use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_core::{
-    Config, ConfigBuilder, ConfigError, Error, FencingUnsupported, Instant, LeaseSpec, Renewal, Ticket,
-};
+use redlock_core::{Config, ConfigBuilder, Error, LeaseSpec, Renewal, Ticket};
 
+use self::spec::always_fenced;
 use crate::acquire::Acquirer;
 use crate::contention::AcquireMode;
 use crate::lease::{Lease, RunError};
 use crate::runtime::Runtime;
-use crate::transport::hash_slot;
 
 /// Acquires leases on a resource, or on several at once, any number of times and from any task. Cheap to clone.
 ///
@@ -166,68 +167,10 @@ impl<R: Runtime> Lock<R> {
         self.spec = self.build_spec();
         self
     }
-
-    fn build_spec(&self) -> Result<LeaseSpec, Error> {
-        let config = self.builder.clone().build()?;
-        if self.several.as_ref().is_some_and(|resources| resources.is_empty()) {
-            return Err(ConfigError::Zero { field: "the number of resources" }.into());
-        }
-        // These belong to the nodes, which all locks of the manager share.
-        if config.restart_guard() != self.defaults.config().restart_guard() {
-            return Err(ConfigError::PerManager { field: "restart_guard" }.into());
-        }
-        if config.replicas() != self.defaults.config().replicas() {
-            return Err(ConfigError::PerManager { field: "replicas" }.into());
-        }
-        let mut spec = LeaseSpec::new(Arc::clone(&self.resource), Arc::clone(self.defaults.nodes()), config)?;
-        if let Some(resources) = &self.several {
-            spec = spec.for_resources(&**resources)?;
-            self.check_several(resources)?;
-        }
-        if let Some(label) = &self.label {
-            self.acquirer.require_labels()?;
-            spec = spec.with_label(Arc::clone(label))?;
-        }
-        let Some(fencing) = &self.fencing else {
-            return if self.acquirer.always_fences() { always_fenced(spec) } else { Ok(spec) };
-        };
-        let nodes = spec.nodes().len();
-        if (nodes > 1 || spec.config().fencing_by_clock()) && !self.acquirer.supports_extras() {
-            return Err(FencingUnsupported { nodes }.into());
-        }
-        if self.shares_counter && nodes > 1 {
-            self.acquirer.require_redis("shared_fencing on several nodes")?;
-            spec = spec.with_shared_counter();
-        }
-        let spec = spec.with_fencing(Arc::clone(fencing))?;
-        let resource_slot = hash_slot(self.resource.as_bytes());
-        let fencing_slot = hash_slot(fencing.as_bytes());
-        if self.acquirer.is_cluster() && resource_slot != fencing_slot {
-            let (resource, fencing_key) = (self.resource.as_ref().into(), fencing.as_ref().into());
-            return Err(ConfigError::CrossSlot { resource, resource_slot, fencing_key, fencing_slot }.into());
-        }
-        Ok(spec)
-    }
 }
 
 /// Resources.
 impl<R: Runtime> Lock<R> {
-    /// Checks whether the nodes can lock all of these resources in one step.
-    fn check_several(&self, resources: &[Arc<str>]) -> Result<(), ConfigError> {
-        if !self.acquirer.supports_extras() {
-            return Err(ConfigError::SeveralResourcesUnsupported);
-        }
-        let slot = hash_slot(self.resource.as_bytes());
-        let elsewhere = resources.iter().find(|resource| hash_slot(resource.as_bytes()) != slot);
-        match elsewhere.filter(|_| self.acquirer.is_cluster()) {
-            None => Ok(()),
-            Some(other) => Err(ConfigError::ResourcesCrossSlot {
-                first: self.resource.as_ref().into(),
-                second: other.as_ref().into(),
-            }),
-        }
-    }
-
     /// The resource, which is the key in Redis. Of several resources it is the first by name.
     #[must_use]
     pub fn resource(&self) -> &str {
@@ -385,63 +328,6 @@ impl<R: Runtime> Lock<R> {
     }
 }
 
-/// For several locks together.
-impl<R: Runtime> Lock<R> {
-    /// Acquires a lease that the caller does not get yet, so that `hold_at_least` does not apply to it.
-    /// `begun` is when its call began.
-    pub(crate) async fn acquire_part(&self, mode: AcquireMode, begun: Instant) -> Result<Lease<R>, Error> {
-        self.acquirer.acquire(self.spec.clone()?, mode, Some(begun)).await
-    }
-
-    /// Counts the time of a call that has acquired parts, and ends with this error or with none.
-    pub(crate) fn count_wait(&self, begun: Instant, error: Option<&Error>) {
-        if matches!(error, None | Some(Error::NotAcquired(_))) {
-            self.acquirer
-                .context()
-                .counters
-                .times
-                .waited
-                .record(self.runtime().now().saturating_since(begun));
-        }
-    }
-
-    /// Whether a caller would have to wait, as far as the manager knows.
-    pub(crate) fn is_contended(&self, now: Instant) -> bool {
-        self.spec.as_ref().is_ok_and(|spec| self.acquirer.is_contended(spec, now))
-    }
-
-    pub(crate) fn acquirer(&self) -> &Acquirer<R> {
-        &self.acquirer
-    }
-
-    /// The key of the fencing counter. A node that always fences stores none.
-    pub(crate) fn counter(&self) -> Option<&str> {
-        self.fencing.as_deref().filter(|_| !self.acquirer.always_fences())
-    }
-
-    /// Sorts locks alike in all clients, if they use the same names.
-    pub(crate) fn sort_key(&self) -> (&str, &[Arc<str>]) {
-        (&self.resource, self.nodes())
-    }
-
-    pub(crate) fn settings(&self) -> &ConfigBuilder {
-        &self.builder
-    }
-
-    /// The names of the nodes.
-    pub(crate) fn nodes(&self) -> &[Arc<str>] {
-        self.defaults.nodes()
-    }
-
-    pub(crate) fn is_on_cluster(&self) -> bool {
-        self.acquirer.is_cluster()
-    }
-
-    pub(crate) fn runtime(&self) -> &R {
-        self.acquirer.runtime()
-    }
-}
-
 impl<R> Clone for Lock<R> {
     fn clone(&self) -> Self {
         Self {
@@ -468,14 +354,4 @@ impl<R> fmt::Debug for Lock<R> {
             .field("settings", &self.builder)
             .finish_non_exhaustive()
     }
-}
-
-/// Adds a fencing token that the node makes without a counter. The name of the counter only has to differ from
-/// all resources.
-fn always_fenced(spec: LeaseSpec) -> Result<LeaseSpec, Error> {
-    if spec.config().fencing_by_clock() {
-        return Ok(spec);
-    }
-    let unused = spec.resources().concat() + ":fence";
-    spec.with_fencing(unused)
 }

@@ -6,12 +6,12 @@
 use core::time::Duration;
 
 use super::cleanup::{AcquireState, CleanupEntry, DeleteState};
-use super::nodes::{NO_COMMAND, VoteState};
-use super::overrides::TakeOver;
-use super::phase::Phase;
 use crate::config::ConfigError;
 use crate::error::{Error, ExtendError, LockLost, NotHeld, Operation};
 use crate::id::NodeId;
+use crate::lease::nodes::{NO_COMMAND, VoteState};
+use crate::lease::overrides::TakeOver;
+use crate::lease::phase::Phase;
 use crate::lease::{LeaseMachine, Patience};
 use crate::ticket::Ticket;
 use crate::time::Instant;
@@ -68,20 +68,20 @@ impl LeaseMachine {
 
 impl LeaseMachine {
     /// Whether the next acquire would be that of a take-over.
-    pub(super) fn is_taking_over(&self) -> bool {
+    pub(in crate::lease) fn is_taking_over(&self) -> bool {
         let take_over = self.overrides.as_ref().and_then(|overrides| overrides.take_over.as_ref());
         take_over.is_some_and(|take_over| take_over.ids.contains(&self.outbox.next_id()))
     }
 
     /// Makes the acquires that follow ordinary ones.
-    pub(super) fn end_take_over(&mut self) {
+    pub(in crate::lease) fn end_take_over(&mut self) {
         if let Some(take_over) = self.overrides.as_mut().and_then(|overrides| overrides.take_over.as_mut()) {
             take_over.ids.end = take_over.ids.end.min(self.outbox.next_id());
         }
     }
 
     /// Whether the current round prepares a hand-over. A ticket cannot tell that it got less time than requested.
-    pub(super) fn needs_whole_ttl(&self) -> bool {
+    pub(in crate::lease) fn needs_whole_ttl(&self) -> bool {
         matches!(&self.phase, Phase::Held(held) if held.prepares_hand_over)
             && self.round.operation == Operation::Extend
     }

@@ -13,26 +13,26 @@ use crate::time::Instant;
 ///
 /// The nodes refuse numbers from 2^53 on. A client with a wrong clock, or one node with a counter close to that end,
 /// must not raise the counters of all nodes so far. Larger counters still grow by one with each acquisition.
-pub(super) const LARGEST_PROPOSAL: u64 = 1 << 52;
+pub(in crate::lease) const LARGEST_PROPOSAL: u64 = 1 << 52;
 
 /// The proposals of one machine. Without proposals it stays as it is, so that equal machines stay equal.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Proposer {
+pub(in crate::lease) struct Proposer {
     /// When the wall clock was read, and what it showed.
-    pub(super) wall_clock: Option<(Instant, u64)>,
+    pub(in crate::lease) wall_clock: Option<(Instant, u64)>,
     /// The largest number that a node has given.
     largest: u64,
     /// The proposal of the current attempt, or `None` if the lease makes no proposals.
-    pub(super) proposal: Option<u64>,
+    pub(in crate::lease) proposal: Option<u64>,
 }
 
 impl Proposer {
-    pub(super) fn for_lease(spec: &LeaseSpec) -> Self {
+    pub(in crate::lease) fn for_lease(spec: &LeaseSpec) -> Self {
         Self { wall_clock: None, largest: 0, proposal: spec.proposes_fencing().then_some(0) }
     }
 
     /// Chooses the proposal of a new attempt.
-    pub(super) fn begin_attempt(&mut self, now: Instant) {
+    pub(in crate::lease) fn begin_attempt(&mut self, now: Instant) {
         if let Some(proposal) = &mut self.proposal {
             let clock = self.wall_clock.map_or(0, |(read_at, reading)| {
                 reading.saturating_add(micros(now.saturating_since(read_at)))
@@ -43,7 +43,7 @@ impl Proposer {
     }
 
     /// Takes in the number that a node has given, in the current attempt or an earlier one.
-    pub(super) fn observe(&mut self, vote: &Vote) {
+    pub(in crate::lease) fn observe(&mut self, vote: &Vote) {
         if self.proposal.is_some()
             && let Vote::Yes(Some(number)) = vote
         {

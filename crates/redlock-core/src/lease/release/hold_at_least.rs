@@ -3,9 +3,9 @@
 use alloc::boxed::Box;
 
 use super::early_end::EarlyEnd;
-use super::machine::LeaseMachine;
-use super::nodes::{KeyState, NodeState, PendingWrite};
 use crate::command::{Command, DelayedRelease, Intent};
+use crate::lease::machine::LeaseMachine;
+use crate::lease::nodes::{KeyState, NodeState, PendingWrite};
 
 impl LeaseMachine {
     /// Returns `Some` if this command is a release before the end of
@@ -29,7 +29,7 @@ impl LeaseMachine {
     }
 
     /// Records that the lease ends, if its span lasts longer. The release must be the next command.
-    pub(super) fn record_early_end(&mut self) {
+    pub(in crate::lease) fn record_early_end(&mut self) {
         if let Some(until) = self.keep_until.take().filter(|until| self.now < *until) {
             let release = DelayedRelease::new(self.token().replacement(), until);
             let holds = |node: &NodeState| {

@@ -4,9 +4,9 @@
 
 use alloc::collections::VecDeque;
 
-use super::nodes::{NO_COMMAND, PendingWrite};
 use crate::command::{Fault, Vote};
 use crate::id::{CommandId, NodeId};
+use crate::lease::nodes::{NO_COMMAND, PendingWrite};
 use crate::time::Instant;
 
 /// How many attempts the log keeps for each node. One more, and the oldest entry of that node is dropped.
@@ -14,29 +14,29 @@ const MAX_PER_NODE: usize = 8;
 
 /// The attempts whose keys are being deleted, oldest first. So the entries to be forgotten next come first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct CleanupLog {
+pub(in crate::lease) struct CleanupLog {
     entries: VecDeque<CleanupEntry>,
 }
 
 /// The cleanup of one attempt at one node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct CleanupEntry {
-    pub(super) forget_at: Instant,
+pub(in crate::lease) struct CleanupEntry {
+    pub(in crate::lease) forget_at: Instant,
     /// The acquire that has no reply yet, or [`NO_COMMAND`].
-    pub(super) acquire_id: CommandId,
+    pub(in crate::lease) acquire_id: CommandId,
     /// The delete that has no reply yet, or [`NO_COMMAND`].
-    pub(super) delete_id: CommandId,
-    pub(super) attempt: u32,
-    pub(super) node: NodeId,
-    pub(super) acquire: AcquireState,
+    pub(in crate::lease) delete_id: CommandId,
+    pub(in crate::lease) attempt: u32,
+    pub(in crate::lease) node: NodeId,
+    pub(in crate::lease) acquire: AcquireState,
     /// The acquire is a repair, so the node may store our key twice.
-    pub(super) repair: bool,
-    pub(super) delete: DeleteState,
+    pub(in crate::lease) repair: bool,
+    pub(in crate::lease) delete: DeleteState,
 }
 
 /// The state of the acquire whose key is being deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum AcquireState {
+pub(in crate::lease) enum AcquireState {
     /// It has no reply yet.
     Pending,
     /// It was executed, or may have been, and perhaps after the delete.
@@ -47,7 +47,7 @@ pub(super) enum AcquireState {
 
 /// The state of the delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum DeleteState {
+pub(in crate::lease) enum DeleteState {
     /// It has no reply yet.
     Pending,
     /// It found no key, has no usable reply, or was executed before a repair.
@@ -58,17 +58,17 @@ pub(super) enum DeleteState {
 
 /// A reply that the log was waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct CleanupReply {
-    pub(super) node: NodeId,
-    pub(super) attempt: u32,
-    pub(super) command: AnsweredCommand,
+pub(in crate::lease) struct CleanupReply {
+    pub(in crate::lease) node: NodeId,
+    pub(in crate::lease) attempt: u32,
+    pub(in crate::lease) command: AnsweredCommand,
     /// The second delete, if the reply made one necessary.
-    pub(super) second_delete: Option<CommandId>,
+    pub(in crate::lease) second_delete: Option<CommandId>,
 }
 
 /// The command that was answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum AnsweredCommand {
+pub(in crate::lease) enum AnsweredCommand {
     Acquire,
     Repair,
     Delete,
@@ -85,17 +85,17 @@ impl From<PendingWrite> for AcquireState {
 
 impl CleanupLog {
     /// Creates an empty log with room for a release. It grows only when attempts fail.
-    pub(super) fn for_nodes(nodes: usize) -> Self {
+    pub(in crate::lease) fn for_nodes(nodes: usize) -> Self {
         Self { entries: VecDeque::with_capacity(nodes) }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(in crate::lease) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
     /// Adds an entry, which must not be forgotten sooner than those before it. Returns whether the node had too many,
     /// so that its oldest entry was dropped.
-    pub(super) fn add(&mut self, entry: CleanupEntry) -> bool {
+    pub(in crate::lease) fn add(&mut self, entry: CleanupEntry) -> bool {
         debug_assert!(self.entries.back().is_none_or(|last| last.forget_at <= entry.forget_at));
         let same_node = |other: &CleanupEntry| other.node == entry.node;
         let full = self.entries.len() >= MAX_PER_NODE
@@ -108,12 +108,12 @@ impl CleanupLog {
     }
 
     /// Returns the position of the entry that waits for a reply to `id`.
-    pub(super) fn find(&self, id: CommandId) -> Option<usize> {
+    pub(in crate::lease) fn find(&self, id: CommandId) -> Option<usize> {
         self.entries.iter().position(|entry| entry.awaits_delete(id) || entry.awaits_acquire(id))
     }
 
     /// Returns which command of the entry at `position` has this id.
-    pub(super) fn command(&self, position: usize, id: CommandId) -> AnsweredCommand {
+    pub(in crate::lease) fn command(&self, position: usize, id: CommandId) -> AnsweredCommand {
         match self.entries.get(position) {
             Some(entry) if entry.awaits_acquire(id) && entry.repair => AnsweredCommand::Repair,
             Some(entry) if entry.awaits_acquire(id) => AnsweredCommand::Acquire,
@@ -123,7 +123,7 @@ impl CleanupLog {
 
     /// Takes in the reply to `id`. Returns `None` if there is no entry at `position`. If a second delete is necessary,
     /// `resend` sends it and returns its id.
-    pub(super) fn on_reply(
+    pub(in crate::lease) fn on_reply(
         &mut self,
         position: usize,
         id: CommandId,
@@ -167,12 +167,12 @@ impl CleanupLog {
     }
 
     /// Returns when the next entry is to be forgotten.
-    pub(super) fn next_forget(&self) -> Option<Instant> {
+    pub(in crate::lease) fn next_forget(&self) -> Option<Instant> {
         self.entries.front().map(|entry| entry.forget_at)
     }
 
     /// Drops the entries that are to be forgotten by `now`, and returns how many there were.
-    pub(super) fn forget(&mut self, now: Instant) -> usize {
+    pub(in crate::lease) fn forget(&mut self, now: Instant) -> usize {
         let before = self.entries.len();
         while self.next_forget().is_some_and(|forget_at| forget_at <= now) {
             self.entries.pop_front();

@@ -5,7 +5,7 @@ use crate::error::{Obstacle, Outcome, QuorumError};
 
 /// Why an attempt failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum AttemptFailure {
+pub(in crate::lease) enum AttemptFailure {
     /// Too few nodes said yes. Their replies show why.
     NoQuorum,
     /// A quorum said yes, but too late.
@@ -16,14 +16,14 @@ pub(super) enum AttemptFailure {
 
 /// A failed attempt, with the reply of each node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct AttemptReport {
-    pub(super) failure: AttemptFailure,
-    pub(super) quorum: QuorumError,
+pub(in crate::lease) struct AttemptReport {
+    pub(in crate::lease) failure: AttemptFailure,
+    pub(in crate::lease) quorum: QuorumError,
 }
 
 impl AttemptReport {
     /// Returns what prevented the attempt. `None` if the nodes gave different fencing numbers.
-    pub(super) fn obstacle(&self) -> Option<Obstacle> {
+    pub(in crate::lease) fn obstacle(&self) -> Option<Obstacle> {
         match self.failure {
             AttemptFailure::NoQuorum => Some(self.quorum.obstacle()),
             AttemptFailure::Expired => Some(Obstacle::Expired),
@@ -36,7 +36,7 @@ impl AttemptReport {
     /// A healthy node may be silent for such a time. So unless the replies explain the failure, the earlier report
     /// stands, with the refusals and faults of this attempt. A yes is not added: together with earlier ones, it could
     /// look like a quorum.
-    pub(super) fn or_earlier(self, earlier: &Self) -> Self {
+    pub(in crate::lease) fn or_earlier(self, earlier: &Self) -> Self {
         if self.is_explained() {
             return self;
         }

@@ -1,13 +1,18 @@
 //! Deletes our keys: releases the lease, and cleans up after failed attempts.
 
-use super::cleanup::{AcquireState, AnsweredCommand, CleanupEntry, CleanupReply, DeleteState};
-use super::early_end::{EarlyEnd, delay};
-use super::nodes::{KeyBefore, KeyState, NodeState, PendingWrite, ReleaseView, VoteState};
-use super::outbox::Broadcast;
-use super::phase::Phase;
+pub(super) mod cleanup;
+pub(super) mod early_end;
+mod hand_over;
+mod hold_at_least;
+
+use self::cleanup::{AcquireState, AnsweredCommand, CleanupEntry, CleanupReply, DeleteState};
+use self::early_end::{EarlyEnd, delay};
 use crate::command::{Fault, Kind, Reply, Vote, interpret_kind};
 use crate::error::{ExtendError, NotHeld, Operation, ReleaseOutcome};
 use crate::id::{CommandId, NodeId};
+use crate::lease::nodes::{KeyBefore, KeyState, NodeState, PendingWrite, ReleaseView, VoteState};
+use crate::lease::outbox::Broadcast;
+use crate::lease::phase::Phase;
 use crate::lease::{Event, LeaseMachine};
 use crate::time::Instant;
 

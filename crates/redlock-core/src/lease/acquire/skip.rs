@@ -2,8 +2,8 @@
 
 use core::time::Duration;
 
-use super::phase::{Attempt, Pause, Phase, Stage};
 use crate::error::AlreadyHeld;
+use crate::lease::phase::{Attempt, Pause, Phase, Stage};
 use crate::lease::{LeaseMachine, Patience};
 use crate::time::Instant;
 
@@ -46,7 +46,7 @@ impl LeaseMachine {
 
 impl LeaseMachine {
     /// Goes on with a pause that has ended, if its attempt is to be left out.
-    pub(super) fn skip_attempt(&mut self, pause: Pause) -> bool {
+    pub(in crate::lease) fn skip_attempt(&mut self, pause: Pause) -> bool {
         let retry_at = self.now.saturating_add(self.jittered(self.spec.config().retry_delay()));
         let replies_at = retry_at.saturating_add(self.spec.operation_timeout().min(TIME_FOR_LAST_ATTEMPT));
         let Phase::Acquiring(acquiring) = &mut self.phase else { return false };

@@ -5,10 +5,10 @@ use core::time::Duration;
 use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use super::nodes::{NodeState, Tally, VoteState};
-use super::phase::{Attempt, MIN_PAUSE, Pause, Phase};
 use crate::id::NodeId;
 use crate::lease::LeaseMachine;
+use crate::lease::nodes::{NodeState, Tally, VoteState};
+use crate::lease::phase::{Attempt, MIN_PAUSE, Pause, Phase};
 use crate::time::Instant;
 
 /// The longest time for which hints are ignored after a first split vote. It is long compared with the time between
@@ -104,7 +104,7 @@ impl LeaseMachine {
         nodes.filter(move |(node, _)| taken(node)).map(|(_, number)| NodeId::new(number))
     }
 
-    pub(super) fn forget_hints(&mut self) {
+    pub(in crate::lease) fn forget_hints(&mut self) {
         self.nodes.iter_mut().for_each(|node| node.hinted = false);
     }
 }

@@ -1,14 +1,19 @@
 //! Acquires the lease: attempts, the pauses between them, and the report when all have failed.
 
+pub(super) mod attempt_report;
+mod hint;
+mod skip;
+mod stale;
+
 use alloc::boxed::Box;
 
-use super::attempt_report::{AttemptFailure, AttemptReport};
-use super::nodes::{Tally, Verdict, VoteState, common_number};
-use super::outbox::Broadcast;
-use super::phase::{Acquiring, Attempt, MIN_PAUSE, Pause, Phase, Stage};
+use self::attempt_report::{AttemptFailure, AttemptReport};
 use crate::command::Vote;
 use crate::error::{AlreadyHeld, LossReason, NotAcquired, NotAcquiredReason, Obstacle, Operation};
 use crate::id::{CommandId, NodeId};
+use crate::lease::nodes::{Tally, Verdict, VoteState, common_number};
+use crate::lease::outbox::Broadcast;
+use crate::lease::phase::{Acquiring, Attempt, MIN_PAUSE, Pause, Phase, Stage};
 use crate::lease::{Event, LeaseMachine, Patience};
 use crate::time::Instant;
 

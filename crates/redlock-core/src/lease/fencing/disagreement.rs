@@ -3,14 +3,14 @@
 //! It is either repeated, or settled in a second step. That step takes the largest number of the quorum, and raises the
 //! counter of each node that gave less, provided that the node still has our key. `docs/fencing.md` has the proof.
 
-use super::nodes::{Tally, Verdict, VoteState};
-use super::outbox::Broadcast;
-use super::overrides::SecondStep;
-use super::phase::{MAX_REPETITIONS, Phase};
 use super::proposer::LARGEST_PROPOSAL;
 use crate::command::{Cause, CauseKind, Fault, Kind, Vote};
 use crate::id::CommandId;
 use crate::lease::LeaseMachine;
+use crate::lease::nodes::{Tally, Verdict, VoteState};
+use crate::lease::outbox::Broadcast;
+use crate::lease::overrides::SecondStep;
+use crate::lease::phase::{MAX_REPETITIONS, Phase};
 use crate::time::Instant;
 use crate::token::FencingToken;
 
@@ -20,7 +20,7 @@ const LARGEST_RAISE: u64 = LARGEST_PROPOSAL + LARGEST_PROPOSAL / 2;
 
 impl LeaseMachine {
     /// Decides the current attempt, and sends the commands of the second step that are due.
-    pub(super) fn judge_attempt(&mut self) -> Verdict {
+    pub(in crate::lease) fn judge_attempt(&mut self) -> Verdict {
         let verdict = self.round.verdict(&self.nodes, self.now);
         if self.proposer.proposal.is_none() || matches!(verdict, Verdict::Won | Verdict::Failed) {
             verdict
@@ -35,13 +35,13 @@ impl LeaseMachine {
     }
 
     /// Whether different numbers are settled in a second step. A take-over cannot be repeated: its ticket is used up.
-    pub(super) fn takes_second_step(&self) -> bool {
+    pub(in crate::lease) fn takes_second_step(&self) -> bool {
         self.spec.shares_counter() || self.is_taking_over()
     }
 
     /// Returns when to stop waiting for a node that could still end a disagreement: after a third of the time, so that
     /// a repetition has the rest. After half of the time, that node is the better chance.
-    pub(super) fn repetition_due(&self) -> Option<Instant> {
+    pub(in crate::lease) fn repetition_due(&self) -> Option<Instant> {
         self.proposer.proposal?;
         let Phase::Acquiring(acquiring) = &self.phase else { return None };
         let differs = self.round.live && Tally::of(&self.nodes).yes >= self.spec.quorum();
@@ -54,12 +54,12 @@ impl LeaseMachine {
     }
 
     /// Returns the node at which the current attempt waits for the reply to this command of its second step.
-    pub(super) fn awaits_raise(&self, id: CommandId) -> Option<usize> {
+    pub(in crate::lease) fn awaits_raise(&self, id: CommandId) -> Option<usize> {
         self.second_step().filter(|step| self.round.live && step.ids.contains(&id.get()))?;
         self.nodes.iter().position(|node| node.vote == VoteState::Pending(id))
     }
 
-    pub(super) fn on_raise_reply(&mut self, index: usize, vote: Vote) {
+    pub(in crate::lease) fn on_raise_reply(&mut self, index: usize, vote: Vote) {
         let number = self.second_step().map(|step| step.number);
         let (Some(number), Some(node)) = (number, self.nodes.get_mut(index)) else { return };
         node.vote = match vote {

@@ -3,16 +3,16 @@
 use core::mem;
 
 use super::attempt_report::AttemptFailure;
-use super::machine::LeaseMachine;
-use super::nodes::{NodeState, VoteState};
-use super::phase::{MIN_PAUSE, Phase};
 use crate::command::CauseKind;
 use crate::error::Obstacle;
+use crate::lease::machine::LeaseMachine;
+use crate::lease::nodes::{NodeState, VoteState};
+use crate::lease::phase::{MIN_PAUSE, Phase};
 
 impl LeaseMachine {
     /// Repeats the failed attempt with the same deadline, and with a new token because the old one may still arrive.
     /// Returns `false` if it has failed for another reason, has no time left, or was repeated before.
-    pub(super) fn repeat_if_stale(&mut self) -> bool {
+    pub(in crate::lease) fn repeat_if_stale(&mut self) -> bool {
         let is_stale = |node: &NodeState| match &node.vote {
             VoteState::Fault(fault) => fault.cause().kind() == CauseKind::Stale,
             _ => false,

@@ -1,5 +1,8 @@
 //! Gives the driver what commands need besides their fields: above all the fencing numbers that they propose.
 
+mod disagreement;
+pub(super) mod proposer;
+
 use crate::command::{Command, CommandExtras, Intent, Override};
 use crate::lease::LeaseMachine;
 use crate::time::Instant;
@@ -53,10 +56,10 @@ impl LeaseMachine {
 
 #[cfg(test)]
 mod tests {
-    use super::super::proposer::LARGEST_PROPOSAL;
     use super::*;
     use crate::command::Vote;
     use crate::config::Config;
+    use crate::lease::fencing::proposer::LARGEST_PROPOSAL;
     use crate::lease::{Output, Patience};
     use crate::spec::LeaseSpec;
     use crate::token::{FencingToken, Token};
