@@ -101,8 +101,8 @@ fn is_plausible(
             calls == 1 || (!is_clear && calls <= 5)
         }
         (Intent::SetNxPx { .. }, _) => calls == 1,
-        // By the text of the script and by its digest, if it was certainly not executed.
-        (Intent::FencedAcquire { .. }, ErrorClass::Rejected) => calls == 2,
+        // By the text of the script and by its digest, if it was certainly not executed. `ROLE` may follow.
+        (Intent::FencedAcquire { .. }, ErrorClass::Rejected) => (2..=3).contains(&calls),
         (Intent::FencedAcquire { .. }, _) | (_, ErrorClass::Unavailable) => calls == 1,
         // By text, by digest and as a command, and perhaps a probe before one of them.
         (_, ErrorClass::Rejected) => (2..=4).contains(&calls),

@@ -190,6 +190,10 @@ impl SyntaxFallback {
         if self.next(capabilities, request) {
             return Next::Again(fault);
         }
+        // The rejection of a plain `SET` says nothing about scripts.
+        if *request.description == SET {
+            return Next::Done(self.rejected.take().map(|rejected| rejected.1).ok_or(fault));
+        }
         self.give_up(request, fault)
     }
 
