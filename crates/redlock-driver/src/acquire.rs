@@ -173,6 +173,7 @@ impl<R: Runtime> Acquirer<R> {
         lease.acquire(now, mode.remaining_patience(config, begun, waited), pauses, stopwatch)?;
         let acquired = async { lease.result_of(Operation::Acquire).await.unwrap_or(Err(Error::NoRuntime)) };
         turn.run(runtime, acquired).await?;
+        lease.notify_watcher();
         Ok(handle)
     }
 

@@ -94,11 +94,11 @@ impl State {
     }
 
     /// Whether there is something new for the key watcher: a pause, a node whose refusal came during the pause, or the end
-    /// of the acquire.
+    /// of the lease. That it is held comes from the caller, so that leaving the line does not delay the caller.
     pub(super) fn notifies_watcher(&self) -> bool {
         self.watcher == KeyWatcher::Running
             && (self.failed.is_some()
-                || self.machine.state() != LeaseState::Acquiring
+                || !matches!(self.machine.state(), LeaseState::Acquiring | LeaseState::Held)
                 || self.machine.watched().count() > self.watched)
     }
 }
@@ -359,7 +359,7 @@ impl<R: Runtime> LeaseInner<R> {
 
 /// For the key watcher.
 impl<R: Runtime> LeaseInner<R> {
-    pub(super) fn notify_watcher(&self) {
+    pub(crate) fn notify_watcher(&self) {
         self.changed.store(true, Ordering::Release);
         self.watcher.wake();
     }
