@@ -117,7 +117,7 @@ impl Series {
     fn give_chance(&mut self, lasted: Duration) -> Option<Start> {
         // It differs between resources. If callers that began together paused together, the server would be idle.
         let shortest = Duration::from_micros(10_000 + self.resource % 10_000);
-        let interval = self.yielded.saturating_mul(8).clamp(shortest, LONGEST_INTERVAL);
+        let interval = self.yielded.saturating_mul(3).clamp(shortest, LONGEST_INTERVAL);
         (lasted.saturating_sub(self.yielded) >= interval).then(|| {
             self.yielded = lasted;
             Start::AfterMoment { checks_line: lasted >= FIRST_CHECK }
@@ -138,7 +138,7 @@ const RECENT: Duration = Duration::from_millis(100);
 const LINE_MEMORY: Duration = Duration::from_secs(1);
 
 /// A shorter series sends nothing but the commands of its leases.
-const FIRST_CHECK: Duration = Duration::from_millis(80);
+const FIRST_CHECK: Duration = Duration::from_millis(40);
 
 /// The longest time for which a series goes on without a chance for others.
 const LONGEST_INTERVAL: Duration = Duration::from_secs(1);
@@ -169,8 +169,8 @@ mod tests {
     #[test]
     fn lone_manager_gives_a_chance_each_second() {
         let all = starts(None, 0..10_000, 0);
-        assert!((11..=12).contains(&all.len()) && all[0].0 <= 20, "{all:?}");
-        assert!(all.iter().all(|(at, start)| *start == Start::AfterMoment { checks_line: *at >= 80 }));
+        assert!((12..=13).contains(&all.len()) && all[0].0 <= 20, "{all:?}");
+        assert!(all.iter().all(|(at, start)| *start == Start::AfterMoment { checks_line: *at >= 40 }));
         assert_eq!(starts(None, 0..10_000, 101), []);
     }
 
