@@ -47,6 +47,14 @@ impl AttemptReport {
             }
         }
         quorum.succeeded = count(&quorum, |outcome| *outcome == Outcome::Yes);
+        let possible = quorum.succeeded + count(&quorum, |outcome| *outcome == Outcome::NotAwaited);
+        if failure != AttemptFailure::NoQuorum
+            && quorum.succeeded < quorum.required
+            && possible >= quorum.required
+        {
+            // The earlier quorum has lost a vote, but nodes that were not awaited could have replaced it.
+            return earlier.clone();
+        }
         let failure = if quorum.succeeded < quorum.required { AttemptFailure::NoQuorum } else { failure };
         Self { failure, quorum }
     }
@@ -70,4 +78,29 @@ fn has_failed(outcome: &Outcome) -> bool {
 
 fn count(quorum: &QuorumError, matches: impl Fn(&Outcome) -> bool) -> usize {
     quorum.nodes.iter().filter(|report| matches(&report.outcome)).count()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::{Cause, Fault};
+    use crate::error::{NodeReport, Operation};
+    use crate::id::NodeId;
+
+    fn report(failure: AttemptFailure, succeeded: usize, outcomes: [Outcome; 3]) -> AttemptReport {
+        let node = |(outcome, id)| NodeReport { node: NodeId::new(id), name: "node".into(), outcome };
+        let nodes = outcomes.into_iter().zip(0..).map(node).collect();
+        AttemptReport {
+            failure,
+            quorum: QuorumError { operation: Operation::Acquire, succeeded, required: 2, nodes },
+        }
+    }
+
+    #[test]
+    fn one_fault_in_a_short_attempt_does_not_turn_a_disagreement_into_unreachable() {
+        let fault = |kind| Outcome::Fault(Fault::Unknown(Cause::new(kind)));
+        let earlier = report(AttemptFailure::Disagreed, 2, [Outcome::Yes, Outcome::Yes, Outcome::NotAwaited]);
+        let outcomes = [fault(CauseKind::Disconnected), Outcome::Yes, fault(CauseKind::Timeout)];
+        assert_eq!(report(AttemptFailure::NoQuorum, 1, outcomes).or_earlier(&earlier), earlier);
+    }
 }
