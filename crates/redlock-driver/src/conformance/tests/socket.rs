@@ -1,12 +1,11 @@
 //! Connections to Redis that can have one fault at a time. Each has a thread.
 
 use std::collections::VecDeque;
-use std::future::{Future, poll_fn};
+use std::future::Future;
 use std::io::{self, Write as _};
 use std::mem;
 use std::net::{Shutdown, TcpStream};
 use std::sync::{Arc, Mutex};
-use std::task::Poll;
 use std::thread;
 use std::time::Duration;
 
@@ -173,15 +172,12 @@ impl Socket {
         Ok((number, reply))
     }
 
+    /// Lets the commands after the first 50 wait. If replies made room, a fast server would hide the flaw.
     async fn has_room(&self) {
-        poll_fn(|context| {
-            if self.0.lane.lock().unwrap().waiting.len() < 50 {
-                return Poll::Ready(());
-            }
-            context.waker().wake_by_ref();
-            Poll::Pending
-        })
-        .await;
+        let is_full = self.0.lane.lock().unwrap().last >= 50;
+        if is_full {
+            yield_now().await;
+        }
     }
 }
 
