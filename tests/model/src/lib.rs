@@ -2,7 +2,7 @@
 //!
 //! No part of the algorithm is written a second time. A [`World`] holds the machines of a few clients, some nodes, and
 //! the commands in flight. Each [`Action`] is a single step. `stateright` tries every order of actions within the
-//! bounds of a [`Setup`]. `docs/model-checking.md` says what this shows and what it cannot show.
+//! bounds of a [`Setup`]. `docs/internals/model-checking.md` says what this shows and what it cannot show.
 
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]

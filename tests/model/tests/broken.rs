@@ -9,8 +9,8 @@ use redlock_model::{
 #[test]
 fn reply_to_an_old_attempt_gives_two_holders() {
     let found = counterexample(&twice(Order::Fifo, Sabotage::OldReplies), ONE_HOLDER);
-    // docs/model-checking.md shows this timeline.
-    let documented = include_str!("../../../docs/model-checking.md");
+    // docs/internals/model-checking.md shows this timeline.
+    let documented = include_str!("../../../docs/internals/model-checking.md");
     assert!(documented.contains(&found), "{found}");
 }
 
@@ -18,7 +18,7 @@ fn reply_to_an_old_attempt_gives_two_holders() {
 #[test]
 fn one_token_for_all_attempts_gives_two_holders() {
     let found = counterexample(&twice(Order::Any, Sabotage::OneToken), ONE_HOLDER);
-    let documented = include_str!("../../../docs/model-checking.md");
+    let documented = include_str!("../../../docs/internals/model-checking.md");
     assert!(documented.contains(&found), "{found}");
 }
 

@@ -18,7 +18,7 @@ fn tokens_of_five_nodes_are_unique_and_in_order() {
 #[test]
 fn each_weakening_breaks_the_rule() {
     let mut missing = Vec::new();
-    let documented = include_str!("../../../docs/model-checking.md");
+    let documented = include_str!("../../../docs/internals/model-checking.md");
     for (weakening, property) in [
         (Weakening::LargestNumber, UNIQUE),
         (Weakening::LateReplyRaisesToken, UNIQUE),

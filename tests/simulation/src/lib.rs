@@ -1,5 +1,5 @@
 //! Tests the whole library through its public API: real managers in paused time, on simulated connections. One seed
-//! decides a run. See `docs/library-simulation.md`.
+//! decides a run. See `docs/internals/library-simulation.md`.
 
 #![cfg(test)]
 

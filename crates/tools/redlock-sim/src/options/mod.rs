@@ -128,7 +128,7 @@ impl Options {
         options.draw_clocks(choices);
         options.apply_mode(choices, mode);
         if options.network.repeat_request > 0 && mode != Mode::TwiceSent {
-            // A repeated extension can shorten a later one: see docs/simulator.md.
+            // A repeated extension can shorten a later one: see docs/internals/simulator.md.
             options.behaviour.extend_by_config_ttl = true;
         }
         options
