@@ -32,8 +32,7 @@ fn require_history(commit: &str) -> Result<(), String> {
         format!(
             "{reason}\nThis needs the released commit, which git does not have here.\n  \
              In a shallow clone:      git fetch --unshallow\n  \
-             In an unpacked archive:  run it in a clone instead: git clone {}",
-            env!("CARGO_PKG_REPOSITORY")
+             In an unpacked archive:  run it in a clone instead"
         )
     })
 }
