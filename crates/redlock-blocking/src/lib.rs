@@ -45,6 +45,7 @@
 //! process may fork first and use this crate afterwards.
 
 #![forbid(unsafe_code)]
+#![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 mod any_lock;
 mod background;

@@ -17,6 +17,7 @@ pub struct Lost {
 
 /// How a lease ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
 pub enum LeaseEnd {
     /// It was lost for this reason. Work under it must stop.
     Lost(LossReason),

@@ -38,6 +38,7 @@ pub struct Claims<R> {
 
 /// The result of [`Claims::add`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
 pub enum Added {
     /// The item was added.
     New,

@@ -47,6 +47,7 @@
 //! ```
 
 #![forbid(unsafe_code)]
+#![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 mod claim;
 mod claims;

@@ -45,6 +45,7 @@
 //! [`Transport`]: redlock_driver::Transport
 
 #![forbid(unsafe_code)]
+#![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 #[doc(inline)]
 pub use redlock_driver::conformance::{

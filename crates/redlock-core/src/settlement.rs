@@ -73,6 +73,7 @@ enum Part {
 /// What the caller of a [`Settlement`] must do next.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[must_use = "the settlement does nothing by itself"]
+#[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
 pub enum SettlementStep {
     /// Wait for the next result.
     Wait,

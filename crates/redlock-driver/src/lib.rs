@@ -25,6 +25,7 @@
 //! - `rustls`: checks, before a connection over TLS is opened, that rustls has a crypto provider.
 
 #![forbid(unsafe_code)]
+#![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 mod acquire;
 #[cfg(feature = "conformance")]

@@ -25,6 +25,7 @@
 //! - `tls`: `https` URLs and client certificates.
 
 #![forbid(unsafe_code)]
+#![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 mod api;
 mod check;

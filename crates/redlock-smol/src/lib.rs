@@ -36,6 +36,7 @@
 //! would do harm, let the protected resource check [`Lease::fencing_token`](redlock_driver::Lease::fencing_token).
 
 #![forbid(unsafe_code)]
+#![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 #[cfg(feature = "claims")]
 pub mod claims;

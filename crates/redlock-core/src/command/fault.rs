@@ -11,6 +11,7 @@ use crate::text::printable;
 /// Both variants count as "no" for the quorum. But after [`Unknown`](Self::Unknown) our key may be at the node, now or
 /// a little later. In case of doubt, use `Unknown`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
 pub enum Fault {
     /// The node has certainly not executed the command and never will.
     NotExecuted(Cause),

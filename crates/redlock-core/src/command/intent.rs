@@ -10,6 +10,7 @@ use crate::token::Token;
 /// One command to one node. The driver sends it and passes the reply, with the same [`id`](Self::id), to
 /// [`LeaseMachine::handle_reply`](crate::LeaseMachine::handle_reply). Some need [extras](crate::LeaseMachine::extras).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::exhaustive_structs, reason = "released without `non_exhaustive`")]
 pub struct Command {
     /// Identifies the command. The machine never uses this id again.
     pub id: CommandId,
@@ -25,6 +26,7 @@ pub struct Command {
 
 /// The operation of a [`Command`]. A lease needs no others.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
 pub enum Intent {
     /// Set the key if it does not exist: `SET key token NX PX ttl`.
     SetNxPx {

@@ -12,6 +12,7 @@ use crate::token::FencingToken;
 
 /// A reply of a node, in the types of the Redis protocol (RESP2 and RESP3).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
 pub enum Reply {
     /// Nil, in any encoding.
     Nil,
@@ -114,6 +115,7 @@ impl ServerError {
 
 /// The meaning of a reply for the lease.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
 pub enum Vote {
     /// Done. Contains the fencing token if the intent returns one.
     Yes(Option<FencingToken>),

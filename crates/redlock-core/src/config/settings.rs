@@ -51,6 +51,7 @@ pub struct Config {
 
 /// Whether and how often a held lease is renewed automatically. A duration converts into [`Renewal::Every`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
 pub enum Renewal {
     /// Never: the lease ends with its ttl unless it is extended.
     #[default]

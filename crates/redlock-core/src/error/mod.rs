@@ -62,6 +62,7 @@ pub enum Error {
 
 /// The lease was not acquired.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::exhaustive_structs, reason = "released without `non_exhaustive`")]
 pub struct NotAcquired {
     /// Why.
     pub reason: NotAcquiredReason,
@@ -175,16 +176,19 @@ impl From<Obstacle> for NotAcquiredReason {
 /// The handle already holds a lease, or an earlier request is unfinished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Error)]
 #[error("the lease is already held, or being acquired or released")]
+#[expect(clippy::exhaustive_structs, reason = "released without `non_exhaustive`")]
 pub struct AlreadyHeld;
 
 /// The handle holds no lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Error)]
 #[error("the lease is not held")]
+#[expect(clippy::exhaustive_structs, reason = "released without `non_exhaustive`")]
 pub struct NotHeld;
 
 /// The lease ended before it was released.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Error)]
 #[error("the lease was lost: {reason}")]
+#[expect(clippy::exhaustive_structs, reason = "released without `non_exhaustive`")]
 pub struct LockLost {
     /// Why.
     pub reason: LossReason,
@@ -221,6 +225,7 @@ pub enum LossReason {
 /// Fencing was requested on several independent nodes, to which this transport cannot send the proposed numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Error)]
 #[error("this transport cannot propose the numbers that fencing tokens need on {nodes} nodes")]
+#[expect(clippy::exhaustive_structs, reason = "released without `non_exhaustive`")]
 pub struct FencingUnsupported {
     /// How many nodes the lease is configured with.
     pub nodes: usize,
@@ -228,6 +233,7 @@ pub struct FencingUnsupported {
 
 /// Why an extension failed after it was sent.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
 pub enum ExtendError {
     /// See [`Error::LockLost`].
     LockLost(LockLost),
@@ -249,6 +255,7 @@ impl From<ExtendError> for Error {
 
 /// How a release ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
 pub enum ReleaseOutcome {
     /// A quorum of nodes is free of our token, and no reply shows that the lease had ended before. With
     /// `hold_at_least`, a quorum keeps the resource locked for the rest of the span.

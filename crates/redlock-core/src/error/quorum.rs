@@ -18,6 +18,7 @@ use crate::text::{printable, server_at, with_address};
 /// it names each node that failed: `acquired at 1 of 3 nodes, 2 are needed; redis-b:6379: unreachable: connection
 /// refused; redis-c:6379: no answer in 500 ms`. For a server's error it adds a remedy.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::exhaustive_structs, reason = "released without `non_exhaustive`")]
 pub struct QuorumError {
     /// The operation that failed.
     pub operation: Operation,
@@ -32,6 +33,7 @@ pub struct QuorumError {
 
 /// An operation that needs a quorum of nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
 pub enum Operation {
     /// Acquires the lease.
     Acquire,
@@ -45,6 +47,7 @@ pub enum Operation {
 
 /// The reply of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::exhaustive_structs, reason = "released without `non_exhaustive`")]
 pub struct NodeReport {
     /// The node.
     pub node: NodeId,
@@ -56,6 +59,7 @@ pub struct NodeReport {
 
 /// The result of a command at one node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
 pub enum Outcome {
     /// Done.
     Yes,
@@ -74,6 +78,7 @@ pub enum Outcome {
 
 /// The reason why one attempt failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Error)]
+#[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
 pub enum Obstacle {
     /// See [`NotAcquiredReason::Taken`](crate::NotAcquiredReason::Taken).
     #[error("locked by another client")]

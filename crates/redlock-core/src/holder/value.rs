@@ -11,6 +11,7 @@ use crate::token::{Token, TokenHex};
 
 /// What a lease with a label stores behind its token.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::exhaustive_structs, reason = "hidden, and only for our own crates")]
 pub struct HolderInfo {
     /// The holder's wall clock at the start of the attempt, in milliseconds since 1970.
     pub since_millis: u64,

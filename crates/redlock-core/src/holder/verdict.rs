@@ -8,6 +8,7 @@ use crate::quorum::quorum;
 
 /// A key at one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_enums, reason = "hidden, and only for our own crates")]
 pub enum KeyReading<V> {
     /// The node gave no usable reply.
     Unknown,
@@ -24,6 +25,7 @@ pub enum KeyReading<V> {
 
 /// Who holds a resource, according to the nodes that replied.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_enums, reason = "hidden, and only for our own crates")]
 pub enum Verdict<V> {
     /// A majority of the nodes has the same value.
     Held {

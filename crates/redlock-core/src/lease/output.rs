@@ -11,6 +11,7 @@ use crate::token::FencingToken;
 /// The next thing for the driver to do.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[must_use = "an output that is dropped is lost"]
+#[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
 pub enum Output {
     /// Send this command, and pass the reply to [`LeaseMachine::handle_reply`](crate::LeaseMachine::handle_reply).
     Send(Command),

@@ -33,6 +33,7 @@ pub(super) enum Phase {
 
 /// How long an acquire keeps trying.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
 pub enum Patience {
     /// Makes this many attempts, but at least one.
     Attempts(u32),

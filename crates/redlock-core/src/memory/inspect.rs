@@ -8,6 +8,7 @@ use crate::time::Instant;
 
 /// The remaining time to live of a key, as `PTTL` returns it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
 pub enum Pttl {
     /// There is no such key. Redis replies -2.
     NoKey,

@@ -78,6 +78,7 @@ pub trait Runtime: Clone + Send + Sync + 'static {
 /// No async runtime is running here, so a task could not be spawned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("no async runtime is running here")]
+#[expect(clippy::exhaustive_structs, reason = "released without `non_exhaustive`")]
 pub struct NotRunning;
 
 /// A runtime without its type, for nodes that are made before the type is known.

@@ -116,6 +116,7 @@ pub(super) const AOF_ENABLED: &str = "aof_enabled";
 
 /// The role of a server in replication.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
 pub enum Role {
     /// It accepts writes.
     #[default]

@@ -23,6 +23,7 @@ pub struct Finding {
 
 /// How serious a [`Finding`] is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
 pub enum Severity {
     /// Leases work, but a guarantee is weaker than it could be.
     Warning,

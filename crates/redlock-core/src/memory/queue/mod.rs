@@ -15,6 +15,7 @@ use crate::command::{Reply, ServerError};
 /// A script of a queue. Not part of the API.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::exhaustive_enums, reason = "hidden, and only for our own crates")]
 pub enum QueueScript {
     Add,
     Update,
@@ -32,6 +33,7 @@ pub enum QueueScript {
 /// A script of a queue with its `ARGV`. Not part of the API.
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::exhaustive_structs, reason = "hidden, and only for our own crates")]
 pub struct QueueCall {
     pub script: QueueScript,
     pub arguments: Vec<Vec<u8>>,

@@ -59,6 +59,7 @@ pub(crate) fn without_names(settings: &RedisConnectionInfo) -> RedisConnectionIn
 
 /// A connection that an adapter has opened.
 #[derive(Clone, Debug)]
+#[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
 pub enum AdapterConnection {
     /// Over a stream of the runtime.
     Stream(StreamConnection),
