@@ -10,6 +10,7 @@ mod dependencies;
 mod dist;
 mod fuzz;
 mod imports;
+mod links;
 mod packages;
 mod programs;
 mod servers;
@@ -41,6 +42,8 @@ Tasks:
   fuzz [--target NAME] [--seconds N]
                   builds the fuzz targets, or one of them, and runs each for N seconds, 60 by default. Installs
                   nothing; needs a C++ compiler
+  links           checks that links in Markdown files, and pages that the sources name, lead to files and headings
+                  that exist. Each `test` does that too
   packages        makes the packages that would be published, and uses them as users do: builds the quickstart and
                   installs the program redlock, with the crates from these packages and from git, and runs both on a
                   real server. Publishes nothing
@@ -83,6 +86,7 @@ fn main() -> ExitCode {
         Ok(Task::Demo(options)) => programs::demo(&options),
         Ok(Task::Dist) => dist::run(),
         Ok(Task::Fuzz(options)) => fuzz::run(&options),
+        Ok(Task::Links) => links::check(),
         Ok(Task::Packages) => packages::run(),
         Ok(Task::Servers(entries)) => servers::run(&entries),
         Ok(Task::Sim(options)) => programs::sim(&options),
@@ -115,6 +119,7 @@ enum Task {
     Demo(Vec<String>),
     Dist,
     Fuzz(fuzz::Options),
+    Links,
     Packages,
     Servers(Vec<&'static servers::Entry>),
     Sim(Vec<String>),
@@ -135,6 +140,7 @@ impl Task {
             ["demo", ..] => Ok(Self::Demo(arguments[1..].to_vec())),
             ["dist"] => Ok(Self::Dist),
             ["fuzz", options @ ..] => fuzz::Options::parse(options).map(Self::Fuzz),
+            ["links"] => Ok(Self::Links),
             ["packages"] => Ok(Self::Packages),
             ["servers"] => servers::select("all").map(Self::Servers),
             ["servers", names] => servers::select(names).map(Self::Servers),

@@ -22,7 +22,7 @@ use crate::cargo::{Workspace, cargo, execute, output};
 use crate::fuzz::{self, Smoke};
 use crate::servers::{self, Servers};
 use crate::steps::Steps;
-use crate::{api, dependencies, imports, packages};
+use crate::{api, dependencies, imports, links, packages};
 
 /// Runs all steps until one fails, and prints a summary. With `--servers`, runs only the tests that depend on the
 /// server.
@@ -39,6 +39,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     steps.run("tools", tools)?;
     steps.run("format", || execute(&mut cargo(&["fmt", "--all", "--check"])))?;
     steps.run("dependency rules", || dependencies::check().and_then(|()| imports::check()))?;
+    steps.run("links", links::check)?;
     steps.run("listing of the API", api::listing::check)?;
     steps.run("packages made", packages::make)?;
     steps.run("lints", || BUILDS.into_iter().try_for_each(Build::lint))?;

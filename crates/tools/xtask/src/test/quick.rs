@@ -5,7 +5,7 @@ use super::environment::TestEnvironment;
 use super::side_by_side;
 use crate::cargo::{cargo, execute};
 use crate::steps::Steps;
-use crate::{api, dependencies, imports};
+use crate::{api, dependencies, imports, links};
 
 /// The tests that need no server and take seconds, as arguments for cargo.
 const TESTS: [&str; 7] = ["--lib", "--test", "contracts", "--test", "transcripts", "--test", "in_memory"];
@@ -15,6 +15,7 @@ pub(super) fn run() -> Result<(), String> {
     let mut steps = Steps::new();
     steps.run("format", || execute(&mut cargo(&["fmt", "--all", "--check"])))?;
     steps.run("dependency rules", || dependencies::check().and_then(|()| imports::check()))?;
+    steps.run("links", links::check)?;
     steps.run("listing of the API", api::listing::check)?;
     let programs = steps.run("build", || CENTRAL.test_programs(&TESTS))?;
     let count = steps.run("tests", || {
