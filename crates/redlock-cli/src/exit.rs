@@ -102,11 +102,10 @@ impl From<ConfigError> for Failure {
             ConfigError::FencingKeyIsResource { key } => {
                 format!("--fence {key} is the resource itself: name another key for the counter")
             }
-            // Among the nodes of this program, only etcd has these limits.
-            ConfigError::SeveralResourcesUnsupported => {
-                "on etcd a lease has one resource: let one redlock run start the next, in the same order everywhere".to_owned()
+            // Among the nodes of this program, only etcd has this limit.
+            ConfigError::ReplicasUnsupported { .. } => {
+                "--replicas is for Redis: etcd always waits for a majority of its members".to_owned()
             }
-            ConfigError::ReplicasUnsupported { .. } => "--replicas is for Redis: etcd always waits for a majority of its members".to_owned(),
             ConfigError::ResourcesCrossSlot { first, second } => format!(
                 "on a cluster the resources of one lease must share a slot, and {first:?} and {second:?} do not: give \
                  all names the same {{tag}}"

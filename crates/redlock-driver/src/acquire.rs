@@ -59,6 +59,11 @@ impl<R: Runtime> Acquirer<R> {
         self.context.nodes.iter().all(Node::supports_extras)
     }
 
+    /// Whether all nodes can lock several resources in one step.
+    pub(crate) fn supports_several_resources(&self) -> bool {
+        self.context.nodes.iter().all(|node| node.features().supports_several_resources)
+    }
+
     /// Fails unless all nodes can run the scripts of this feature.
     pub(crate) fn require_redis(&self, feature: &'static str) -> Result<(), ConfigError> {
         let reason = "it needs Redis, and a node is etcd or a transport of your own";

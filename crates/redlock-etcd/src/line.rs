@@ -16,7 +16,7 @@ use tokio::sync::watch::{Sender, channel};
 
 use crate::api::{LeaseKeepAliveRequest, LeaseRevokeRequest, RangeRequest};
 use crate::cluster::{CallError, Cluster, Tries};
-use crate::keys::Keys;
+use crate::keys::{Acquired, Keys};
 use crate::watch::watch;
 
 /// The places of one transport.
@@ -65,7 +65,7 @@ impl Lines {
     }
 
     /// Resolves when all waiters have left.
-    pub(crate) async fn left(self: Arc<Self>) {
+    pub(crate) async fn left(&self) {
         self.waiters.closed().await;
     }
 
@@ -111,12 +111,11 @@ impl Lines {
         loop {
             let id = *lease.insert(self.keys.grant(Ttl::new(PLACE_TTL).ok()?, self.end()).await.ok()?);
             let in_line = async {
-                let place = place(key, id);
-                let created = self
-                    .keys
-                    .create(place.as_bytes(), &[], id, None, &mut Tries::default(), self.end())
-                    .await;
-                self.advance(key, created.ok()??, is_first).await.ok()?;
+                let place = [place(key, id).into()];
+                let created =
+                    self.keys.create(&place, &[], id, None, &mut Tries::default(), self.end()).await;
+                let Ok(Acquired::At(created)) = created else { return None };
+                self.advance(key, created, is_first).await.ok()?;
                 self.first().insert(Arc::clone(key), First { lease: id, is_free: false });
                 is_first.send_replace(true);
                 pending().await

@@ -7,7 +7,7 @@ use redlock_driver::{Cause, CauseKind, Fault};
 
 use crate::api::{LeaseTimeToLiveRequest, RangeRequest};
 use crate::cluster::{Cluster, Tries};
-use crate::keys::transaction::{self, Condition};
+use crate::keys::transaction;
 use crate::line::is_place;
 
 /// Reads the keys of leases. Made by [`EtcdNode::reader`](crate::EtcdNode::reader).
@@ -75,12 +75,11 @@ impl KeyReader {
         Ok(KeyPage { keys: locks.map(|found| found.key).collect(), next })
     }
 
-    /// Deletes the key if it has this value, and returns whether it had. Its etcd lease stays, because another program
-    /// may have further keys on it.
+    /// Deletes the key if it has this value, and returns whether it had. Its etcd lease stays, because it may have
+    /// further keys, which their holder still uses.
     #[doc(hidden)]
     pub async fn delete(&self, resource: &str, value: &[u8], limit: Duration) -> Result<bool, Fault> {
-        let (delete, mut tries) =
-            (transaction::delete(&Condition::Value(value), resource.as_bytes()), Tries::default());
+        let (delete, mut tries) = (transaction::delete([resource.as_bytes()], value), Tries::default());
         match self.cluster.change(&delete, &mut tries, self.cluster.after(limit)).await {
             Ok(reply) if reply.succeeded || !tries.may_be_executed() => Ok(reply.succeeded),
             // Another try may have deleted the key.

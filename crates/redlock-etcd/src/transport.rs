@@ -14,7 +14,7 @@ use tokio::runtime::Handle;
 
 use crate::check::check;
 use crate::cluster::{Cluster, Tries};
-use crate::keys::{Extensions, Keys, Release, Releases};
+use crate::keys::{Acquired, Extensions, Keys, Release, Releases};
 use crate::line::Lines;
 use crate::watch::watch;
 
@@ -40,23 +40,22 @@ impl EtcdTransport {
     fn execute(
         &self,
         command: &Command,
+        extras: &CommandExtras,
         delayed: Option<DelayedRelease>,
         holder: Option<&Arc<HolderInfo>>,
     ) -> Execution {
         let token = command.intent.token();
         let value = StoredValue::held(token, holder.map(Arc::as_ref));
+        let resources = Resources::from(extras.keys(command));
         match command.intent {
-            Intent::SetNxPx { ttl, .. } => {
-                self.acquire(command, value, ttl, |created| created.map_or(Reply::Nil, |_| Reply::Ok))
+            Intent::SetNxPx { ttl, .. } | Intent::FencedAcquire { ttl, .. } => {
+                self.acquire(command, resources, value, ttl)
             }
-            // The revision grows with each change of the database, so it needs no counter.
-            Intent::FencedAcquire { ttl, .. } => {
-                self.acquire(command, value, ttl, |created| Reply::Int(created.unwrap_or(0)))
+            Intent::CompareAndPexpire { ttl, .. } if delayed.is_none() => {
+                self.extend(command, resources, value, ttl)
             }
-            Intent::CompareAndPexpire { ttl, .. } if delayed.is_none() => self.extend(command, value, ttl),
             Intent::CompareAndPexpire { .. } | Intent::CompareAndDelete { .. } => {
-                let release =
-                    Release { key: Arc::clone(&command.key), token, holder: holder.cloned(), delayed };
+                let release = Release { resources, token, holder: holder.cloned(), delayed };
                 Box::pin(
                     Arc::clone(&self.releases).send(release, self.before(command.deadline)).map_ok(yes_or_no),
                 )
@@ -64,45 +63,53 @@ impl EtcdTransport {
         }
     }
 
-    /// `reply` gets the revision at which the key was created, or `None` if it is taken.
-    fn acquire(
-        &self,
-        command: &Command,
-        value: StoredValue,
-        ttl: Ttl,
-        reply: fn(Option<i64>) -> Reply,
-    ) -> Execution {
+    fn acquire(&self, command: &Command, resources: Resources, value: StoredValue, ttl: Ttl) -> Execution {
         let (Self { cluster, keys, releases, lines, .. }, end) =
             (self.clone(), self.before(command.deadline));
-        let (key, token) = (Arc::clone(&command.key), command.intent.token());
+        let (token, is_fenced) =
+            (command.intent.token(), matches!(command.intent, Intent::FencedAcquire { .. }));
         Box::pin(async move {
             // A read is faster than a write, and would find the key of a lease that this manager has just ended.
             let third = end.saturating_since(cluster.runtime().now()) / 3;
-            cluster.until(cluster.after(third), releases.finished(&key)).await;
+            cluster.until(cluster.after(third), releases.finished(&resources)).await;
             let mut tries = Tries::default();
-            let created = match lines.is_taken(&key, end).await {
-                Ok(false) => {
-                    let place = lines.first_place(&key);
-                    keys.acquire(key.as_bytes(), value.as_bytes(), ttl, place.as_deref(), &mut tries, end)
-                        .await
+            let (taken, place) = match &*resources {
+                [key] => {
+                    (lines.is_taken(key, end).await.map(|taken| taken.then_some(0)), lines.first_place(key))
                 }
-                taken => taken.map(|_| None),
+                // Their transaction may have no room for a place, which then goes when the caller leaves the line.
+                several => (keys.first_taken(several, end).await, None),
+            };
+            let acquired = match taken.transpose() {
+                Some(taken) => taken.map(Acquired::Taken),
+                None => {
+                    keys.acquire(&resources, value.as_bytes(), ttl, place.as_deref(), &mut tries, end).await
+                }
             };
             if !tries.may_be_executed() {
                 releases.on_refused(token);
             }
-            created.map(reply).map_err(|error| tries.into_fault(error.cause))
+            Ok(match acquired.map_err(|error| tries.into_fault(error.cause))? {
+                // The revision grows with each change of the database, so it needs no counter.
+                Acquired::At(revision) if is_fenced => Reply::Int(revision),
+                Acquired::At(_) => Reply::Ok,
+                // As `Reply::taken_key` reads it, so that the caller waits for this key.
+                Acquired::Taken(index) if resources.len() > 1 => {
+                    Reply::Array([Reply::Int(i64::try_from(index + 1).unwrap_or(1))].into())
+                }
+                Acquired::Taken(_) if is_fenced => Reply::Int(0),
+                Acquired::Taken(_) => Reply::Nil,
+            })
         })
     }
 
-    fn extend(&self, command: &Command, value: StoredValue, ttl: Ttl) -> Execution {
-        let (keys, key, end) =
-            (Arc::clone(&self.keys), Arc::clone(&command.key), self.before(command.deadline));
+    fn extend(&self, command: &Command, resources: Resources, value: StoredValue, ttl: Ttl) -> Execution {
+        let (keys, end) = (Arc::clone(&self.keys), self.before(command.deadline));
         // Not in the task, because tasks may start in any order.
-        let extension = self.extensions.begin(&key, command.intent.token(), ttl);
+        let extension = self.extensions.begin(&command.key, command.intent.token(), ttl);
         Box::pin(async move {
             let mut tries = Tries::default();
-            let extended = keys.extend(key.as_bytes(), value.as_bytes(), &extension, &mut tries, end).await;
+            let extended = keys.extend(&resources, value.as_bytes(), &extension, &mut tries, end).await;
             extended.map(yes_or_no).map_err(|error| tries.into_fault(error.cause))
         })
     }
@@ -116,16 +123,28 @@ impl EtcdTransport {
 
 impl Transport for EtcdTransport {
     fn send(&self, command: &Command) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
-        in_task(self.execute(command, None, None))
+        in_task(self.execute(command, &CommandExtras::default(), None, None))
+    }
+
+    fn supports_several_resources(&self) -> bool {
+        true
+    }
+
+    fn send_with_extras(
+        &self,
+        command: &Command,
+        extras: &CommandExtras,
+    ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
+        in_task(self.execute(command, extras, None, None))
     }
 
     fn send_delayed_release(
         &self,
         command: &Command,
-        _: &CommandExtras,
+        extras: &CommandExtras,
         release: DelayedRelease,
     ) -> Option<impl Future<Output = Result<Reply, Fault>> + Send + 'static> {
-        Some(in_task(self.execute(command, Some(release), None)))
+        Some(in_task(self.execute(command, extras, Some(release), None)))
     }
 
     fn watch(&self, key: &Arc<str>) -> Option<impl Stream<Item = Option<Vec<u8>>> + Send + 'static> {
@@ -145,10 +164,11 @@ impl Transport for EtcdTransport {
     fn send_labelled(
         &self,
         command: &Command,
+        extras: &CommandExtras,
         release: Option<DelayedRelease>,
         holder: &Arc<HolderInfo>,
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
-        in_task(self.execute(command, release, Some(holder)))
+        in_task(self.execute(command, extras, release, Some(holder)))
     }
 
     fn read_key(
@@ -165,7 +185,11 @@ impl Transport for EtcdTransport {
     }
 
     fn cleaned_up(&self) -> impl Future<Output = ()> + Send + 'static {
-        Arc::clone(&self.lines).left()
+        let Self { keys, lines, .. } = self.clone();
+        async move {
+            lines.left().await;
+            keys.revoked().await;
+        }
     }
 
     fn always_fences(&self) -> bool {
@@ -190,6 +214,7 @@ impl Transport for EtcdTransport {
     }
 }
 
+type Resources = Arc<[Arc<str>]>;
 type Execution = BoxFuture<'static, Result<Reply, Fault>>;
 
 /// Runs a command in a task, because dropping its future gives up the reply and not the command.

@@ -120,9 +120,9 @@ pub enum ConfigError {
         /// How many are allowed.
         max: usize,
     },
-    /// The node locks one resource at a time: it is etcd, or a transport without `send_with_extras`.
+    /// The node locks one resource at a time: it is a transport without `send_with_extras`.
     #[error(
-        "a lease has only one resource on etcd, and on other nodes that cannot lock several in one step: \
+        "a lease has only one resource on a node that cannot lock several in one step: \
          lock each by itself and hold the locks together"
     )]
     SeveralResourcesUnsupported,

@@ -53,7 +53,7 @@ impl<R: Runtime> Lock<R> {
 
     /// Checks whether the nodes can lock all of these resources in one step.
     fn check_several(&self, resources: &[Arc<str>]) -> Result<(), ConfigError> {
-        if !self.acquirer.supports_extras() {
+        if !self.acquirer.supports_several_resources() {
             return Err(ConfigError::SeveralResourcesUnsupported);
         }
         let slot = hash_slot(self.resource.as_bytes());

@@ -375,6 +375,10 @@ impl Transport for Arc<[Node]> {
         self.iter().all(Node::supports_extras)
     }
 
+    fn supports_several_resources(&self) -> bool {
+        self.iter().all(|node| node.features().supports_several_resources)
+    }
+
     fn send_with_extras(
         &self,
         command: &Command,

@@ -28,7 +28,7 @@ impl<T: Transport> FutureNode for UserTransport<T> {
         }
         let (command, extras) = request.to_command();
         if let Some(holder) = request.holder() {
-            return Box::pin(self.0.send_labelled(&command, request.delayed(), holder));
+            return Box::pin(self.0.send_labelled(&command, &extras, request.delayed(), holder));
         }
         match request.delayed().and_then(|release| self.0.send_delayed_release(&command, &extras, release)) {
             Some(reply) => Box::pin(reply),
@@ -40,6 +40,7 @@ impl<T: Transport> FutureNode for UserTransport<T> {
     fn features(&self) -> NodeFeatures {
         NodeFeatures {
             supports_extras: self.0.supports_extras(),
+            supports_several_resources: self.0.supports_several_resources(),
             supports_overrides: false,
             supports_holders: self.0.supports_holders(),
             always_fences: self.0.always_fences(),

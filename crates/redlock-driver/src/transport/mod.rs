@@ -66,6 +66,12 @@ pub trait Transport: Send + Sync + 'static {
         false
     }
 
+    /// Whether the node heeds [`CommandExtras::resources`], which it may do without heeding proposals.
+    #[doc(hidden)]
+    fn supports_several_resources(&self) -> bool {
+        self.supports_extras()
+    }
+
     /// Does what [`send`](Self::send) does, for a command that needs these extras.
     fn send_with_extras(
         &self,
@@ -121,15 +127,16 @@ pub trait Transport: Send + Sync + 'static {
         false
     }
 
-    /// Sends a command without extras, or a delayed release, whose values have `holder` behind their token.
+    /// Sends a command or a delayed release whose values have `holder` behind their token.
     #[doc(hidden)]
     fn send_labelled(
         &self,
         command: &Command,
+        extras: &CommandExtras,
         release: Option<DelayedRelease>,
         holder: &Arc<HolderInfo>,
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
-        let _ = (command, release, holder);
+        let _ = (command, extras, release, holder);
         future::ready(Err(Fault::NotExecuted(Cause::new(CauseKind::Rejected))))
     }
 

@@ -8,6 +8,7 @@ use redlock_core::ConfigError;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct NodeFeatures {
     pub(crate) supports_extras: bool,
+    pub(crate) supports_several_resources: bool,
     /// Whether the node can take over a lease and raise a counter. A `Transport` cannot.
     pub(crate) supports_overrides: bool,
     pub(crate) supports_holders: bool,
@@ -19,6 +20,7 @@ impl NodeFeatures {
     /// The features of a Redis server.
     pub(crate) const REDIS: Self = Self {
         supports_extras: true,
+        supports_several_resources: true,
         supports_holders: true,
         supports_overrides: true,
         always_fences: false,

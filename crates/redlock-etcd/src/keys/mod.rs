@@ -7,4 +7,4 @@ pub(crate) mod transaction;
 
 pub(crate) use self::extensions::Extensions;
 pub(crate) use self::releases::{Release, Releases};
-pub(crate) use self::steps::Keys;
+pub(crate) use self::steps::{Acquired, Keys};

@@ -10,15 +10,15 @@ use redlock_driver::{
 use redlock_tokio::Tokio;
 use tokio::sync::{Semaphore, watch};
 
-use super::steps::Keys;
+use super::steps::{Keys, Released};
 use crate::cluster::{CallError, Tries};
 
 /// The end of a lease.
 pub(crate) struct Release {
-    pub(crate) key: Arc<str>,
+    pub(crate) resources: Arc<[Arc<str>]>,
     pub(crate) token: Token,
     pub(crate) holder: Option<Arc<HolderInfo>>,
-    /// `None` to delete the key.
+    /// `None` to delete the keys.
     pub(crate) delayed: Option<DelayedRelease>,
 }
 
@@ -57,15 +57,17 @@ impl Releases {
         refused.push_front(token);
     }
 
-    /// Resolves when no release of this key is under way.
-    pub(crate) async fn finished(&self, key: &str) {
-        let under_way = self.lock().under_way.get(key).cloned();
-        if let Some(under_way) = under_way {
-            under_way.closed().await;
+    /// Resolves when the releases of these keys that are under way have ended.
+    pub(crate) async fn finished(&self, keys: &[Arc<str>]) {
+        for key in keys {
+            let under_way = self.lock().under_way.get(key).cloned();
+            if let Some(under_way) = under_way {
+                under_way.closed().await;
+            }
         }
     }
 
-    /// Returns whether the key had the token. Without a reply by `end`, fails and goes on in the background.
+    /// Returns whether all keys had the token. Without a reply by `end`, fails and goes on in the background.
     pub(crate) fn send(
         self: Arc<Self>,
         release: Release,
@@ -75,22 +77,24 @@ impl Releases {
         let mut state = self.lock();
         let at = state.refused.iter().position(|token| *token == release.token);
         let was_refused = at.and_then(|at| state.refused.remove(at)).is_some();
-        let key = Arc::clone(&release.key);
-        let under_way =
-            (!was_refused).then(|| state.under_way.entry(Arc::clone(&key)).or_default().subscribe());
+        let keys = Arc::clone(&release.resources);
+        let begin = |key| state.under_way.entry(key).or_default().subscribe();
+        let under_way: Option<Vec<_>> = (!was_refused).then(|| keys.iter().cloned().map(begin).collect());
         drop(state);
         async move {
             if was_refused
-                && let Ok(found) = self.keys.read(key.as_bytes(), end).await
-                && found.is_none_or(|found| !found.value.starts_with(release.token.to_hex().as_bytes()))
+                && let Ok(found) = self.keys.read_all(&keys, end).await
+                && !found.iter().any(|found| found.value.starts_with(release.token.to_hex().as_bytes()))
             {
                 return Ok(false);
             }
             let released = Arc::clone(&self).write(release, end).await;
             drop(under_way);
             let mut state = self.lock();
-            if state.under_way.get(&key).is_some_and(watch::Sender::is_closed) {
-                state.under_way.remove(&key);
+            for key in &*keys {
+                if state.under_way.get(key).is_some_and(watch::Sender::is_closed) {
+                    state.under_way.remove(key);
+                }
             }
             released
         }
@@ -103,9 +107,11 @@ impl Releases {
     async fn write(self: Arc<Self>, release: Release, end: Instant) -> Result<bool, Fault> {
         let mut tries = Tries::default();
         let error = match self.execute(&release, &mut tries, end).await {
-            // Another try may have deleted the key.
-            Ok(false) if tries.may_be_executed() => CallError::last(Cause::new(CauseKind::Disconnected)),
-            Ok(released) => return Ok(released),
+            // Another try may have deleted the keys.
+            Ok(Released::Nothing) if tries.may_be_executed() => {
+                CallError::last(Cause::new(CauseKind::Disconnected))
+            }
+            Ok(released) => return Ok(released == Released::All),
             Err(error) => error,
         };
         if !error.is_final
@@ -134,17 +140,22 @@ impl Releases {
         }
     }
 
-    async fn execute(&self, release: &Release, tries: &mut Tries, end: Instant) -> Result<bool, CallError> {
-        let (key, holder) = (release.key.as_bytes(), release.holder.as_deref());
+    async fn execute(
+        &self,
+        release: &Release,
+        tries: &mut Tries,
+        end: Instant,
+    ) -> Result<Released, CallError> {
+        let (keys, holder) = (&release.resources, release.holder.as_deref());
         let value = StoredValue::held(release.token, holder);
         match release.delayed {
             Some(delayed) => {
                 let replacement = StoredValue::released(delayed.replacement, holder);
                 self.keys
-                    .release_later(key, value.as_bytes(), (delayed, replacement.as_bytes()), tries, end)
+                    .release_later(keys, value.as_bytes(), (delayed, replacement.as_bytes()), tries, end)
                     .await
             }
-            None => self.keys.delete(key, value.as_bytes(), tries, end).await,
+            None => self.keys.delete(keys, value.as_bytes(), tries, end).await,
         }
     }
 }

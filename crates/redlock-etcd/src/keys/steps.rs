@@ -1,15 +1,21 @@
-//! The steps of a lease on its key: acquire, extend and release.
+//! The steps of a lease on its keys: acquire, extend and release.
 //!
-//! Each acquire and each extension gives the key an etcd lease of its own, which is never kept alive. etcd grants a lease by
+//! Each acquire and each extension gives the keys a new etcd lease, which is never kept alive. etcd grants a lease by
 //! consensus, so its time begins after the command was sent, and a change of the leader can only make it longer. Keep-alives
 //! do not go through consensus: a leader that was deposed without noticing may reply to them, or end a lease that was kept
 //! alive elsewhere.
+//!
+//! Keys that were acquired together share that etcd lease, and revoking it deletes all of them. So each later step must name
+//! them all, as the commands of a lease do.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use redlock_driver::{Cause, CauseKind, DelayedRelease, Instant, Runtime as _, Ttl};
+use tokio::sync::watch;
 
 use super::extensions::Extension;
 use super::transaction::{self, Condition};
@@ -23,28 +29,48 @@ pub(crate) struct Keys {
     cluster: Arc<Cluster>,
     /// The highest revision that was replied.
     revision: AtomicI64,
+    /// Has one receiver for each etcd lease that is being revoked.
+    revoking: watch::Sender<()>,
+}
+
+/// The result of an acquire.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Acquired {
+    /// The keys were created at this revision.
+    At(i64),
+    /// The key with this index is taken.
+    Taken(usize),
+}
+
+/// Which keys a release has found with its token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Released {
+    All,
+    /// The others were lost, because a release that finds all keys changes them in one step.
+    Part,
+    Nothing,
 }
 
 impl Keys {
-    pub(crate) const fn new(cluster: Arc<Cluster>) -> Self {
-        Self { cluster, revision: AtomicI64::new(0) }
+    pub(crate) fn new(cluster: Arc<Cluster>) -> Self {
+        Self { cluster, revision: AtomicI64::new(0), revoking: watch::Sender::default() }
     }
 
-    /// Sets the key if there is none. Returns the revision at which it was created, or `None` if the key is taken.
+    /// Sets the keys if all are free.
     ///
     /// The caller's place in the line is deleted in the same step, so the next waiter gets ready without another write.
     pub(crate) async fn acquire(
         &self,
-        key: &[u8],
+        keys: &[Arc<str>],
         value: &[u8],
         ttl: Ttl,
         place: Option<&str>,
         tries: &mut Tries,
         end: Instant,
-    ) -> Result<Option<i64>, CallError> {
+    ) -> Result<Acquired, CallError> {
         let lease = self.grant(ttl, end).await?;
-        let created = self.create(key, value, lease, place, tries, end).await;
-        if !matches!(created, Ok(Some(_))) {
+        let created = self.create(keys, value, lease, place, tries, end).await;
+        if !matches!(created, Ok(Acquired::At(_))) {
             // If the transaction is still on its way, it will find no lease and change nothing.
             self.revoke(lease);
         }
@@ -54,123 +80,164 @@ impl Keys {
     /// Does the same with a lease that is granted already.
     pub(crate) async fn create(
         &self,
-        key: &[u8],
+        keys: &[Arc<str>],
         value: &[u8],
         lease: i64,
         place: Option<&str>,
         tries: &mut Tries,
         end: Instant,
-    ) -> Result<Option<i64>, CallError> {
-        let mut put = transaction::put(&Condition::Free, key, value, lease);
+    ) -> Result<Acquired, CallError> {
+        let mut put =
+            transaction::put(keys.iter().map(|key| (key.as_bytes(), Condition::Free)), value, lease);
         put.success.extend(place.map(transaction::also_delete));
         let reply = self.change(&put, tries, end).await?;
         if reply.succeeded {
-            return Ok(Some(revision(reply.header)));
+            return Ok(Acquired::At(revision(reply.header)));
         }
         // The transaction may have been executed before, when it was sent to another member.
-        Ok(transaction::found(reply).filter(|found| found.lease == lease).map(|found| found.create_revision))
+        let (ours, others): (Vec<_>, Vec<_>) =
+            transaction::found(reply).into_iter().partition(|found| found.lease == lease);
+        Ok(match ours.first() {
+            Some(first) if ours.len() == keys.len() => Acquired::At(first.create_revision),
+            _ => Acquired::Taken(others.first().map_or(0, |other| index(keys, other))),
+        })
     }
 
-    /// Gives the key a new lease if it has this value.
+    /// Gives the keys a new lease if all have this value.
     pub(crate) async fn extend(
         &self,
-        key: &[u8],
+        keys: &[Arc<str>],
         value: &[u8],
         extension: &Extension,
         tries: &mut Tries,
         end: Instant,
     ) -> Result<bool, CallError> {
-        while let Some(old) = self.read(key, end).await?.filter(|old| old.value == value) {
+        loop {
+            let old = self.read_all(keys, end).await?;
+            if old.iter().filter(|old| old.value == value).count() != keys.len() {
+                return Ok(false);
+            }
             // The ttl is taken after the read. If a later extension has written `old`, the new lease begins later than
             // that one's, and is not shorter.
-            if self.replace(key, &old, value, extension.ttl(), tries, end).await? {
+            if self.replace(&old, value, extension.ttl(), tries, end).await? {
                 return Ok(true);
             }
         }
-        Ok(false)
     }
 
-    /// Gives the key the replacement and the time that is left, if it has this value. Returns whether it is released.
+    /// Gives each key that has this value the replacement, and the time that is left.
     pub(super) async fn release_later(
         &self,
-        key: &[u8],
+        keys: &[Arc<str>],
         value: &[u8],
         (release, replacement): (DelayedRelease, &[u8]),
         tries: &mut Tries,
         end: Instant,
-    ) -> Result<bool, CallError> {
-        while let Some(old) = self.read(key, end).await? {
-            if old.value != value {
-                return Ok(old.value == replacement);
+    ) -> Result<Released, CallError> {
+        loop {
+            let mut old = self.read_all(keys, end).await?;
+            let replaced = old.iter().filter(|old| old.value == replacement).count();
+            old.retain(|old| old.value == value);
+            let released = Released::of(replaced + old.len(), keys.len());
+            if old.is_empty() {
+                return Ok(released);
             }
             let Some(ttl) = release.ttl(self.cluster.runtime().now()) else {
-                return self.delete(key, value, tries, end).await;
+                return self.delete(keys, value, tries, end).await;
             };
-            if self.replace(key, &old, replacement, ttl, tries, end).await? {
-                return Ok(true);
+            if self.replace(&old, replacement, ttl, tries, end).await? {
+                return Ok(released);
             }
         }
-        Ok(false)
     }
 
-    /// Gives the key this value and a new lease. Returns false if it has changed since `old` was read.
+    /// Gives the keys this value and a new lease. Returns false if one has changed since `old` was read.
     ///
-    /// The transaction names the revision that it replaces. If it compared the value, a transaction that was delayed could
-    /// follow that of a later extension, and give the key back to the older lease, which ends first.
+    /// The transaction names the revisions that it replaces. If it compared the value, a transaction that was delayed could
+    /// follow that of a later extension, and give the keys back to the older lease, which ends first.
     async fn replace(
         &self,
-        key: &[u8],
-        old: &KeyValue,
+        old: &[KeyValue],
         value: &[u8],
         ttl: Ttl,
         tries: &mut Tries,
         end: Instant,
     ) -> Result<bool, CallError> {
         let lease = self.grant(ttl, end).await?;
-        let put = transaction::put(&Condition::ChangedAt(old.mod_revision), key, value, lease);
-        // Only a reply shows which lease the key has. Revoking that one would delete the key, so after an error both stay.
+        let unchanged = old.iter().map(|old| (&*old.key, Condition::ChangedAt(old.mod_revision)));
+        let put = transaction::put(unchanged, value, lease);
+        // Only a reply shows which lease the keys have. Revoking that one would delete them, so after an error both stay.
         let reply = self.change(&put, tries, end).await?;
-        let replaced = reply.succeeded || transaction::found(reply).is_some_and(|found| found.lease == lease);
-        self.revoke(if replaced { old.lease } else { lease });
-        Ok(replaced)
+        let replaced = if reply.succeeded {
+            old.len()
+        } else {
+            transaction::found(reply).iter().filter(|found| found.lease == lease).count()
+        };
+        for unused in if replaced == 0 { [lease].into() } else { leases(old) } {
+            self.revoke(unused);
+        }
+        Ok(replaced == old.len())
     }
 
-    /// Deletes the key if it has this value.
+    /// Deletes each key that has this value. If some lack it, the others take a further transaction.
     pub(super) async fn delete(
         &self,
-        key: &[u8],
+        keys: &[Arc<str>],
         value: &[u8],
         tries: &mut Tries,
         end: Instant,
-    ) -> Result<bool, CallError> {
-        let delete = transaction::delete(&Condition::Value(value), key);
-        let reply = match self.cluster.change(&delete, tries, end).await {
-            Err(error) if error.says("database space exceeded") => {
-                return self.end_lease(key, value, tries, end).await;
+    ) -> Result<Released, CallError> {
+        let mut delete = transaction::delete(keys.iter().map(|key| key.as_bytes()), value);
+        loop {
+            let reply = match self.cluster.change(&delete, tries, end).await {
+                Err(error) if error.says("database space exceeded") => {
+                    return self.end_lease(keys, value, tries, end).await;
+                }
+                reply => reply?,
+            };
+            let (deleted, mut ours) = (reply.succeeded, transaction::found(reply));
+            ours.retain(|found| found.value == value);
+            if deleted || ours.is_empty() {
+                leases(&ours).into_iter().for_each(|lease| self.revoke(lease));
+                return Ok(Released::of(ours.len(), keys.len()));
             }
-            reply => reply?,
-        };
-        let deleted = reply.succeeded;
-        if let Some(KeyValue { lease, .. }) = transaction::found(reply) {
-            self.revoke(lease);
+            delete = transaction::delete(ours.iter().map(|found| &*found.key), value);
         }
-        Ok(deleted)
     }
 
-    /// Deletes the key by ending its lease. A full database refuses transactions, also those that only delete. It refuses all
-    /// extensions too, so the key cannot get another lease meanwhile.
+    /// Deletes the keys by ending their lease. A full database refuses transactions, also those that only read or delete. It
+    /// refuses all extensions too, so the keys cannot get another lease meanwhile.
     async fn end_lease(
         &self,
-        key: &[u8],
+        keys: &[Arc<str>],
         value: &[u8],
         tries: &mut Tries,
         end: Instant,
-    ) -> Result<bool, CallError> {
-        let Some(ours) = self.read(key, end).await?.filter(|found| found.value == value) else {
-            return Ok(false);
-        };
-        self.cluster.change(&LeaseRevokeRequest { id: ours.lease }, tries, end).await?;
-        Ok(true)
+    ) -> Result<Released, CallError> {
+        let found = try_join_all(keys.iter().map(|key| self.read(key.as_bytes(), end))).await?;
+        let ours: Vec<_> = found.into_iter().flatten().filter(|found| found.value == value).collect();
+        for id in leases(&ours) {
+            self.cluster.change(&LeaseRevokeRequest { id }, tries, end).await?;
+        }
+        Ok(Released::of(ours.len(), keys.len()))
+    }
+
+    /// Returns the index of the first key that exists.
+    pub(crate) async fn first_taken(
+        &self,
+        keys: &[Arc<str>],
+        end: Instant,
+    ) -> Result<Option<usize>, CallError> {
+        Ok(self.read_all(keys, end).await?.first().map(|found| index(keys, found)))
+    }
+
+    /// Returns those of the keys that exist.
+    pub(super) async fn read_all(&self, keys: &[Arc<str>], end: Instant) -> Result<Vec<KeyValue>, CallError> {
+        if let [key] = keys {
+            return self.read(key.as_bytes(), end).await.map(Vec::from_iter);
+        }
+        let read = transaction::read(keys.iter().map(|key| key.as_bytes()));
+        self.change(&read, &mut Tries::default(), end).await.map(transaction::found)
     }
 
     pub(crate) async fn read(&self, key: &[u8], end: Instant) -> Result<Option<KeyValue>, CallError> {
@@ -211,7 +278,7 @@ impl Keys {
         end: Instant,
     ) -> Result<TxnResponse, CallError> {
         let before = self.revision.load(Ordering::Acquire);
-        let reply = self.cluster.change(transaction, tries, end).await?;
+        let reply = self.cluster.change(transaction, tries, end).await.map_err(name_the_limit)?;
         self.check_revision(before, reply.header)?;
         Ok(reply)
     }
@@ -230,15 +297,52 @@ impl Keys {
         Ok(())
     }
 
+    /// Resolves when no etcd lease is being revoked.
+    pub(crate) async fn revoked(&self) {
+        self.revoking.closed().await;
+    }
+
     /// Ends an etcd lease in the background. A lease that is not revoked expires.
     fn revoke(&self, id: i64) {
-        let cluster = Arc::clone(&self.cluster);
+        let (cluster, revoking) = (Arc::clone(&self.cluster), self.revoking.subscribe());
         let end = cluster.runtime().now().saturating_add(REVOKE_TIMEOUT);
         // This fails only if the runtime stops.
         let _ = self.cluster.runtime().spawn(async move {
             let _ = cluster.change(&LeaseRevokeRequest { id }, &mut Tries::default(), end).await;
+            drop(revoking);
         });
     }
+}
+
+impl Released {
+    const fn of(released: usize, keys: usize) -> Self {
+        match released {
+            0 => Self::Nothing,
+            _ if released == keys => Self::All,
+            _ => Self::Part,
+        }
+    }
+}
+
+/// Returns the index of a key that was read.
+fn index(keys: &[Arc<str>], found: &KeyValue) -> usize {
+    keys.iter().position(|key| key.as_bytes() == found.key).unwrap_or(0)
+}
+
+fn leases(keys: &[KeyValue]) -> BTreeSet<i64> {
+    keys.iter().map(|key| key.lease).collect()
+}
+
+/// Explains that a transaction is too large for the settings of etcd.
+fn name_the_limit(error: CallError) -> CallError {
+    let detail = if error.says("too many operations") {
+        "the lease has more resources than --max-txn-ops of etcd allows"
+    } else if error.says("request is too large") || error.says("received message larger than max") {
+        "the names of the resources are longer than --max-request-bytes of etcd allows"
+    } else {
+        return error;
+    };
+    CallError::last(Cause::with_detail(CauseKind::Server, detail))
 }
 
 /// Returns the revision of the whole database, after the request.

@@ -28,8 +28,8 @@ impl Keys {
         self.cluster.runtime().now().saturating_add(HANG_LIMIT)
     }
 
-    async fn ours(&self, key: &[u8]) -> Option<KeyValue> {
-        self.read(key, self.end()).await.unwrap().filter(|found| found.value == OURS)
+    async fn ours(&self, key: &str) -> Option<KeyValue> {
+        self.read(key.as_bytes(), self.end()).await.unwrap().filter(|found| found.value == OURS)
     }
 }
 
@@ -38,16 +38,18 @@ impl Keys {
 async fn late_extension_does_not_give_the_key_back_to_an_older_lease() {
     let servers = EtcdCluster::start(1);
     let keys = keys(&servers);
-    for (key, by_revision) in [(b"revision", true), (b"value...", false)] {
-        keys.acquire(key, OURS, ttl(), None, &mut Tries::default(), keys.end()).await.unwrap().unwrap();
+    for (key, by_revision) in [("revision", true), ("value", false)] {
+        keys.acquire(&[key.into()], OURS, ttl(), None, &mut Tries::default(), keys.end()).await.unwrap();
         let first = keys.ours(key).await.unwrap();
         let older = keys.grant(ttl(), keys.end()).await.unwrap();
-        assert!(keys.extend(key, OURS, &extension(), &mut Tries::default(), keys.end()).await.unwrap());
+        assert!(
+            keys.extend(&[key.into()], OURS, &extension(), &mut Tries::default(), keys.end()).await.unwrap()
+        );
         let extended = keys.ours(key).await.unwrap();
 
         let condition =
             if by_revision { Condition::ChangedAt(first.mod_revision) } else { Condition::Value(OURS) };
-        let late = transaction::put(&condition, key, OURS, older);
+        let late = transaction::put([(key.as_bytes(), condition)], OURS, older);
         let reply = keys.change(&late, &mut Tries::default(), keys.end()).await.unwrap();
         assert_eq!(reply.succeeded, !by_revision);
         let lease = keys.ours(key).await.unwrap().lease;
@@ -61,10 +63,10 @@ async fn late_acquire_finds_no_lease() {
     let keys = keys(&servers);
     let lease = keys.grant(ttl(), keys.end()).await.unwrap();
     keys.cluster.change(&LeaseRevokeRequest { id: lease }, &mut Tries::default(), keys.end()).await.unwrap();
-    let late = transaction::put(&Condition::Free, b"key", OURS, lease);
+    let late = transaction::put([(&b"key"[..], Condition::Free)], OURS, lease);
     let (mut tries, end) = (Tries::default(), keys.end());
     assert!(keys.change(&late, &mut tries, end).await.is_err() && !tries.may_be_executed());
-    assert_eq!(keys.ours(b"key").await, None);
+    assert_eq!(keys.ours("key").await, None);
 }
 
 /// Each request is sent to another member too, because the first one is frozen.
@@ -75,14 +77,16 @@ async fn requests_may_be_executed_twice() {
     let frozen = (servers.wait_for_leader() + 1) % 3;
     keys.cluster.prefer(frozen);
     servers.freeze(frozen);
-    let key = b"key";
-    let created = keys.acquire(key, OURS, ttl(), None, &mut Tries::default(), keys.end()).await.unwrap();
+    let key = "key";
+    let created =
+        keys.acquire(&[key.into()], OURS, ttl(), None, &mut Tries::default(), keys.end()).await.unwrap();
     keys.cluster.prefer(frozen);
-    assert!(keys.extend(key, OURS, &extension(), &mut Tries::default(), keys.end()).await.unwrap());
+    assert!(keys.extend(&[key.into()], OURS, &extension(), &mut Tries::default(), keys.end()).await.unwrap());
     servers.thaw(frozen);
     servers.wait_until_ready();
     let found = keys.ours(key).await.unwrap();
-    assert_eq!(Some(found.create_revision), created);
-    assert!(keys.delete(key, OURS, &mut Tries::default(), keys.end()).await.unwrap());
+    assert_eq!(Acquired::At(found.create_revision), created);
+    let released = keys.delete(&[key.into()], OURS, &mut Tries::default(), keys.end()).await;
+    assert_eq!(released.unwrap(), Released::All);
     assert_eq!(keys.ours(key).await, None);
 }

@@ -1,4 +1,7 @@
-//! Transactions on one key: what they compare, what they change, and what they reply.
+//! Transactions on the keys of one lease: what they compare, what they change, and what they reply.
+//!
+//! etcd limits each of the three lists of a transaction to `--max-txn-ops` entries, by default 128, and a nested transaction
+//! gets only what its parent leaves. A lease may have 128 keys, so each list has one entry for a key, and none is nested.
 
 use crate::api::compare::{CompareTarget, TargetUnion};
 use crate::api::request_op::Request;
@@ -8,7 +11,7 @@ use crate::api::{
 };
 
 /// What a key must look like, so that a transaction changes it.
-pub(crate) enum Condition<'a> {
+pub(super) enum Condition<'a> {
     /// There is no such key.
     Free,
     /// The key was last changed at this revision.
@@ -17,40 +20,54 @@ pub(crate) enum Condition<'a> {
     Value(&'a [u8]),
 }
 
-/// Sets a key, and lets it expire with `lease`. If the condition does not hold, reads the key instead.
+/// Sets the keys, and lets them expire with `lease`. If a condition does not hold, reads them instead.
 ///
 /// etcd refuses the whole transaction if there is no such lease.
-pub(crate) fn put(condition: &Condition<'_>, key: &[u8], value: &[u8], lease: i64) -> TxnRequest {
-    let put = PutRequest { key: key.to_vec(), value: value.to_vec(), lease };
-    TxnRequest {
-        compare: vec![compare(condition, key)],
-        success: vec![op(Request::RequestPut(put))],
-        failure: vec![range(key)],
-    }
+pub(super) fn put<'a>(
+    keys: impl IntoIterator<Item = (&'a [u8], Condition<'a>)>,
+    value: &[u8],
+    lease: i64,
+) -> TxnRequest {
+    change_or_read(keys, |key| Request::RequestPut(PutRequest { key, value: value.to_vec(), lease }))
 }
 
-/// Deletes a key, and replies what it was.
-pub(crate) fn delete(condition: &Condition<'_>, key: &[u8]) -> TxnRequest {
-    let delete = DeleteRangeRequest { key: key.to_vec(), prev_kv: true };
-    TxnRequest {
-        compare: vec![compare(condition, key)],
-        success: vec![op(Request::RequestDeleteRange(delete))],
-        failure: vec![],
-    }
+/// Deletes the keys, and replies what they were. If one of them lacks this value, reads them instead.
+pub(crate) fn delete<'a>(keys: impl IntoIterator<Item = &'a [u8]>, value: &'a [u8]) -> TxnRequest {
+    let keys = keys.into_iter().map(|key| (key, Condition::Value(value)));
+    change_or_read(keys, |key| Request::RequestDeleteRange(DeleteRangeRequest { key, prev_kv: true }))
+}
+
+/// Reads the keys at one revision. etcd writes nothing to its log for that.
+pub(super) fn read<'a>(keys: impl IntoIterator<Item = &'a [u8]>) -> TxnRequest {
+    TxnRequest { success: keys.into_iter().map(range).collect(), ..TxnRequest::default() }
 }
 
 /// Returns the step that deletes a further key.
-pub(crate) fn also_delete(key: &str) -> RequestOp {
+pub(super) fn also_delete(key: &str) -> RequestOp {
     op(Request::RequestDeleteRange(DeleteRangeRequest { key: key.into(), prev_kv: false }))
 }
 
-/// Returns the key that the transaction has read or deleted.
-pub(crate) fn found(reply: TxnResponse) -> Option<KeyValue> {
-    match reply.responses.into_iter().next()?.response? {
+/// Returns the keys that the transaction has read or deleted, in its order.
+pub(super) fn found(reply: TxnResponse) -> Vec<KeyValue> {
+    let keys = reply.responses.into_iter().filter_map(|step| match step.response? {
         Response::ResponseRange(range) => range.kvs.into_iter().next(),
         Response::ResponseDeleteRange(deleted) => deleted.prev_kvs.into_iter().next(),
         Response::ResponsePut(_) => None,
+    });
+    keys.collect()
+}
+
+fn change_or_read<'a>(
+    keys: impl IntoIterator<Item = (&'a [u8], Condition<'a>)>,
+    change: impl Fn(Vec<u8>) -> Request,
+) -> TxnRequest {
+    let mut transaction = TxnRequest::default();
+    for (key, condition) in keys {
+        transaction.compare.push(compare(&condition, key));
+        transaction.success.push(op(change(key.to_vec())));
+        transaction.failure.push(range(key));
     }
+    transaction
 }
 
 fn compare(condition: &Condition<'_>, key: &[u8]) -> Compare {

@@ -63,5 +63,4 @@ async fn errors_name_etcd() {
     {
         assert!(error.to_string().contains(&format!("etcd at {address}")), "{error}");
     }
-    assert!(manager.lock_all(["a", "b"]).config().unwrap_err().to_string().contains("one resource on etcd"));
 }

@@ -10,6 +10,7 @@ mod one_member;
 mod operation;
 mod relay;
 mod repeated_requests;
+mod several;
 
 use std::time::Duration;
 

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use redlock_conformance::check_transport;
 use redlock_tests::harness::{EtcdCluster, HANG_LIMIT, Stopwatch, wait_until};
-use redlock_tokio::{Config, LossReason, Tokio};
+use redlock_tokio::{Config, LossReason, Manager, Tokio};
 
+use crate::relay::{GrpcRelay, NO_LEADER};
 use crate::{eventually, manager, node, patient};
 
 #[tokio::test]
@@ -36,6 +37,19 @@ async fn lease_has_a_growing_token_and_leaves_nothing_behind() {
         servers.ctl(&["lease", "list"]).contains("found 0 leases")
     });
     assert_eq!(servers.ctl(&["get", "--prefix", "", "--keys-only"]).trim(), "");
+}
+
+#[tokio::test]
+async fn close_waits_until_etcd_leases_are_revoked() {
+    let servers = EtcdCluster::start(1);
+    let relay = GrpcRelay::start(&servers).await;
+    let manager = Manager::single(relay.node(), patient().build().unwrap()).unwrap();
+    for _ in 0..3 {
+        relay.refuse("LeaseRevoke", NO_LEADER);
+    }
+    manager.lock("r").acquire().await.unwrap().release().await.unwrap();
+    manager.close().await;
+    assert!(servers.ctl(&["lease", "list"]).contains("found 0 leases"));
 }
 
 /// The retry delay is much longer than the test.

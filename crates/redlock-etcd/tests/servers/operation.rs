@@ -13,6 +13,7 @@ async fn full_database_refuses_leases_and_releases_them() {
     let servers = EtcdCluster::builder().arg("--quota-backend-bytes", "2000000").start(1);
     let manager = manager(&servers, patient());
     let lease = manager.lock("held").acquire().await.unwrap();
+    let several = manager.lock_all(["a", "b"]).acquire().await.unwrap();
     let value = "x".repeat(100_000);
     while !servers.ctl(&["put", "other", &value]).contains("space exceeded") {}
 
@@ -20,6 +21,8 @@ async fn full_database_refuses_leases_and_releases_them() {
     full(manager.lock("new").try_acquire().await.unwrap_err());
     full(lease.extend(HANG_LIMIT).await.unwrap_err());
     lease.release().await.unwrap();
+    several.release().await.unwrap();
+    assert_eq!(servers.ctl(&["get", "a", "c"]), "");
     let report = manager.verify(HANG_LIMIT).await.unwrap();
     assert_eq!(report.worst(), Some(Severity::Error), "{report:?}");
 }

@@ -3,7 +3,7 @@
 use redlock_tests::harness::{EtcdCluster, unused_address};
 
 use crate::support::{
-    Finished, call, find_and_end_a_stuck_job, node_options, redlock, run_script, unhurried,
+    Files, Finished, Running, call, find_and_end_a_stuck_job, node_options, redlock, run_script, unhurried,
 };
 
 #[test]
@@ -40,13 +40,38 @@ fn etcd_is_used_by_all_subcommands_but_fence_and_bench() {
     subcommand(&["release", "--force", "--resource", "settings"]).assert(1, "no lock of redlock");
     subcommand(&["run", "--resource", "a", "--resource", "b", "--any", "--", "true"]).succeeded();
     for words in [
-        &["run", "--resource", "a", "--resource", "b", "--", "true"][..],
-        &["run", "--resource", "a", "--replicas", "1", "--", "true"],
+        &["run", "--resource", "a", "--replicas", "1", "--", "true"][..],
         &["fence", "--key", "k"],
         &["bench"],
     ] {
         subcommand(words).assert(64, "etcd");
     }
+}
+
+#[test]
+fn job_with_several_resources_ends_when_one_is_released_by_force() {
+    let (servers, files) = (EtcdCluster::start(1), Files::new());
+    let urls = [servers.urls()[0].replace("http://", "etcd://")];
+    let command = |line: &str| crate::support::subcommand(&urls, &line.split(' ').collect::<Vec<_>>());
+    let call = |line| Finished::of(&mut command(line));
+    call("run --resource a -- true").succeeded();
+    call("run --resource a --resource b -- printenv REDLOCK_FENCING_TOKEN").succeeded();
+    assert!(servers.ctl(&["lease", "list"]).contains("found 0 leases"));
+
+    let script = format!("echo >{}; exec sleep 600", files.text("runs"));
+    let mut job = command("run --resource a --resource b --label transfer --ttl 10m --renew 100ms -- sh -c");
+    let mut job = Running::start(job.arg(script));
+    files.await_line("runs");
+    assert!(call("status --resource b").succeeded().contains("transfer"));
+    assert_eq!(call("run --resource b --resource c -- true").code, 75);
+    call("release --force --resource b").assert(0, "transfer");
+    job.finish().assert(76, "is lost");
+    assert_eq!(call("list").succeeded(), "");
+
+    call("run --resource a --resource b --at-least 1h -- true").succeeded();
+    call("release --force --resource b").succeeded();
+    call("run --resource b -- true").succeeded();
+    assert_eq!(call("run --resource a -- true").code, 75);
 }
 
 #[test]

@@ -18,7 +18,7 @@ pub(super) async fn delays_releases<R: Runtime, T: Transport>(bench: Bench<R, T>
     };
     must(vote == Vote::No, format_args!("a delayed release of no key got the reply {vote:?}"))?;
     replaces_the_token(&bench, &[key()?.into()]).await?;
-    if bench.transport.supports_extras() {
+    if bench.transport.supports_several_resources() {
         replaces_the_token(&bench, &[key()?.into(), key()?.into()]).await?;
     }
     sets_the_ttl_once(&bench).await

@@ -52,7 +52,7 @@ async fn propose<R: Runtime, T: Transport>(
 }
 
 pub(super) async fn locks_several_keys<R: Runtime, T: Transport>(bench: Bench<R, T>) -> Outcome {
-    if !bench.transport.supports_extras() {
+    if !bench.transport.supports_several_resources() {
         return Ok(());
     }
     let (first, second, ours, theirs) = (key()?, key()?, token()?, token()?);
