@@ -37,6 +37,7 @@ impl<R: Runtime> Manager<R> {
     /// NODES`, fewer problems are found.
     ///
     /// # Errors
+    /// - [`Error::FencingUnsupported`] for `fencing_by_clock` on etcd.
     /// - [`Error::NoRuntime`] if no async runtime runs here.
     /// - [`Error::NoRandomness`] if the operating system has no random bytes for the key.
     pub async fn verify(&self, limit: Duration) -> Result<TopologyReport, Error> {
@@ -57,7 +58,11 @@ impl<R: Runtime> Manager<R> {
         }
         let deadline = runtime.now().saturating_add(limit);
         let by_clock = nodes.len() > 1 || self.config().fencing_by_clock();
-        let leases = TrialLeases::new(&runtime, &nodes, limit, trial, by_clock)?;
+        let refuses_clock = nodes.iter().any(|node| node.features().refuses_fencing_by_clock);
+        if by_clock && refuses_clock && nodes.len() == 1 {
+            return Err(FencingUnsupported { nodes: 1 }.into());
+        }
+        let leases = TrialLeases::new(&runtime, &nodes, limit, trial, by_clock && !refuses_clock)?;
         let (sender, looked) = oneshot::channel();
         let spawner = runtime.clone();
         // Runs in a task of the runtime, because timers work only there. The task releases the trial leases even if the

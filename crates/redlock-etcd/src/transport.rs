@@ -196,6 +196,10 @@ impl Transport for EtcdTransport {
         true
     }
 
+    fn refuses_fencing_by_clock(&self) -> bool {
+        true
+    }
+
     fn never_forgets(&self) -> bool {
         true
     }

@@ -182,8 +182,8 @@ impl ConfigBuilder {
     ///
     /// It can be turned on at any time. After that, tokens stay large, so whatever stores them needs 64 bits.
     ///
-    /// With a transport that cannot propose numbers, such as that of etcd, a lock with a fencing key is refused
-    /// ([`FencingUnsupported`](crate::FencingUnsupported)), and a lock without one has no fencing token.
+    /// On etcd, each lock with it is refused ([`FencingUnsupported`](crate::FencingUnsupported)). With another transport
+    /// that cannot propose numbers, a lock with a fencing key is refused, and a lock without one has no fencing token.
     pub const fn fencing_by_clock(mut self, by_clock: bool) -> Self {
         self.fencing_by_clock = by_clock;
         self

@@ -110,7 +110,7 @@ pub enum ConfigError {
         /// Why it cannot be used.
         reason: Box<str>,
     },
-    /// Too many things were given.
+    /// Too many things were given. For more resources than `lock_all` takes, use `Locks`.
     #[error("{given} {field} are too many: at most {max} are allowed")]
     TooMany {
         /// What was given.

@@ -40,7 +40,7 @@ pub enum Error {
     /// expire with their ttl, which may be before the end of `hold_at_least`.
     #[error("not known to be released: {0}")]
     NotReleased(QuorumError),
-    /// Fencing was requested on several independent nodes, and their transport does not support it.
+    /// Fencing was requested on several independent nodes or by the clock, and the transport does not support it.
     #[error(transparent)]
     FencingUnsupported(#[from] FencingUnsupported),
     /// A setting cannot work. No command was sent.
@@ -222,13 +222,26 @@ pub enum LossReason {
     Closed,
 }
 
-/// Fencing was requested on several independent nodes, to which this transport cannot send the proposed numbers.
+/// Fencing was requested on several independent nodes or by the clock, and this transport cannot propose numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Error)]
-#[error("this transport cannot propose the numbers that fencing tokens need on {nodes} nodes")]
 #[expect(clippy::exhaustive_structs, reason = "released without `non_exhaustive`")]
 pub struct FencingUnsupported {
     /// How many nodes the lease is configured with.
     pub nodes: usize,
+}
+
+impl fmt::Display for FencingUnsupported {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.nodes {
+            1 => f.write_str(
+                "fencing_by_clock does not work on etcd, or on another node that cannot propose numbers",
+            ),
+            nodes => write!(
+                f,
+                "this transport cannot propose the numbers that fencing tokens need on {nodes} nodes"
+            ),
+        }
+    }
 }
 
 /// Why an extension failed after it was sent.

@@ -40,7 +40,11 @@ impl<R: Runtime> Lock<R> {
     pub(crate) fn new(acquirer: Arc<Acquirer<R>>, defaults: LeaseSpec, resource: Arc<str>) -> Self {
         let builder = defaults.config().to_builder();
         let spec = defaults.for_resource(Arc::clone(&resource)).map_err(Error::from);
-        let spec = if acquirer.always_fences() { spec.and_then(always_fenced) } else { spec };
+        let spec = if acquirer.always_fences() {
+            spec.and_then(|spec| always_fenced(spec, &acquirer))
+        } else {
+            spec
+        };
         Self {
             acquirer,
             defaults,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use redlock_core::{ConfigError, Error, FencingUnsupported, LeaseSpec};
 
 use super::Lock;
+use crate::acquire::Acquirer;
 use crate::runtime::Runtime;
 use crate::transport::hash_slot;
 
@@ -31,7 +32,11 @@ impl<R: Runtime> Lock<R> {
             spec = spec.with_label(Arc::clone(label))?;
         }
         let Some(fencing) = &self.fencing else {
-            return if self.acquirer.always_fences() { always_fenced(spec) } else { Ok(spec) };
+            return if self.acquirer.always_fences() {
+                always_fenced(spec, &self.acquirer)
+            } else {
+                Ok(spec)
+            };
         };
         let nodes = spec.nodes().len();
         if (nodes > 1 || spec.config().fencing_by_clock()) && !self.acquirer.supports_extras() {
@@ -70,9 +75,10 @@ impl<R: Runtime> Lock<R> {
 
 /// Adds a fencing token that the node makes without a counter. The name of the counter only has to differ from
 /// all resources.
-pub(super) fn always_fenced(spec: LeaseSpec) -> Result<LeaseSpec, Error> {
+pub(super) fn always_fenced(spec: LeaseSpec, acquirer: &Acquirer<impl Runtime>) -> Result<LeaseSpec, Error> {
     if spec.config().fencing_by_clock() {
-        return Ok(spec);
+        let is_refused = acquirer.context().nodes.iter().any(|node| node.features().refuses_fencing_by_clock);
+        return if is_refused { Err(FencingUnsupported { nodes: 1 }.into()) } else { Ok(spec) };
     }
     let unused = spec.resources().concat() + ":fence";
     spec.with_fencing(unused)

@@ -44,6 +44,7 @@ impl<T: Transport> FutureNode for UserTransport<T> {
             supports_overrides: false,
             supports_holders: self.0.supports_holders(),
             always_fences: self.0.always_fences(),
+            refuses_fencing_by_clock: self.0.refuses_fencing_by_clock(),
             min_ttl: self.0.min_ttl(),
         }
     }

@@ -166,6 +166,13 @@ pub trait Transport: Send + Sync + 'static {
         false
     }
 
+    /// Whether a lock with [`fencing_by_clock`](redlock_core::ConfigBuilder::fencing_by_clock) is refused, instead of
+    /// losing the token of [`always_fences`](Self::always_fences).
+    #[doc(hidden)]
+    fn refuses_fencing_by_clock(&self) -> bool {
+        false
+    }
+
     /// Whether the node keeps all that it has granted, whatever restarts. A
     /// [`restart_guard`](redlock_core::ConfigBuilder::restart_guard) is then accepted, and does nothing. Otherwise it is
     /// refused.

@@ -13,6 +13,7 @@ pub(crate) struct NodeFeatures {
     pub(crate) supports_overrides: bool,
     pub(crate) supports_holders: bool,
     pub(crate) always_fences: bool,
+    pub(crate) refuses_fencing_by_clock: bool,
     pub(crate) min_ttl: Duration,
 }
 
@@ -24,6 +25,7 @@ impl NodeFeatures {
         supports_holders: true,
         supports_overrides: true,
         always_fences: false,
+        refuses_fencing_by_clock: false,
         min_ttl: Duration::ZERO,
     };
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use redlock_conformance::check_transport;
 use redlock_tests::harness::{EtcdCluster, HANG_LIMIT, Stopwatch, wait_until};
-use redlock_tokio::{Config, LossReason, Manager, Tokio};
+use redlock_tokio::{Config, Error, LossReason, Manager, Tokio};
 
 use crate::relay::{GrpcRelay, NO_LEADER};
 use crate::{eventually, manager, node, patient};
@@ -91,6 +91,19 @@ async fn deleted_key_ends_the_lease() {
     let lease = lock.acquire().await.unwrap();
     servers.ctl(&["del", "r"]);
     assert!(matches!(lease.lost().await, LossReason::Refused));
+}
+
+#[tokio::test]
+async fn fencing_by_clock_is_refused() {
+    let servers = EtcdCluster::start(1);
+    let manager = manager(&servers, patient().fencing_by_clock(true));
+    for lock in [manager.lock("r"), manager.lock("r").fencing("counter"), manager.lock_all(["a", "b"])] {
+        let refused = lock.try_acquire().await.unwrap_err();
+        assert!(refused.to_string().contains("fencing_by_clock does not work on etcd"), "{refused}");
+        let lease = lock.configure(|settings| settings.fencing_by_clock(false)).acquire().await.unwrap();
+        assert!(lease.fencing_token().is_some());
+    }
+    assert!(matches!(manager.verify(HANG_LIMIT).await, Err(Error::FencingUnsupported(_))));
 }
 
 #[tokio::test]
