@@ -6,7 +6,7 @@ use redlock_tests::harness::{EtcdCluster, HANG_LIMIT, Stopwatch};
 use redlock_tokio::Manager;
 
 use crate::relay::{GrpcRelay, LEADER_CHANGED};
-use crate::{HOUR, manager, patient, time_left};
+use crate::{HOUR, eventually, manager, patient, time_left};
 
 #[tokio::test]
 async fn late_extension_does_not_change_the_span() {
@@ -57,6 +57,25 @@ async fn resource_is_free_after_the_span() {
     servers.ctl(&["put", "r", "another holder"]);
     assert!(next.release().await.is_err());
     assert!(servers.ctl(&["get", "r"]).contains("another holder"));
+}
+
+/// The bound that the README gives. A single member that is restarted elects itself.
+#[tokio::test]
+async fn election_starts_the_rest_of_the_span_anew() {
+    let servers = EtcdCluster::start(1);
+    let lease = manager(&servers, patient().hold_at_least(HOUR)).lock("r").acquire().await.unwrap();
+    let (second, since_release) = (Duration::from_secs(1), Stopwatch::start());
+    lease.release().await.unwrap();
+    // etcd rounds the time down.
+    let left = async || time_left(&servers, "r").await.unwrap();
+    let (least, most) = (left().await, left().await + since_release.elapsed() + second);
+    eventually("a part of the span has passed", async || left().await + 2 * second <= least).await;
+    servers.kill(0);
+    let since_restart = Stopwatch::start();
+    servers.restart(0);
+    servers.wait_until_ready();
+    let left = left().await;
+    assert!(left + since_restart.elapsed() >= least && left <= most + second, "{left:?} of {least:?}");
 }
 
 #[tokio::test]
