@@ -23,7 +23,7 @@ use crate::redis::{Deployment, Members, Sentinels, Server, has_password_option, 
 pub struct Address {
     form: Form,
     credentials: Option<Arc<dyn StreamingCredentialsProvider>>,
-    #[cfg(feature = "rustls")]
+    #[cfg(feature = "certificates")]
     certificates: Option<Arc<redis::TlsCertificates>>,
 }
 
@@ -54,7 +54,9 @@ impl Address {
 
     /// Uses these certificates for all servers of the address, also for sentinels: a private authority instead of those
     /// of the system, a certificate of the client, or both. The address must ask for TLS.
-    #[cfg(feature = "rustls")]
+    ///
+    /// Needs the feature `rustls` of the adapter.
+    #[cfg(feature = "certificates")]
     #[must_use]
     pub fn set_certificates(self, certificates: redis::TlsCertificates) -> Self {
         Self { certificates: Some(Arc::new(certificates)), ..self }
@@ -132,7 +134,7 @@ impl Address {
 
     fn with_tls(&self, client: redis::Client) -> Result<redis::Client, ConfigError> {
         usable(&client)?;
-        #[cfg(feature = "rustls")]
+        #[cfg(feature = "certificates")]
         if let Some(certificates) = &self.certificates {
             return crate::redis::connect::with_certificates(&client, certificates);
         }
@@ -152,7 +154,7 @@ impl From<Form> for Address {
         Self {
             form,
             credentials: None,
-            #[cfg(feature = "rustls")]
+            #[cfg(feature = "certificates")]
             certificates: None,
         }
     }

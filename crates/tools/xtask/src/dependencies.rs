@@ -1,6 +1,6 @@
 //! Checks which dependencies the crates have.
 
-use crate::cargo::{cargo, output};
+use crate::cargo::{Workspace, cargo, output};
 
 /// The packages that the core may use. With so few, it runs anywhere: `thiserror` for errors (with the crates of its
 /// macro, which run at build time only), and the traits of `rand`, through which it gets a generator.
@@ -18,27 +18,41 @@ const CORE_MAY_USE: [&str; 9] = [
 
 /// Checks the rules. The error has the lines of `cargo tree` that break one.
 pub(crate) fn check() -> Result<(), String> {
-    let tree = tree("redlock-core", "normal")?;
+    let tree = tree("redlock-core", &["--edges=normal"])?;
     fail_on("redlock-core must not depend on", not_allowed(&tree, &CORE_MAY_USE))?;
 
     // The `redis` crate compiles `aio` only with a feature that chooses a runtime, and the driver must not choose one.
     // Features that only tests turn on do not reach dependent crates.
-    let tree = self::tree("redlock-driver", "no-dev")?;
+    let tree = self::tree("redlock-driver", &[NO_DEV])?;
     let aio = with_feature(&tree, "redis", "aio");
     fail_on("redlock-driver must leave the choice of a runtime to the adapters", aio)?;
 
     // The `redis` crate uses tokio's channels on every runtime, but tokio's runtime must not be compiled.
     for adapter in ["redlock-async-std", "redlock-smol"] {
-        let tree = self::tree(adapter, "no-dev")?;
+        let tree = self::tree(adapter, &[NO_DEV])?;
         fail_on(&format!("{adapter} must not bring a tokio runtime"), with_feature(&tree, "tokio", "rt"))?;
+    }
+
+    // docs.rs builds a library with all its features. Builds of the workspace hide a missing feature, because another
+    // package turns it on.
+    let workspace = Workspace::read()?;
+    let builds = workspace.published_libraries().into_iter().map(|library| (library, "--all-features"));
+    for (library, features) in builds.chain([("redlock-driver", "--features=smol-io,rustls")]) {
+        let tree = self::tree(library, &[NO_DEV, features])?;
+        fail_on(
+            &format!("{library} {features} must give TLS to all runtimes or to none"),
+            partial_tls(&tree),
+        )?;
     }
     Ok(())
 }
 
+const NO_DEV: &str = "--edges=no-dev";
+
 /// Returns a line for each dependency: `name version (source) [features]`.
-fn tree(package: &str, edges: &str) -> Result<String, String> {
+fn tree(package: &str, options: &[&str]) -> Result<String, String> {
     let format = ["--prefix", "none", "--format", "{p} [{f}]"];
-    output(cargo(&["tree", "--locked", "-p", package, "-e", edges]).args(format))
+    output(cargo(&["tree", "--locked", "-p", package]).args(options).args(format))
 }
 
 fn fail_on(rule: &str, lines: Vec<&str>) -> Result<(), String> {
@@ -60,6 +74,14 @@ fn with_feature<'a>(tree: &'a str, package: &str, feature: &str) -> Vec<&'a str>
     tree.lines().filter(|line| line.starts_with(&format!("{package} v"))).filter(has_feature).collect()
 }
 
+/// Returns the lines of the `redis` crate if it has TLS, and a runtime without TLS. It does not compile then.
+fn partial_tls(tree: &str) -> Vec<&str> {
+    let has = |feature| !with_feature(tree, "redis", feature).is_empty();
+    let runtimes = [("smol-comp", "smol-rustls-comp"), ("tokio-comp", "tokio-rustls-comp")];
+    let one_lacks_tls = runtimes.into_iter().any(|(plain, tls)| has(plain) && !has(tls));
+    if one_lacks_tls { with_feature(tree, "redis", "tls-rustls") } else { Vec::new() }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -79,6 +101,13 @@ mod tests {
         assert_eq!(with_feature(&tree, "redis", "aio"), [line]);
         assert_eq!(with_aio("redis v1.8.1 [cache-aio,script]\nredis v1.8.1 [] (*)"), 0);
         assert_eq!(with_aio("redis v1.8.1 [script,aio] (*)"), 1);
+    }
+
+    #[test]
+    fn runtime_without_tls_is_found_if_redis_has_tls() {
+        assert_eq!(partial_tls("redis v1.8.1 [smol-comp,tls-rustls]").len(), 1);
+        assert_eq!(partial_tls("redis v1.8.1 [smol-comp,smol-rustls-comp,tls-rustls]").len(), 0);
+        assert_eq!(partial_tls("redis v1.8.1 [smol-comp]").len(), 0);
     }
 
     #[test]

@@ -17,6 +17,6 @@ pub(crate) use endpoint::Endpoint;
 pub(crate) use sentinel::{PrimaryAddr, Sentinels};
 pub(crate) use server::{CONNECT_TIMEOUT, Server, no_connection};
 pub(crate) use uptime::{Uptime, query_uptime};
-#[cfg(feature = "rustls")]
+#[cfg(feature = "certificates")]
 pub(crate) use url::with_certificates;
 pub(crate) use url::{Deployment, has_password_option, node_name, usable};

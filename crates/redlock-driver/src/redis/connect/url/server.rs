@@ -73,7 +73,7 @@ pub(crate) fn client_at(client: &Client, host: String, port: u16) -> RedisResult
 }
 
 /// Returns the same client with these certificates.
-#[cfg(feature = "rustls")]
+#[cfg(feature = "certificates")]
 pub(crate) fn with_certificates(
     client: &Client,
     certificates: &redis::TlsCertificates,
