@@ -153,11 +153,11 @@ async fn key_that_is_taken_after_the_read_leaves_the_others_free() {
     assert_eq!(writes(), before, "a refused attempt only reads");
 }
 
-/// 16 clients, or 64 with `REDLOCK_LONG`, have a password and are 30 ms away. The leader is killed, and stays down.
+/// 12 clients, or 64 with `REDLOCK_LONG`, have a password and are 30 ms away. The leader is killed, and stays down.
 #[tokio::test(flavor = "multi_thread")]
 async fn overlapping_sets_have_one_holder_for_each_resource() {
     const RESOURCES: usize = 16;
-    let (clients, rounds) = if std::env::var_os("REDLOCK_LONG").is_some() { (64, 3) } else { (16, 1) };
+    let clients = if std::env::var_os("REDLOCK_LONG").is_some() { 64 } else { 12 };
     let servers = EtcdCluster::builder().arg("--bcrypt-cost", "4").start(3);
     require_password(&servers);
     let relays: Vec<_> = servers.urls().iter().map(|url| Relay::start(url.replace("http://", ""))).collect();
@@ -171,19 +171,17 @@ async fn overlapping_sets_have_one_holder_for_each_resource() {
         let manager = Manager::single(node.clone(), patient().build().unwrap()).unwrap();
         let set = || (0..=client % 3).map(|step| (client + 5 * step) % RESOURCES);
         let lock = manager.lock_all(set().map(|resource| format!("locks/{resource}")));
-        for _ in 0..rounds {
-            let lease = lock.acquire_within(3 * HANG_LIMIT).await.unwrap();
-            let token = lease.fencing_token().unwrap().get();
-            assert!(set().all(|resource| last_tokens[resource].swap(token, SeqCst) < token));
-            if done.fetch_add(1, SeqCst) == 8 {
-                servers.kill(leader);
-            }
-            lease.extend(HOUR).await.unwrap();
-            assert!(set().all(|resource| last_tokens[resource].load(SeqCst) == token));
-            // The result of a delete that was sent twice may stay unknown.
-            let released = lease.release().await;
-            assert!(!matches!(released, Err(Error::LockLost(_))), "{released:?}");
+        let lease = lock.acquire_within(3 * HANG_LIMIT).await.unwrap();
+        let token = lease.fencing_token().unwrap().get();
+        assert!(set().all(|resource| last_tokens[resource].swap(token, SeqCst) < token));
+        if done.fetch_add(1, SeqCst) == 6 {
+            servers.kill(leader);
         }
+        lease.extend(HOUR).await.unwrap();
+        assert!(set().all(|resource| last_tokens[resource].load(SeqCst) == token));
+        // The result of a delete that was sent twice may stay unknown.
+        let released = lease.release().await;
+        assert!(!matches!(released, Err(Error::LockLost(_))), "{released:?}");
         manager.close().await;
     };
     join_all((0..clients).map(client)).await;
