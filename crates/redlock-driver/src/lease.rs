@@ -323,6 +323,21 @@ impl<R> fmt::Debug for Lost<R> {
 /// Why [`Lock::run`](crate::Lock::run) has no plain result. Converts into an [`Error`] with `?`.
 ///
 /// The value of the work is returned as it is, because it may be a `Result` too. So no type of error is forced on it.
+///
+/// # With `?`
+/// This error can contain the value of the work. So `?` converts it into `anyhow::Error` or
+/// `Box<dyn Error + Send + Sync>` only if that value is `Debug + Send + Sync + 'static`. For other values, and for an
+/// error of your own with `From<Error>`, convert it into an [`Error`] first, which drops the value:
+///
+/// ```
+/// # use redlock_driver::{Error, Lock, Runtime};
+/// struct Page; // has no `Debug`
+///
+/// # async fn example<R: Runtime>(lock: Lock<R>) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+/// let page = lock.run(async |_lease| Page).await.map_err(Error::from)?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone, Debug, PartialEq, ThisError)]
 #[non_exhaustive]
 pub enum RunError<T> {

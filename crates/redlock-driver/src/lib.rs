@@ -16,6 +16,9 @@
 //! All decisions are made by [`redlock_core`]. This crate has no async runtime: an adapter provides [`Runtime`] (a clock, a
 //! timer, a way to run a task) and [`Connect`] (how to open a connection to Redis).
 //!
+//! [`Connect`], [`Connection`] and [`Address`] name types of version 1 of the `redis` crate, and keep that version. A
+//! program with another version of that crate gives its nodes as URLs.
+//!
 //! # Features
 //!
 //! - `aio`: nodes behind connections of the `redis` crate's `aio` module, which compiles only together with one of its runtime
@@ -52,6 +55,8 @@ mod verify;
 pub use futures_util::Stream;
 pub use lease::{Lease, Lost};
 pub use lock::Lock;
+#[doc(hidden)]
+pub use locks::parts;
 pub use locks::{AnyLock, Leases, Locks};
 pub use manager::Manager;
 #[doc(hidden)]
@@ -90,12 +95,25 @@ pub mod shared_api {
     pub use crate::drive::{Histogram, Stats};
     pub use crate::holder::{Holder, HolderWatch};
     pub use crate::lease::RunError;
+    pub use crate::lock::IntoResources;
     pub use crate::locks::{LocksRunError, PartError};
     pub use crate::node::{Address, FnNode, IntoNode, MemoryServer, Node, SentinelNode};
     #[cfg(feature = "aio")]
     pub use crate::redis::io::AioConnection;
     pub use crate::redis::{CredentialsFn, credentials_fn};
     pub use crate::topology;
+
+    /// The traits for a connection or a transport of your own, and the types in their methods.
+    // A module, because `Connection` and `Command` would clash with glob imports from `redis` and `std::process`.
+    pub mod custom {
+        pub use futures_util::Stream;
+        pub use redlock_core::{
+            Command, CommandExtras, CommandId, DelayedRelease, Intent, Reply, ServerError,
+        };
+
+        pub use crate::redis::{Connection, PackedPipeline};
+        pub use crate::transport::Transport;
+    }
 
     /// The types behind an adapter's `Manager`, `Lock`, `Lease` and others, for any runtime. Their pages describe all
     /// methods.

@@ -13,7 +13,7 @@ use crate::acquire::Acquirer;
 use crate::contention::{Lines, RecentLeases};
 use crate::drive::{Context, Counters, LeaseRegistry, Stats};
 use crate::holder::{Holder, HolderReader, HolderWatch};
-use crate::lock::Lock;
+use crate::lock::{IntoResources, Lock};
 use crate::locks::AnyLock;
 use crate::node::{IntoNode, Node};
 use crate::runtime::{AnyRuntime, OnDrop, Runtime, fork, lock, timeout};
@@ -113,6 +113,17 @@ impl<R: Runtime> Manager<R> {
 
     /// Makes a lock for `resource`, which is the key in Redis. Nothing is sent yet. An invalid name is reported by the
     /// acquire.
+    ///
+    /// A name is a `&str`, a `String` or an `Arc<str>`. For a `&String`, write `name.as_str()`. The same holds for
+    /// fencing keys and labels.
+    ///
+    /// ```
+    /// # fn example<R: redlock_driver::Runtime>(manager: redlock_driver::Manager<R>, name: String, id: u32) {
+    /// let report = manager.lock(name.as_str());
+    /// let order = manager.lock(format!("orders:{id}"));
+    /// # }
+    /// ```
+    // With any bound that accepts `&String` too, the compiler cannot infer the type of `lock(name.as_ref())`.
     pub fn lock(&self, resource: impl Into<Arc<str>>) -> Lock<R> {
         Lock::new(Arc::clone(&self.inner.acquirer), self.inner.spec.clone(), resource.into())
     }
@@ -137,8 +148,8 @@ impl<R: Runtime> Manager<R> {
     ///
     /// It takes 128 resources at most, and on a Redis Cluster their names must share a `{tag}`. For more, or for resources
     /// of several managers or slots, hold their locks together with [`Locks`](crate::Locks).
-    pub fn lock_all(&self, resources: impl IntoIterator<Item = impl Into<Arc<str>>>) -> Lock<R> {
-        let resources = resources.into_iter().map(Into::into).collect();
+    pub fn lock_all<M>(&self, resources: impl IntoResources<M>) -> Lock<R> {
+        let resources = IntoResources::into_resources(resources);
         Lock::for_all(Arc::clone(&self.inner.acquirer), self.inner.spec.clone(), resources)
     }
 
@@ -152,8 +163,8 @@ impl<R: Runtime> Manager<R> {
     /// # Ok(())
     /// # }
     /// ```
-    pub fn lock_any(&self, resources: impl IntoIterator<Item = impl Into<Arc<str>>>) -> AnyLock<R> {
-        AnyLock::new(resources.into_iter().map(|resource| self.lock(resource)))
+    pub fn lock_any<M>(&self, resources: impl IntoResources<M>) -> AnyLock<R> {
+        AnyLock::new(IntoResources::into_resources(resources).into_iter().map(|resource| self.lock(resource)))
     }
 
     /// Reads who holds `resource`, with one `GET` at each node. Returns `None` if no value has a majority. Takes at most

@@ -13,7 +13,7 @@ macro_rules! manager_methods {
 | [`single(node, config)`](redlock_driver::Manager::single) | makes a manager for one logical Redis |
 | [`redlock(nodes, config)`](redlock_driver::Manager::redlock) | makes a manager for independent primaries, of which a majority must grant each lease |
 | [`single_on`](redlock_driver::Manager::single_on), [`redlock_on`](redlock_driver::Manager::redlock_on) | do the same on your own runtime handle |
-| [`lock(resource)`](redlock_driver::Manager::lock) | makes a lock for a resource |
+| [`lock(resource)`](redlock_driver::Manager::lock) | makes a lock for a resource; for a `&String`, pass `name.as_str()` |
 | [`lock_all(resources)`](redlock_driver::Manager::lock_all) | makes a lock for all of these resources together |
 | [`lock_any(resources)`](redlock_driver::Manager::lock_any) | makes a lock for one of several resources, whichever is free |
 | [`holder(resource).await`](redlock_driver::Manager::holder) | reads who holds a resource |
@@ -45,6 +45,7 @@ macro_rules! lock_methods {
 | [`acquire_within(patience).await`](redlock_driver::Lock::acquire_within) | acquires a lease with as many attempts as fit into this time |
 | [`take_over(ticket).await`](redlock_driver::Lock::take_over) | takes over a lease that another process has handed over |
 | [`run(work).await`](redlock_driver::Lock::run) | acquires a lease, runs the work while it is held, and releases it |
+| [`run_within(patience, work).await`](redlock_driver::Lock::run_within) | does so, and waits this long for the lease |
 | [`resource()`](redlock_driver::Lock::resource), [`resources()`](redlock_driver::Lock::resources), [`config()`](redlock_driver::Lock::config) | the resources and the settings |
 "
     };
@@ -82,6 +83,7 @@ macro_rules! locks_methods {
 | [`try_acquire().await`](redlock_driver::Locks::try_acquire) | does so with one attempt for each |
 | [`acquire_within(patience).await`](redlock_driver::Locks::acquire_within) | tries for this long |
 | [`run(work).await`](redlock_driver::Locks::run) | acquires all leases, runs the work while they are held, and releases them |
+| [`run_within(patience, work).await`](redlock_driver::Locks::run_within) | does so, and waits this long for the leases |
 "
     };
 }
@@ -113,6 +115,7 @@ macro_rules! any_lock_methods {
 | --- | --- |
 | [`ttl(duration)`](redlock_driver::AnyLock::ttl) | sets the time after which a lease expires if it is not renewed |
 | [`auto_renew(renewal)`](redlock_driver::AnyLock::auto_renew) | renews the lease automatically while it is held |
+| [`hold_at_least(span)`](redlock_driver::AnyLock::hold_at_least) | keeps the resource locked for this long, also if the lease is released before |
 | [`fencing(key)`](redlock_driver::AnyLock::fencing) | takes a fencing token with each lease |
 | [`shared_fencing(key)`](redlock_driver::AnyLock::shared_fencing) | does so from a counter that several resources share |
 | [`label(text)`](redlock_driver::AnyLock::label) | stores this text, the host, the process id and the time with each lease |
@@ -121,6 +124,7 @@ macro_rules! any_lock_methods {
 | [`try_acquire().await`](redlock_driver::AnyLock::try_acquire) | does so with one attempt for each resource |
 | [`acquire_within(patience).await`](redlock_driver::AnyLock::acquire_within) | waits this long for the first resource that is released |
 | [`run(work).await`](redlock_driver::AnyLock::run) | acquires a lease, runs the work while it is held, and releases it |
+| [`run_within(patience, work).await`](redlock_driver::AnyLock::run_within) | does so, and waits this long for the lease |
 | [`resources()`](redlock_driver::AnyLock::resources), [`config()`](redlock_driver::AnyLock::config) | the resources and the settings |
 "
     };

@@ -7,9 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use redis::aio::{ConnectionManager, MultiplexedConnection};
-use redlock_driver::{Command, Fault, Reply, Transport};
 use redlock_tests::harness::{HANG_LIMIT, Relay, Stopwatch, own_servers, shared_primaries, unique};
-use redlock_tokio::{AioConnection, Config, ConfigError, Error, Manager, MemoryServer, Node, Renewal, Tokio};
+use redlock_tokio::custom::{Command, Reply, Transport};
+use redlock_tokio::{
+    AioConnection, Config, ConfigError, Error, Fault, Manager, MemoryServer, Node, Renewal, Tokio,
+};
 
 fn config() -> Config {
     Config::builder().operation_timeout(HANG_LIMIT).build().expect("valid settings")

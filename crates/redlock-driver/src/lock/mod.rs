@@ -1,6 +1,7 @@
 //! The resource and the settings of a lease.
 
 mod part;
+mod resources;
 mod spec;
 
 use std::fmt;
@@ -10,6 +11,7 @@ use std::time::Duration;
 
 use redlock_core::{Config, ConfigBuilder, Error, LeaseSpec, Renewal, Ticket};
 
+pub use self::resources::IntoResources;
 use self::spec::always_fenced;
 use crate::acquire::Acquirer;
 use crate::contention::AcquireMode;
@@ -309,7 +311,9 @@ impl<R: Runtime> Lock<R> {
     /// held until the work had ended.
     ///
     /// In a spawned task, write the work as an `async` closure (`async |lease| ..`). A plain closure that returns a
-    /// future needs the type of its parameter.
+    /// future needs the type of its parameter (`|_: &Lease| async { .. }`), or the compiler says "not general enough".
+    ///
+    /// If `?` does not compile, write `.map_err(Error::from)?`. [`RunError`] says why.
     ///
     /// # Cancel safety
     /// Dropping the future drops the work, and releases the lease in the background.
@@ -321,6 +325,22 @@ impl<R: Runtime> Lock<R> {
     ///   lost.
     pub async fn run<T>(&self, work: impl AsyncFnOnce(&Lease<R>) -> T) -> Result<T, RunError<T>> {
         self.acquire().await?.run_and_release(work).await
+    }
+
+    /// Does what [`run`](Self::run) does, but waits for a lease as [`acquire_within`](Self::acquire_within) does.
+    /// `patience` does not limit the work.
+    ///
+    /// # Cancel safety
+    /// As for [`run`](Self::run).
+    ///
+    /// # Errors
+    /// As for [`run`](Self::run).
+    pub async fn run_within<T>(
+        &self,
+        patience: Duration,
+        work: impl AsyncFnOnce(&Lease<R>) -> T,
+    ) -> Result<T, RunError<T>> {
+        self.acquire_within(patience).await?.run_and_release(work).await
     }
 
     /// The settings, if they are valid.

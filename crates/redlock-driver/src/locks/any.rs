@@ -74,6 +74,12 @@ impl<R: Runtime> AnyLock<R> {
         self.configure(|settings| settings.auto_renew(renewal))
     }
 
+    /// Keeps the resource that the caller gets locked for this long, as [`Lock::hold_at_least`] does.
+    #[must_use]
+    pub fn hold_at_least(self, span: Duration) -> Self {
+        self.configure(|settings| settings.hold_at_least(span))
+    }
+
     /// Takes a fencing token with each lease, as [`Lock::fencing`] does. All resources share the counter at `key`. An
     /// ordinary lock on one of them must use the same counter. The key must not be one of the resources, and on a
     /// cluster it must be in the slot of each.
@@ -165,6 +171,22 @@ impl<R: Runtime> AnyLock<R> {
     /// As for [`Lock::run`].
     pub async fn run<T>(&self, work: impl AsyncFnOnce(&Lease<R>) -> T) -> Result<T, RunError<T>> {
         self.acquire().await?.run_and_release(work).await
+    }
+
+    /// Does what [`run`](Self::run) does, but waits for a lease as [`acquire_within`](Self::acquire_within) does.
+    /// `patience` does not limit the work.
+    ///
+    /// # Cancel safety
+    /// As for [`run`](Self::run).
+    ///
+    /// # Errors
+    /// As for [`run`](Self::run).
+    pub async fn run_within<T>(
+        &self,
+        patience: Duration,
+        work: impl AsyncFnOnce(&Lease<R>) -> T,
+    ) -> Result<T, RunError<T>> {
+        self.acquire_within(patience).await?.run_and_release(work).await
     }
 
     /// The resources, without those that were given twice.

@@ -35,6 +35,8 @@ impl From<PartError> for Error {
 }
 
 /// Why [`Locks::run`](crate::Locks::run) has no plain result. Converts into an [`Error`] with `?`.
+///
+/// If `?` into another error does not compile, write `.map_err(PartError::from)?`. [`RunError`](crate::RunError) says why.
 #[derive(Clone, Debug, PartialEq, ThisError)]
 #[non_exhaustive]
 pub enum LocksRunError<T> {

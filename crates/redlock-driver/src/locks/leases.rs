@@ -8,10 +8,11 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use futures_util::future::{Either, join_all, select};
-use redlock_core::{Error, LockLost};
+use futures_util::future::{Either, select};
+use redlock_core::LockLost;
 
-use super::error::PartError;
+use super::error::{LocksRunError, PartError};
+use super::parts;
 use crate::lease::Lease;
 use crate::runtime::Runtime;
 
@@ -42,7 +43,7 @@ impl<R: Runtime> Leases<R> {
     /// network.
     #[must_use]
     pub fn valid_for(&self) -> Duration {
-        self.first_end().map_or(Duration::ZERO, |(_, left)| left)
+        parts::valid_for(self)
     }
 
     /// Fails if one of the leases is lost. Call `leases.check()?` between the steps of work that computes. Reads the
@@ -50,17 +51,18 @@ impl<R: Runtime> Leases<R> {
     ///
     /// # Errors
     /// A [`PartError`] with [`Error::LockLost`], for the first lease that is lost.
+    ///
+    /// [`Error::LockLost`]: redlock_core::Error::LockLost
     pub fn check(&self) -> Result<(), PartError> {
-        for (part, lease) in self.parts.iter().enumerate() {
-            lease.check().map_err(|lost| PartError::new(part, lease.resource(), lost.into()))?;
-        }
-        Ok(())
+        parts::check(self)
     }
 
     /// Returns a future that resolves when the first of the leases is lost, with a [`PartError`] that names it and
     /// contains [`Error::LockLost`]. It never resolves if the leases are released first. It does not keep them alive.
     ///
     /// The others stay held. Drop or release them soon.
+    ///
+    /// [`Error::LockLost`]: redlock_core::Error::LockLost
     pub fn lost(&self) -> impl Future<Output = PartError> + Send + 'static + use<R> {
         let mut parts: Vec<_> =
             self.parts.iter().map(|lease| (Box::<str>::from(lease.resource()), lease.lost())).collect();
@@ -81,6 +83,8 @@ impl<R: Runtime> Leases<R> {
     ///
     /// # Errors
     /// A [`PartError`] with [`Error::LockLost`] if a lease was lost before the work had ended, or at the same moment.
+    ///
+    /// [`Error::LockLost`]: redlock_core::Error::LockLost
     pub async fn run<T>(&self, work: impl Future<Output = T>) -> Result<T, PartError> {
         // The loss is polled first: work that ends together with a lease was not done in time.
         match select(pin!(self.lost()), pin!(work)).await {
@@ -101,11 +105,7 @@ impl<R: Runtime> Leases<R> {
     /// The worst error of [`Lease::extend`] and its part: a loss before all others. Nothing is sent if the ttl is out
     /// of bounds for one of the leases.
     pub async fn extend(&self, ttl: Duration) -> Result<(), PartError> {
-        for (part, lease) in self.parts.iter().enumerate() {
-            lease.check_ttl(ttl).map_err(|error| PartError::new(part, lease.resource(), error.into()))?;
-        }
-        let extended = join_all(self.parts.iter().map(|lease| lease.extend(ttl))).await;
-        worst(extended.into_iter().zip(&self.parts).map(|(result, lease)| (result, lease.resource())))
+        parts::extend(self.iter().collect(), ttl).await
     }
 
     /// Releases all leases, and returns when the result of each is certain. From the first poll on, none of them is
@@ -118,9 +118,7 @@ impl<R: Runtime> Leases<R> {
     /// The worst error of [`Lease::release`] and its part: a loss before all others. The other leases are released all
     /// the same.
     pub async fn release(self) -> Result<(), PartError> {
-        let resources: Vec<Box<str>> = self.parts.iter().map(|lease| lease.resource().into()).collect();
-        let released = join_all(self.parts.into_iter().map(Lease::release)).await;
-        worst(released.into_iter().zip(resources.iter().map(AsRef::as_ref)))
+        parts::release(self.parts).await
     }
 
     /// Iterates over the leases, in the order of their locks.
@@ -128,33 +126,19 @@ impl<R: Runtime> Leases<R> {
         self.parts.iter()
     }
 
+    /// Runs `work` while all leases are held, and releases them, whatever the work returns.
+    pub(super) async fn run_and_release<T>(
+        self,
+        work: impl AsyncFnOnce(&Self) -> T,
+    ) -> Result<T, LocksRunError<T>> {
+        let done = self.run(work(&self)).await?;
+        parts::run_result(done, self.release().await)
+    }
+
     /// The part that ends first, and how long it is still held.
     pub(super) fn first_end(&self) -> Option<(usize, Duration)> {
-        let clock = self.parts.first()?.runtime();
-        let begun = clock.now();
-        let (part, left) =
-            self.parts.iter().map(Lease::valid_for).enumerate().min_by_key(|(_, left)| *left)?;
-        // Each manager has a clock of its own, so they are read one after the other. Without this, a part could end
-        // before the last one is looked at, and still count.
-        Some((part, left.saturating_sub(clock.now().saturating_since(begun))))
+        parts::first_end(self)
     }
-}
-
-/// Returns the worst result: a loss, or else any error. Of two that are equally bad, the first.
-fn worst<'a>(results: impl Iterator<Item = (Result<(), Error>, &'a str)>) -> Result<(), PartError> {
-    let mut worst = Ok(());
-    for (part, (result, resource)) in results.enumerate() {
-        let Err(error) = result else { continue };
-        let is_worse = match &worst {
-            Ok(()) => true,
-            Err(PartError { error: Error::LockLost(_), .. }) => false,
-            Err(_) => matches!(error, Error::LockLost(_)),
-        };
-        if is_worse {
-            worst = Err(PartError::new(part, resource, error));
-        }
-    }
-    worst
 }
 
 impl<R: Runtime> Index<usize> for Leases<R> {

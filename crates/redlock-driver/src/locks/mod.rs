@@ -5,13 +5,15 @@ mod any;
 mod choice;
 mod error;
 mod leases;
+#[doc(hidden)]
+pub mod parts;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_core::{AlreadyHeld, ConfigError, Error};
+use redlock_core::{AlreadyHeld, ConfigError};
 
 pub use self::any::AnyLock;
 pub use self::error::{LocksRunError, PartError};
@@ -65,6 +67,10 @@ impl<R: Runtime> Locks<R> {
     ///   The fencing key of one lock must not be a resource of another lock of the same manager.
     /// - [`Error::AlreadyHeld`]: the same resource of one manager is given twice, so the second lock would wait for the
     ///   first.
+    ///
+    /// [`Error::AlreadyHeld`]: redlock_core::Error::AlreadyHeld
+    /// [`Error::Config`]: redlock_core::Error::Config
+    /// [`Error::FencingUnsupported`]: redlock_core::Error::FencingUnsupported
     pub async fn acquire(&self) -> Result<Leases<R>, PartError> {
         let patience = |lock: &Lock<R>| {
             let config = lock.config().ok()?;
@@ -130,23 +136,33 @@ impl<R: Runtime> Locks<R> {
     ///   before the work had ended.
     /// - [`LocksRunError::LostMeanwhile`], with the result of the work, if the release found that a lease was already
     ///   lost.
+    ///
+    /// [`Error::LockLost`]: redlock_core::Error::LockLost
     pub async fn run<T>(&self, work: impl AsyncFnOnce(&Leases<R>) -> T) -> Result<T, LocksRunError<T>> {
-        let leases = self.acquire().await?;
-        let done = leases.run(work(&leases)).await?;
-        match leases.release().await {
-            Err(lost) if matches!(lost.error, Error::LockLost(_)) => {
-                Err(LocksRunError::LostMeanwhile { lost, done })
-            }
-            // The work was done under the leases. A failed release was logged by the lease.
-            Ok(()) | Err(_) => Ok(done),
-        }
+        self.acquire().await?.run_and_release(work).await
+    }
+
+    /// Does what [`run`](Self::run) does, but waits for the leases as [`acquire_within`](Self::acquire_within) does.
+    /// `patience` does not limit the work.
+    ///
+    /// # Cancel safety
+    /// As for [`run`](Self::run).
+    ///
+    /// # Errors
+    /// As for [`run`](Self::run).
+    pub async fn run_within<T>(
+        &self,
+        patience: Duration,
+        work: impl AsyncFnOnce(&Leases<R>) -> T,
+    ) -> Result<T, LocksRunError<T>> {
+        self.acquire_within(patience).await?.run_and_release(work).await
     }
 
     /// Refuses what cannot work, before anything is sent.
     fn check(&self) -> Result<(), PartError> {
         if self.parts.is_empty() {
             let error = ConfigError::Zero { field: "the number of locks" };
-            return Err(PartError::new(0, "", error.into()));
+            return Err(parts::common_error(error.into()));
         }
         let manager = |lock: &Lock<R>| std::ptr::from_ref(lock.acquirer());
         // The first part that has each resource of each manager.

@@ -61,6 +61,14 @@ enum Kind {
 
 /// Converts into a [`Node`]: a URL, a `redis::Client`, an [`Address`], a [`SentinelNode`], a [`FnNode`], a
 /// [`MemoryServer`] or a [`Node`].
+///
+/// The `redis::Client` must be of version 1 of that crate. With another version, pass the URL. For a pool, see
+/// [`Node::from_fn`].
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot be used as a node",
+    note = "pass a URL (`redis://`, `redis+sentinel://`, `redis+cluster://`), or a `Client` of version 1 of `redis`",
+    note = "for a connection use `Node::connection(name, AioConnection::from(connection))`, for a pool `Node::from_fn`"
+)]
 pub trait IntoNode<R> {
     /// Makes the node. Does no I/O.
     ///
@@ -86,6 +94,9 @@ impl Node {
 
     /// Makes a node from your own connection to Redis, such as a connection manager. You keep the connection alive.
     /// `name` is shown in reports and must differ between the nodes of a lease.
+    ///
+    /// Wrap a connection of the `redis` crate with `AioConnection::from`. The node never replaces it. For one that does
+    /// not reconnect by itself, such as one from a pool, use [`from_fn`](Self::from_fn).
     ///
     /// The connection must not repeat a command by itself. The reply to a repeated `SET NX` is that the key is taken,
     /// although this lease has taken it.

@@ -51,7 +51,7 @@ macro_rules! configure {
             lock = counted!(world, $type::auto_renew(lock, scenario.renewal(choices)));
         }
         if scenario.has(Feature::HoldAtLeast) && choices.one_in(6) {
-            lock = lock.configure(|settings| settings.hold_at_least(duration(scenario.span(choices))));
+            lock = counted!(world, $type::hold_at_least(lock, duration(scenario.span(choices))));
         }
         lock
     }};
@@ -63,6 +63,16 @@ macro_rules! acquire {
         match $mode {
             Mode::TryAcquire => $holder.take(counted!($world, $type::try_acquire($lock)).await).await,
             Mode::Acquire => $holder.take(counted!($world, $type::acquire($lock)).await).await,
+            // Both methods wait alike, so the checks know one mode.
+            Mode::AcquireWithin(patience) if patience % 3 == 0 => {
+                let patience = duration(patience);
+                let run = counted!(
+                    $world,
+                    $type::run_within($lock, patience, async |held| $holder.work(held).await)
+                );
+                let result = run.await;
+                $holder.end_run(result.map_err(Into::into));
+            }
             Mode::AcquireWithin(patience) => {
                 $holder.take(counted!($world, $type::acquire_within($lock, duration(patience))).await).await;
             }

@@ -52,6 +52,9 @@ pub trait Connect: Runtime {
 /// The server executes the commands in the order in which the futures of [`call`](Self::call) and
 /// [`call_all`](Self::call_all) are first polled. Some connections, such as one to a cluster, cannot promise
 /// this order. Leases stay safe on them, but a key may remain until it expires.
+#[diagnostic::on_unimplemented(
+    note = "wrap an async connection of version 1 of `redis` with `AioConnection::from`"
+)]
 pub trait Connection: Clone + Send + Sync + 'static {
     /// Sends one command and waits for its reply. A server's error may be returned as `Err` or inside the
     /// `Ok`. If the future is dropped, the server may or may not execute the command.
