@@ -48,6 +48,12 @@ impl AnyLock {
         Self { lock: self.lock.auto_renew(renewal), ..self }
     }
 
+    /// Keeps the resource that the caller gets locked for this long, also if the lease is released or dropped before.
+    #[must_use]
+    pub fn hold_at_least(self, span: Duration) -> Self {
+        Self { lock: self.lock.hold_at_least(span), ..self }
+    }
+
     /// Takes a fencing token with each lease. All resources share the counter.
     #[must_use]
     pub fn fencing(self, key: impl Into<Arc<str>>) -> Self {
@@ -107,6 +113,24 @@ impl AnyLock {
     /// As for [`Lock::run`](crate::Lock::run).
     pub fn run<T>(&self, work: impl FnOnce(&Lease) -> T) -> Result<T, RunError<T>> {
         self.acquire()?.run_and_release(work)
+    }
+
+    /// Does what [`run`](Self::run) does, but waits for a lease as [`acquire_within`](Self::acquire_within) does.
+    /// `patience` does not limit the work.
+    ///
+    /// # Errors
+    /// As for [`run`](Self::run).
+    pub fn run_within<T>(
+        &self,
+        patience: Duration,
+        work: impl FnOnce(&Lease) -> T,
+    ) -> Result<T, RunError<T>> {
+        self.acquire_within(patience)?.run_and_release(work)
+    }
+
+    /// The resources, without those that were given twice.
+    pub fn resources(&self) -> impl Iterator<Item = &str> {
+        self.lock.resources()
     }
 
     /// The settings, if they are valid.

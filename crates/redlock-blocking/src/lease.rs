@@ -16,7 +16,7 @@ use crate::lost::Lost;
 #[must_use = "a dropped lease is released"]
 #[derive(Debug)]
 pub struct Lease {
-    lease: redlock_driver::Lease<BackgroundThread>,
+    pub(crate) lease: redlock_driver::Lease<BackgroundThread>,
     /// Dropped after the lease, because the last handle of a manager waits until all keys are deleted.
     _manager: Arc<CloseOnDrop>,
 }
@@ -76,7 +76,7 @@ impl Lease {
 
     /// Returns a handle that waits for the end of the lease, on any thread.
     pub fn lost(&self) -> Lost {
-        Lost::new(self.lease.lost())
+        Lost::new([self.lease.lost()])
     }
 
     /// Sets the ttl of the lease, starting now, and that of later automatic renewals.

@@ -25,7 +25,8 @@
 //!
 //! # Where to look
 //!
-//! A [`Manager`] makes [`Lock`]s, a lock acquires [`Lease`]s, and [`Config`] has the settings.
+//! A [`Manager`] makes [`Lock`]s, a lock acquires [`Lease`]s, and [`Config`] has the settings. [`Locks`] acquires
+//! several locks together. [`Manager::single`] shows how to connect to a Cluster.
 //!
 //! # What is guaranteed, and what is not
 //!
@@ -55,6 +56,7 @@ mod close_on_drop;
 mod holder_watch;
 mod lease;
 mod lock;
+mod locks;
 mod lost;
 mod manager;
 
@@ -63,6 +65,7 @@ pub use background::BackgroundThread;
 pub use holder_watch::HolderWatch;
 pub use lease::Lease;
 pub use lock::Lock;
+pub use locks::{Leases, Locks};
 pub use lost::{LeaseEnd, Lost};
 pub use manager::Manager;
 #[doc(inline)]

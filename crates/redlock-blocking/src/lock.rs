@@ -14,8 +14,8 @@ use crate::lease::Lease;
 /// The settings start as those of the manager. Invalid settings are reported by the acquire, before anything is sent.
 #[derive(Clone, Debug)]
 pub struct Lock {
-    lock: redlock_driver::Lock<BackgroundThread>,
-    manager: Arc<CloseOnDrop>,
+    pub(crate) lock: redlock_driver::Lock<BackgroundThread>,
+    pub(crate) manager: Arc<CloseOnDrop>,
 }
 
 /// Settings.
@@ -117,11 +117,26 @@ impl Lock {
     /// A closure cannot be stopped, so it runs to its end even if the lease is lost. Call
     /// [`lease.check()?`](Lease::check) between its steps.
     ///
+    /// If `?` does not compile, write `.map_err(Error::from)?`. [`RunError`] says why.
+    ///
     /// # Errors
     /// - [`RunError::Lease`], as for [`acquire`](Self::acquire). The work did not run.
     /// - [`RunError::LostMeanwhile`], with the result of the work, if the lease was lost before the work had ended.
     pub fn run<T>(&self, work: impl FnOnce(&Lease) -> T) -> Result<T, RunError<T>> {
         self.acquire()?.run_and_release(work)
+    }
+
+    /// Does what [`run`](Self::run) does, but waits for a lease as [`acquire_within`](Self::acquire_within) does.
+    /// `patience` does not limit the work.
+    ///
+    /// # Errors
+    /// As for [`run`](Self::run).
+    pub fn run_within<T>(
+        &self,
+        patience: Duration,
+        work: impl FnOnce(&Lease) -> T,
+    ) -> Result<T, RunError<T>> {
+        self.acquire_within(patience)?.run_and_release(work)
     }
 
     /// The resource, which is the key in Redis. Of several resources it is the first by name.

@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use async_io::Timer;
-use futures_util::future::{Either, select};
+use futures_util::future::{Either, select, select_all};
 use redlock_driver::LossReason;
 
 use crate::background::{BackgroundThread, is_forked};
@@ -12,7 +12,8 @@ use crate::background::{BackgroundThread, is_forked};
 /// Waits for the end of a lease, on any thread. It does not keep the lease alive.
 #[derive(Clone, Debug)]
 pub struct Lost {
-    lost: redlock_driver::Lost<BackgroundThread>,
+    /// One for each lease.
+    parts: Vec<redlock_driver::Lost<BackgroundThread>>,
 }
 
 /// How a lease ended.
@@ -26,8 +27,8 @@ pub enum LeaseEnd {
 }
 
 impl Lost {
-    pub(crate) const fn new(lost: redlock_driver::Lost<BackgroundThread>) -> Self {
-        Self { lost }
+    pub(crate) fn new(parts: impl IntoIterator<Item = redlock_driver::Lost<BackgroundThread>>) -> Self {
+        Self { parts: parts.into_iter().collect() }
     }
 
     /// Waits until the lease has ended.
@@ -37,7 +38,7 @@ impl Lost {
             // Only the parent holds the lease.
             return LeaseEnd::Lost(LossReason::Closed);
         }
-        async_io::block_on(self.lost.clone().or_released()).map_or(LeaseEnd::Released, LeaseEnd::Lost)
+        async_io::block_on(self.end())
     }
 
     /// The same for at most `limit`. Returns `None` if the lease is still held then.
@@ -46,10 +47,23 @@ impl Lost {
         if is_forked() {
             return Some(LeaseEnd::Lost(LossReason::Closed));
         }
-        let ended = pin!(self.lost.clone().or_released());
+        let ended = pin!(self.end());
         match async_io::block_on(select(ended, Timer::after(limit))) {
-            Either::Left((end, _)) => Some(end.map_or(LeaseEnd::Released, LeaseEnd::Lost)),
+            Either::Left((end, _)) => Some(end),
             Either::Right(_) => None,
         }
+    }
+
+    /// Resolves at the first loss, or when all leases are released.
+    async fn end(&self) -> LeaseEnd {
+        let mut held: Vec<_> = self.parts.iter().map(|part| Box::pin(part.clone().or_released())).collect();
+        // Each poll looks at all leases, so a loss that has happened is found also with a limit of zero.
+        while !held.is_empty() {
+            match select_all(held).await {
+                (Some(reason), ..) => return LeaseEnd::Lost(reason),
+                (None, _, others) => held = others,
+            }
+        }
+        LeaseEnd::Released
     }
 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_driver::topology::TopologyReport;
-use redlock_driver::{Config, ConfigError, Error, Holder, IntoNode, Stats};
+use redlock_driver::topology::{TopologyReport, Trial};
+use redlock_driver::{Config, ConfigError, Error, Holder, IntoNode, IntoResources, Stats};
 
 use crate::any_lock::AnyLock;
 use crate::background::{BackgroundThread, wait};
@@ -24,10 +24,18 @@ pub struct Manager {
 
 impl Manager {
     /// Makes a manager for one logical Redis: a server, a Sentinel deployment or a Cluster.
+    /// [`Address`](crate::Address) lists their URLs.
+    ///
+    /// ```
+    /// # use redlock_blocking::{Config, Manager};
+    /// let manager = Manager::single("redis+cluster://redis-a:6379,redis-b:6379", Config::default())?;
+    /// # Ok::<(), redlock_blocking::ConfigError>(())
+    /// ```
     ///
     /// # Errors
     /// - [`ConfigError::InvalidNode`] for an address that cannot be used.
     /// - [`ConfigError::RestartGuardUnsupported`] for a node that cannot have a restart guard.
+    /// - [`ConfigError::ReplicasUnsupported`] for a node whose replicas cannot be asked.
     pub fn single(node: impl IntoNode<BackgroundThread>, config: Config) -> Result<Self, ConfigError> {
         redlock_driver::Manager::single(node, config).map(Self::new)
     }
@@ -52,18 +60,31 @@ impl Manager {
 
     /// Makes a lock for `resource`, which is the key in Redis. Nothing is sent yet. An invalid name is reported by the
     /// acquire.
+    ///
+    /// A name is a `&str`, a `String` or an `Arc<str>`. For a `&String`, write `name.as_str()`. The same holds for
+    /// fencing keys and labels.
+    ///
+    /// ```
+    /// # fn example(manager: redlock_blocking::Manager, name: String, id: u32) {
+    /// let report = manager.lock(name.as_str());
+    /// let order = manager.lock(format!("orders:{id}"));
+    /// # }
+    /// ```
     pub fn lock(&self, resource: impl Into<Arc<str>>) -> Lock {
         Lock::new(Arc::clone(&self.shared), self.shared.manager.lock(resource))
     }
 
     /// Makes a lock for all of these resources together: one lease, which excludes all others that have one of them. Nothing
     /// is sent yet. See [`redlock_driver::Manager::lock_all`].
-    pub fn lock_all(&self, resources: impl IntoIterator<Item = impl Into<Arc<str>>>) -> Lock {
+    ///
+    /// It takes 128 resources at most. For more, or for resources of several managers or slots, use
+    /// [`Locks`](crate::Locks).
+    pub fn lock_all<M>(&self, resources: impl IntoResources<M>) -> Lock {
         Lock::new(Arc::clone(&self.shared), self.shared.manager.lock_all(resources))
     }
 
     /// Makes a lock for one of these resources, whichever is free. Nothing is sent yet.
-    pub fn lock_any(&self, resources: impl IntoIterator<Item = impl Into<Arc<str>>>) -> AnyLock {
+    pub fn lock_any<M>(&self, resources: impl IntoResources<M>) -> AnyLock {
         AnyLock::new(Arc::clone(&self.shared), self.shared.manager.lock_any(resources))
     }
 
@@ -98,6 +119,16 @@ impl Manager {
     /// [`Error::NoRuntime`] in a forked child, or if the background thread cannot be started.
     pub fn verify(&self, limit: Duration) -> Result<TopologyReport, Error> {
         wait(|| self.shared.manager.verify(limit))
+    }
+
+    /// Does the same as [`verify`](Self::verify) with other settings for the trial lease: for Redis users who may use
+    /// only some keys, and for leases with fencing tokens.
+    ///
+    /// # Errors
+    /// - [`Error::FencingUnsupported`] for fencing on several nodes, if a transport does not support it.
+    /// - Those of [`verify`](Self::verify).
+    pub fn verify_with(&self, limit: Duration, trial: &Trial) -> Result<TopologyReport, Error> {
+        wait(|| self.shared.manager.verify_with(limit, trial))
     }
 
     /// Ends every lease, waits until the keys are deleted, and closes the connections. Takes at most one operation

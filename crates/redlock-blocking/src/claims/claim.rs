@@ -74,7 +74,7 @@ impl Claim {
 
     /// Returns a handle that waits for the end of the claim, on any thread.
     pub fn lost(&self) -> Lost {
-        Lost::new(self.claim.lost())
+        Lost::new([self.claim.lost()])
     }
 
     /// Sets the ttl of the claim, starting now, and that of later automatic renewals.

@@ -85,6 +85,8 @@ fn fail_in_a_blocking_program() {
                 assert_eq!(dropped.extend(TTL).err(), NO_RUNTIME);
                 assert_eq!(released.release().err(), NO_RUNTIME);
                 assert_eq!(manager.lock("free").try_acquire().err(), NO_RUNTIME);
+                let locks = redlock_blocking::Locks::new([manager.lock("free")]);
+                assert_eq!(locks.acquire().err().map(Error::from), NO_RUNTIME);
                 assert_eq!(new_manager().lock("free").acquire().err(), NO_RUNTIME);
                 manager.close();
             });

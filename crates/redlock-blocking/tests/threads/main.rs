@@ -1,6 +1,10 @@
-//! The blocking API, used by several threads, on a server in memory.
+//! The blocking API, used by several threads. Most tests have a server in memory.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod deployments;
+mod methods;
+mod several;
 
 use std::env;
 use std::panic::{AssertUnwindSafe, catch_unwind};
