@@ -134,11 +134,15 @@ return all
 
 /// Sets the ttl of all keys if all hold the token. `KEYS` locks, `ARGV[1]` token, `ARGV[2]` ttl in milliseconds. The reply
 /// is 1 if the ttls were set, otherwise 0.
+///
+/// It checks each `PEXPIRE`, because on Kvrocks a key can expire while a script runs.
 pub const COMPARE_AND_PEXPIRE_ALL: &str = "\
 for _, key in ipairs(KEYS) do
   if redis.pcall('GET', key) ~= ARGV[1] then return 0 end
 end
-for _, key in ipairs(KEYS) do redis.call('PEXPIRE', key, ARGV[2]) end
+for _, key in ipairs(KEYS) do
+  if redis.call('PEXPIRE', key, ARGV[2]) ~= 1 then return 0 end
+end
 return 1
 ";
 
