@@ -38,7 +38,7 @@ pub(super) fn meaning(shape: &Shape<'_>, intent: &Intent, set: bool) -> Meaning 
             "MISCONF" | "NOREPLICAS" | "OOM" | "WRONGTYPE" if !script => Meaning::NotExecuted,
             _ => Meaning::Unknown,
         },
-        (Intent::SetNxPx { .. }, Shape::Ok) => Meaning::Yes(None),
+        (Intent::SetNxPx { .. }, Shape::Ok | Shape::Text(b"OK")) => Meaning::Yes(None),
         (Intent::SetNxPx { .. }, Shape::Nil) => Meaning::No,
         (Intent::SetNxPx { .. }, _) => Meaning::Unknown,
         (Intent::CompareAndPexpire { .. }, shape) if set => match shape {

@@ -169,6 +169,8 @@ pub(crate) fn interpret_kind(kind: Kind, reply: Result<Reply, Fault>) -> Vote {
     };
     Vote::Fault(match reply {
         Ok(Reply::Error(error)) => error.into_fault_of(kind),
+        // Kvrocks and Garnet send the status that a script returns as a text.
+        Ok(Reply::Text(text)) if kind == Kind::SetNxPx && *text == *b"OK" => return Vote::Yes(None),
         Ok(reply) => {
             let detail = format!("{} to {}", type_name(&reply), kind.name());
             Fault::Unknown(Cause::with_detail(CauseKind::UnexpectedReply, detail))
@@ -242,6 +244,7 @@ mod tests {
         let fence = |number| Vote::Yes(FencingToken::new(number));
         let table = [
             (&set, Reply::Ok, Vote::Yes(None)),
+            (&set, text("OK"), Vote::Yes(None)),
             (&set, Reply::Nil, Vote::No),
             (&fenced, text("1"), fence(1)),
             (&fenced, text("9007199254740993"), fence(9_007_199_254_740_993)),
@@ -308,6 +311,7 @@ mod tests {
             Just(Reply::Nil),
             Just(Reply::Ok),
             Just(Reply::Other),
+            "[Oo]K ?".prop_map(|status| text(&status)),
             any::<bool>().prop_map(Reply::Bool),
             any::<i64>().prop_map(Reply::Int),
             ".{0,8}".prop_map(|status| Reply::Status(status.into())),
@@ -325,6 +329,7 @@ mod tests {
             let vote = interpret(intent, Ok(reply.clone()));
             let known_yes = match (which, &reply) {
                 (0, Reply::Ok) | (2 | 3, Reply::Int(1)) => true,
+                (0, Reply::Text(bytes)) => **bytes == *b"OK",
                 (1, Reply::Int(number)) => *number > 0,
                 (1, Reply::Text(bytes)) => {
                     bytes.first().is_some_and(|digit| (b'1'..=b'9').contains(digit))

@@ -99,7 +99,7 @@ async fn ask(seed: u64) -> (usize, Counts) {
             assert_eq!(grant.fenced(), Some(fence.get()), "held by {}", escaped(&grant.bytes));
             count("fenced");
         } else {
-            assert!(grant.is_ok(), "held by {}", escaped(&grant.bytes));
+            assert!(grant.is_grant(), "held by {}", escaped(&grant.bytes));
             count("held");
         }
         let before = lease.valid_for();

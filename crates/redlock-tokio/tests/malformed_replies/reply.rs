@@ -12,6 +12,11 @@ impl SentReply {
         self.starts_with(b"+OK\r\n")
     }
 
+    /// Whether it is `OK` as a status or as a text.
+    pub(crate) fn is_grant(&self) -> bool {
+        self.is_ok() || self.text() == Some(b"OK")
+    }
+
     /// Whether it is the number 1.
     pub(crate) fn is_one(&self) -> bool {
         self.number() == Some(1)
@@ -19,7 +24,7 @@ impl SentReply {
 
     /// The fencing token, from an integer or a text.
     pub(crate) fn fenced(&self) -> Option<u64> {
-        let number = self.number().or_else(|| self.text()).filter(|&number| number > 0)?;
+        let number = self.number().or_else(|| self.digits()).filter(|&number| number > 0)?;
         u64::try_from(number).ok()
     }
 
@@ -38,8 +43,8 @@ impl SentReply {
         digits.parse().ok()
     }
 
-    /// The number in `$length` with digits, or in `=length` with `txt:` and digits.
-    fn text(&self) -> Option<i128> {
+    /// The text behind `$length`, or behind `=length` and a format such as `txt:`.
+    fn text(&self) -> Option<&[u8]> {
         let (plain, rest) = match self.without_attribute().split_first()? {
             (b'$', rest) => (true, rest),
             (b'=', rest) => (false, rest),
@@ -47,8 +52,12 @@ impl SentReply {
         };
         let (length, rest) = line(rest)?;
         let text = rest.get(..length.parse().ok()?)?;
-        let digits =
-            if plain { text } else { text.strip_prefix(b"txt:").or_else(|| text.strip_prefix(b"mkd:"))? };
+        if plain { Some(text) } else { text.splitn(2, |byte| *byte == b':').nth(1) }
+    }
+
+    /// The number in a text.
+    fn digits(&self) -> Option<i128> {
+        let digits = self.text()?;
         let canonical = digits.iter().all(u8::is_ascii_digit) && !digits.starts_with(b"0");
         std::str::from_utf8(digits).ok().filter(|_| canonical)?.parse().ok()
     }
