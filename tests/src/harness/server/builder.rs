@@ -86,7 +86,7 @@ impl ServerBuilder {
     }
 
     /// The arguments of the server program.
-    pub(super) fn command_line(&self, port: u16, dir: &Path) -> Vec<String> {
+    pub(super) fn command_line(&self, program: &Path, port: u16, dir: &Path) -> Vec<String> {
         let (port, config, socket) = (port.to_string(), dir.join(CONFIG_FILE), dir.join(SOCKET));
         let (config, socket, dir) =
             (config.to_string_lossy(), socket.to_string_lossy(), dir.to_string_lossy());
@@ -99,7 +99,10 @@ impl ServerBuilder {
             line.push("--sentinel");
         }
         line.extend(["--port", &port, "--bind", "127.0.0.1", "--dir", &dir]);
-        if !self.sentinel {
+        if program.ends_with("kvrocks") {
+            // It always keeps its data, and reserves the size of a write buffer on disk.
+            line.extend(["--unixsocket", &socket, "--log-dir", "stdout", "--rocksdb.write_buffer_size", "4"]);
+        } else if !self.sentinel {
             line.extend(["--save", "", "--unixsocket", &socket]);
             // With `always` a write is on disk before its reply is sent.
             line.extend(["--appendonly", log, "--appendfsync", "always"]);

@@ -70,7 +70,7 @@ impl ServerBuilder {
         let dir = env::temp_dir().join(unique("redlock-server"));
         let program = if self.of_the_system { system_program() } else { program::program() };
         let clock = self.clock.then(ClockShift::new);
-        let command_line = self.command_line(port, &dir);
+        let command_line = self.command_line(program.as_ref(), port, &dir);
         let mut supervisor = match &clock {
             None => Supervisor::new(&dir, program, &command_line),
             Some(clock) => {

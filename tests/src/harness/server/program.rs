@@ -27,10 +27,9 @@ pub fn system_program() -> &'static OsString {
     PROGRAM.get_or_init(|| Program::try_version(name_of_the_system())).usable()
 }
 
-/// The name of the server on the `PATH`. If there is none, the link that `cargo xtask test` makes to a server that it
-/// has installed.
+/// The name of the server on the `PATH`. If there is none, the one that `cargo xtask` has fetched.
 fn name_of_the_system() -> OsString {
-    on_the_path_or_fetched(SYSTEM_PROGRAM, "redis-tools/redis-server")
+    on_the_path_or_fetched(SYSTEM_PROGRAM, "debian-redis-server/redis-server")
 }
 
 /// The program `name` on the `PATH`. If there is none, the one that `cargo xtask test` has put at `fetched` in its folder of
@@ -76,8 +75,8 @@ impl Program {
 fn missing(program: &str, reason: &str) -> String {
     format!(
         "these tests need a Redis server, and `{program} --version` failed: {reason}\n\
-         Install it (Debian, Ubuntu: `apt-get install redis-server`; macOS: `brew install redis`), or name \
-         the program in REDLOCK_REDIS_SERVER."
+         Install it (Debian, Ubuntu: `apt-get install redis-server`; macOS: `brew install redis`), fetch it \
+         with `cargo xtask servers redis`, or name the program in REDLOCK_REDIS_SERVER."
     )
 }
 

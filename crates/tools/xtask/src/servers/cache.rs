@@ -1,7 +1,7 @@
 //! Keeps fetched servers in a folder outside the workspace, which all checkouts share.
 
 use std::path::{Path, PathBuf};
-use std::{env, fs, io, path, process};
+use std::{env, fs, path, process};
 
 use crate::cleanup;
 
@@ -21,7 +21,7 @@ impl Cache {
         let root = root.ok_or_else(|| {
             format!("neither HOME nor XDG_CACHE_HOME is set; name a folder to keep servers in: {VARIABLE}")
         })?;
-        // Absolute, because programs are linked to libraries in it, and tests run in other directories.
+        // Absolute, because tests run in other directories.
         let root = path::absolute(&root).map_err(|error| format!("{}: {error}", root.display()))?;
         Ok(Self { root })
     }
@@ -56,17 +56,6 @@ impl Cache {
             // Another process has filled the folder in the meantime.
             Err(_) if folder.is_dir() => Ok(folder),
             Err(error) => Err(format!("{}: {error}", folder.display())),
-        }
-    }
-
-    /// Removes the folder `name`.
-    pub(super) fn remove(&self, name: &str) -> Result<(), String> {
-        let folder = self.root.join(name);
-        match fs::remove_dir_all(&folder) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(format!("{}: {error}", folder.display()))
-            }
-            _ => Ok(()),
         }
     }
 }
@@ -114,15 +103,11 @@ mod tests {
     }
 
     #[test]
-    fn folder_is_filled_once_until_it_is_removed() {
+    fn folder_is_filled_once() {
         let cache = TestCache::new("once");
         let folder = cache.0.folder("a-1", write("first")).unwrap();
         assert_eq!(cache.0.folder("a-1", |_| Err("again".to_owned())), Ok(folder.clone()));
         assert_eq!(fs::read_to_string(folder.join("file")).unwrap(), "first");
-        cache.0.remove("a-1").unwrap();
-        cache.0.remove("a-1").unwrap();
-        let folder = cache.0.folder("a-1", write("second")).unwrap();
-        assert_eq!(fs::read_to_string(folder.join("file")).unwrap(), "second");
     }
 
     #[test]

@@ -1,23 +1,20 @@
-//! Finds, installs or fetches the server programs that the tests run against. The tests start and stop the servers.
+//! Finds or fetches the server programs that the tests run against. The tests start and stop the servers.
 
 mod cache;
 mod catalogue;
+mod conda;
 mod debian;
-mod etcd;
-mod obtain;
-mod packages;
+mod limits;
 mod program;
-mod proxies;
 mod running;
 mod system;
-mod wheel;
 
 use std::env;
 use std::path::PathBuf;
 
 pub(crate) use cache::Cache;
-pub(crate) use catalogue::{DEFAULT_VALKEY, Entry, select};
-pub(crate) use etcd::provide as provide_etcd;
+use catalogue::{DEFAULT_VALKEY, ETCD, REDIS, VALKEY};
+pub(crate) use catalogue::{Entry, EntryKind, select};
 pub(crate) use program::Program;
 
 /// The servers that the tests run against.
@@ -29,19 +26,28 @@ pub(crate) struct Servers {
     pub(crate) description: String,
 }
 
-/// Finds the servers that the environment names, or else a server program. Installs one if there is none. The error
+/// Finds the servers that the environment names, or else a server program. Fetches one if there is none. The error
 /// says what to do.
 pub(crate) fn provide() -> Result<Servers, String> {
+    let program = REDIS.provide_unless_named("REDLOCK_REDIS_SERVER");
     if let Some(description) = running::describe_running(&running_servers())? {
-        // Not installed: with running servers, most tests need no program.
-        let program = system::find();
         if let Err(reason) = &program {
             println!("{reason}; tests that need more than the running servers will fail");
         }
         return Ok(Servers { program: program.ok().map(|program| program.path), description });
     }
-    let Program { path, version } = system::provide()?;
+    let Program { path, version } = program?;
     Ok(Servers { program: Some(path), description: format!("started by the tests: {version}") })
+}
+
+/// Fetches the Valkey of the catalogue. Without micromamba, provides that of the system.
+pub(crate) fn provide_valkey() -> Result<Program, String> {
+    DEFAULT_VALKEY.obtain().or_else(|first| VALKEY.provide().map_err(|second| format!("{first}\n{second}")))
+}
+
+/// Finds or fetches etcd.
+pub(crate) fn provide_etcd() -> Result<Program, String> {
+    ETCD.provide_unless_named("REDLOCK_ETCD_SERVER")
 }
 
 /// Returns the addresses in `REDLOCK_REDIS_ADDRS`, or an empty string.

@@ -35,29 +35,26 @@ impl Program {
     }
 }
 
-/// Parses `Redis server v=7.0.15 sha=00000000:0 ...`, and what proxies print. Returns any other text unchanged.
+/// Parses `Redis server v=7.0.15 sha=00000000:0 ...`, and what other programs print. Returns any other text unchanged.
 fn version_in(words: &str) -> String {
     let mut all = words.split_whitespace();
     if let Some(number) = words.split_whitespace().find_map(|word| word.strip_prefix("v=")) {
         return format!("{} {number}", all.next().unwrap_or_default());
     }
-    let digits =
-        |text: &str| text.chars().take_while(|c| c.is_ascii_digit() || *c == '.').collect::<String>();
-    if let Some((_, number)) = words.split_once("nutcracker-") {
-        return format!("Twemproxy {}", digits(number));
-    }
-    if let Some((_, number)) = words.split_once("etcd Version: ") {
-        return format!("etcd {}", digits(number));
-    }
-    if let Some((_, number)) = words.split_once("HAProxy version ") {
-        return format!("HAProxy {}", digits(number));
-    }
-    // `/path/envoy  version: HASH/1.40.2/Clean/RELEASE/BoringSSL`
-    match words.split_once("envoy  version: ").and_then(|(_, version)| version.split('/').nth(1)) {
-        Some(number) => format!("Envoy {number}"),
-        None => words.trim().to_owned(),
-    }
+    let version = OTHERS.iter().find_map(|(name, before)| {
+        let number = words.split_once(before)?.1.split(|c: char| !c.is_ascii_digit() && c != '.').next()?;
+        Some(format!("{name} {number}"))
+    });
+    version.unwrap_or_else(|| words.trim().to_owned())
 }
+
+/// Other programs, and what each prints before its version.
+const OTHERS: [(&str, &str); 4] = [
+    ("etcd", "etcd Version: "),
+    ("HAProxy", "HAProxy version "),
+    ("Kvrocks", "kvrocks version "),
+    ("Twemproxy", "nutcracker-"),
+];
 
 #[cfg(test)]
 mod tests {
@@ -70,7 +67,7 @@ mod tests {
         let valkey = "Valkey server v=9.1.2 sha=00000000:1 malloc=libc bits=64 build=1ac57b2\n";
         assert_eq!(version_in(valkey), "Valkey 9.1.2");
         let others = [
-            ("\n/a/envoy  version: b2d8/1.40.2/Clean/RELEASE/BoringSSL\n", "Envoy 1.40.2"),
+            ("kvrocks version 2.14.0 (commit 2fca4ea)\n", "Kvrocks 2.14.0"),
             (
                 "etcd Version: 3.4.23\nGit SHA: Not provided (use ./build instead of go build)\n",
                 "etcd 3.4.23",

@@ -4,7 +4,7 @@ use super::builds::{self, TestProgram};
 use super::environment::TestEnvironment;
 use super::quiet;
 use super::side_by_side::{self, Job};
-use crate::servers::{self, Entry, Program};
+use crate::servers::{self, Entry, EntryKind, Program};
 use crate::steps::Steps;
 
 /// The files with tests that depend on the server, and which of their tests to run if not all. All other tests use no
@@ -101,24 +101,24 @@ fn test(
 
 /// Runs all tests on one server, also after a failure.
 fn run_on(entry: &Entry, program: &Program, tests: &[TestProgram], long: bool) -> Result<(), String> {
-    let Some(limits) = entry.proxy else {
-        let environment = TestEnvironment::new(Some(program.path.clone()), long)?;
-        return run_jobs(jobs(tests, program, &environment)?, &environment);
+    let is_proxy = entry.kind == EntryKind::Proxy;
+    let server = if is_proxy { servers::provide()?.program } else { Some(program.path.clone()) };
+    let environment = TestEnvironment::new(server, long)?;
+    let which = match entry.kind {
+        EntryKind::Redis => TESTS.to_vec(),
+        EntryKind::Compatible | EntryKind::Proxy => PROXIED.to_vec(),
     };
-    let environment = TestEnvironment::new(servers::provide()?.program, long)?;
-    let mut jobs = select(&PROXIED, tests, program, &environment)?;
+    let mut jobs = select(&which, tests, program, &environment)?;
     for job in &mut jobs {
-        job.command.env("REDLOCK_REDIS_PROXY", &program.path);
-        for test in limits.iter().flat_map(|limit| limit.tests) {
+        if is_proxy {
+            job.command.env("REDLOCK_REDIS_PROXY", &program.path);
+        }
+        for test in entry.limits.iter().flat_map(|limit| limit.tests) {
             job.command.args(["--skip", test]);
         }
     }
-    run_jobs(jobs, &environment)
-}
-
-fn run_jobs(mut jobs: Vec<Job>, environment: &TestEnvironment) -> Result<(), String> {
     quiet::set_apart(&mut jobs)?;
-    let outcome = side_by_side::run(jobs, environment);
+    let outcome = side_by_side::run(jobs, &environment);
     outcome.and_then(|_| environment.finish()).map(drop)
 }
 
@@ -147,9 +147,9 @@ fn select(
     which.iter().map(job).collect()
 }
 
-/// Returns a line for each reason why tests did not run through a proxy.
+/// Returns a line for each reason why tests were left out.
 fn left_out(entry: &Entry) -> String {
-    let limits = entry.proxy.unwrap_or_default().iter();
+    let limits = entry.limits.iter();
     limits
         .map(|limit| format!("{} without {}: {}\n", entry.name, limit.tests.join(", "), limit.why))
         .collect()
@@ -186,20 +186,25 @@ mod tests {
 
     #[test]
     fn tests_left_out_for_a_proxy_are_listed() {
-        let haproxy = servers::select("haproxy-3.0").unwrap()[0];
+        let haproxy = servers::select("haproxy").unwrap()[0];
         let line = left_out(haproxy);
         assert!(
-            line.starts_with("haproxy-3.0 without ") && line.ends_with("for a server that is gone\n"),
+            line.starts_with("haproxy without ") && line.ends_with("for a server that is gone\n"),
             "{line}"
         );
-        assert_eq!(left_out(&servers::DEFAULT_VALKEY), "");
+        assert_eq!(left_out(servers::select("redis").unwrap()[0]), "");
     }
 
     #[test]
     fn missing_server_is_not_tested() {
         let mut steps = Steps::new();
-        let outcome =
-            test(&servers::DEFAULT_VALKEY, Err("no network\nand so on".to_owned()), &[], false, &mut steps);
+        let outcome = test(
+            servers::select("redis").unwrap()[0],
+            Err("no network\nand so on".to_owned()),
+            &[],
+            false,
+            &mut steps,
+        );
         assert_eq!(outcome, Outcome::NotRun("no network".to_owned()));
     }
 }

@@ -8,12 +8,17 @@ use super::environment::TestEnvironment;
 use super::side_by_side;
 use crate::api::released;
 use crate::cargo::{cargo, execute, workspace_root};
+use crate::servers;
 
-/// Runs the tests on servers that are started with `server`. Without one, the tests find a program themselves.
+/// Runs the tests on servers that are started with `server`. Without one, finds or fetches a program.
 pub(crate) fn run(server: Option<&Path>) -> Result<(), String> {
+    let server = match server {
+        Some(server) => Some(server.to_owned()),
+        None => servers::provide()?.program,
+    };
     let tests = COMMON.test_programs(&["--test", "upgrade"])?;
     let test = tests.iter().find(|test| test.source == TEST).ok_or_else(|| format!("no tests in {TEST}"))?;
-    let environment = TestEnvironment::new(server.map(Path::to_owned), false)?;
+    let environment = TestEnvironment::new(server, false)?;
     let mut jobs = Vec::new();
     for commit in released::commits()? {
         let checkout = released::checkout(&commit)?;

@@ -2,7 +2,7 @@
 
 use std::env;
 
-use crate::servers::{self, DEFAULT_VALKEY, Program};
+use crate::servers::{self, Program};
 
 /// The program, or the reason why there is none.
 #[derive(Debug, PartialEq, Eq)]
@@ -18,7 +18,7 @@ impl Valkey {
         if !servers::running_servers().is_empty() {
             return Ok(Self::NotRun("REDLOCK_REDIS_ADDRS names the servers to use".to_owned()));
         }
-        Self::decide(DEFAULT_VALKEY.obtain(), is_ci(env::var("CI").ok().as_deref()))
+        Self::decide(servers::provide_valkey(), is_ci(env::var("CI").ok().as_deref()))
     }
 
     fn decide(obtained: Result<Program, String>, is_ci: bool) -> Result<Self, String> {

@@ -1,6 +1,6 @@
-//! Lists the tests that cannot pass through a proxy, and why.
+//! Lists the tests that cannot pass with a server or proxy, and why.
 
-/// Tests that cannot pass through a proxy, and the reason.
+/// Tests that cannot pass with a server or proxy, and the reason.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Limit {
     pub(crate) why: &'static str,
@@ -8,8 +8,7 @@ pub(crate) struct Limit {
     pub(crate) tests: &'static [&'static str],
 }
 
-/// Envoy parses commands and replies, and sends its own to the servers.
-pub(super) const ENVOY: &[Limit] = &[NO_USERS, NO_WAKING, NO_RESTARTS, NO_RESP3, NO_ERRORS, NO_INFO];
+pub(super) const KVROCKS: &[Limit] = &[];
 
 /// HAProxy forwards bytes.
 pub(super) const HAPROXY: &[Limit] = &[NO_REFUSED_CONNECTIONS];
