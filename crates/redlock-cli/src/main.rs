@@ -4,9 +4,6 @@
 
 #![forbid(unsafe_code)]
 
-#[cfg(not(unix))]
-compile_error!("redlock needs the signals, process groups and terminals of a Unix-like system");
-
 mod args;
 mod bench;
 mod check;

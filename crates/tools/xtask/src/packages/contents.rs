@@ -6,8 +6,8 @@ const REQUIRED: [&str; 3] = ["README.md", "LICENSE-MIT", "LICENSE-APACHE"];
 /// The files that cargo adds.
 const GENERATED: [&str; 4] = [".cargo_vcs_info.json", "Cargo.lock", "Cargo.toml", "Cargo.toml.orig"];
 
-/// The folders with files for users.
-const FOLDERS: [&str; 2] = ["src/", "examples/"];
+/// How the paths of the sources begin.
+const SOURCES: [&str; 3] = ["build.rs", "src/", "examples/"];
 
 /// Checks the files of `package`, of which `files` has a line each. The error names those that are missing or
 /// superfluous.
@@ -17,7 +17,7 @@ pub(super) fn check(package: &str, files: &str) -> Result<(), String> {
     let expected = |file: &&str| {
         REQUIRED.contains(file)
             || GENERATED.contains(file)
-            || FOLDERS.iter().any(|folder| file.starts_with(folder))
+            || SOURCES.iter().any(|start| file.starts_with(start))
     };
     let superfluous = files.iter().filter(|file| !expected(file));
     let lines: Vec<String> = missing

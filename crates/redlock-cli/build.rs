@@ -1,0 +1,11 @@
+//! Refuses a system that is not Unix-like with one error, in place of an error for each missing import.
+
+fn main() {
+    println!("cargo::rerun-if-changed=build.rs");
+    if std::env::var_os("CARGO_CFG_UNIX").is_none() {
+        println!(
+            "cargo::error=the program redlock needs the signals, process groups and terminals of a Unix-like system. \
+             The libraries do not: build one by its name, as in `cargo build -p redlock-tokio`"
+        );
+    }
+}
