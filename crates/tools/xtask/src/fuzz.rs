@@ -4,8 +4,9 @@
 //! cargo-fuzz would pass.
 
 use std::io::{BufRead, BufReader};
+use std::panic::resume_unwind;
 use std::process::{Command, Stdio};
-use std::{env, fs, io};
+use std::{env, fs, io, thread};
 
 use crate::cargo::{Workspace, cargo, execute, output, show, workspace_root};
 
@@ -62,7 +63,14 @@ pub(crate) fn smoke() -> Result<Smoke, String> {
     }
     let targets = targets()?;
     execute(&mut build(&targets)?)?;
-    targets.iter().try_for_each(|target| fuzz(target, SMOKE_SECONDS))?;
+    // All at once, because a target uses only one processor.
+    thread::scope(|scope| {
+        let mut runs = Vec::new();
+        for target in &targets {
+            runs.push(scope.spawn(|| fuzz(target, SMOKE_SECONDS)));
+        }
+        runs.into_iter().try_for_each(|run| run.join().unwrap_or_else(|panic| resume_unwind(panic)))
+    })?;
     Ok(Smoke::Ran(format!("{} for {SMOKE_SECONDS} s each", targets.join(", "))))
 }
 

@@ -11,6 +11,9 @@ mod side_by_side;
 mod upgrade;
 mod valkey;
 
+use std::panic::resume_unwind;
+use std::thread;
+
 use self::builds::{BUILDS, Build};
 use self::environment::TestEnvironment;
 pub(crate) use self::options::Options;
@@ -35,14 +38,11 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     }
     let mut steps = Steps::new();
 
-    let (servers, valkey) = steps.run("servers", find_servers)?;
-    steps.run("tools", tools)?;
-    steps.run("format", || execute(&mut cargo(&["fmt", "--all", "--check"])))?;
-    steps.run("dependency rules", || dependencies::check().and_then(|()| imports::check()))?;
-    steps.run("links", links::check)?;
-    steps.run("listing of the API", api::listing::check)?;
-    steps.run("packages made", packages::make)?;
-    steps.run("lints", || BUILDS.into_iter().try_for_each(Build::lint))?;
+    // Fetching mostly waits for the network, and the first steps leave processors idle.
+    let fetch = thread::spawn(find_servers);
+    check_sources(&mut steps)?;
+    let (servers, valkey) =
+        steps.run("servers", || fetch.join().unwrap_or_else(|panic| resume_unwind(panic)))?;
     let Tested { count, not_run } = run_tests(&mut steps, &servers, &valkey, options.long)?;
     let smoke = steps.run("fuzz targets", fuzz::smoke)?;
 
@@ -61,6 +61,17 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     print!("{}", last_lines(&not_run, &valkey, &smoke));
     println!("{count}");
     Ok(())
+}
+
+/// Runs the steps that need no server.
+fn check_sources(steps: &mut Steps) -> Result<(), String> {
+    steps.run("tools", tools)?;
+    steps.run("format", || execute(&mut cargo(&["fmt", "--all", "--check"])))?;
+    steps.run("dependency rules", || dependencies::check().and_then(|()| imports::check()))?;
+    steps.run("links", links::check)?;
+    steps.run("listing of the API", api::listing::check)?;
+    steps.run("packages made", packages::make)?;
+    steps.run("lints", || BUILDS.into_iter().try_for_each(Build::lint))
 }
 
 fn find_servers() -> Result<(Servers, Valkey), String> {

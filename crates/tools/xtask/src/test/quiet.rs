@@ -29,10 +29,6 @@ const QUIET: &[&str] = &[
     "delayed_item_comes_when_it_is_due",
     "item_that_kills_its_workers_is_set_aside",
     "replaced_worker_can_change_nothing",
-    // Managers whose line is silent for 700 ms all ask for each item.
-    "new_item_is_asked_for_by_one_of_many_managers",
-    // It compares the time of a burst with that of one worker after the other.
-    "burst_of_items_reaches_many_distant_managers_at_once",
     // A queue must have left the old primary after 2 s.
     "busy_queue_loses_no_add_from_two_seconds_after_a_planned_failover",
     // Their processes would stall other tests.
