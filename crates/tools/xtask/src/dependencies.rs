@@ -1,6 +1,9 @@
 //! Checks which dependencies the crates have.
 
-use crate::cargo::{Workspace, cargo, output};
+use std::process::Command;
+
+use crate::cargo::{Workspace, cargo, execute, output, workspace_root};
+use crate::servers::conda_install;
 
 /// The packages that the core may use. With so few, it runs anywhere: `thiserror` for errors (with the crates of its
 /// macro, which run at build time only), and the traits of `rand`, through which it gets a generator.
@@ -45,6 +48,17 @@ pub(crate) fn check() -> Result<(), String> {
         )?;
     }
     Ok(())
+}
+
+/// `cargo xtask deny`: checks advisories, bans, licences and sources. Fetches cargo-deny if it is not installed.
+pub(crate) fn deny(options: &[String]) -> Result<(), String> {
+    let mut command = if output(&mut cargo(&["deny", "--version"])).is_ok() {
+        cargo(&["deny"])
+    } else {
+        let advice = |reason| format!("{reason}\nOr install it with: cargo install --locked cargo-deny");
+        Command::new(conda_install("cargo-deny", "0.19.0").map_err(advice)?)
+    };
+    execute(command.current_dir(workspace_root()).args(["--workspace", "--locked", "check"]).args(options))
 }
 
 const NO_DEV: &str = "--edges=no-dev";

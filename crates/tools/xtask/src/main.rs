@@ -38,6 +38,9 @@ Tasks:
   demo [--node URL]...
                   shows what leases do, step by step, in about ten seconds: on five nodes in memory, or on
                   your own servers, which come to no harm: one, or an odd number from three on
+  deny [OPTION]...
+                  checks all dependencies for advisories, licences and sources, with the options of
+                  `cargo deny check`. Fetches the advisories from GitHub, so `test` does not run it
   dist            builds the program redlock and puts it into target/dist, with completions and manual pages
   fuzz [--target NAME] [--seconds N]
                   builds the fuzz targets, or one of them, and runs each for N seconds, 60 by default. Installs
@@ -83,6 +86,7 @@ fn main() -> ExitCode {
         Ok(Task::WriteApi) => api::listing::write(),
         Ok(Task::Bench(options)) => bench::run(&options),
         Ok(Task::Demo(options)) => programs::demo(&options),
+        Ok(Task::Deny(options)) => dependencies::deny(&options),
         Ok(Task::Dist) => dist::run(),
         Ok(Task::Fuzz(options)) => fuzz::run(&options),
         Ok(Task::Links) => links::check(),
@@ -116,6 +120,7 @@ enum Task {
     WriteApi,
     Bench(Vec<String>),
     Demo(Vec<String>),
+    Deny(Vec<String>),
     Dist,
     Fuzz(fuzz::Options),
     Links,
@@ -137,6 +142,7 @@ impl Task {
             ["api", "--write"] => Ok(Self::WriteApi),
             ["bench", ..] => Ok(Self::Bench(arguments[1..].to_vec())),
             ["demo", ..] => Ok(Self::Demo(arguments[1..].to_vec())),
+            ["deny", ..] => Ok(Self::Deny(arguments[1..].to_vec())),
             ["dist"] => Ok(Self::Dist),
             ["fuzz", options @ ..] => fuzz::Options::parse(options).map(Self::Fuzz),
             ["links"] => Ok(Self::Links),
@@ -169,6 +175,8 @@ mod tests {
         assert_eq!(parse("demo --node a"), Ok(Task::Demo(vec!["--node".to_owned(), "a".to_owned()])));
         assert_eq!(parse("api"), Ok(Task::Api));
         assert_eq!(parse("api --write"), Ok(Task::WriteApi));
+        assert_eq!(parse("deny bans"), Ok(Task::Deny(vec!["bans".to_owned()])));
+        assert_eq!(parse("links"), Ok(Task::Links));
         assert_eq!(parse("dist"), Ok(Task::Dist));
         assert!(matches!(parse("fuzz --seconds 5"), Ok(Task::Fuzz(_))));
         assert_eq!(parse("sim --seed 1"), Ok(Task::Sim(vec!["--seed".to_owned(), "1".to_owned()])));
