@@ -1,0 +1,54 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  # Advisories appear without a commit.
+  schedule:
+    - cron: "17 5 * * 1"
+
+permissions:
+  contents: read
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+      - uses: mamba-org/setup-micromamba@v2
+      # A fixed version, because each version of clippy has new warnings.
+      - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
+      - run: .ci/run
+
+  check:
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          # The `rust-version` of Cargo.toml.
+          - { os: ubuntu-24.04, rust: "1.89", programs: -p redlock-cli -p xtask }
+          - { os: macos-latest, rust: stable, programs: -p redlock-cli -p xtask }
+          - { os: windows-latest, rust: stable, programs: "" }
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install ${{ matrix.rust }} --profile minimal --no-self-update
+      - run: >-
+          cargo +${{ matrix.rust }} check --locked --all-features ${{ matrix.programs }}
+          -p redlock-core -p redlock-driver -p redlock-conformance -p redlock-claims -p redlock-etcd
+          -p redlock-tokio -p redlock-smol -p redlock-async-std -p redlock-blocking
+
+  deny:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v5
+      - uses: mamba-org/setup-micromamba@v2
+      - run: cargo xtask deny
