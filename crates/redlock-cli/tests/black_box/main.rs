@@ -7,6 +7,7 @@ mod support;
 
 mod failures;
 mod holders;
+mod manual;
 mod nodes;
 mod output;
 mod run;

@@ -1,7 +1,5 @@
 //! Leases of three runtimes in one program, on the same servers: they exclude each other.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
