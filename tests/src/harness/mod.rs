@@ -70,7 +70,7 @@ mod server;
 mod util;
 
 pub use deployments::{Cluster, Migration, SentinelDeployment};
-pub use etcd::{EtcdBuilder, EtcdCluster};
+pub use etcd::{EtcdBuilder, EtcdCluster, EtcdProxy};
 pub use fake::{
     Capabilities, Commands, FakeRedis, FakeReply, FakeServer, Refusal, SERVICES, Service, ServiceRelay, bulk,
     read_request,

@@ -1,6 +1,7 @@
 //! Real etcd servers, which tests can kill, freeze and restart.
 
 mod program;
+mod proxy;
 
 use std::io::{self, Write as _};
 use std::net::TcpStream;
@@ -9,6 +10,7 @@ use std::process::Command;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::{env, fs, thread};
 
+pub use self::proxy::EtcdProxy;
 use super::server::{Supervisor, tail};
 use super::util::clock::{HANG_LIMIT, Stopwatch, wait_until};
 use super::util::ports::{ATTEMPTS, free_port};
@@ -204,11 +206,13 @@ impl EtcdCluster {
 
     /// Reads a metric of the first member, which must not use TLS.
     pub fn metric(&self, name: &str) -> u64 {
-        let mut member = TcpStream::connect(("127.0.0.1", self.members[0].port)).expect("the member runs");
-        member.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").expect("the member reads");
-        let metrics = io::read_to_string(member).expect("the member replies");
-        let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
-        value.unwrap_or_else(|| panic!("etcd has no metric {name}"))
+        self.members[0].metric(name)
+    }
+
+    /// Counts the logins that all members have received, also those of [`ctl`](Self::ctl).
+    pub fn logins(&self) -> u64 {
+        let name = r#"grpc_server_started_total{grpc_method="Authenticate",grpc_service="etcdserverpb.Auth",grpc_type="unary"}"#;
+        self.members.iter().map(|member| member.metric(name)).sum()
     }
 
     /// Saves a backup of the first member.
@@ -284,6 +288,14 @@ impl EtcdBuilder {
 }
 
 impl Member {
+    fn metric(&self, name: &str) -> u64 {
+        let mut member = TcpStream::connect(("127.0.0.1", self.port)).expect("the member runs");
+        member.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").expect("the member reads");
+        let metrics = io::read_to_string(member).expect("the member replies");
+        let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
+        value.unwrap_or_else(|| panic!("etcd has no metric {name}"))
+    }
+
     fn supervisor(&self) -> MutexGuard<'_, Supervisor> {
         self.supervisor.lock().unwrap_or_else(PoisonError::into_inner)
     }
