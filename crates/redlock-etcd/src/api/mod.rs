@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use tonic::client::Grpc;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
-use tonic::{Request, Status};
+use tonic::{Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 pub(crate) use self::etcd::*;
@@ -27,6 +27,8 @@ pub(crate) trait Call: Message + Clone + 'static {
     const PATH: &'static str;
     /// Whether a member passes the request on to the leader at once, and does not notice if it is lost there.
     const IS_WRITE: bool = false;
+    /// Whether the method takes a stream, here of one request.
+    const IS_STREAM: bool = false;
 
     /// Whether this reply says that the condition of the request does not hold, so that nothing was changed.
     fn is_no(_: &Self::Reply) -> bool {
@@ -70,10 +72,10 @@ impl Call for LeaseRevokeRequest {
     const IS_WRITE: bool = true;
 }
 
-/// The method takes a stream, here of one request.
 impl Call for LeaseKeepAliveRequest {
     type Reply = LeaseKeepAliveResponse;
     const PATH: &'static str = "/etcdserverpb.Lease/LeaseKeepAlive";
+    const IS_STREAM: bool = true;
 }
 
 impl Call for LeaseTimeToLiveRequest {
@@ -97,6 +99,14 @@ pub(crate) async fn call<C: Call>(
     request: C,
     token: AuthToken,
 ) -> Result<C::Reply, Status> {
+    if C::IS_STREAM {
+        let (open, mut replies) = Box::pin(open_stream(channel, C::PATH, request, token)).await?;
+        let reply = replies.message().await?.ok_or_else(|| Status::unavailable("no reply"))?;
+        drop(open);
+        // A stream that is dropped before its end is reset, and etcd counts it as cancelled.
+        let _ = replies.message().await;
+        return Ok(reply);
+    }
     let mut client = Grpc::new(channel);
     ready(&mut client).await?;
     let path = PathAndQuery::from_static(C::PATH);
@@ -110,19 +120,29 @@ pub(crate) type Watch = BoxStream<'static, Result<WatchResponse, Status>>;
 
 /// Watches a key at one member. The first response says that the watch has begun.
 pub(crate) async fn watch(channel: Channel, key: Vec<u8>, token: AuthToken) -> Result<Watch, Status> {
-    let mut client = Grpc::new(channel);
-    ready(&mut client).await?;
-    let create = RequestUnion::CreateRequest(WatchCreateRequest { key });
-    // etcd's proxy ends a watch when the requests end. But hyper keeps a stream open while they go on.
-    let (open, dropped) = oneshot::channel::<()>();
-    let requests = stream::iter([WatchRequest { request_union: Some(create) }]).chain(stream::pending());
-    let requests = requests.take_until(dropped);
-    let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
-    let codec = ProstCodec::<WatchRequest, WatchResponse>::default();
-    let responses = client.streaming(with_metadata(requests, token), path, codec).await?.into_inner();
+    let create =
+        WatchRequest { request_union: Some(RequestUnion::CreateRequest(WatchCreateRequest { key })) };
+    let (open, responses) = open_stream(channel, "/etcdserverpb.Watch/Watch", create, token).await?;
     Ok(Box::pin(responses.inspect(move |_| {
         let _owned_by_the_stream = &open;
     })))
+}
+
+/// Sends one request on a stream, whose requests end when the sender is dropped.
+///
+/// etcd's proxy stops replying when the requests end. But hyper keeps a stream open while they go on.
+async fn open_stream<T: Message + 'static, R: Message + Default + 'static>(
+    channel: Channel,
+    path: &'static str,
+    request: T,
+    token: AuthToken,
+) -> Result<(oneshot::Sender<()>, Streaming<R>), Status> {
+    let mut client = Grpc::new(channel);
+    ready(&mut client).await?;
+    let (open, dropped) = oneshot::channel();
+    let requests = stream::iter([request]).chain(stream::pending()).take_until(dropped);
+    let (path, codec) = (PathAndQuery::from_static(path), ProstCodec::<T, R>::default());
+    Ok((open, client.streaming(with_metadata(requests, token), path, codec).await?.into_inner()))
 }
 
 async fn ready(client: &mut Grpc<Channel>) -> Result<(), Status> {
