@@ -8,7 +8,7 @@ use redlock_driver::{Cause, CauseKind, Runtime as _};
 use crate::api::{StatusRequest, StatusResponse};
 use crate::cluster::{CallError, Cluster};
 
-/// Asks all members how they are. Fails if one of them does not reply, has an alarm, or may lose data.
+/// Asks all members how they are. Fails if one of them does not reply, has an alarm, or is too old.
 pub(crate) async fn check(cluster: Arc<Cluster>) -> Result<(), Cause> {
     let end = cluster.runtime().now().saturating_add(TIMEOUT);
     let statuses = cluster.call_each(&StatusRequest {}, end).await.map_err(|error| error.cause)?;
@@ -24,18 +24,30 @@ pub(crate) async fn check(cluster: Arc<Cluster>) -> Result<(), Cause> {
 
 fn problem(status: Result<StatusResponse, CallError>) -> Option<String> {
     match status {
+        // Some versions give their status only to root. A member that refuses it runs, and knows a leader.
+        Err(error) if error.says("permission denied") => None,
         Err(error) => Some(error.cause.to_string()),
         Ok(status) if !status.errors.is_empty() => Some(status.errors.join(", ")),
-        Ok(status) if INCONSISTENT.contains(&&*status.version) => {
-            let version = status.version;
-            Some(format!("version {version} may lose data after a crash: upgrade to 3.5.3 or later"))
+        Ok(StatusResponse { version, .. }) => {
+            let minimum = upgrade_for(&version)?;
+            Some(format!(
+                "etcd does not recommend version {version} for production: upgrade to {minimum} or later"
+            ))
         }
-        Ok(_) => None,
     }
 }
 
-/// After a crash, a member of these versions may differ from the others for good.
-const INCONSISTENT: [&str; 3] = ["3.5.0", "3.5.1", "3.5.2"];
+/// Returns the minimum that etcd recommends (`CHANGELOG/README.md`), if this version is older.
+///
+/// Before 3.5.6, a crash may leave members with different revisions, which are the fencing tokens.
+fn upgrade_for(version: &str) -> Option<&'static str> {
+    let mut numbers = version.split(['.', '-', '+']).map_while(|number| number.parse::<u32>().ok());
+    match (numbers.next()?, numbers.next()?, numbers.next()?) {
+        (3, ..4, _) | (3, 4, ..22) => Some("3.4.22"),
+        (3, 5, ..6) => Some("3.5.6"),
+        _ => None,
+    }
+}
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -49,8 +61,17 @@ mod tests {
             version: version.to_owned(),
             errors: errors.iter().map(|error| (*error).to_owned()).collect(),
         };
-        assert_eq!(problem(Ok(status("3.5.3", &[]))), None);
-        assert!(problem(Ok(status("3.5.2", &[]))).is_some_and(|text| text.contains("3.5.3")));
+        for version in ["3.4.22", "3.5.6", "3.5.30", "3.6.0", "4.0.0", "unknown"] {
+            assert_eq!(problem(Ok(status(version, &[]))), None);
+        }
+        for (version, minimum) in
+            [("3.3.27", "3.4.22"), ("3.4.21", "3.4.22"), ("3.5.0-rc.1", "3.5.6"), ("3.5.5", "3.5.6")]
+        {
+            assert!(
+                problem(Ok(status(version, &[]))).is_some_and(|text| text.contains(minimum)),
+                "{version}"
+            );
+        }
         assert_eq!(problem(Ok(status("3.4.23", &["alarm:NOSPACE"]))).as_deref(), Some("alarm:NOSPACE"));
         let silent = CallError::passing(Cause::new(CauseKind::Timeout));
         assert_eq!(problem(Err(silent)).as_deref(), Some("no answer in time"));
