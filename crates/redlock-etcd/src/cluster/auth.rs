@@ -1,55 +1,109 @@
-//! Authentication with a name and a password.
+//! Keeps the token of a user, and decides when it needs a new one.
 
-use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use tokio::sync::OnceCell;
+use redlock_driver::{Instant, Runtime as _};
+use redlock_tokio::Tokio;
+use tokio::sync::Semaphore;
 
-use super::error::CallError;
-use crate::api::{AuthToken, AuthenticateRequest, AuthenticateResponse};
+use super::logins::Logins;
+use crate::api::{AuthToken, AuthenticateRequest};
 
 /// Credentials, and the token that the cluster has given for them.
 pub(crate) struct Auth {
-    credentials: AuthenticateRequest,
-    /// Replaced when the token is not valid any more. All callers wait for one request, because etcd takes a tenth of a second
-    /// of processor time for each.
-    token: Mutex<Arc<OnceCell<AuthToken>>>,
+    pub(super) logins: Logins,
+    /// One caller logs in, and the others wait for its token.
+    pub(super) turn: Semaphore,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    token: Option<AuthToken>,
+    /// Since when requests with this token wait, and none has got a reply.
+    silent_since: Option<Instant>,
+    /// How many tokens were replaced for that reason since the last reply.
+    silent_tokens: u32,
 }
 
 impl Auth {
     pub(crate) fn new(name: String, password: String) -> Self {
-        Self { credentials: AuthenticateRequest { name, password }, token: Mutex::default() }
+        let logins = Logins::new(AuthenticateRequest { name, password });
+        Self { logins, turn: Semaphore::new(1), state: Mutex::default() }
     }
 
-    /// Returns the token. If there is none, gets it with `authenticate`.
-    pub(crate) async fn token(
-        &self,
-        authenticate: impl AsyncFnOnce(&AuthenticateRequest) -> Result<AuthenticateResponse, CallError>,
-    ) -> Result<AuthToken, CallError> {
-        let cell = Arc::clone(&self.cell());
-        let token = cell.get_or_try_init(async || match authenticate(&self.credentials).await {
-            Ok(reply) => Ok(reply.token.parse().ok()),
-            Err(error) if error.says("authentication is not enabled") => Ok(None),
-            Err(error) => Err(error),
-        });
-        token.await.cloned()
+    /// Returns the token, unless it is `silent`.
+    pub(super) fn token(&self, silent: Option<&AuthToken>) -> Option<AuthToken> {
+        self.state().token.clone().filter(|token| Some(token) != silent)
     }
 
-    /// Forgets the token, unless it was replaced already.
-    pub(crate) fn forget(&self, token: &AuthToken) {
-        let mut cell = self.cell();
-        if cell.get() == Some(token) {
-            *cell = Arc::default();
+    /// Stores a new token.
+    pub(super) fn on_login(&self, token: AuthToken) {
+        let mut state = self.state();
+        state.silent_since = None;
+        if state.token.replace(token).is_some() {
+            state.silent_tokens = MOST_DOUBLINGS.min(state.silent_tokens + 1);
         }
     }
 
-    fn cell(&self) -> std::sync::MutexGuard<'_, Arc<OnceCell<AuthToken>>> {
-        self.token.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Forgets the token, unless it was replaced already.
+    pub(super) fn forget(&self, token: &AuthToken) {
+        self.state().token.take_if(|current| current == token);
+    }
+
+    /// Notes that a request has got a reply.
+    pub(super) fn on_reply(&self) {
+        let mut state = self.state();
+        (state.silent_since, state.silent_tokens) = (None, 0);
+    }
+
+    /// Resolves when a request that waits should get another token. Looks once in each `interval`.
+    ///
+    /// A token names a raft index, and a member waits for that index before it accepts or refuses the token. The restore
+    /// of a backup resets the index, so requests with an older token get no reply at all.
+    pub(super) async fn silence(&self, token: &AuthToken, runtime: &Tokio, interval: Duration) {
+        loop {
+            let start = runtime.now();
+            runtime.sleep_until(start.saturating_add(interval)).await;
+            let mut state = self.state();
+            if state.token.as_ref() != Some(token) {
+                return;
+            }
+            let since = *state.silent_since.get_or_insert(start);
+            // The limit doubles, because logins would keep an overloaded cluster overloaded.
+            if runtime.now().saturating_since(since) >= SILENCE * (1 << state.silent_tokens) {
+                return;
+            }
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl fmt::Debug for Auth {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Auth").field("name", &self.credentials.name).finish_non_exhaustive()
+/// How long all requests may stay without a reply before the token is replaced. Most elections are shorter.
+const SILENCE: Duration = Duration::from_secs(2);
+const MOST_DOUBLINGS: u32 = 5;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn tokens_are_replaced_ever_more_rarely_until_a_reply() {
+        let (auth, runtime) = (Auth::new("name".into(), "password".into()), Tokio::default());
+        for (number, seconds) in [2, 4, 8, 16, 32, 64, 64, 2].into_iter().enumerate() {
+            let token = Some(number.into());
+            auth.on_login(token.clone());
+            if seconds == 2 {
+                auth.on_reply();
+            }
+            let start = runtime.now();
+            auth.silence(&token, &runtime, Duration::from_millis(500)).await;
+            assert_eq!(runtime.now().saturating_since(start).as_secs(), seconds);
+            assert_eq!(auth.token(None).as_ref(), Some(&token));
+        }
     }
 }

@@ -14,6 +14,7 @@ pub(crate) struct CallError {
 }
 
 /// The error of one request to one member.
+#[derive(Clone)]
 pub(super) struct TryError {
     cause: Cause,
     effect: Effect,
@@ -43,6 +44,10 @@ impl CallError {
         Self { cause, is_final: false }
     }
 
+    pub(super) fn timeout() -> Self {
+        Self::passing(Cause::new(CauseKind::Timeout))
+    }
+
     /// Whether the text of the server contains these words.
     pub(crate) fn says(&self, words: &str) -> bool {
         self.cause.detail().is_some_and(|detail| detail.contains(words))
@@ -50,15 +55,23 @@ impl CallError {
 
     /// Whether the token of the request is not valid any more.
     pub(crate) fn is_about_token(&self) -> bool {
-        ["invalid auth token", "user name is empty", "auth store is old", "revision in header is old"]
-            .into_iter()
-            .any(|words| self.says(words))
+        ABOUT_TOKEN.iter().any(|words| self.says(words))
     }
 }
 
 impl TryError {
     const fn new(cause: Cause, effect: Effect) -> Self {
         Self { cause, effect }
+    }
+
+    /// Whether the member cannot be reached, or takes no requests.
+    pub(super) fn is_about_member(&self) -> bool {
+        self.effect == Effect::None || self.cause.kind() != CauseKind::Server
+    }
+
+    /// Whether it is useless to ask another member.
+    pub(super) const fn is_final(&self) -> bool {
+        matches!(self.effect, Effect::Refused | Effect::UnknownAndFinal)
     }
 
     /// Whether this one request may have been executed.
@@ -68,8 +81,8 @@ impl TryError {
 }
 
 impl From<TryError> for CallError {
-    fn from(TryError { cause, effect }: TryError) -> Self {
-        Self { cause, is_final: matches!(effect, Effect::Refused | Effect::UnknownAndFinal) }
+    fn from(error: TryError) -> Self {
+        Self { is_final: error.is_final(), cause: error.cause }
     }
 }
 
@@ -85,7 +98,9 @@ impl From<Status> for TryError {
             return Self::new(Cause::with_detail(CauseKind::Disconnected, detail), Effect::Unknown);
         }
         let cause = Cause::with_detail(CauseKind::Server, message);
+        let says = |texts: &[&str]| texts.iter().any(|words| message.contains(words));
         let effect = match code {
+            _ if says(ABOUT_MEMBER) => Effect::None,
             // etcd checks all of this before it changes anything.
             Code::NotFound
             | Code::AlreadyExists
@@ -95,15 +110,32 @@ impl From<Status> for TryError {
             | Code::PermissionDenied
             | Code::Unauthenticated
             | Code::Unimplemented => Effect::Refused,
-            Code::ResourceExhausted if message.contains("too many requests") => Effect::None,
             // etcd also replies this to the request that has filled the database, after executing it.
             Code::ResourceExhausted => Effect::UnknownAndFinal,
-            Code::Unavailable if message.contains("no leader") => Effect::None,
+            // etcd's grpc-proxy passes on the text without the code. It may have sent the request more than once.
+            Code::Unknown if says(ABOUT_TOKEN) || says(ABOUT_REQUEST) => Effect::UnknownAndFinal,
             _ => Effect::Unknown,
         };
         Self::new(cause, effect)
     }
 }
+
+/// Errors of a member that cannot take the request. Their codes differ between the versions of etcd.
+const ABOUT_MEMBER: &[&str] = &["no leader", "too many requests", "not capable", "not supported for learner"];
+
+/// Errors that a new login ends.
+const ABOUT_TOKEN: &[&str] =
+    &["invalid auth token", "user name is empty", "auth store is old", "revision in header is old"];
+
+/// Errors that each member would reply again.
+const ABOUT_REQUEST: &[&str] = &[
+    "permission denied",
+    "authentication failed",
+    "lease not found",
+    "lease already exists",
+    "database space exceeded",
+    "request is too large",
+];
 
 /// Returns the reason why there is no connection. Then the request was not sent.
 fn connect_error(status: &Status) -> Option<&(dyn Error + 'static)> {
@@ -144,6 +176,11 @@ mod tests {
             (Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded", Effect::UnknownAndFinal),
             (Code::Unavailable, "etcdserver: request timed out", Effect::Unknown),
             (Code::Unavailable, "etcdserver: leader changed", Effect::Unknown),
+            (Code::Unknown, "etcdserver: too many requests", Effect::None),
+            (Code::FailedPrecondition, "etcdserver: not capable", Effect::None),
+            (Code::Unavailable, "etcdserver: rpc not supported for learner", Effect::None),
+            (Code::Unknown, "etcdserver: invalid auth token", Effect::UnknownAndFinal),
+            (Code::Unknown, "etcdserver: mvcc: database space exceeded", Effect::UnknownAndFinal),
             (Code::Unknown, "anything else", Effect::Unknown),
         ] {
             let error = TryError::from(Status::new(code, message));

@@ -4,26 +4,28 @@ mod auth;
 mod channels;
 mod error;
 mod executor;
+mod logins;
 mod schedule;
 mod tries;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
-use redlock_driver::{Cause, CauseKind, Instant, Runtime as _};
+use futures_util::{StreamExt as _, TryFutureExt as _};
+use redlock_driver::{Instant, Runtime as _};
 use redlock_tokio::Tokio;
-use tonic::transport::Endpoint;
+use tonic::transport::{Channel, Endpoint};
 
 pub(crate) use self::auth::Auth;
 use self::channels::Channels;
 pub(crate) use self::error::CallError;
 use self::error::TryError;
-use self::schedule::Schedule;
+use self::logins::PROBE_INTERVAL;
+use self::schedule::{Schedule, patience};
 pub(crate) use self::tries::Tries;
-use crate::api::{self, AuthToken, Call, KeepsKeys, Watch};
+use crate::api::{self, AuthToken, Call, KeepsKeys, StatusRequest, Watch};
 
 /// The members of one cluster. Each of them can execute every request.
 pub(crate) struct Cluster {
@@ -65,6 +67,9 @@ impl Cluster {
 
     pub(crate) fn close(&self) {
         self.channels.close();
+        if let Some(auth) = &self.auth {
+            auth.logins.clear();
+        }
     }
 
     /// Watches a key at the member that has replied last.
@@ -80,17 +85,23 @@ impl Cluster {
         request: &C,
         end: Instant,
     ) -> Result<Vec<(String, Result<C::Reply, CallError>)>, CallError> {
-        let (channels, token) = (self.channels.get()?, self.token(end).await?);
-        let calls = channels.iter().zip(self.channels.names()).map(|(channel, name)| {
-            let call = api::call(channel.clone(), request.clone(), token.clone());
-            async move {
-                let silent = || CallError::passing(Cause::new(CauseKind::Timeout));
-                let reply = tokio::select! {
-                    reply = call => reply.map_err(|status| TryError::from(status).into()),
-                    () = self.runtime.sleep_until(end) => Err(silent()),
-                };
-                (name, reply)
-            }
+        let (channels, token) = (self.channels.get()?, &self.token(end).await?);
+        let calls = channels.iter().zip(self.channels.names()).map(|(channel, name)| async move {
+            let call = |token| {
+                api::call(channel.clone(), request.clone(), token)
+                    .map_err(|status| CallError::from(TryError::from(status)))
+            };
+            let reply = self.until(end, async {
+                match (call(token.clone()).await, &self.auth) {
+                    // A token expires at each member that gets no requests.
+                    (Err(error), Some(auth)) if error.is_about_token() => {
+                        auth.forget(token);
+                        call(self.token(end).await?).await
+                    }
+                    (reply, _) => reply,
+                }
+            });
+            (name, reply.await.unwrap_or_else(|| Err(CallError::timeout())))
         });
         Ok(join_all(calls).await)
     }
@@ -113,32 +124,93 @@ impl Cluster {
         let mut is_repeated = false;
         loop {
             let token = self.token(end).await?;
-            match (self.ask_members(request, &token, tries, end).await, &self.auth) {
-                (Err(error), Some(auth)) if error.is_about_token() => {
+            let send =
+                |_, channel| api::call(channel, request.clone(), token.clone()).map_err(TryError::from);
+            let reply = self.ask_members(send, C::IS_WRITE, C::is_no, tries, end);
+            let Some(auth) = &self.auth else { return reply.await };
+            let replaced = async {
+                auth.silence(&token, &self.runtime, patience(self.runtime.now(), end)).await;
+                Box::pin(self.log_in(auth, Some(&token), end)).await
+            };
+            let reply = tokio::select! {
+                biased;
+                reply = reply => reply,
+                // The requests that are given up stay in `tries`.
+                replaced = replaced, if token.is_some() => {
+                    replaced?;
+                    continue;
+                }
+            };
+            match reply {
+                Err(error) if error.is_about_token() => {
                     auth.forget(&token);
                     if is_repeated {
                         return Err(CallError::passing(error.cause));
                     }
                     is_repeated = true;
                 }
-                (result, _) => return result,
+                Err(error) if !error.is_final => return Err(error),
+                reply => {
+                    auth.on_reply();
+                    return reply;
+                }
             }
         }
     }
 
     async fn token(&self, end: Instant) -> Result<AuthToken, CallError> {
         let Some(auth) = &self.auth else { return Ok(None) };
-        auth.token(async |credentials| self.ask_members(credentials, &None, &mut Tries::default(), end).await)
-            .await
+        match auth.token(None) {
+            Some(token) => Ok(token),
+            None => Box::pin(self.log_in(auth, None, end)).await,
+        }
     }
 
-    async fn ask_members<C: Call>(
+    /// Gets a new token. Other callers use a `silent` one until then, because it may be valid.
+    ///
+    /// The future is large and rarely needed, so callers put it into a box.
+    async fn log_in(
         &self,
-        request: &C,
-        token: &AuthToken,
+        auth: &Auth,
+        silent: Option<&AuthToken>,
+        end: Instant,
+    ) -> Result<AuthToken, CallError> {
+        let has_choice = self.channels.get()?.len() > 1;
+        let send = |member, channel: Channel| async move {
+            loop {
+                // This cheap request tells a busy member from a frozen one. Some versions refuse it without a token.
+                if has_choice
+                    && let Err(error) =
+                        api::call(channel.clone(), StatusRequest {}, None).await.map_err(TryError::from)
+                    && error.is_about_member()
+                {
+                    return Err(error);
+                }
+                let login = auth.logins.ask(member, &channel, self.runtime.now());
+                if let Some(reply) = self.until(self.after(PROBE_INTERVAL), login).await {
+                    return reply;
+                }
+            }
+        };
+        // The caller whose turn it is may have a later deadline.
+        let _turn = self.until(end, auth.turn.acquire()).await.ok_or_else(CallError::timeout)?;
+        if let Some(token) = auth.token(silent) {
+            return Ok(token);
+        }
+        let token = self.ask_members(send, false, |_| false, &mut Tries::default(), end).await?;
+        auth.on_login(token.clone());
+        Ok(token)
+    }
+
+    /// Calls `send` for one member after the other. See [`Call`] for `is_write` and `is_no`.
+    async fn ask_members<T, F: Future<Output = Result<T, TryError>>>(
+        &self,
+        send: impl Fn(usize, Channel) -> F,
+        is_write: bool,
+        is_no: fn(&T) -> bool,
         tries: &mut Tries,
         mut end: Instant,
-    ) -> Result<C::Reply, CallError> {
+    ) -> Result<T, CallError> {
         let channels = self.channels.get()?;
         let first = self.current.load(Ordering::Relaxed);
         let mut schedule = Schedule::new(channels.len(), first, self.runtime.now(), end);
@@ -152,9 +224,9 @@ impl Cluster {
                 _ if now >= end => break,
                 Some((member, at)) if at <= now => {
                     let sent = tries.begin();
-                    let call = api::call(channels[member].clone(), request.clone(), token.clone());
+                    let call = send(member, channels[member].clone());
                     replies.push(async move { (member, sent, call.await) });
-                    schedule.on_sent(member, C::IS_WRITE, now);
+                    schedule.on_sent(member, is_write, now);
                     continue;
                 }
                 Some((_, at)) => at.min(end),
@@ -165,10 +237,10 @@ impl Cluster {
                 Some(replied) = replies.next() => replied,
                 () = self.runtime.sleep_until(wake_at) => continue,
             };
-            match reply.map_err(TryError::from) {
+            match reply {
                 Ok(reply) => {
                     self.current.store(member, Ordering::Relaxed);
-                    if !C::is_no(&reply) {
+                    if !is_no(&reply) {
                         return Ok(reply);
                     }
                     tries.rule_out(sent);

@@ -23,8 +23,7 @@ struct Member {
 impl Schedule {
     pub(super) fn new(members: usize, first: usize, now: Instant, end: Instant) -> Self {
         let members = vec![Member { free_at: Some(now), cause: Cause::new(CauseKind::Timeout) }; members];
-        let patience = (end.saturating_since(now) / 3).clamp(SHORTEST_PATIENCE, LONGEST_PATIENCE);
-        Self { members, start: now, patience, next: first, send_at: now }
+        Self { members, start: now, patience: patience(now, end), next: first, send_at: now }
     }
 
     /// Returns how long a member may take to reply before another one is asked too.
@@ -69,7 +68,11 @@ impl Schedule {
     }
 }
 
-/// The bounds of the patience, which is a third of the time that the request has.
+/// Returns after how long a reply is late: a third of the time that the request has, within bounds.
+pub(super) fn patience(now: Instant, end: Instant) -> Duration {
+    (end.saturating_since(now) / 3).clamp(SHORTEST_PATIENCE, LONGEST_PATIENCE)
+}
+
 const LONGEST_PATIENCE: Duration = Duration::from_millis(500);
 const SHORTEST_PATIENCE: Duration = Duration::from_millis(1);
 

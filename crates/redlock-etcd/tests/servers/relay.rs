@@ -46,6 +46,10 @@ impl GrpcRelay {
         relay
     }
 
+    pub(crate) fn address(&self) -> &str {
+        &self.address
+    }
+
     /// A node with a user, so that it logs in. A member without authentication accepts that.
     pub(crate) fn node(&self) -> EtcdNode {
         EtcdNode::new([&self.address]).user("locker", "secret")

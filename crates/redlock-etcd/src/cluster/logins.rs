@@ -1,0 +1,108 @@
+//! Sends as few logins as possible.
+//!
+//! etcd hashes the password for each login, also if the client has stopped waiting. When many programs start together,
+//! that takes longer than their commands may. So a login outlasts its command, and the next command gets the reply.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, Shared, select_all};
+use redlock_driver::Instant;
+use tokio::runtime::{Handle, Id};
+use tonic::transport::Channel;
+
+use super::error::TryError;
+use crate::api::{self, AuthToken, AuthenticateRequest};
+
+/// The logins whose replies were not used yet: at most one for each member.
+pub(super) struct Logins {
+    credentials: AuthenticateRequest,
+    sent: Mutex<Vec<Login>>,
+}
+
+#[derive(Clone)]
+struct Login {
+    member: usize,
+    sent_at: Instant,
+    /// When the member was last known to run.
+    seen_at: Instant,
+    /// The runtime of the connection. A caller on another one cannot rely on it to run.
+    runtime: Option<Id>,
+    reply: Shared<BoxFuture<'static, Result<AuthToken, TryError>>>,
+}
+
+impl Logins {
+    pub(super) fn new(credentials: AuthenticateRequest) -> Self {
+        Self { credentials, sent: Mutex::default() }
+    }
+
+    /// Returns the first token that any member gives, or the error of this one, which is known to run at `now`.
+    ///
+    /// It gets a login only if no member that runs has one. If the future is dropped, the login goes on.
+    pub(super) async fn ask(
+        &self,
+        member: usize,
+        channel: &Channel,
+        now: Instant,
+    ) -> Result<AuthToken, TryError> {
+        loop {
+            let logins = self.send_if_due(member, channel, now);
+            let (reply, at, _) = select_all(logins.iter().map(|login| login.reply.clone())).await;
+            if reply.as_ref().err().is_none_or(TryError::is_final) {
+                self.clear();
+                return reply;
+            }
+            self.sent().retain(|login| !matches!(login.reply.peek(), Some(Err(_))));
+            if logins[at].member == member {
+                return reply;
+            }
+        }
+    }
+
+    /// Gives up all logins. Each of them keeps a connection open.
+    pub(super) fn clear(&self) {
+        self.sent().clear();
+    }
+
+    /// Returns the logins to wait for, which are at least one.
+    fn send_if_due(&self, member: usize, channel: &Channel, now: Instant) -> Vec<Login> {
+        let runtime = Handle::try_current().ok().map(|runtime| runtime.id());
+        let mut sent = self.sent();
+        sent.retain(|login| login.runtime == runtime && now.saturating_since(login.sent_at) < LIFETIME);
+        if let Some(own) = sent.iter_mut().find(|login| login.member == member) {
+            own.seen_at = now;
+        } else if sent.len() < MOST_LOGINS
+            && sent.iter().all(|login| now.saturating_since(login.seen_at) >= PATIENCE)
+        {
+            let reply = log_in(channel.clone(), self.credentials.clone()).boxed().shared();
+            sent.push(Login { member, sent_at: now, seen_at: now, runtime, reply });
+        }
+        sent.clone()
+    }
+
+    fn sent(&self) -> MutexGuard<'_, Vec<Login>> {
+        self.sent.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+async fn log_in(channel: Channel, credentials: AuthenticateRequest) -> Result<AuthToken, TryError> {
+    match api::call(channel, credentials, None).await {
+        Ok(reply) => Ok(reply.token.parse().ok()),
+        Err(status) if status.message().contains("authentication is not enabled") => Ok(None),
+        Err(status) => Err(status.into()),
+    }
+}
+
+/// How often a caller that waits for a login finds out which members run.
+pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long a member with a login may be silent before another one gets a login too. A renewal at a third of a ttl of
+/// 10 s outlasts it.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// If two members fall silent after their logins, they are probably overloaded. A third login would add to that.
+const MOST_LOGINS: usize = 2;
+
+/// When a login is given up.
+const LIFETIME: Duration = Duration::from_secs(30);
