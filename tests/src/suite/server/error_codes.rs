@@ -89,9 +89,12 @@ pub async fn real_servers_reply_with_the_expected_codes<R: Adapter>() {
         command.exec(&mut connection).unwrap();
     };
 
-    ask(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
-    assert_eq!(fault(&manager, false).await.cause().code(), Some("NOREPLICAS"));
-    ask(&["CONFIG", "SET", "min-replicas-to-write", "0"]);
+    // Before Redis 6.2.7, scripts ignore this setting.
+    if server.info("redis_version").as_deref() != Some("6.2.6") {
+        ask(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
+        assert_eq!(fault(&manager, false).await.cause().code(), Some("NOREPLICAS"));
+        ask(&["CONFIG", "SET", "min-replicas-to-write", "0"]);
+    }
 
     ask(&["CONFIG", "SET", "maxmemory", "1"]);
     assert_eq!(fault(&manager, false).await.cause().code(), Some("OOM"));

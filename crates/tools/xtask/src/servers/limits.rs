@@ -4,25 +4,28 @@
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Limit {
     pub(crate) why: &'static str,
-    /// The beginnings of their names.
+    /// Parts of their names.
     pub(crate) tests: &'static [&'static str],
 }
 
-pub(super) const KVROCKS: &[Limit] = &[];
+/// Kvrocks shares the protocol with Redis.
+pub(super) const KVROCKS: &[Limit] =
+    &[NO_USERS, NO_WAKING, NO_RESTARTS, NO_INFO, OTHER_ADMINISTRATION, OTHER_TYPES];
 
 /// HAProxy forwards bytes.
 pub(super) const HAPROXY: &[Limit] = &[NO_REFUSED_CONNECTIONS];
 
 /// Twemproxy closes a connection if it does not support a command.
 pub(super) const TWEMPROXY: &[Limit] =
-    &[NO_USERS, NO_WAKING, NO_RESTARTS, NO_RESP3, NO_ERRORS, NO_INFO, NO_UNKNOWN_COMMANDS];
+    &[NO_USERS, NO_WAKING, NO_RESTARTS, NO_RESP3, NO_ERRORS, NO_INFO, NO_PASSWORDS, NO_UNKNOWN_COMMANDS];
 
 const NO_USERS: Limit = Limit {
-    why: "it does not pass on who the client is",
+    why: "it has no users",
     tests: &[
         "access::",
         "addresses::credentials_and_databases_in_urls_are_used",
         "compare::leases_work_without_scripts_if_the_server_compares",
+        "deployments::documented_rights_are_enough",
         "error_codes::wrong_passwords_are_reported_but_not_shown",
         "long_lived::changed_credentials_are_used",
         "topology::silent_nodes_are_reported_by_the_deadline",
@@ -34,20 +37,27 @@ const NO_USERS: Limit = Limit {
     ],
 };
 
-const NO_WAKING: Limit = Limit { why: "it has no CLIENT TRACKING", tests: &["wake_on_release::"] };
+const NO_PASSWORDS: Limit = Limit {
+    why: "it does not pass on passwords",
+    tests: &["connection::changed_password_is_used", "connection::many_distant_clients_get_each_item_once"],
+};
+
+const NO_WAKING: Limit =
+    Limit { why: "it has no CLIENT TRACKING", tests: &["wake_on_release::", "idle_workers::"] };
 
 const NO_RESTARTS: Limit =
-    Limit { why: "a restart guard does not see a restart behind it", tests: &["restart_guard::"] };
+    Limit { why: "a restart guard does not see its restarts", tests: &["restart_guard::"] };
 
 const NO_RESP3: Limit =
     Limit { why: "it does not speak RESP3", tests: &["fencing::counter_is_checked_in_both_protocols"] };
 
 const NO_ERRORS: Limit = Limit {
-    why: "it accepts connections and commands for a server that is gone",
+    why: "it accepts connections for a server that is gone, and replies with errors of its own",
     tests: &[
         "acquire::killed_minority_does_not_delay_later_acquires",
         "broken_node::a_node_that_is_killed",
         "reconnect::restarted_server_is_reconnected",
+        "limits::workers_alone_drain_a_full_server",
         "reconnect::commands_for_a_stalled_server_are_bounded",
         "error_codes::real_servers_reply_with_the_expected_codes",
     ],
@@ -59,7 +69,7 @@ const NO_REFUSED_CONNECTIONS: Limit = Limit {
 };
 
 const NO_INFO: Limit = Limit {
-    why: "its INFO and TIME are not the server's",
+    why: "its INFO is not that of Redis",
     tests: &[
         "topology::",
         "trial_lease::findings_are_the_same_in_both_protocols",
@@ -77,5 +87,36 @@ const NO_UNKNOWN_COMMANDS: Limit = Limit {
         "trial_lease::nodes_that_share_keys_are_found",
         "trial_lease::replicas_of_other_servers_are_recognised",
         "trial_lease::unsupported_restart_guard_is_refused_with_the_reason",
+    ],
+};
+
+const OTHER_ADMINISTRATION: Limit = Limit {
+    why: "its settings, files, replication and commands for administrators are not those of Redis",
+    tests: &[
+        "addresses::name_with_a_new_address_is_followed",
+        "addresses::reconnects_to_a_replica_are_limited",
+        "at_the_memory_limit",
+        "bad_input::wait_ends_at_an_error_that_lasts",
+        "broken_node::a_node_that_kills_its_clients",
+        "broken_node::a_node_that_pauses_its_clients",
+        "broken_node::a_node_that_restarts_empty",
+        "cluster",
+        "deployments::",
+        "error_codes::error_inside_a_script_has_a_remedy",
+        "error_codes::real_servers_reply_with_the_expected_codes",
+        "faults::part_of_a_script_in_the_log_loses_no_item",
+        "holders::watch_follows_a_key_to_another_shard",
+        "limits::workers_alone_drain_a_full_server",
+        "reconnect::restarted_server_is_reconnected",
+        "sentinel::",
+    ],
+};
+
+const OTHER_TYPES: Limit = Limit {
+    why: "it treats other data in the place of a lock or a counter differently",
+    tests: &[
+        "bad_input::foreign_key_in_the_way_is_reported_and_loses_nothing",
+        "fencing::counter_is_checked_in_both_protocols",
+        "holders::acquire_with_a_label_is_one_set_and_its_holder_one_get",
     ],
 };

@@ -20,20 +20,25 @@ const TESTS: [(&str, &[&str]); 8] = [
     ("crates/redlock-cli/tests/black_box/main.rs", &["check::", "status::", DOCUMENTED]),
 ];
 
-/// The tests that run through a proxy. The others do not start one, or do not connect through it.
-const PROXIED: [(&str, &[&str]); 3] = [
+/// More tests for each version of Redis and Valkey. Only `--servers` repeats them, because they take much processor time.
+const CONTENDED: (&str, &[&str]) =
+    ("crates/redlock-tokio/tests/contended/main.rs", &["line::", "replicas::", "tickets::"]);
+
+/// The tests for proxies and other servers. The rest connect past a proxy, or need the options of Redis.
+const PORTABLE: [(&str, &[&str]); 4] = [
     ("crates/redlock-tokio/tests/real_servers.rs", &[]),
     ("crates/redlock-tokio/tests/custom_nodes.rs", &[]),
+    ("crates/redlock-claims/tests/queue/main.rs", &[]),
     ("crates/redlock-cli/tests/black_box/main.rs", &[DOCUMENTED]),
 ];
 
 /// The test that compares what works with `docs/servers.md`.
 const DOCUMENTED: &str = "services::the_server_under_test";
 
-/// The description of [`TESTS`] and [`PROXIED`] in the summary.
+/// The description of these tests in the summary.
 const DESCRIPTION: &str = "the harness; the model of a server; the suite through tokio, nodes of the user's, clusters, \
-                    clocks that jump; queues; redlock check and status. Through a proxy: the suite, and nodes of the \
-                    user's";
+                    clocks that jump; queues; waiting lines, replicas, tickets; redlock check and status. On Kvrocks \
+                    and through a proxy: the suite, nodes of the user's, and queues";
 
 /// The result on one server.
 #[derive(Debug, PartialEq, Eq)]
@@ -105,8 +110,8 @@ fn run_on(entry: &Entry, program: &Program, tests: &[TestProgram], long: bool) -
     let server = if is_proxy { servers::provide()?.program } else { Some(program.path.clone()) };
     let environment = TestEnvironment::new(server, long)?;
     let which = match entry.kind {
-        EntryKind::Redis => TESTS.to_vec(),
-        EntryKind::Compatible | EntryKind::Proxy => PROXIED.to_vec(),
+        EntryKind::Redis => [&TESTS[..], &[CONTENDED]].concat(),
+        EntryKind::Compatible | EntryKind::Proxy => PORTABLE.to_vec(),
     };
     let mut jobs = select(&which, tests, program, &environment)?;
     for job in &mut jobs {
