@@ -93,6 +93,7 @@ pub async fn info_from_a_proxy_is_ignored<R: Adapter>() {
         refuses: &[(Commands::These(&["TIME"]), Refusal::Error("ERR unknown command"))],
         info: &["cluster_enabled:1"],
         proxy: true,
+        ..Service::REDIS
     };
     if !may_own_servers() {
         return;

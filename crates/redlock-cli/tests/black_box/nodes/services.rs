@@ -24,7 +24,8 @@ fn simulated_services_match_the_documentation() {
         let server = Server::builder().direct().appendonly(true).start();
         let seen = Outcome::of(&service.start(server.address()).url(), &server);
         println!("{}: {seen:#?}", service.name);
-        format!("| {} | [source]({}) | {} | played |", service.name, service.source, seen.summary())
+        let expected = seen.summary("expected to work", "not expected to work");
+        format!("| {} | [source]({}) | {expected} |", service.name, service.source)
     };
     let lines: Vec<String> = thread::scope(|scope| {
         let tries: Vec<_> = SERVICES.iter().map(|service| scope.spawn(|| try_service(service))).collect();
@@ -47,8 +48,8 @@ fn the_server_under_test_matches_the_documentation() {
     let kind = version.split(' ').next().unwrap();
     let line = PAGE.lines().find(|line| line.starts_with(&format!("| {kind} | ")));
     let line = line.unwrap_or_else(|| panic!("docs/servers.md has no {kind}"));
-    let documented = line.split(" | ").nth(2).unwrap();
-    assert_eq!(seen.summary(), documented, "{version}: {seen:#?}");
+    let documented = line.split('|').nth(3).unwrap().trim();
+    assert_eq!(seen.summary("works", "does not work"), documented, "{version}: {seen:#?}");
 }
 
 /// Redis reports the role `slave`. Other servers have other names for it.
@@ -57,9 +58,8 @@ fn check_recognises_replicas_of_other_servers() {
     const READONLY: Refusal = Refusal::Error("READONLY You can't write against a read only replica.");
     const WRITES: &[(Commands, Refusal)] = &[(Commands::These(&["SET", "EVAL", "EVALSHA"]), READONLY)];
     static DRAGONFLY: Service =
-        Service { name: "", source: "", refuses: WRITES, info: &["run_id", "role:replica"], proxy: false };
-    static KEYDB: Service =
-        Service { name: "", source: "", refuses: &[], info: &["role:active-replica"], proxy: false };
+        Service { refuses: WRITES, info: &["run_id", "role:replica"], ..Service::REDIS };
+    static KEYDB: Service = Service { info: &["role:active-replica"], ..Service::REDIS };
     let (nodes, _) = shared(1);
     for (service, expected) in [(&DRAGONFLY, "is a replica"), (&KEYDB, "while it replicates another server")]
     {
@@ -79,6 +79,7 @@ struct Outcome {
     acquire: Result<(), String>,
     extend: Result<(), String>,
     release: Result<(), String>,
+    lock_all: Result<(), String>,
     fencing: Result<(), String>,
     waking: Result<(), String>,
     check: Result<(), String>,
@@ -92,29 +93,31 @@ impl Outcome {
         runtime.block_on(async {
             let key = unique("services");
             let (acquire, extend, release) = lease(url, server, &key).await;
+            let lock_all = lock_all(url, &key).await;
             let fencing = fencing(url, &key).await;
             let waking = waking(url, server, &key).await;
             let finished =
                 Finished::of(redlock().args(["check", "--ttl", "1s", "--timeout", "30s", "--node", url]));
             let check = if finished.code < 2 { Ok(()) } else { Err(finished.stdout) };
             let restart_guard = restart_guard(url, server, &key).await;
-            Self { acquire, extend, release, fencing, waking, check, restart_guard }
+            Self { acquire, extend, release, lock_all, fencing, waking, check, restart_guard }
         })
     }
 
-    fn summary(&self) -> String {
+    fn summary(&self, works: &str, fails: &str) -> String {
         if self.acquire.is_err() || self.release.is_err() {
-            return "does not work".to_owned();
+            return fails.to_owned();
         }
         let parts = [
             (&self.extend, "extending"),
+            (&self.lock_all, "`lock_all`"),
             (&self.fencing, "fencing"),
             (&self.waking, "waking"),
             (&self.check, "`redlock check`"),
             (&self.restart_guard, "restart guard"),
         ];
         let missing: Vec<_> = parts.iter().filter(|(part, _)| part.is_err()).map(|(_, name)| *name).collect();
-        if missing.is_empty() { "works".to_owned() } else { format!("works without {}", missing.join(", ")) }
+        if missing.is_empty() { works.to_owned() } else { format!("{works} without {}", missing.join(", ")) }
     }
 }
 
@@ -150,6 +153,13 @@ async fn lease(url: &str, server: &Server, key: &str) -> (Tried, Tried, Tried) {
         Err(error) => Err(text(error)),
     };
     (Ok(()), extended, released)
+}
+
+async fn lock_all(url: &str, key: &str) -> Tried {
+    let lock = manager(url).lock_all([format!("{key}:a"), format!("{key}:b")]);
+    let lease = lock.try_acquire().await.map_err(text)?;
+    lease.extend(ms(600_000)).await.map_err(text)?;
+    lease.release().await.map_err(text)
 }
 
 async fn fencing(url: &str, key: &str) -> Tried {

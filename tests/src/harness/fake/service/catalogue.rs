@@ -10,50 +10,45 @@ pub static SERVICES: &[Service] = &[
         name: "Amazon ElastiCache",
         source: "https://docs.aws.amazon.com/AmazonElastiCache/latest/dg/ClientConfig.RestrictedCommands.html",
         refuses: &[(These(ADMINISTRATION), Error(UNKNOWN))],
-        info: &[],
-        proxy: false,
+        ..Service::REDIS
     },
     Service {
         name: "Amazon MemoryDB",
         source: "https://docs.aws.amazon.com/memorydb/latest/devguide/restrictedcommands.html",
         refuses: &[(These(ADMINISTRATION), Error(UNKNOWN))],
-        info: &[],
-        proxy: false,
+        ..Service::REDIS
     },
     Service {
         name: "Azure Cache for Redis",
         source: "https://github.com/MicrosoftDocs/azure-docs/blob/025827cc44531576b3e882d84d8d2b65e3a6d39a/articles/azure-cache-for-redis/cache-configure.md",
         refuses: &[(These(ADMINISTRATION), Error("ERR unknown command"))],
-        info: &[],
-        proxy: false,
+        ..Service::REDIS
     },
     Service {
         name: "Redis Software, Redis Cloud, Azure Managed Redis",
         source: "https://redis.io/docs/latest/operate/rs/references/compatibility/commands/",
         refuses: &[(These(&["DEBUG", "ROLE", "SELECT", "CLIENT PAUSE", "CLIENT NO-EVICT"]), Error(UNKNOWN))],
-        info: &[],
         proxy: true,
+        ..Service::REDIS
     },
     Service {
         name: "Redis Software and Redis Cloud before 7.4",
         source: "https://github.com/redis/docs/blob/025c5387ea8d65308631b2fbcca8b05f588fe0b9/content/operate/rs/references/compatibility/commands/connection.md",
         refuses: &[(These(&["DEBUG", "ROLE", "SELECT", "CLIENT TRACKING"]), Error(UNKNOWN))],
-        info: &[],
         proxy: true,
+        ..Service::REDIS
     },
     Service {
         name: "Google Memorystore for Redis",
         source: "https://docs.cloud.google.com/memorystore/docs/redis/supported-commands",
         refuses: &[(These(&["CONFIG", "DEBUG", "CLUSTER", "CLIENT SETINFO"]), Error(UNKNOWN))],
-        info: &[],
-        proxy: false,
+        ..Service::REDIS
     },
     Service {
         name: "Google Memorystore for Redis, up to Redis 5",
         source: "https://docs.cloud.google.com/memorystore/docs/redis/supported-commands",
         refuses: &[(These(&["CONFIG", "DEBUG", "CLUSTER", "CLIENT", "HELLO"]), Error(UNKNOWN))],
-        info: &[],
-        proxy: false,
+        ..Service::REDIS
     },
     Service {
         name: "Google Memorystore for Valkey",
@@ -62,8 +57,7 @@ pub static SERVICES: &[Service] = &[
             These(&["CONFIG", "DEBUG", "ROLE", "CLIENT SETINFO", "DELIFEQ"]),
             Error("NOPERM User default has no permissions to run the '{}' command"),
         )],
-        info: &[],
-        proxy: false,
+        ..Service::REDIS
     },
     Service {
         name: "Upstash",
@@ -77,6 +71,7 @@ pub static SERVICES: &[Service] = &[
         // The sections of `INFO` are documented, but not their fields. So every field that a lease needs is removed.
         info: &["run_id", "uptime_in_seconds", "role", "aof_enabled", "maxmemory_policy"],
         proxy: true,
+        ..Service::REDIS
     },
     Service {
         name: "Alibaba Cloud Tair, proxy mode",
@@ -85,8 +80,8 @@ pub static SERVICES: &[Service] = &[
             These(&["HELLO", "CLIENT", "CONFIG", "DEBUG", "ROLE", "DELIFEQ", "DELEX"]),
             Error("ERR command '{}' not support for your account"),
         )],
-        info: &[],
         proxy: true,
+        ..Service::REDIS
     },
     Service {
         name: "Tencent Cloud Redis",
@@ -95,22 +90,20 @@ pub static SERVICES: &[Service] = &[
             (These(&["HELLO 3"]), Error("NOPROTO unsupported protocol version")),
             (These(&["CLIENT", "CONFIG", "DEBUG", "DELIFEQ", "DELEX"]), Error(UNKNOWN)),
         ],
-        info: &[],
         proxy: true,
+        ..Service::REDIS
     },
     Service {
         name: "Aiven for Valkey",
         source: "https://aiven.io/docs/products/valkey/reference/restricted-commands",
         refuses: &[(These(&["ACL", "CLUSTER", "COMMAND", "CONFIG", "DEBUG", "MONITOR"]), Error(UNKNOWN))],
-        info: &[],
-        proxy: false,
+        ..Service::REDIS
     },
     Service {
         name: "Oracle OCI Cache",
         source: "https://docs.oracle.com/iaas/Content/ocicache/restrictedcommands.htm",
         refuses: &[(These(&["ACL", "CLUSTER", "CONFIG SET", "DEBUG", "MODULE"]), Error(UNKNOWN))],
-        info: &[],
-        proxy: false,
+        ..Service::REDIS
     },
     Service {
         name: "Oracle OCI Cache, sharded",
@@ -120,22 +113,20 @@ pub static SERVICES: &[Service] = &[
             (These(COMPARING), Error(UNKNOWN)),
             (These(&["SET IFEQ"]), Error("ERR syntax error")),
         ],
-        info: &[],
-        proxy: false,
+        ..Service::REDIS
     },
     Service {
         name: "Dragonfly 1.40",
         source: "https://github.com/dragonflydb/dragonfly/blob/v1.40.1/src/server/server_family.cc",
         refuses: &[(These(&["DELIFEQ"]), Error("ERR unknown command `{}`"))],
         info: &["run_id", "aof_enabled"],
-        proxy: false,
+        ..Service::REDIS
     },
     Service {
         name: "KeyDB 6.3",
         source: "https://github.com/Snapchat/KeyDB/blob/v6.3.4/src/server.cpp",
         refuses: &[(These(COMPARING), Error(UNKNOWN)), (These(&["SET IFEQ"]), Error("ERR syntax error"))],
-        info: &[],
-        proxy: false,
+        ..Service::REDIS
     },
     Service {
         name: "Garnet 2.1",
@@ -149,7 +140,7 @@ pub static SERVICES: &[Service] = &[
             (These(&["SET IFEQ"]), Error("ERR syntax error")),
         ],
         info: &["aof_enabled"],
-        proxy: false,
+        ..Service::REDIS
     },
     Service {
         name: "Garnet 2.1 with --lua",
@@ -159,35 +150,23 @@ pub static SERVICES: &[Service] = &[
             (These(&["SET IFEQ"]), Error("ERR syntax error")),
         ],
         info: &["aof_enabled"],
-        proxy: false,
-    },
-    Service {
-        name: "Kvrocks 2.10",
-        source: "https://github.com/apache/kvrocks/blob/v2.10.1/src/server/server.cc",
-        refuses: &[
-            (
-                These(&["CLIENT TRACKING", "CLIENT SETINFO"]),
-                Error("ERR Syntax error, try CLIENT LIST|INFO|KILL ip:port|GETNAME|SETNAME"),
-            ),
-            (These(COMPARING), Error("ERR unknown command `{}`, with args beginning with: ")),
-            (These(&["SET IFEQ"]), Error("ERR syntax error")),
-        ],
-        info: &["run_id", "aof_enabled", "maxmemory_policy"],
-        proxy: false,
+        // `redis.status_reply` returns a plain string: see `LuaRunner.Loader.cs`.
+        status_as_text: true,
+        ..Service::REDIS
     },
     Service {
         name: "Envoy before 1.20",
         source: "https://github.com/envoyproxy/envoy/issues/17571",
         refuses: &[(AllBut(PROXIED), Error("unsupported command '{}'"))],
-        info: &[],
         proxy: true,
+        ..Service::REDIS
     },
     Service {
         name: "redis-cluster-proxy",
         source: "https://github.com/RedisLabs/redis-cluster-proxy/issues/102",
         refuses: &[(AllBut(PROXIED), Error("ERR unsupported command `{}`"))],
-        info: &[],
         proxy: true,
+        ..Service::REDIS
     },
     Service {
         name: "Predixy 7.0",
@@ -195,13 +174,14 @@ pub static SERVICES: &[Service] = &[
         refuses: &[(AllBut(PREDIXY), Error("ERR unknown command '{}'"))],
         info: &["run_id", "uptime_in_seconds", "role", "aof_enabled", "maxmemory_policy"],
         proxy: true,
+        ..Service::REDIS
     },
     Service {
         name: "Twemproxy 0.4",
         source: "https://github.com/twitter/twemproxy/issues/600",
         refuses: &[(AllBut(PROXIED), Close)],
-        info: &[],
         proxy: true,
+        ..Service::REDIS
     },
 ];
 

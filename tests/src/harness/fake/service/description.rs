@@ -15,6 +15,8 @@ pub struct Service {
     pub info: &'static [&'static str],
     /// Whether it is a proxy, which keeps the connections of its clients when the server behind it restarts.
     pub proxy: bool,
+    /// Whether the `OK` that a script returns arrives as a bulk string.
+    pub status_as_text: bool,
 }
 
 /// Commands by name. Further words must be among the arguments, in this order: `CLIENT TRACKING`, `SET IFEQ`.
@@ -27,6 +29,10 @@ pub enum Commands {
 }
 
 impl Service {
+    /// No differences.
+    pub const REDIS: Self =
+        Self { name: "", source: "", refuses: &[], info: &[], proxy: false, status_as_text: false };
+
     /// How the service refuses a command, with the name of the command; `None` if it supports the command.
     pub(super) fn refusal_of(&self, words: &[Vec<u8>]) -> Option<(String, Refusal)> {
         self.refuses.iter().find_map(|(commands, refusal)| Some((commands.name_of(words)?, *refusal)))

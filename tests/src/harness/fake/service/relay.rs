@@ -27,6 +27,8 @@ enum Edit {
     Replace(String),
     /// Changes the reply to `INFO`.
     Info,
+    /// Sends the status `OK` as a bulk string.
+    StatusAsText,
     /// Closes the connection.
     Close,
 }
@@ -103,6 +105,7 @@ impl Service {
                 }
                 Some((_, Refusal::Close)) => Edit::Close,
                 None if is_info && !self.info.is_empty() => Edit::Info,
+                None if self.status_as_text && words[0].starts_with(b"EVAL") => Edit::StatusAsText,
                 None => Edit::Keep,
             };
             let mut bytes = format!("*{}\r\n", words.len()).into_bytes();
@@ -127,7 +130,8 @@ impl Service {
             // A push message belongs to no command.
             let edit = if reply.starts_with(b">") { Edit::Keep } else { edits.recv().ok()? };
             match edit {
-                Edit::Keep => client.write_all(&reply).ok()?,
+                Edit::StatusAsText if reply == b"+OK\r\n" => client.write_all(bulk("OK").as_bytes()).ok()?,
+                Edit::Keep | Edit::StatusAsText => client.write_all(&reply).ok()?,
                 Edit::Replace(other) => client.write_all(other.as_bytes()).ok()?,
                 Edit::Info => client.write_all(bulk(&self.edit_info(&text_of(&reply))).as_bytes()).ok()?,
                 Edit::Close => return None,
@@ -175,10 +179,9 @@ mod tests {
     fn refused_commands_get_errors_and_the_server_replies_to_the_others() {
         static SERVICE: Service = Service {
             name: "refuses ECHO",
-            source: "",
             refuses: &[(Commands::These(&["ECHO"]), Refusal::Error("ERR no '{}' here"))],
             info: &["run_id", "role:another"],
-            proxy: false,
+            ..Service::REDIS
         };
         let relay = SERVICE.start(shared_primaries(1)[0].address());
         let mut connection = Client::open(relay.url()).unwrap().get_connection().unwrap();
@@ -197,10 +200,8 @@ mod tests {
     fn refused_commands_can_close_the_connection() {
         static SERVICE: Service = Service {
             name: "closes connections",
-            source: "",
             refuses: &[(Commands::AllBut(&["PING"]), Refusal::Close)],
-            info: &[],
-            proxy: false,
+            ..Service::REDIS
         };
         let relay = SERVICE.start(shared_primaries(1)[0].address());
         // Not with the `redis` crate, which sends `CLIENT` first.
@@ -215,8 +216,7 @@ mod tests {
 
     #[test]
     fn proxy_keeps_its_clients_when_the_server_restarts() {
-        static SERVICE: Service =
-            Service { name: "a proxy", source: "", refuses: &[], info: &[], proxy: true };
+        static SERVICE: Service = Service { name: "a proxy", proxy: true, ..Service::REDIS };
         let Some(servers) = own_servers(1) else { return };
         let relay = SERVICE.start(servers[0].address());
         let mut connection = TcpStream::connect(relay.address()).unwrap();
