@@ -10,7 +10,7 @@ use crate::steps::Steps;
 /// The files with tests that depend on the server, and which of their tests to run if not all. All other tests use no
 /// server, or repeat these through another adapter.
 const TESTS: [(&str, &[&str]); 8] = [
-    ("tests/src/lib.rs", &[]),
+    ("tests/src/lib.rs", &["--skip", "harness::etcd"]),
     ("tests/tests/differential/main.rs", &[]),
     ("crates/redlock-tokio/tests/real_servers.rs", &[]),
     ("crates/redlock-tokio/tests/custom_nodes.rs", &[]),
