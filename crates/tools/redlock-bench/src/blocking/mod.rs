@@ -13,16 +13,17 @@ use crate::measure::servers::urls;
 use crate::measure::statistics::{micros, quantile};
 use library::Library;
 
-/// A thread that acquires and releases.
+/// Threads that acquire and release, each its own resource.
 pub(crate) struct Blocking {
     pub(crate) name: &'static str,
     pub(crate) nodes: usize,
+    threads: usize,
     /// The last node is frozen after the warm-up.
     frozen: bool,
 }
 
 pub(crate) const HEAD: &str = "\
-medians of interleaved rounds on one thread; in brackets the ratio to the bare commands, sent one after the other
+medians of interleaved rounds; in brackets the ratio to the bare commands, sent one after the other
 blocking                 | subject                  | acquire p50, us  | release p50, us";
 
 /// The number of cycles in a round.
@@ -32,10 +33,11 @@ const CYCLES: usize = 100;
 const MAX_TIME: Duration = Duration::from_secs(10);
 
 impl Blocking {
-    pub(crate) const ALL: [Self; 3] = [
-        Self { name: "1 node", nodes: 1, frozen: false },
-        Self { name: "3 nodes", nodes: 3, frozen: false },
-        Self { name: "3 nodes, 1 frozen", nodes: 3, frozen: true },
+    pub(crate) const ALL: [Self; 4] = [
+        Self { name: "1 node", nodes: 1, threads: 1, frozen: false },
+        Self { name: "1 node, 16 threads", nodes: 1, threads: 16, frozen: false },
+        Self { name: "3 nodes", nodes: 3, threads: 1, frozen: false },
+        Self { name: "3 nodes, 1 frozen", nodes: 3, threads: 1, frozen: true },
     ];
 
     pub(crate) fn run(&self, servers: &[Server], rounds: usize) -> Result<(), Failure> {
@@ -52,17 +54,11 @@ impl Blocking {
             let cells = medians(rounds).map_or_else(
                 || format!("no end within {} s", MAX_TIME.as_secs()),
                 |medians| {
-                    let ratio = |place: usize| match (&baseline, medians.get(place)) {
-                        (Some(baseline), Some(own)) => own / baseline[place],
-                        _ => f64::NAN,
+                    let cell = |place: usize| {
+                        let ratio = baseline.map(|bare| format!("({:>5.2})", medians[place] / bare[place]));
+                        format!("{:>8.0} {:7}", medians[place], ratio.unwrap_or_default())
                     };
-                    format!(
-                        "{:>8.0} ({:>5.2}) | {:>8.0} ({:>5.2})",
-                        medians[0],
-                        ratio(0),
-                        medians[1],
-                        ratio(1)
-                    )
+                    format!("{} | {}", cell(0), cell(1))
                 },
             );
             println!("{:<24} | {:<24} | {cells}", self.name, library.name());
@@ -82,16 +78,24 @@ impl Blocking {
         let (ready, is_ready) = sync_channel(1);
         let (go, may_go) = sync_channel::<()>(1);
         let (done, is_done) = sync_channel(1);
-        let urls = urls.to_vec();
+        let (urls, threads) = (urls.to_vec(), self.threads);
         let work = move || -> Result<Vec<[Duration; 2]>, Failure> {
-            let cycle = library.connect(&urls)?;
+            let cycle = &library.connect(&urls, threads)?;
             // Opens connections, loads scripts and fills caches.
             for _ in 0..3 {
-                cycle()?;
+                cycle(0)?;
             }
             ready.send(())?;
             may_go.recv()?;
-            (0..cycles).map(|_| cycle()).collect()
+            thread::scope(|scope| {
+                let run = move |thread| (0..cycles).map(|_| cycle(thread)).collect::<Result<Vec<_>, _>>();
+                let others: Vec<_> = (1..threads).map(|thread| scope.spawn(move || run(thread))).collect();
+                let mut times = run(0)?;
+                for other in others {
+                    times.extend(other.join().map_err(|_| "a library panicked")??);
+                }
+                Ok(times)
+            })
         };
         let thread = thread::spawn(move || {
             // Fails if the main thread has stopped waiting.
