@@ -3,6 +3,7 @@
 //! etcd hashes the password for each login, also if the client has stopped waiting. When many programs start together,
 //! that takes longer than their commands may. So a login outlasts its command, and the next command gets the reply.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -19,6 +20,8 @@ use crate::api::{self, AuthToken, AuthenticateRequest};
 pub(super) struct Logins {
     credentials: AuthenticateRequest,
     sent: Mutex<Vec<Login>>,
+    /// A login has succeeded, so leases may depend on the next one.
+    is_urgent: AtomicBool,
 }
 
 #[derive(Clone)]
@@ -34,12 +37,13 @@ struct Login {
 
 impl Logins {
     pub(super) fn new(credentials: AuthenticateRequest) -> Self {
-        Self { credentials, sent: Mutex::default() }
+        Self { credentials, sent: Mutex::default(), is_urgent: AtomicBool::new(false) }
     }
 
     /// Returns the first token that any member gives, or the error of this one, which is known to run at `now`.
     ///
-    /// It gets a login only if no member that runs has one. If the future is dropped, the login goes on.
+    /// It gets a login only if no member that runs has one, or an urgent one is late.
+    /// If the future is dropped, the login goes on.
     pub(super) async fn ask(
         &self,
         member: usize,
@@ -50,6 +54,7 @@ impl Logins {
             let logins = self.send_if_due(member, channel, now);
             let (reply, at, _) = select_all(logins.iter().map(|login| login.reply.clone())).await;
             if reply.as_ref().err().is_none_or(TryError::is_final) {
+                self.is_urgent.fetch_or(reply.is_ok(), Ordering::Relaxed);
                 self.clear();
                 return reply;
             }
@@ -71,7 +76,10 @@ impl Logins {
         let mut sent = self.sent();
         sent.retain(|login| login.runtime == runtime && now.saturating_since(login.sent_at) < LIFETIME);
         if let Some(own) = sent.iter_mut().find(|login| login.member == member) {
-            own.seen_at = now;
+            // A member that runs may have passed the login to a leader that has died, and then says so only after 7 s.
+            if !self.is_urgent.load(Ordering::Relaxed) {
+                own.seen_at = now;
+            }
         } else if sent.len() < MOST_LOGINS
             && sent.iter().all(|login| now.saturating_since(login.seen_at) >= PATIENCE)
         {

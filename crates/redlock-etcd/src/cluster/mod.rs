@@ -150,6 +150,8 @@ impl Cluster {
                     is_repeated = true;
                 }
                 Err(error) if !error.is_final => return Err(error),
+                // etcd does not check the token of a keep-alive.
+                reply if C::IS_STREAM => return reply,
                 reply => {
                     auth.on_reply();
                     return reply;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use futures_util::future::join_all;
+use futures_util::future::{join_all, select_all};
 use redlock_driver::{Command, CommandId, Fault, Intent, NodeId, Runtime as _, Token, Transport as _, Ttl};
 use redlock_etcd::EtcdNode;
 use redlock_tests::harness::{EtcdCluster, EtcdProxy, HANG_LIMIT, Relay, Stopwatch};
@@ -123,6 +123,21 @@ async fn login_goes_to_the_next_member_if_one_is_silent() {
         drop(second_is_late);
         held
     });
+}
+
+/// As when a follower has passed the login to a leader that has died.
+#[tokio::test]
+async fn holder_does_not_wait_for_a_login_that_a_running_member_has_lost() {
+    let servers = with_password(1);
+    let (first, second) = (GrpcRelay::start(&servers).await, GrpcRelay::start(&servers).await);
+    let manager = locker(EtcdNode::new([first.address(), second.address()]), patient());
+    let lease = manager.lock("locks/r").acquire().await.unwrap();
+    let logins = [&first, &second].map(|relay| relay.hold_request("Authenticate").boxed());
+    end_tokens(&servers);
+    let watch = Stopwatch::start();
+    let (extended, _lost) = tokio::join!(lease.extend(HOUR), async { select_all(logins).await.0 });
+    extended.unwrap();
+    assert!(watch.elapsed() < Duration::from_secs(25), "the lost login is given up only after 30 s");
 }
 
 #[tokio::test(flavor = "multi_thread")]
