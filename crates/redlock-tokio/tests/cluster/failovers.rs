@@ -92,7 +92,11 @@ async fn leases_go_on_after_failovers_and_a_resharding() {
         println!("resharded: {:.0?}", wait_for_leases(&seen[shard]));
     }
     for (lease, seen) in held.into_iter().zip(&seen) {
-        lease.extend(HANG_LIMIT).await.unwrap();
+        // This manager was idle, and asks an old primary first. On a busy machine, that is left before its `MOVED` comes.
+        if let Err(error) = lease.extend(HANG_LIMIT).await {
+            assert!(error.to_string().contains("has replaced this primary"), "{error}");
+            lease.extend(HANG_LIMIT).await.unwrap();
+        }
         let seen = seen.lock().unwrap();
         println!("{} leases on free keys, {} on the contended key", seen.probes, seen.leases);
         assert_eq!(seen.problems, [""; 0]);

@@ -161,7 +161,9 @@ fn run(main: Main, urls: &[String]) -> Result<(), String> {
         let Err(error) = &result else { return true };
         eprintln!("after {:?}: {error}", watch.elapsed());
         let timed_out = ["Silent", "Timeout", "in time"].iter().any(|words| error.contains(words));
-        !timed_out && !error.contains("Taken")
+        // etcd has got a late delete twice, and only the second one has replied in time.
+        let was_repeated = error.contains("NotReleased") && error.contains("etcd://");
+        !timed_out && !was_repeated && !error.contains("Taken")
     });
     result
 }
