@@ -1,10 +1,8 @@
 //! Unpacks packages of the system's Debian or Ubuntu into a folder. It needs no root, and installs nothing.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::{env, io};
+use std::{env, fs, io};
 
 use super::cache::Cache;
 use crate::cargo::output;
@@ -67,6 +65,8 @@ fn write_script(folder: &Path, program: &str) -> io::Result<()> {
     let script = format!(
         "#!/bin/sh\nexport LD_LIBRARY_PATH=\"{libraries}\"\nexec \"${{0%/*}}/usr/{bin}/{program}\" \"$@\"\n"
     );
-    fs::write(folder.join(program), script)?;
-    fs::set_permissions(folder.join(program), Permissions::from_mode(0o755))
+    // A file that this process has written may still be open in a child of another thread, and could not be started.
+    let text = folder.join("script");
+    fs::write(&text, script)?;
+    output(Command::new("install").args([text, folder.join(program)])).map(drop).map_err(io::Error::other)
 }
