@@ -307,7 +307,7 @@ impl fmt::Display for FindingKind {
                 write!(f, "have clocks that differ by {by:?}, where the drift allows for {allowed:?}")
             }
             Self::Young { uptime, ttl } => {
-                write!(f, "was started {uptime:?} ago, less than the ttl of {ttl:?}")
+                write!(f, "was started {}s ago, less than the ttl of {ttl:?}", uptime.as_secs())
             }
             Self::CheckFailed { cause } => write!(f, "has a problem: {cause}"),
             Self::ShortTtl { ttl, min_ttl } => {
