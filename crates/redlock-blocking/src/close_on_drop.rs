@@ -2,7 +2,7 @@
 
 use std::mem;
 
-use crate::background::{self, BackgroundThread};
+use crate::background::{self, BackgroundThread, block_on};
 
 /// Closes the driver's manager when this is dropped. All handles of a manager share one.
 #[derive(Debug)]
@@ -14,7 +14,7 @@ impl CloseOnDrop {
     /// Does nothing in a forked child: the connections are the parent's too, and every call fails there anyway.
     pub(crate) fn close(&self) {
         if !background::is_forked() {
-            async_io::block_on(self.manager.close());
+            block_on(self.manager.close());
         }
     }
 }

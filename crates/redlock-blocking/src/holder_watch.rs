@@ -8,7 +8,7 @@ use async_io::Timer;
 use futures_util::future::{Either, select};
 use redlock_driver::{Error, Holder};
 
-use crate::background::is_forked;
+use crate::background::{block_on, is_forked};
 use crate::close_on_drop::CloseOnDrop;
 
 /// An iterator over the holders of a resource, which blocks until the next change. It keeps its manager open.
@@ -32,7 +32,7 @@ impl HolderWatch {
         if is_forked() {
             return self.watch.take().map(|_| Err(Error::NoRuntime));
         }
-        match async_io::block_on(select(pin!(self.watch.as_mut()?.next()), Timer::after(limit))) {
+        match block_on(select(pin!(self.watch.as_mut()?.next()), Timer::after(limit))) {
             Either::Left((state, _)) => state,
             Either::Right(_) => None,
         }

@@ -7,7 +7,7 @@ use async_io::Timer;
 use futures_util::future::{Either, select, select_all};
 use redlock_driver::LossReason;
 
-use crate::background::{BackgroundThread, is_forked};
+use crate::background::{BackgroundThread, block_on, is_forked};
 
 /// Waits for the end of a lease, on any thread. It does not keep the lease alive.
 #[derive(Clone, Debug)]
@@ -38,7 +38,7 @@ impl Lost {
             // Only the parent holds the lease.
             return LeaseEnd::Lost(LossReason::Closed);
         }
-        async_io::block_on(self.end())
+        block_on(self.end())
     }
 
     /// The same for at most `limit`. Returns `None` if the lease is still held then.
@@ -48,7 +48,7 @@ impl Lost {
             return Some(LeaseEnd::Lost(LossReason::Closed));
         }
         let ended = pin!(self.end());
-        match async_io::block_on(select(ended, Timer::after(limit))) {
+        match block_on(select(ended, Timer::after(limit))) {
             Either::Left((end, _)) => Some(end),
             Either::Right(_) => None,
         }

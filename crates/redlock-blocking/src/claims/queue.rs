@@ -7,7 +7,7 @@ use redlock_claims::{Added, Counts, Error, Item};
 use redlock_driver::{Config, ConfigBuilder};
 
 use super::claim::Claim;
-use crate::background::{BackgroundThread, is_forked, wait};
+use crate::background::{BackgroundThread, block_on, is_forked, wait};
 use crate::close_on_drop::CloseOnDrop;
 use crate::manager::Manager;
 
@@ -122,7 +122,7 @@ impl Claims {
     /// an error at once, and later claims fail.
     pub fn close(&self) {
         if !is_forked() {
-            async_io::block_on(self.claims.close());
+            block_on(self.claims.close());
         }
     }
 

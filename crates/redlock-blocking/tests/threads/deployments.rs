@@ -1,12 +1,14 @@
 //! The blocking API on real servers.
 
+use std::cell::RefCell;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use redlock_blocking::topology::{FindingKind, TopologyReport, Trial};
-use redlock_blocking::{Config, Locks, Manager};
-use redlock_tests::harness::{Cluster, Relay, Server, may_own_servers};
+use redlock_blocking::{Address, BasicAuth, Config, Locks, Manager, credentials_fn};
+use redlock_tests::harness::{Cluster, Cut, Relay, Server, may_own_servers};
 
 use crate::HANG;
 
@@ -69,4 +71,51 @@ fn sixty_four_threads_with_locks_in_both_orders_exclude_each_other() {
         }
     });
     assert_eq!(counters.map(AtomicU32::into_inner), [16; 4]);
+}
+
+/// The caller reads its reply, and so is the first to see that the connection has broken.
+#[test]
+fn credentials_are_provided_in_the_background() {
+    static THREADS: Mutex<Vec<Option<String>>> = Mutex::new(Vec::new());
+    if !may_own_servers() {
+        return;
+    }
+    let server = Server::builder().direct().password("secret").start();
+    let relay = Relay::start(server.address());
+    let credentials = credentials_fn(|| async {
+        THREADS.lock().unwrap().push(thread::current().name().map(Into::into));
+        Ok(BasicAuth::new(String::new(), "secret".into()))
+    });
+    let manager =
+        Manager::single(Address::from(relay.url()).set_credentials_provider(credentials), config()).unwrap();
+    for round in 0..5 {
+        let lease = manager.lock(round.to_string()).acquire_within(HANG).unwrap();
+        relay.cut_requests_after(0, Cut::Reset);
+        // It fails, unless another command has used up the cut.
+        let _ = lease.release();
+    }
+    let threads = THREADS.lock().unwrap();
+    assert!(
+        threads.len() >= 5 && threads.iter().all(|name| name.as_deref() == Some("redlock")),
+        "{threads:?}"
+    );
+}
+
+/// The variable is made before those of the library, and so is dropped after them.
+#[test]
+fn lease_is_released_by_the_destructor_of_a_thread_local_variable() {
+    struct Guard(Option<redlock_blocking::Lease>);
+    impl Drop for Guard {
+        fn drop(&mut self) {
+            self.0.take().unwrap().release().unwrap();
+        }
+    }
+    thread_local!(static GUARD: RefCell<Guard> = const { RefCell::new(Guard(None)) });
+    if !may_own_servers() {
+        return;
+    }
+    let server = Server::builder().direct().start();
+    let lock = Manager::single(server.url(), config()).unwrap().lock("r");
+    thread::spawn(move || GUARD.with_borrow_mut(|guard| guard.0 = lock.acquire().ok())).join().unwrap();
+    assert_eq!(server.get("r"), None);
 }

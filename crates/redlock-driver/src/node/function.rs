@@ -48,6 +48,10 @@ impl<R: Runtime, F: Send + Sync + 'static> Runtime for FnRuntime<R, F> {
     fn fill_with_random(&self, bytes: &mut [u8]) -> Result<(), redlock_core::Error> {
         self.0.fill_with_random(bytes)
     }
+
+    fn runs_on_caller(&self) -> bool {
+        self.0.runs_on_caller()
+    }
 }
 
 impl<R, F, T, C> Connect for FnRuntime<R, F>

@@ -73,6 +73,13 @@ pub trait Runtime: Clone + Send + Sync + 'static {
         let host = std::env::var("COMPUTERNAME").unwrap_or_default();
         (host.into(), std::process::id())
     }
+
+    /// Whether the current task runs on the thread of a blocking caller, to read a reply. If the task wakes itself, it
+    /// goes on in the background.
+    #[doc(hidden)]
+    fn runs_on_caller(&self) -> bool {
+        false
+    }
 }
 
 /// No async runtime is running here, so a task could not be spawned.

@@ -10,6 +10,7 @@ use async_net::TcpStream;
 #[cfg(unix)]
 use async_net::unix::UnixStream;
 use futures_util::future::{Either, ready};
+use futures_util::io::AsyncRead;
 use redis::{Client, ConnectionAddr, RedisResult};
 use redlock_core::Instant;
 use tokio_util::compat::{Compat, FuturesAsyncReadCompatExt as _};
@@ -44,11 +45,22 @@ pub fn connect<R: Runtime>(
     runtime: &R,
     client: &Client,
 ) -> impl Future<Output = RedisResult<AdapterConnection>> + Send + 'static + use<R> {
+    connect_with_source(runtime, client, |stream| stream)
+}
+
+/// Does the same, and reads replies from what `source` makes of the stream. For `redlock-blocking`, and not part of the
+/// API.
+#[doc(hidden)]
+pub fn connect_with_source<R: Runtime, S: AsyncRead + Send + Unpin + 'static>(
+    runtime: &R,
+    client: &Client,
+    source: fn(Stream) -> S,
+) -> impl Future<Output = RedisResult<AdapterConnection>> + Send + 'static + use<R, S> {
     let (runtime, client) = (runtime.clone(), client.clone());
     async move {
         match open(&runtime, &client).await? {
             Some(stream) => {
-                let halves = |stream: Compat<Stream>| (stream.get_ref().clone().compat(), stream);
+                let halves = |stream: Compat<Stream>| (source(stream.get_ref().clone()).compat(), stream);
                 Ok(handshake(&client, stream.compat(), halves).await?.into())
             }
             None => Ok(dial(&client, &dial_settings()).await?.into()),

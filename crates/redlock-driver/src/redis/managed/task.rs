@@ -135,12 +135,7 @@ impl<R: Connect> NodeTask<R> {
     /// Passes the time and the result of the dial to the machine, and carries out its outputs until there is none.
     fn poll_machine<'a>(&mut self, shared: &'a Shared<R>, cx: &mut Context<'_>) -> Locked<'a, R> {
         loop {
-            if let Some(dialled) = poll_some(&mut self.dial, cx) {
-                // The dial may have brought a new map of slots.
-                shared.reroute();
-                self.on_dialled(dialled, cx);
-            }
-            poll_some(&mut self.watch, cx);
+            self.poll_queries(cx);
             if poll_some(&mut self.timer, cx).is_some() {
                 shared.input(NodeMachine::handle_timeout);
             }
@@ -160,6 +155,20 @@ impl<R: Connect> NodeTask<R> {
             drop(state);
             self.timer = Some(Box::pin(shared.runtime.sleep_until(next)));
         }
+    }
+
+    /// Polls the dial and the watch, but not on a caller's thread. They call a user's provider of credentials, which may
+    /// need a lock that the caller holds. And TLS would use the caller's tokio runtime, which is blocked.
+    fn poll_queries(&mut self, cx: &mut Context<'_>) {
+        if (self.dial.is_some() || self.watch.is_some()) && self.shared.runtime.runs_on_caller() {
+            return cx.waker().wake_by_ref();
+        }
+        if let Some(dialled) = poll_some(&mut self.dial, cx) {
+            // The dial may have brought a new map of slots.
+            self.shared.reroute();
+            self.on_dialled(dialled, cx);
+        }
+        poll_some(&mut self.watch, cx);
     }
 
     fn on_dialled(&mut self, dialled: Result<Dialled<R::Connection>, Cause>, cx: &Context<'_>) {

@@ -1,10 +1,15 @@
-//! The background thread, which runs connections and renewals.
+//! The background thread, which runs connections and renewals, and how callers wait for it.
 
-use std::future::{Future, pending};
+#[cfg(unix)]
+mod reader;
+mod tasks;
+
+use std::future::Future;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::task::{Context, Poll, Waker};
 use std::{process, thread};
 
-use async_executor::Executor;
 use redis::{Client, RedisResult};
 use redlock_driver::{
     AdapterConnection, Connect, Error, Instant, NotRunning, PushSender, Runtime, SuspendAwareClock,
@@ -18,8 +23,6 @@ use redlock_driver::{
 pub struct BackgroundThread {
     clock: SuspendAwareClock,
 }
-
-static EXECUTOR: Executor<'static> = Executor::new();
 
 /// The process in which the thread runs, or [`NOT_STARTED`]. This is no mutex, because one that is locked during a fork
 /// stays locked in the child.
@@ -45,7 +48,33 @@ pub(crate) fn wait<F, T, E: From<Error>>(start: impl FnOnce() -> F) -> Result<T,
 where
     F: Future<Output = Result<T, E>>,
 {
-    if is_forked() { Err(Error::NoRuntime.into()) } else { async_io::block_on(start()) }
+    if is_forked() {
+        return Err(Error::NoRuntime.into());
+    }
+    let mut future: Pin<&mut dyn Future<Output = _>> = pin!(start());
+    // Before the start the process may still fork, and must not share the reader's sockets with its child.
+    #[cfg(unix)]
+    if PROCESS.load(Ordering::Relaxed) != NOT_STARTED
+        && let Some(output) = reader::read_replies(future.as_mut())
+    {
+        return output;
+    }
+    block_on(future.as_mut())
+}
+
+/// Blocks until the future is ready.
+///
+/// `async_io::block_on` would wake the thread of the reactor with each call. And it needs a thread-local variable, which
+/// may be gone when the destructor of another one drops a lease.
+pub(crate) fn block_on<F: Future>(future: F) -> F::Output {
+    let (parker, unparker) = parking::pair();
+    let (mut future, waker) = (pin!(future), Waker::from(unparker));
+    loop {
+        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(output) => return output,
+            Poll::Pending => parker.park(),
+        }
+    }
 }
 
 /// Starts the thread if it does not run yet.
@@ -56,7 +85,7 @@ fn start() -> Result<(), NotRunning> {
         Err(process) if process == id => return Ok(()),
         Err(_) => return Err(NotRunning),
     }
-    let run = || async_io::block_on(EXECUTOR.run(pending::<()>()));
+    let run = || async_io::block_on(tasks::run_all());
     let started = thread::Builder::new().name("redlock".to_owned()).spawn(run);
     if started.is_err() {
         // The next task tries again. Its thread then runs the tasks that were spawned meanwhile too.
@@ -77,13 +106,17 @@ impl Runtime for BackgroundThread {
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> Result<(), NotRunning> {
         start()?;
-        EXECUTOR.spawn(catch_panic(task)).detach();
+        tasks::spawn(catch_panic(task));
         Ok(())
     }
 
     fn here(&self) -> Option<impl Eq + Send + Sync + 'static> {
         // The same thread for the whole process.
         Some(())
+    }
+
+    fn runs_on_caller(&self) -> bool {
+        tasks::runs_on_caller()
     }
 }
 
@@ -94,6 +127,9 @@ impl Connect for BackgroundThread {
         &self,
         client: &Client,
     ) -> impl Future<Output = RedisResult<Self::Connection>> + Send + 'static {
+        #[cfg(unix)]
+        return smol_io::connect_with_source(self, client, reader::Socket::new);
+        #[cfg(not(unix))]
         smol_io::connect(self, client)
     }
 
