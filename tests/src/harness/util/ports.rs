@@ -3,6 +3,8 @@
 //! They lie below the range from which systems choose the local ports of outgoing connections (from 32768 on Linux,
 //! from 49152 elsewhere). Otherwise a client could take the port of a server that is down for a moment. And a client
 //! that connects to such a port could get the same local port, and so be connected to itself, which TCP allows.
+//!
+//! The same holds for the second port of a cluster member, which follows from the first.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::ops::Range;
@@ -19,19 +21,23 @@ pub fn unused_address() -> String {
     format!("127.0.0.1:{}", free_port())
 }
 
-/// A free port. No test process gets it again while this one runs, but another program may take it first. Callers must
-/// then ask for another one.
+/// A free port, whose cluster bus port is free too. No test process gets it again while this one runs, but another
+/// program may take it first. Callers must then ask for another one.
 pub(crate) fn free_port() -> u16 {
     loop {
-        // It does not listen: a child that another thread starts now would keep it open, and it would accept clients.
-        let probe = socket(AddressFamily::INET, SocketType::STREAM, None).expect("a socket");
-        fcntl_setfd(&probe, FdFlags::CLOEXEC).expect("a flag of all sockets");
-        sockopt::set_socket_reuseaddr(&probe, true).expect("an option of all sockets");
         let port = candidate();
-        if bind(&probe, &SocketAddr::from((Ipv4Addr::LOCALHOST, port))).is_ok() {
+        if is_free(port) && is_free(port + CLUSTER_BUS) {
             return port;
         }
     }
+}
+
+fn is_free(port: u16) -> bool {
+    // It does not listen: a child that another thread starts now would keep it open, and it would accept clients.
+    let probe = socket(AddressFamily::INET, SocketType::STREAM, None).expect("a socket");
+    fcntl_setfd(&probe, FdFlags::CLOEXEC).expect("a flag of all sockets");
+    sockopt::set_socket_reuseaddr(&probe, true).expect("an option of all sockets");
+    bind(&probe, &SocketAddr::from((Ipv4Addr::LOCALHOST, port))).is_ok()
 }
 
 /// Listens on a free port.
@@ -65,9 +71,12 @@ fn reserve() -> Range<u16> {
 }
 
 /// The first port of the range: above the well-known ports of databases and web servers.
-const FIRST: u16 = 20_000;
+const FIRST: u16 = 12_000;
 
-/// The size of a block, and their number. They end at 30000, because a shard of a cluster also uses its port + 10000.
+/// What a cluster member adds to its port, or with `tls-cluster` to its TLS port, for the port of its bus.
+const CLUSTER_BUS: u16 = 10_000;
+
+/// The size of a block, and their number. They end where the ports of the buses begin.
 const BLOCK: u16 = 25;
 const BLOCKS: u16 = 400;
 
@@ -86,7 +95,8 @@ mod tests {
     fn ports_are_not_given_twice_and_lie_below_the_outgoing_ones() {
         let ports: BTreeSet<u16> = (0..100).map(|_| free_port()).collect();
         assert_eq!(ports.len(), 100);
-        assert!(ports.iter().all(|port| (20_000..30_000).contains(port)), "{ports:?}");
+        assert!(ports.iter().all(|port| (FIRST..FIRST + CLUSTER_BUS).contains(port)), "{ports:?}");
+        const { assert!(BLOCK * BLOCKS <= CLUSTER_BUS && FIRST + BLOCK * BLOCKS + CLUSTER_BUS <= 32_768) };
     }
 
     #[test]
