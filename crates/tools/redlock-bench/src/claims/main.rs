@@ -1,7 +1,7 @@
 //! `cargo run --release -p redlock-bench --bin redlock-bench-claims`: how many items a second a queue takes and hands
-//! out, beside `apalis` with Redis in the same run.
+//! out, beside a bare list and `apalis` with Redis in the same run.
 //!
-//! Both have 32 workers in one process, whose work does nothing, and the same server. They run in turn. The argument is
+//! All have 32 workers in one process, whose work does nothing, and the same server. They run in turn. The argument is
 //! the number of items, 5,000 if there is none. With more than about 8,000 waiting tasks, the worker of apalis-redis
 //! 1.0.0 ends with an error of its script.
 
@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use apalis::prelude::{ParallelizeExt as _, TaskSink as _, WorkerBuilder, WorkerContext};
 use apalis_redis::RedisStorage;
+use redis::AsyncTypedCommands as _;
 use redlock_claims::Claims;
 use redlock_tests::harness::{Server, Stopwatch};
 use redlock_tokio::{Config, Manager};
@@ -30,21 +31,59 @@ async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
     for (disk, appendonly) in [("in memory", false), ("each write on disk", true)] {
         println!("{items} items, {WORKERS} workers, {disk}; medians of {ROUNDS} rounds, items a second");
         let server = Server::builder().appendonly(appendonly).start();
-        let (mut ours, mut apalis) = (Vec::new(), Vec::new());
+        let (mut bare, mut ours, mut apalis) = (Vec::new(), Vec::new(), Vec::new());
         for round in 0..ROUNDS {
+            bare.push(bare_list(&server, &format!("list-{round}"), items).await?);
             ours.push(claims(&server, &format!("claims-{round}"), items).await?);
             apalis.push(apalis_storage(&server, &format!("apalis-{round}"), items).await?);
         }
-        for (name, rounds) in [("redlock-claims", ours), ("apalis-redis", apalis)] {
-            let [added, done] = [0, 1].map(|figure| {
+        let rates = |rounds: &[Figures]| {
+            [0, 1].map(|figure| {
                 let mut times: Vec<_> = rounds.iter().map(|round| round[figure]).collect();
                 times.sort();
                 items as f64 / times[ROUNDS / 2].as_secs_f64()
-            });
-            println!("  {name:<15} added {added:>8.0}   completed {done:>8.0}");
+            })
+        };
+        for (name, rounds) in [("bare list", &bare), ("redlock-claims", &ours), ("apalis-redis", &apalis)] {
+            let (own, bare) = (rates(rounds), rates(&bare));
+            let [added, done] = [0, 1].map(|at| format!("{:>8.0} ({:.2})", own[at], own[at] / bare[at]));
+            println!("  {name:<15} added {added}   completed {done}");
         }
     }
     Ok(())
+}
+
+/// A worker moves an item to a second list, and removes it there. Items have no lease, no attempts and no unique id.
+async fn bare_list(
+    server: &Server,
+    name: &str,
+    items: usize,
+) -> Result<Figures, Box<dyn Error + Send + Sync>> {
+    let connection = redis::Client::open(server.url())?.get_multiplexed_async_connection().await?;
+    let watch = Stopwatch::start();
+    each_worker(|worker| {
+        let (mut connection, ready) = (connection.clone(), name.to_owned());
+        async move {
+            for number in (worker..items).step_by(WORKERS) {
+                connection.lpush(&ready, format!("{number}:payload")).await?;
+            }
+            Ok(())
+        }
+    })
+    .await?;
+    let added = watch.elapsed();
+    let watch = Stopwatch::start();
+    each_worker(|_| {
+        let (mut connection, ready, taken) = (connection.clone(), name.to_owned(), format!("{name}:taken"));
+        async move {
+            while let Some(item) = connection.rpoplpush(&ready, &taken).await? {
+                connection.lrem(&taken, 1, item).await?;
+            }
+            Ok(())
+        }
+    })
+    .await?;
+    Ok([added, watch.elapsed()])
 }
 
 async fn claims(server: &Server, name: &str, items: usize) -> Result<Figures, Box<dyn Error + Send + Sync>> {
