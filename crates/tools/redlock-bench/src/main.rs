@@ -18,6 +18,7 @@ mod held;
 mod instructions;
 mod measure;
 mod options;
+mod plots;
 mod several;
 mod subject;
 mod waiting;
@@ -89,9 +90,13 @@ fn cycles(options: &Options) -> Result<(), Failure> {
         "medians of {rounds} interleaved rounds; in brackets the ratio to the floor\n{}",
         figures::HEAD
     ));
+    let mut rows = Vec::new();
     for workload in Workload::ALL.iter().filter(|workload| wanted(workload)) {
         head.print();
-        cycles::compare(workload, &servers(workload.nodes)?, rounds)?;
+        rows.push((workload.name, cycles::compare(workload, &servers(workload.nodes)?, rounds)?));
+    }
+    if rows.len() == Workload::ALL.len() {
+        plots::svg::save("cycles.svg", &plots::cycles::draw(&rows)?)?;
     }
     Ok(())
 }

@@ -34,25 +34,34 @@ impl Figures {
 pub(crate) const HEAD: &str = "\
 workload                 | subject | acquire p50, us | acquire p99, us | release p50, us |     cycles/s     |  cpu/cycle, us";
 
-/// Prints a line for each subject.
+/// Prints a line for each subject that was measured. `measured` has their rounds, in the order of [`Kind::ALL`].
 pub(super) fn print(workload: &str, measured: &[Vec<Figures>]) {
-    let columns: [fn(&Figures) -> f64; 5] =
+    let columns: [Column; 5] =
         [|it| it.acquire, |it| it.acquire_p99, |it| it.release, |it| it.rate, |it| it.cpu];
-    let baseline = Kind::ALL.iter().zip(measured).find(|(kind, _)| **kind == Kind::Baseline);
-    let baseline = baseline.map_or(&[][..], |(_, rounds)| rounds);
-    for (kind, rounds) in Kind::ALL.into_iter().zip(measured) {
-        let medians = columns.map(|column| median(rounds.iter().map(column)));
-        // Divided round by round, because what slows a subject down slows the baseline of the same round down too.
-        let ratios = columns.map(|column| {
-            median(rounds.iter().zip(baseline).map(|(figures, baseline)| column(figures) / column(baseline)))
-        });
-        let cells = medians.iter().zip(ratios).map(|(figure, ratio)| format!("{figure:>8.0} ({ratio:>5.2})"));
-        let cells: Vec<String> = cells.collect();
-        println!("{workload:<24} | {:<7} | {}", kind.name(), cells.join(" | "));
+    for kind in Kind::ALL {
+        let cell = |column| {
+            let figure = median(measured.get(kind as usize)?.iter().map(column))?;
+            Some(format!("{figure:>8.0} ({:>5.2})", ratio(measured, kind, column)?))
+        };
+        if let Some(cells) = columns.into_iter().map(cell).collect::<Option<Vec<_>>>() {
+            println!("{workload:<24} | {:<7} | {}", kind.name(), cells.join(" | "));
+        }
     }
 }
 
-/// Returns the median, or NaN if there is no value.
-fn median(values: impl Iterator<Item = f64>) -> f64 {
-    quantile(&mut values.collect::<Vec<_>>(), 50).unwrap_or(f64::NAN)
+/// Returns the rate of each subject that was measured, as a ratio to the baseline.
+pub(super) fn rate_ratios(measured: &[Vec<Figures>]) -> Vec<(Kind, f64)> {
+    Kind::ALL.into_iter().filter_map(|kind| Some((kind, ratio(measured, kind, |it| it.rate)?))).collect()
+}
+
+type Column = fn(&Figures) -> f64;
+
+/// Divides round by round, because what slows a subject down slows the baseline of the same round down too.
+fn ratio(measured: &[Vec<Figures>], kind: Kind, column: Column) -> Option<f64> {
+    let rounds = measured.get(kind as usize)?.iter().zip(measured.get(Kind::Baseline as usize)?);
+    median(rounds.map(|(figures, baseline)| column(figures) / column(baseline)))
+}
+
+fn median(values: impl Iterator<Item = f64>) -> Option<f64> {
+    quantile(&mut values.collect::<Vec<_>>(), 50)
 }

@@ -14,12 +14,17 @@ use crate::subject::{Kind, Subject};
 use figures::Figures;
 use workload::{Outage, Workload};
 
-/// Runs one workload with every subject in turn, and prints a line for each.
+/// Runs one workload with every subject in turn, and prints a line for each. Returns their rates, as ratios to
+/// the baseline.
 ///
 /// The thread and the core that a connection ends up on are a matter of luck, and stay the same for as long as the
 /// connection. So each subject has new connections and threads in each round, as in a program that uses no other
 /// library. Before an outage connections must exist, so they are made once and used in all rounds.
-pub(crate) fn compare(workload: &Workload, servers: &[Server], rounds: usize) -> Result<(), Failure> {
+pub(crate) fn compare(
+    workload: &Workload,
+    servers: &[Server],
+    rounds: usize,
+) -> Result<Vec<(Kind, f64)>, Failure> {
     let mut measured = Kind::ALL.map(|_| Vec::new());
     if workload.outage == Outage::None {
         for round in 0..rounds {
@@ -33,7 +38,7 @@ pub(crate) fn compare(workload: &Workload, servers: &[Server], rounds: usize) ->
         runtime.block_on(run_rounds(workload, servers, &Kind::ALL, 0..rounds, &mut measured))?;
     }
     figures::print(workload.name, &measured);
-    Ok(())
+    Ok(figures::rate_ratios(&measured))
 }
 
 /// Returns all kinds, beginning with another one in each round.

@@ -1,12 +1,10 @@
 //! Measures how the cost of a lease grows with the number of clients that wait for it.
 
-use std::fs;
 use std::time::Duration;
 
 use redlock_tests::harness::Server;
 use tokio::time::sleep;
 
-use super::plot::{self, Point};
 use super::relay::Zones;
 use super::{HOLD, allow_connections, connect, resource};
 use crate::Head;
@@ -16,6 +14,8 @@ use crate::measure::monotonic::now;
 use crate::measure::runtime::Threads;
 use crate::measure::servers::servers;
 use crate::options::{Group, Options};
+use crate::plots::waiting::Point;
+use crate::plots::{self, svg};
 use crate::subject::Kind;
 use crate::workers::hold_record::Summary;
 use crate::workers::running::Running;
@@ -32,9 +32,7 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
         }
     }
     if points.len() == CLIENTS.len() * Kind::ALL.len() {
-        let file = std::env::current_exe()?.with_file_name("waiting.svg");
-        fs::write(&file, plot::draw(&points)?)?;
-        println!("plot of the rows \"near, 5 nodes\": {}", file.display());
+        svg::save("waiting.svg", &plots::waiting::draw(&points)?)?;
     }
     Ok(())
 }

@@ -3,7 +3,6 @@
 pub(crate) mod etcd;
 pub(crate) mod faults;
 pub(crate) mod growth;
-mod plot;
 pub(crate) mod relay;
 pub(crate) mod sites;
 

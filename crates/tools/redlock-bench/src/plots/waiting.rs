@@ -1,35 +1,29 @@
-//! Draws the rate and the cost of leases over the number of clients, as SVG.
+//! Draws the rate and the cost of leases over the number of clients.
 
 use std::fmt::{self, Write as _};
 
+use super::svg::{self, colour, text};
 use crate::subject::Kind;
 
 /// What was measured for one subject and number of clients.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Point {
-    pub(super) kind: Kind,
-    pub(super) clients: usize,
+pub(crate) struct Point {
+    pub(crate) kind: Kind,
+    pub(crate) clients: usize,
     /// Leases a second.
-    pub(super) rate: f64,
+    pub(crate) rate: f64,
     /// Commands for each lease.
-    pub(super) commands: f64,
+    pub(crate) commands: f64,
 }
 
 /// Returns a picture with two panels and a legend.
-pub(super) fn draw(points: &[Point]) -> Result<String, fmt::Error> {
-    let mut svg = String::from(
-        "<svg xmlns='http://www.w3.org/2000/svg' width='760' height='320' font-family='sans-serif' font-size='13'>\n\
-         <rect width='760' height='320' fill='white'/>\n",
-    );
+pub(crate) fn draw(points: &[Point]) -> Result<String, fmt::Error> {
+    let mut svg = svg::begin(320.0);
     let rates = ["0", "50", "100", "150", "200"];
     panel(&mut svg, 60.0, "Leases a second", &rates, points, |point| point.rate / 50.0)?;
     let costs = ["10", "100", "1,000", "10,000", "100,000"];
     panel(&mut svg, 450.0, "Commands for each lease", &costs, points, |point| point.commands.log10() - 1.0)?;
-    for (x, (_, name, colour)) in [460.0, 350.0, 240.0].into_iter().zip(SERIES) {
-        writeln!(svg, "<circle cx='{x}' cy='301' r='5' fill='{colour}'/>")?;
-        text(&mut svg, (x + 10.0, 305.0), "start", name)?;
-    }
-    Ok(svg + "</svg>\n")
+    svg::end(svg, 305.0, &LEGEND)
 }
 
 /// Draws one panel. `height` is in steps from one label to the next.
@@ -51,8 +45,9 @@ fn panel(
         writeln!(svg, "<path d='M{left} {y} h280' stroke='#ddd'/>")?;
         text(svg, (left - 10.0, y + 4.0), "end", label)?;
     }
-    for (kind, _, colour) in SERIES {
-        let mut line = String::new();
+    // The last is drawn on top.
+    for (kind, _) in LEGEND.into_iter().rev() {
+        let (mut line, colour) = (String::new(), colour(kind));
         for point in points.iter().filter(|point| point.kind == kind) {
             let (x, y) = (x(point), y(height(point)));
             write!(line, "{x:.0},{y:.0} ")?;
@@ -66,13 +61,5 @@ fn panel(
     Ok(())
 }
 
-fn text(svg: &mut String, (x, y): (f64, f64), anchor: &str, text: &str) -> fmt::Result {
-    writeln!(svg, "<text x='{x:.0}' y='{y:.0}' text-anchor='{anchor}'>{text}</text>")
-}
-
-/// The last is drawn on top.
-const SERIES: [(Kind, &str, &str); 3] = [
-    (Kind::Rslock, "rslock", "#e69f00"),
-    (Kind::Baseline, "bare line", "#999999"),
-    (Kind::Redlock, "redlock", "#0072b2"),
-];
+const LEGEND: [(Kind, &str); 3] =
+    [(Kind::Redlock, "redlock"), (Kind::Baseline, "bare line"), (Kind::Rslock, "rslock")];
