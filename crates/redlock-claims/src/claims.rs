@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures_util::lock::Mutex;
 use redlock_driver::{
-    Config, ConfigBuilder, Error as LeaseError, Lock, LuaScript, Manager, Renewal, Reply, Runtime,
-    ScriptRunner,
+    Config, ConfigBuilder, Error as LeaseError, Lock, LuaScript, Manager, NotAcquiredReason, Renewal, Reply,
+    Runtime, ScriptRunner,
 };
 
 use crate::claim::Claim;
@@ -190,14 +190,18 @@ impl<R: Runtime> Claims<R> {
     /// attempt does not count.
     ///
     /// # Errors
-    /// [`Error::Lease`], as for [`Lock::try_acquire`]: if the server cannot be reached or refuses the script, if the
-    /// manager or the queue is closed, or if no async runtime runs here.
+    /// [`Error::Lease`], as for [`Lock::try_acquire`]: if the server cannot be reached or refuses the script, or if
+    /// no async runtime runs here. It has `Closed` if the manager or the queue is closed, also during the call.
     pub async fn try_claim(&self) -> Result<Option<Claim<R>>, Error> {
         let lease = loop {
             let unfinished = self.queue.unfinished();
             match self.lock.try_acquire().await {
                 Ok(lease) => break lease,
                 Err(LeaseError::NotAcquired(failure)) if failure.is_taken() => {}
+                // A worker ends at one error, whether `close` finds it asking or waiting.
+                Err(LeaseError::NotAcquired(failure)) if failure.reason == NotAcquiredReason::Cancelled => {
+                    return Err(LeaseError::Closed.into());
+                }
                 Err(error) => return Err(error.into()),
             }
             // The unfinished claim may be another caller's, which costs this one a request.

@@ -217,7 +217,8 @@ impl<R: Runtime> Lock<R> {
     /// # Errors
     /// - [`Error::NotAcquired`], with the reason and the outcome on each node.
     /// - [`Error::Config`] and [`Error::FencingUnsupported`] for settings that cannot work.
-    /// - [`Error::Closed`] if the manager is closed, also while the caller waits.
+    /// - [`Error::Closed`] if the manager is closed, also while the caller waits behind others of the manager. A
+    ///   caller that has begun to ask the nodes gets `NotAcquired` with the reason `Cancelled` instead.
     /// - [`Error::NoRuntime`] if no async runtime runs here, or it shuts down.
     /// - [`Error::NoRandomness`] if the operating system has no random bytes for the token.
     pub async fn acquire(&self) -> Result<Lease<R>, Error> {

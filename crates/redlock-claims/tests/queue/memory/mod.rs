@@ -5,8 +5,8 @@ mod differential;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use redlock_tokio::claims::{Added, Claims};
-use redlock_tokio::{Config, LossReason, Manager, MemoryServer, Tokio};
+use redlock_tokio::claims::{Added, Claims, Error};
+use redlock_tokio::{Config, Error as LeaseError, LossReason, Manager, MemoryServer, Tokio};
 use tokio::time::{Instant, sleep};
 
 use crate::support::{claim, ms, next, numbers, short};
@@ -121,6 +121,24 @@ async fn update_of_a_claimed_item_is_worked_on_however_the_claim_ends() {
         assert_eq!((new.payload(), new.attempt()), (&b"new"[..], 1), "{end}");
         new.complete().await.unwrap();
         assert_eq!(numbers(&queue).await, [0; 4], "{end}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn close_gives_the_same_error_at_each_step_of_a_wait() {
+    for (closes_manager, after) in
+        [false, true].into_iter().flat_map(|it| (0..30).map(move |step| (it, 10 * step)))
+    {
+        let (server, manager, queue) = start();
+        server.set_reply_delay(ms(35));
+        let close = async {
+            sleep(ms(after)).await;
+            if closes_manager { manager.close().await } else { queue.close().await }
+        };
+        let (first, second, ()) = tokio::join!(queue.claim_within(HOUR), queue.claim_within(HOUR), close);
+        for waited in [first, second] {
+            assert_eq!(waited.unwrap_err(), Error::Lease(LeaseError::Closed), "after {after} ms");
+        }
     }
 }
 
