@@ -126,12 +126,6 @@ pub enum ConfigError {
          lock each by itself and hold the locks together"
     )]
     SeveralResourcesUnsupported,
-    /// The label cannot be stored.
-    #[error("the label cannot be used: {reason}")]
-    InvalidLabel {
-        /// What is wrong with it.
-        reason: &'static str,
-    },
     /// The resources of one lease are on different shards of a Redis Cluster.
     #[error(
         "on a cluster the resources of one lease must share a slot, and {first:?} and {second:?} do not: \
@@ -142,6 +136,12 @@ pub enum ConfigError {
         first: Box<str>,
         /// Another one, in another slot.
         second: Box<str>,
+    },
+    /// The label cannot be stored.
+    #[error("the label cannot be used: {reason}")]
+    InvalidLabel {
+        /// What is wrong with it.
+        reason: &'static str,
     },
     /// A feature does not work with this lock or these nodes.
     #[error("{feature} cannot be used here: {reason}")]
