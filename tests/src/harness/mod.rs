@@ -6,7 +6,8 @@
 //! | nodes to freeze, kill, restart, pause or reconfigure | [`own_servers`] |
 //! | one node with options | [`may_own_servers`], then [`Server::builder`] |
 //! | a server whose clock can be set | [`ServerBuilder::clock`] |
-//! | a primary with a replica and a sentinel | [`SentinelDeployment`] |
+//! | a primary with a replica and a sentinel | [`SentinelDeployment::start`] |
+//! | a primary with two replicas and three sentinels | [`SentinelDeployment::builder`] |
 //! | a cluster of three shards | [`Cluster`] |
 //! | one or three members of etcd | an [`EtcdCluster`] |
 //! | a fault of the network | a [`Relay`] in front of a node |
@@ -69,7 +70,7 @@ mod relay;
 mod server;
 mod util;
 
-pub use deployments::{Cluster, Migration, SentinelDeployment};
+pub use deployments::{Cluster, Migration, SentinelBuilder, SentinelDeployment};
 pub use etcd::{EtcdBuilder, EtcdCluster, EtcdProxy};
 pub use fake::{
     Capabilities, Commands, FakeRedis, FakeReply, FakeServer, Refusal, SERVICES, Service, ServiceRelay, bulk,

@@ -1,7 +1,7 @@
-//! Several servers that belong together: a cluster, and a primary with a replica and a sentinel.
+//! Several servers that belong together: a cluster, and a primary with replicas and sentinels.
 
 mod cluster;
 mod sentinel;
 
 pub use cluster::{Cluster, Migration};
-pub use sentinel::SentinelDeployment;
+pub use sentinel::{SentinelBuilder, SentinelDeployment};

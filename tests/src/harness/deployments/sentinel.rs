@@ -1,120 +1,329 @@
-//! A primary with a replica, and a sentinel that promotes the replica.
+//! A primary with replicas, and sentinels that promote one of them.
+
+use std::collections::BTreeMap;
+use std::thread;
+use std::time::Duration;
 
 use redis::cmd;
 
-use crate::harness::primary::field_of;
-use crate::harness::server::Server;
+use crate::harness::primary::{field_of, millis};
+use crate::harness::relay::Relay;
+use crate::harness::server::{Server, ServerBuilder};
 use crate::harness::util::clock::{HANG_LIMIT, wait_until};
 
-/// A primary, its replica, and a sentinel, which promotes the replica about 3 s after the primary stops replying.
+/// A primary, its replicas, and sentinels.
 ///
-/// There is only one sentinel, because one decides faster than three.
+/// [`start`](Self::start) gives one replica and one sentinel, which decides faster than three.
+/// [`builder`](Self::builder) gives two replicas and three sentinels, as users run them.
 #[derive(Debug)]
 pub struct SentinelDeployment {
-    servers: [Server; 2],
-    sentinel: Server,
+    servers: Vec<Server>,
+    sentinels: Vec<Server>,
+    options: SentinelBuilder,
+}
+
+/// Options for a [`SentinelDeployment`].
+#[derive(Clone, Debug)]
+pub struct SentinelBuilder {
+    replicas: usize,
+    sentinels: usize,
+    server: ServerBuilder,
+    sentinel: ServerBuilder,
+    password: Option<String>,
+    down_after: Duration,
+    failover_timeout: Duration,
+}
+
+impl SentinelBuilder {
+    /// Sets one password for the servers, and one for the sentinels.
+    #[must_use]
+    pub fn passwords(mut self, servers: &str, sentinels: &str) -> Self {
+        self.server = self.server.password(servers).arg("--masterauth", servers);
+        self.sentinel = self.sentinel.password(sentinels);
+        self.password = Some(servers.to_owned());
+        self
+    }
+
+    /// Sets how long a primary may be silent until it is replaced. The default is [`HANG_LIMIT`], so that a busy machine
+    /// causes no failover.
+    #[must_use]
+    pub fn down_after(mut self, silence: Duration) -> Self {
+        self.down_after = silence;
+        self
+    }
+
+    /// Sets how long a failover may take. After one without a leader, sentinels wait twice as long. The default is 10 s.
+    #[must_use]
+    pub fn failover_timeout(mut self, timeout: Duration) -> Self {
+        self.failover_timeout = timeout;
+        self
+    }
+
+    /// Changes the options of the primary and the replicas.
+    #[must_use]
+    pub fn servers(mut self, change: impl FnOnce(ServerBuilder) -> ServerBuilder) -> Self {
+        self.server = change(self.server);
+        self
+    }
+
+    /// Starts all servers, and waits until they are [ready](SentinelDeployment::wait_until_ready).
+    ///
+    /// # Panics
+    /// Like [`ServerBuilder::start`].
+    #[track_caller]
+    pub fn start(self) -> SentinelDeployment {
+        let servers: Vec<_> = (0..=self.replicas).map(|_| self.server.clone().start()).collect();
+        servers[1..].iter().for_each(|replica| follow_for_good(replica, &servers[0]));
+        let sentinels = (0..self.sentinels).map(|_| self.start_sentinel(&servers[0])).collect();
+        let deployment = SentinelDeployment { servers, sentinels, options: self };
+        deployment.wait_until_ready();
+        deployment
+    }
+
+    fn start_sentinel(&self, primary: &Server) -> Server {
+        let (service, quorum) = (SentinelDeployment::SERVICE, self.sentinels / 2 + 1);
+        let mut lines = format!(
+            "sentinel monitor {service} 127.0.0.1 {} {quorum}\n\
+             sentinel down-after-milliseconds {service} {}\n\
+             sentinel failover-timeout {service} {}\n",
+            primary.port(),
+            millis(self.down_after),
+            millis(self.failover_timeout),
+        );
+        if let Some(password) = &self.password {
+            lines += &format!("sentinel auth-pass {service} {password}\n");
+        }
+        self.sentinel.clone().config(&lines).start()
+    }
 }
 
 impl SentinelDeployment {
-    /// Starts all three. The first of the [`servers`](Self::servers) is the primary.
+    /// The name of the primary at the sentinels.
+    pub const SERVICE: &str = "mymaster";
+
+    /// Starts a primary, a replica, and a sentinel that promotes it about 3 s after the primary stops replying.
     ///
     /// # Panics
-    /// Like [`ServerBuilder::start`](crate::harness::ServerBuilder::start).
+    /// Like [`ServerBuilder::start`].
     #[track_caller]
     pub fn start() -> Self {
-        Self::launch(None, None)
+        Self::smallest().start()
     }
 
     /// The same with passwords: one for the servers, and one for the sentinel.
     #[track_caller]
     pub fn start_with_passwords(servers: &str, sentinel: &str) -> Self {
-        Self::launch(Some(servers), Some(sentinel))
+        Self::smallest().passwords(servers, sentinel).start()
     }
 
-    #[track_caller]
-    fn launch(password: Option<&str>, sentinel_password: Option<&str>) -> Self {
-        let server = || {
-            let mut server = Server::builder().direct();
-            if let Some(password) = password {
-                server = server.password(password).arg("--masterauth", password);
-            }
-            server.start()
-        };
-        let servers = [server(), server()];
-        servers[1].follow(&servers[0]);
-
-        let service = Self::SERVICE;
-        let mut lines = format!(
-            "sentinel monitor {service} 127.0.0.1 {} 1\n\
-             sentinel down-after-milliseconds {service} 1000\n\
-             sentinel failover-timeout {service} 2000\n",
-            servers[0].port(),
-        );
-        if let Some(password) = password {
-            lines += &format!("sentinel auth-pass {service} {password}\n");
+    /// Options for a primary, two replicas, and three sentinels with a quorum of 2. The servers have configuration files,
+    /// so they keep their roles over a restart.
+    pub fn builder() -> SentinelBuilder {
+        SentinelBuilder {
+            replicas: 2,
+            sentinels: 3,
+            server: Server::builder().direct().config(""),
+            sentinel: Server::builder().sentinel(),
+            password: None,
+            down_after: HANG_LIMIT,
+            failover_timeout: Duration::from_secs(10),
         }
-        let mut sentinel = Server::builder().sentinel().config(&lines);
-        if let Some(password) = sentinel_password {
-            sentinel = sentinel.password(password);
-        }
-        let this = Self { servers, sentinel: sentinel.start() };
-        wait_until("the sentinel knows the replica", HANG_LIMIT, || this.status().contains(",slaves=1,"));
-        this
     }
 
-    /// The name of the primary at the sentinel.
-    pub const SERVICE: &str = "mymaster";
+    fn smallest() -> SentinelBuilder {
+        SentinelBuilder { replicas: 1, sentinels: 1, server: Server::builder().direct(), ..Self::builder() }
+            .down_after(Duration::from_secs(1))
+            .failover_timeout(Duration::from_secs(2))
+    }
 
-    /// Both servers.
+    /// The server that begins as the primary, and its first replica.
     pub fn servers(&self) -> &[Server; 2] {
+        self.servers.first_chunk().expect("there is a replica")
+    }
+
+    /// All servers. The first begins as the primary.
+    pub fn all_servers(&self) -> &[Server] {
         &self.servers
     }
 
-    /// The sentinel.
+    /// The first sentinel.
     pub fn sentinel(&self) -> &Server {
-        &self.sentinel
+        &self.sentinels[0]
     }
 
-    /// Swaps the roles of the two servers. The old primary keeps its connections, which the sentinel would close if it
-    /// demoted the server itself.
+    /// All sentinels.
+    pub fn sentinels(&self) -> &[Server] {
+        &self.sentinels
+    }
+
+    /// The URL with all sentinels, without a password.
+    pub fn url(&self) -> String {
+        url_of(self.sentinels.iter().map(|sentinel| sentinel.address()))
+    }
+
+    /// Starts relays that put clients at this distance, one way, from all sentinels and servers. These stay near each
+    /// other. Returns the URL for such clients, without a password, and the relays: first those of the sentinels.
+    pub fn at_a_distance(&self, distance: Duration) -> (String, Vec<Relay>) {
+        let all = self.sentinels.iter().chain(&self.servers);
+        let relays: Vec<_> = all.map(|server| Relay::start(server.address())).collect();
+        for relay in &relays {
+            relay.delay_requests(distance);
+            relay.delay_replies(distance);
+        }
+        let (of_sentinels, of_servers) = relays.split_at(self.sentinels.len());
+        for (server, its_relay) in self.servers.iter().zip(of_servers) {
+            of_sentinels.iter().for_each(|relay| relay.replace_port(server.port(), its_relay.port()));
+        }
+        (url_of(of_sentinels.iter().map(Relay::address)), relays)
+    }
+
+    /// The number of the server that the first sentinel names.
+    pub fn primary(&self) -> usize {
+        self.named_by(self.sentinel()).expect("the sentinel names one of the servers")
+    }
+
+    /// Promotes a replica, and makes the old primary its replica. That server keeps its connections, which a sentinel
+    /// would close if it demoted the server itself.
     pub fn swap(&self) {
         let [from, to] = self.promote();
-        self.servers[from].follow(&self.servers[to]);
+        follow_for_good(&self.servers[from], &self.servers[to]);
     }
 
-    /// Promotes the replica while the primary still runs. The old primary remains a primary until the sentinel demotes
-    /// it about 10 s later. Returns the numbers of the old and the new primary.
+    /// Promotes a replica while the primary still runs, by `SENTINEL FAILOVER` at the first sentinel. The old primary
+    /// remains a primary until a sentinel demotes it about 10 s later. Returns the numbers of the old and the new primary.
     pub fn promote(&self) -> [usize; 2] {
-        let [from, to] = if self.is_primary(0) { [0, 1] } else { [1, 0] };
-        wait_until("the sentinel can do a failover", HANG_LIMIT, || {
-            let mut connection = self.sentinel.connection();
-            cmd("SENTINEL").arg("FAILOVER").arg(Self::SERVICE).exec(&mut connection).is_ok()
-        });
-        self.wait_for_promotion(to);
-        [from, to]
+        self.promote_by(0)
     }
 
-    /// Waits until this server is a primary, and the sentinel names it.
+    /// The same at another sentinel.
+    pub fn promote_by(&self, sentinel: usize) -> [usize; 2] {
+        let from = self.begin_failover(sentinel);
+        [from, self.wait_for_another_primary(from)]
+    }
+
+    /// Sends `SENTINEL FAILOVER` to a sentinel until it is accepted. Returns the number of the old primary.
+    pub fn begin_failover(&self, sentinel: usize) -> usize {
+        let sentinel = &self.sentinels[sentinel];
+        let from = self.named_by(sentinel).expect("the sentinel names one of the servers");
+        wait_until("the sentinel can do a failover", HANG_LIMIT, || {
+            cmd("SENTINEL").arg("FAILOVER").arg(Self::SERVICE).exec(&mut sentinel.connection()).is_ok()
+        });
+        from
+    }
+
+    /// Waits until all sentinels have switched to the same primary, other than `old`. Returns its number.
+    pub fn wait_for_another_primary(&self, old: usize) -> usize {
+        let mut new = None;
+        poll("a replica is promoted", || {
+            new = self.named_by_all().filter(|new| *new != old && self.is_primary(*new));
+            new.is_some()
+        });
+        new.expect("the wait has ended")
+    }
+
+    /// Waits until this server is a primary, and all sentinels name it.
     pub fn wait_for_promotion(&self, server: usize) {
-        let address = format!(",address={},", self.servers[server].address());
-        wait_until("the replica is promoted", HANG_LIMIT, || {
-            self.status().contains(&address) && self.is_primary(server)
+        poll("the replica is promoted", || self.named_by_all() == Some(server) && self.is_primary(server));
+    }
+
+    /// Waits until all sentinels know each other and name one primary, and all other servers are its replicas.
+    pub fn wait_until_ready(&self) {
+        let [replicas, others] = [&self.servers, &self.sentinels].map(|all| (all.len() - 1).to_string());
+        poll("the sentinels know all servers and each other", || {
+            self.sentinels.iter().map(state_at).all(|state| {
+                state["flags"] == "master"
+                    && state["num-slaves"] == replicas
+                    && state["num-other-sentinels"] == others
+            })
+        });
+        poll("all replicas follow the primary", || {
+            let Some(primary) = self.named_by_all().map(|primary| &self.servers[primary]) else {
+                return false;
+            };
+            let info = replication_of(primary).unwrap_or_default();
+            info.matches("state=online").count() == self.servers.len() - 1
         });
     }
 
     /// Whether this server replies and is a primary. `false` also if a change of role closes the connection.
     pub fn is_primary(&self, server: usize) -> bool {
-        let connection = self.servers[server].try_connection(HANG_LIMIT);
-        let info =
-            connection.and_then(|mut connection| cmd("INFO").arg("replication").query(&mut connection));
-        info.is_ok_and(|info: String| field_of(&info, "role").as_deref() == Some("master"))
+        replication_of(&self.servers[server]).and_then(|info| field_of(&info, "role")).as_deref()
+            == Some("master")
     }
 
-    /// What the sentinel reports: `name=mymaster,status=ok,address=127.0.0.1:20001,slaves=1,sentinels=1`.
-    fn status(&self) -> String {
-        let info: String = self.sentinel.ask(cmd("INFO").arg("sentinel"));
-        field_of(&info, "master0").unwrap_or_default()
+    /// Starts another replica of the primary.
+    pub fn add_replica(&mut self) -> &Server {
+        let replica = self.options.server.clone().start();
+        follow_for_good(&replica, &self.servers[self.primary()]);
+        self.servers.push(replica);
+        &self.servers[self.servers.len() - 1]
     }
+
+    /// Starts another sentinel.
+    pub fn add_sentinel(&mut self) -> &Server {
+        self.sentinels.push(self.options.start_sentinel(&self.servers[self.primary()]));
+        &self.sentinels[self.sentinels.len() - 1]
+    }
+
+    /// Ends a replica, and makes the sentinels forget it. Later servers get lower numbers.
+    pub fn remove_replica(&mut self, server: usize) {
+        self.servers.remove(server);
+        self.reset_sentinels();
+    }
+
+    /// Ends a sentinel, and makes the others forget it. Later sentinels get lower numbers.
+    pub fn remove_sentinel(&mut self, sentinel: usize) {
+        self.sentinels.remove(sentinel);
+        self.reset_sentinels();
+    }
+
+    fn reset_sentinels(&self) {
+        for sentinel in &self.sentinels {
+            sentinel.ask::<()>(cmd("SENTINEL").arg("RESET").arg(Self::SERVICE));
+        }
+    }
+
+    fn named_by(&self, sentinel: &Server) -> Option<usize> {
+        let port = &state_at(sentinel)["port"];
+        self.servers.iter().position(|server| server.port().to_string() == *port)
+    }
+
+    fn named_by_all(&self) -> Option<usize> {
+        let first = self.named_by(self.sentinel());
+        first.filter(|_| self.sentinels[1..].iter().all(|sentinel| self.named_by(sentinel) == first))
+    }
+}
+
+/// Makes a server a replica, also in its configuration file.
+fn follow_for_good(replica: &Server, primary: &Server) {
+    replica.follow(primary);
+    // Fails on a server without such a file.
+    let _ = cmd("CONFIG").arg("REWRITE").exec(&mut replica.connection());
+}
+
+/// Returns the fields of `SENTINEL MASTER`. During a failover, `port` is that of the old primary until the switch.
+fn state_at(sentinel: &Server) -> BTreeMap<String, String> {
+    sentinel.ask(cmd("SENTINEL").arg("MASTER").arg(SentinelDeployment::SERVICE))
+}
+
+fn replication_of(server: &Server) -> Option<String> {
+    cmd("INFO").arg("replication").query(&mut server.try_connection(HANG_LIMIT).ok()?).ok()
+}
+
+fn url_of<'a>(sentinels: impl Iterator<Item = &'a str>) -> String {
+    format!("redis+sentinel://{}/{}", sentinels.collect::<Vec<_>>().join(","), SentinelDeployment::SERVICE)
+}
+
+/// Waits with longer pauses than [`wait_until`], because each check connects to several servers.
+#[track_caller]
+fn poll(what: &str, mut condition: impl FnMut() -> bool) {
+    wait_until(what, HANG_LIMIT, || {
+        let holds = condition();
+        if !holds {
+            thread::sleep(Duration::from_millis(20));
+        }
+        holds
+    });
 }
 
 #[cfg(test)]
@@ -136,5 +345,25 @@ mod tests {
         wait_until("the new replica has the key", HANG_LIMIT, || {
             first.get("key").as_deref() == Some("another")
         });
+    }
+
+    #[test]
+    fn three_sentinels_name_the_relay_of_the_new_primary_to_distant_clients() {
+        if !may_own_servers() {
+            return;
+        }
+        let deployment = SentinelDeployment::builder().passwords("open-sesame", "close-sesame").start();
+        let (_, relays) = deployment.at_a_distance(Duration::from_millis(1));
+        deployment.swap();
+        deployment.wait_until_ready();
+        let primary = deployment.primary();
+        assert_ne!(primary, 0);
+        for relay in &relays[..3] {
+            let client = redis::Client::open(format!("redis://:close-sesame@{}", relay.address())).unwrap();
+            let mut ask = cmd("SENTINEL");
+            ask.arg("GET-MASTER-ADDR-BY-NAME").arg(SentinelDeployment::SERVICE);
+            let (_, port): (String, u16) = ask.query(&mut client.get_connection().unwrap()).unwrap();
+            assert_eq!(port, relays[3 + primary].port());
+        }
     }
 }

@@ -87,6 +87,13 @@ impl Relay {
         self.shared.change(|state| state.target = target.into());
     }
 
+    /// Replaces a port in the replies of a sentinel, so that its clients reach that server through another relay.
+    ///
+    /// A port that arrives in two pieces is not replaced. A sentinel writes each of its short replies at once.
+    pub fn replace_port(&self, old: u16, new: u16) {
+        self.shared.change(|state| state.ports.push([old, new].map(|port| port.to_string().into_bytes())));
+    }
+
     /// Holds requests back. Switched off, it delivers them in order.
     pub fn hold_requests(&self, on: bool) {
         self.shared.change(|state| state.rules_mut(Direction::Requests).hold = on);

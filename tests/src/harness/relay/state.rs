@@ -30,6 +30,8 @@ pub(super) struct State {
     pub(super) accepted: usize,
     /// How often a client has sent bytes after it had connected or had got a reply.
     pub(super) exchanges: usize,
+    /// Ports in replies, and what replaces each. All ports of the harness have five digits.
+    pub(super) ports: Vec<[Vec<u8>; 2]>,
     drop_replies: bool,
     request_rules: Rules,
     reply_rules: Rules,
@@ -114,8 +116,11 @@ impl Shared {
     }
 
     /// Waits for room and adds bytes that were read. `false` if the connection was closed.
-    pub(super) fn arrived(&self, id: usize, direction: Direction, bytes: &[u8]) -> bool {
+    pub(super) fn arrived(&self, id: usize, direction: Direction, bytes: &mut [u8]) -> bool {
         let mut state = self.lock();
+        if direction == Direction::Replies {
+            state.replace_ports(bytes);
+        }
         loop {
             if direction == Direction::Requests
                 && let Some(connection) = state.open.get_mut(&id)
@@ -237,6 +242,13 @@ impl State {
     #[cfg(test)]
     pub(super) fn open_count(&self) -> usize {
         self.open.len()
+    }
+
+    fn replace_ports(&self, bytes: &mut [u8]) {
+        for [old, new] in &self.ports {
+            let words = bytes.split_mut(u8::is_ascii_whitespace);
+            words.filter(|word| word == old).for_each(|word| word.copy_from_slice(new));
+        }
     }
 
     fn queue(&mut self, id: usize, direction: Direction) -> Option<&mut ByteQueue> {

@@ -65,7 +65,7 @@ fn read_from(shared: &Shared, id: usize, direction: Direction, mut source: &TcpS
     loop {
         match source.read(&mut buffer) {
             Ok(length) if length > 0 => {
-                if !shared.arrived(id, direction, &buffer[..length]) {
+                if !shared.arrived(id, direction, &mut buffer[..length]) {
                     return;
                 }
             }
