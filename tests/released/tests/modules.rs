@@ -1,6 +1,7 @@
-//! Released tests that are modules of larger programs: queues, etcd, and locks on several resources.
+//! Released tests that are modules of larger programs: queues, etcd, several resources, labels and tickets.
 
 mod auto_traits;
+mod features;
 
 #[rustfmt::skip]
 #[path = "../2bf268d/redlock-claims/tests/queue"]
@@ -19,6 +20,23 @@ mod etcd;
 mod several {
     mod lock_all;
     mod locks;
+}
+
+#[rustfmt::skip]
+#[path = "../3fb1bc4/redlock-tokio/tests/in_memory"]
+mod in_memory {
+    mod hand_over;
+    mod holder;
+    mod run_within;
+    mod shared_fencing;
+}
+
+#[rustfmt::skip]
+#[path = "../3fb1bc4/redlock-claims/tests"]
+mod queue_on_adapters {
+    #[path = "queue/blocking.rs"]
+    mod blocking;
+    mod smol;
 }
 
 use redlock_etcd::EtcdNode;

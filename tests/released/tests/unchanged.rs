@@ -23,7 +23,8 @@ fn compare(commit: &str) {
     assert!(files.len() >= 7, "{files:?}");
     for file in files {
         let name = file.strip_prefix(&folder).unwrap().to_str().unwrap();
-        let released = git(&["show", &format!("{commit}:crates/{name}")]).unwrap();
+        let parent = if name.starts_with("redlock-") { "crates/" } else { "" };
+        let released = git(&["show", &format!("{commit}:{parent}{name}")]).unwrap();
         assert!(fs::read(&file).unwrap() == released, "{name} is not as in {commit}");
     }
 }
@@ -31,7 +32,7 @@ fn compare(commit: &str) {
 fn sources(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     let nested = entries.map(|path| if path.is_dir() { sources(&path) } else { vec![path] });
-    nested.flatten().filter(|path| path.extension().is_some_and(|extension| extension == "rs")).collect()
+    nested.flatten().filter(|path| !path.ends_with("rustfmt.toml")).collect()
 }
 
 /// The output of git, or its error.

@@ -161,6 +161,72 @@ async fn lease_with_a_label_excludes_and_wakes_the_old_program_and_is_excluded_b
 
 #[test]
 #[ignore = "needs the released program: cargo xtask upgrade"]
+fn old_and_new_are_served_in_order_from_one_waiting_line() {
+    let limit = Duration::from_secs(60);
+    for count in [1, 3] {
+        let Some(servers) = own_servers(count) else { return };
+        let nodes: Vec<Primary> = servers.iter().map(|server| Primary::clone(server)).collect();
+        let await_places = |expected: usize| {
+            wait_until(&format!("one node has a line with {expected} places"), limit, || {
+                let places = nodes.iter().map(|node| node.keys_matching("*:redlock-line:*[0-9]").len());
+                let places: Vec<_> = places.collect();
+                places.contains(&expected) && places.iter().sum::<usize>() == expected
+            });
+        };
+        // Each kind follows each kind.
+        let ((old_1, new_1), (old_2, new_2), (old_3, mut other)) =
+            (programs(&nodes), programs(&nodes), programs(&nodes));
+        let (mut holder, mut waiters) = (old_1, [old_2, new_1, new_2, old_3]);
+        assert!(holder.ask("try r").starts_with("held"));
+        for (ahead, waiter) in waiters.iter_mut().enumerate() {
+            waiter.tell("wait r");
+            await_places(ahead + 1);
+        }
+        for (behind, waiter) in (0..waiters.len()).rev().zip(waiters) {
+            // It fails unless the program has held the lease until now.
+            assert_eq!(holder.ask("release"), "released");
+            assert_eq!(waiter.line(), "held");
+            await_places(behind);
+            assert_eq!(other.ask("try r"), "taken");
+            mem::replace(&mut holder, waiter).finish();
+        }
+        assert_eq!(holder.ask("release"), "released");
+        holder.finish();
+        other.finish();
+        nodes[0].del("r-fence");
+        assert_eq!(servers.iter().flat_map(|server| server.keys()).collect::<Vec<_>>(), [""; 0]);
+    }
+}
+
+#[test]
+#[ignore = "needs the released program: cargo xtask upgrade"]
+fn old_and_new_take_over_each_others_tickets() {
+    let released = env::var_os("REDLOCK_RELEASED_TICKETS").expect("set by cargo xtask upgrade");
+    for count in [1, 3] {
+        let (nodes, resource) = (shared_primaries(count), unique("ticket"));
+        let arguments = |label: &str| -> Vec<String> {
+            [label.to_owned(), resource.clone()].into_iter().chain(nodes.iter().map(Primary::url)).collect()
+        };
+        let mut giver = Program::start(&released, &arguments("old"));
+        let mut receiver = Program::start(env!("CARGO_BIN_EXE_tickets"), &arguments("new"));
+        let mut token: u64 = giver.ask("acquire").parse().unwrap();
+        for label in ["new", "old"] {
+            let take_over = format!("take_over {}", giver.ask("hand_over"));
+            let before = mem::replace(&mut token, receiver.ask(&take_over).parse().unwrap());
+            assert!(token > before, "{token} after {before}");
+            assert_eq!(giver.ask("holder"), label);
+            assert_eq!(giver.ask(&take_over), "lost");
+            (giver, receiver) = (receiver, giver);
+        }
+        assert_eq!(giver.ask("release"), "released");
+        giver.finish();
+        receiver.finish();
+        clean(&nodes, &[resource]);
+    }
+}
+
+#[test]
+#[ignore = "needs the released program: cargo xtask upgrade"]
 fn new_program_works_off_a_queue_that_the_old_one_has_filled() {
     let (old, new) = workers();
     hand_over_queue(old, new);

@@ -67,8 +67,9 @@ Tasks:
                   those that are named
   test --quick    a first look: formatting, dependency rules, the listing of the API, and the tests that take seconds
                   and no server
-  upgrade         has programs of each released state and current ones share leases and a queue. Needs the
-                  history of git
+  upgrade [COMMIT]
+                  has programs of each released state, or of this one, and current ones share leases, waiting
+                  lines, tickets and a queue. Needs the history of git
   help            this text
 
 Environment:
@@ -94,7 +95,7 @@ fn main() -> ExitCode {
         Ok(Task::Servers(entries)) => servers::run(&entries),
         Ok(Task::Sim(options)) => programs::sim(&options),
         Ok(Task::Test(options)) => test::run(&options),
-        Ok(Task::Upgrade) => test::upgrade(None),
+        Ok(Task::Upgrade(prefix)) => test::upgrade(&prefix, None),
         Ok(Task::Help) => {
             print!("{HELP}");
             Ok(())
@@ -128,7 +129,7 @@ enum Task {
     Servers(Vec<&'static servers::Entry>),
     Sim(Vec<String>),
     Test(test::Options),
-    Upgrade,
+    Upgrade(String),
     Help,
 }
 
@@ -151,7 +152,8 @@ impl Task {
             ["servers", names] => servers::select(names).map(Self::Servers),
             ["sim", ..] => Ok(Self::Sim(arguments[1..].to_vec())),
             ["test", options @ ..] => test::Options::parse(options).map(Self::Test),
-            ["upgrade"] => Ok(Self::Upgrade),
+            ["upgrade"] => Ok(Self::Upgrade(String::new())),
+            ["upgrade", prefix] => Ok(Self::Upgrade((*prefix).to_owned())),
             [task, ..] => Err(format!("no such task: {task}")),
         }
     }
@@ -181,7 +183,8 @@ mod tests {
         assert!(matches!(parse("fuzz --seconds 5"), Ok(Task::Fuzz(_))));
         assert_eq!(parse("sim --seed 1"), Ok(Task::Sim(vec!["--seed".to_owned(), "1".to_owned()])));
         assert_eq!(parse("packages"), Ok(Task::Packages));
-        assert_eq!(parse("upgrade"), Ok(Task::Upgrade));
+        assert_eq!(parse("upgrade"), Ok(Task::Upgrade(String::new())));
+        assert_eq!(parse("upgrade 3fb1bc4"), Ok(Task::Upgrade("3fb1bc4".to_owned())));
         assert_eq!(parse("help"), Ok(Task::Help));
         assert_eq!(parse("test --help"), Ok(Task::Help));
     }

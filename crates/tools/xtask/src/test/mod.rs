@@ -49,9 +49,9 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     if options.long {
         steps.run("packages used", packages::run)?;
         steps.run("API", api::run)?;
-        steps.run("upgrade", || upgrade(servers.program.as_deref()))?;
+        steps.run("upgrade", || upgrade("", servers.program.as_deref()))?;
         if let Some(program) = valkey.program() {
-            steps.run("upgrade, on Valkey", || upgrade(Some(&program.path)))?;
+            steps.run("upgrade, on Valkey", || upgrade("", Some(&program.path)))?;
         }
     }
 

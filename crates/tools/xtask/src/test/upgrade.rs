@@ -1,4 +1,4 @@
-//! `cargo xtask upgrade`: lets programs of each released state and current ones share leases and a queue.
+//! `cargo xtask upgrade`: lets programs of each released state and current ones share leases, tickets and a queue.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,8 +10,14 @@ use crate::api::released;
 use crate::cargo::{cargo, execute, workspace_root};
 use crate::servers;
 
-/// Runs the tests on servers that are started with `server`. Without one, finds or fetches a program.
-pub(crate) fn run(server: Option<&Path>) -> Result<(), String> {
+/// Runs the tests with each released state whose commit begins with `prefix`, on servers that are started with
+/// `server`. Without one, finds or fetches a program.
+pub(crate) fn run(prefix: &str, server: Option<&Path>) -> Result<(), String> {
+    let mut commits = released::commits()?;
+    commits.retain(|commit| commit.starts_with(prefix));
+    if commits.is_empty() {
+        return Err(format!("no commit in tests/released/commits begins with {prefix}"));
+    }
     let server = match server {
         Some(server) => Some(server.to_owned()),
         None => servers::provide()?.program,
@@ -20,7 +26,7 @@ pub(crate) fn run(server: Option<&Path>) -> Result<(), String> {
     let test = tests.iter().find(|test| test.source == TEST).ok_or_else(|| format!("no tests in {TEST}"))?;
     let environment = TestEnvironment::new(server, false)?;
     let mut jobs = Vec::new();
-    for commit in released::commits()? {
+    for commit in commits {
         let checkout = released::checkout(&commit)?;
         let mut job = test.job(&environment);
         job.name = format!("{TEST} with {commit}");
@@ -29,8 +35,15 @@ pub(crate) fn run(server: Option<&Path>) -> Result<(), String> {
             let worker = build(&checkout, "worker", "redlock-claims.workspace = true")?;
             job.command.env("REDLOCK_RELEASED_WORKER", worker);
         } else {
-            job.name += ", which has no queues";
+            job.name += ", without queues";
             job.command.args(["--skip", "queue"]);
+        }
+        // The first state with tickets is also the first with waiting lines.
+        if checkout.join("crates/redlock-core/src/ticket.rs").exists() {
+            job.command.env("REDLOCK_RELEASED_TICKETS", build(&checkout, "tickets", "")?);
+        } else {
+            job.name += ", without tickets and waiting lines";
+            job.command.args(["--skip", "tickets", "--skip", "waiting_line"]);
         }
         jobs.push(job);
     }
