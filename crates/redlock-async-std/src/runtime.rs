@@ -54,4 +54,13 @@ impl Connect for AsyncStd {
     ) -> impl Future<Output = RedisResult<Option<Self::Connection>>> + Send + 'static {
         smol_io::connect_listening(self, client, pushes)
     }
+
+    fn connect_via(
+        &self,
+        client: &Client,
+        host: &str,
+        pushes: Option<PushSender>,
+    ) -> impl Future<Output = RedisResult<Option<Self::Connection>>> + Send + 'static {
+        smol_io::connect_via(client, host, pushes)
+    }
 }

@@ -2,8 +2,10 @@
 
 use std::future::Future;
 use std::io;
+use std::net::SocketAddr;
 
-use redis::{Client, ConnectionAddr, RedisResult};
+use redis::io::AsyncDNSResolver;
+use redis::{Client, ConnectionAddr, RedisFuture, RedisResult};
 use redlock_driver::{
     AdapterConnection, Connect, Instant, NotRunning, PushSender, Runtime, SuspendAwareClock, dial,
     dial_settings, handshake, happy_eyeballs, listen, set_tcp_options,
@@ -97,6 +99,20 @@ impl Connect for Tokio {
             Ok(Some(connection.into()))
         }
     }
+
+    fn connect_via(
+        &self,
+        client: &Client,
+        host: &str,
+        pushes: Option<PushSender>,
+    ) -> impl Future<Output = RedisResult<Option<Self::Connection>>> + Send + 'static {
+        let (client, mut config) =
+            (client.clone(), dial_settings().set_dns_resolver(FixedHost(host.to_owned())));
+        if let Some(pushes) = pushes {
+            config = config.set_push_sender(pushes);
+        }
+        async move { Ok(Some(dial(&client, &config).await?.into())) }
+    }
 }
 
 impl Tokio {
@@ -104,5 +120,25 @@ impl Tokio {
         let stream = happy_eyeballs(self, lookup_host((host, port)).await?.map(TcpStream::connect)).await?;
         set_tcp_options(&stream, client.get_connection_info().tcp_settings())?;
         Ok(stream)
+    }
+}
+
+/// Returns the addresses of this host for any name.
+struct FixedHost(String);
+
+impl AsyncDNSResolver for FixedHost {
+    fn resolve<'a, 'b: 'a>(
+        &'a self,
+        _name: &'b str,
+        port: u16,
+    ) -> RedisFuture<'a, Box<dyn Iterator<Item = SocketAddr> + Send + 'a>> {
+        Box::pin(async move {
+            let addresses: Vec<_> = lookup_host((self.0.as_str(), port)).await?.collect();
+            if addresses.is_empty() {
+                // The `redis` crate would panic.
+                return Err(io::Error::new(io::ErrorKind::NotFound, "the host has no address").into());
+            }
+            Ok(Box::new(addresses.into_iter()) as _)
+        })
     }
 }

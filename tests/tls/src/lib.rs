@@ -8,6 +8,7 @@
     reason = "a test harness fails by panicking"
 )]
 
+use std::fs;
 use std::process::Command;
 use std::sync::Once;
 
@@ -15,7 +16,10 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
     KeyUsagePurpose, date_time_ymd,
 };
-use redlock_tests::harness::{Server, ServerBuilder, system_program, unique, unused_address};
+use redis::cmd;
+use redlock_tests::harness::{
+    HANG_LIMIT, Server, ServerBuilder, system_program, unique, unused_address, wait_until,
+};
 
 /// A new certificate authority.
 #[derive(Debug)]
@@ -125,6 +129,67 @@ impl TlsServer {
     /// The URL of that port.
     pub fn url(&self) -> String {
         format!("rediss://{}/", self.address)
+    }
+
+    /// The TLS port.
+    pub fn port(&self) -> &str {
+        self.address.rsplit_once(':').expect("an address has a port").1
+    }
+
+    /// Shows this certificate on new connections.
+    pub fn set_identity(&self, identity: &Identity) {
+        self.replace_files(&[("own.crt", &identity.certificate), ("own.key", &identity.key)]);
+    }
+
+    /// Accepts new connections only from clients with a certificate of this authority.
+    pub fn set_authority(&self, authority: &Authority) {
+        self.replace_files(&[("ca.crt", &authority.certificate())]);
+    }
+
+    fn replace_files(&self, files: &[(&str, &str)]) {
+        for (name, text) in files {
+            fs::write(self.server.socket().with_file_name(name), text).unwrap();
+        }
+        // The server reads all its files again when one of them is set.
+        self.server.config_set("tls-cert-file", "own.crt");
+    }
+}
+
+/// A cluster whose members announce the address 127.0.0.1, as they do by default.
+#[derive(Debug)]
+pub struct TlsCluster {
+    /// The member for the URL, without slots. Its certificate is for `localhost`. It also listens on 127.0.0.2.
+    pub seed: TlsServer,
+    /// The member with all slots. It begins with a certificate for `localhost`, and announces the host name
+    /// `primary.example`.
+    pub primary: TlsServer,
+}
+
+impl TlsCluster {
+    /// Starts the members, and waits until both know the primary. Clients need a certificate of `authority`.
+    #[track_caller]
+    pub fn start(authority: &Authority) -> Self {
+        let start = |name: &str, value: &str| {
+            let member =
+                Server::builder().direct().arg("--cluster-enabled", "yes").arg("--tls-cluster", "yes");
+            TlsServer::start_with(member.arg(name, value), authority, &authority.identity("localhost"), true)
+        };
+        let seed = start("--bind", "127.0.0.1 127.0.0.2");
+        let primary = start("--cluster-announce-hostname", "primary.example");
+        let (mut at_seed, mut at_primary) = (seed.server.connection(), primary.server.connection());
+        cmd("CLUSTER").arg(("ADDSLOTSRANGE", 0, 16_383)).exec(&mut at_primary).unwrap();
+        cmd("CLUSTER").arg(("MEET", "127.0.0.1", primary.port())).exec(&mut at_seed).unwrap();
+        wait_until("the cluster is ready", HANG_LIMIT, || {
+            let slots: redis::Value = cmd("CLUSTER").arg("SLOTS").query(&mut at_seed).unwrap();
+            format!("{slots:?}").contains("primary.example")
+                && cmd("GET").arg("key").exec(&mut at_primary).is_ok()
+        });
+        Self { seed, primary }
+    }
+
+    /// The URL, which has the host `localhost`.
+    pub fn url(&self) -> String {
+        format!("rediss+cluster://localhost:{}", self.seed.port())
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use redis::{Client, ClientTlsConfig, TlsCertificates};
 use redlock_driver::{Address, Cause, CauseKind, Config, Connect, Error, Manager, Node, Outcome};
 use redlock_tests::harness::{HANG_LIMIT, Server, Stopwatch, may_own_servers, wait_until};
-use redlock_tls_tests::{Authority, Identity, TlsServer};
+use redlock_tls_tests::{Authority, Identity, TlsCluster, TlsServer};
 
 fn config() -> Config {
     let config = Config::builder().ttl(10 * HANG_LIMIT).attempts(1);
@@ -143,6 +143,77 @@ async fn sentinels_are_reached_over_tls<R: Connect + Default>() {
     }
 }
 
+async fn member_may_have_a_certificate_for_the_url_its_name_or_its_address<R: Connect + Default>() {
+    let authority = Authority::new();
+    let cluster = TlsCluster::start(&authority);
+    let (seed, primary) = (&cluster.seed.server, &cluster.primary.server);
+    let url = format!("{},127.0.0.2:{}", cluster.url(), cluster.seed.port());
+    let address =
+        Address::from(url).set_certificates(certificates(&authority, Some(&authority.identity("locker"))));
+    let config =
+        Config::builder().ttl(10 * HANG_LIMIT).operation_timeout(HANG_LIMIT).retry_delay(5 * HANG_LIMIT);
+    let manager = || Manager::<R>::single(address.clone(), config.clone().build().unwrap()).unwrap();
+
+    // One manager for all names, because it remembers the one that was right the last time.
+    let waiting = manager();
+    for name in ["localhost", "127.0.0.2", "primary.example", "127.0.0.1"] {
+        cluster.primary.set_identity(&authority.identity(name));
+        let held = manager().lock(name).try_acquire().await.unwrap_or_else(|error| panic!("{name}: {error}"));
+        assert!(waiting.verify(HANG_LIMIT).await.unwrap().nodes[0].server.is_ok(), "{name}");
+        held.release().await.unwrap();
+    }
+
+    cluster.primary.set_identity(&authority.identity("localhost"));
+    let held = manager().lock("tls").try_acquire().await.unwrap();
+    let release = async {
+        let watch = Stopwatch::start();
+        while primary.info("tracking_total_keys").as_deref() == Some("0") {
+            assert!(watch.elapsed() < HANG_LIMIT, "the waiter does not listen");
+            R::default().sleep_until(R::default().now().saturating_add(Duration::from_millis(20))).await;
+        }
+        held.release().await.unwrap();
+    };
+    let (lease, ()) = smol::future::zip(waiting.lock("tls").acquire_within(2 * HANG_LIMIT), release).await;
+    lease.unwrap().release().await.unwrap();
+
+    for (identity, expected) in [
+        (authority.identity("other.example"), "not valid for name"),
+        (authority.identity("127.0.0.3"), "not valid for name"),
+        (authority.expired_identity("localhost"), "xpired"),
+        (Authority::new().identity("localhost"), "UnknownIssuer"),
+    ] {
+        cluster.primary.set_identity(&identity);
+        let refused = manager().lock("tls").try_acquire().await.unwrap_err().to_string();
+        assert!(refused.contains(expected), "{refused}");
+    }
+
+    // Here the host to connect to is a name, which must be looked up, and the certificate is for the address.
+    cluster.primary.set_identity(&authority.identity("127.0.0.1"));
+    primary.config_set("cluster-announce-hostname", "localhost");
+    seed.config_set("cluster-preferred-endpoint-type", "hostname");
+    wait_until("the name is known", HANG_LIMIT, || {
+        let nodes: String = redis::cmd("CLUSTER").arg("NODES").query(&mut seed.connection()).unwrap();
+        nodes.contains(",localhost")
+    });
+    let address = Address::from(cluster.url());
+    let address = address.set_certificates(certificates(&authority, Some(&authority.identity("locker"))));
+    let manager = Manager::<R>::single(address, config.build().unwrap()).unwrap();
+    manager.lock("tls").try_acquire().await.unwrap().release().await.unwrap();
+}
+
+#[test]
+fn blocking_adapter_accepts_a_member_with_a_certificate_for_the_url() {
+    if !may_own_servers() {
+        return;
+    }
+    provider();
+    let authority = Authority::new();
+    let (cluster, identity) = (TlsCluster::start(&authority), authority.identity("locker"));
+    let address = Address::from(cluster.url()).set_certificates(certificates(&authority, Some(&identity)));
+    let manager = redlock_blocking::Manager::single(address, config()).unwrap();
+    manager.lock("tls").try_acquire().unwrap().release().unwrap();
+}
+
 #[tokio::test]
 async fn certificates_reach_the_servers_that_sentinels_and_clusters_name() {
     if !may_own_servers() {
@@ -185,6 +256,7 @@ macro_rules! tests {
             client_certificates_are_sent,
             certificate_errors_are_reported,
             sentinels_are_reached_over_tls,
+            member_may_have_a_certificate_for_the_url_its_name_or_its_address,
         }
     };
     (@each $module:ident, $adapter:ty, $block_on:path, $($test:ident),* $(,)?) => {

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use redlock_tests::harness::may_own_servers;
-use redlock_tls_tests::{Authority, TlsServer};
+use redlock_tls_tests::{Authority, TlsCluster, TlsServer};
 
 use crate::support::{Files, Finished, find_and_end_a_stuck_job, subcommand};
 
@@ -62,6 +62,19 @@ fn redis_with_client_certificates() {
         Finished::of(redlock(&url, "", words).env("SSL_CERT_FILE", "missing"))
             .assert(64, "SSL_CERT_FILE missing");
     }
+}
+
+#[test]
+fn cluster_whose_members_announce_addresses() {
+    if !may_own_servers() {
+        return;
+    }
+    let authority = Authority::new();
+    let (cluster, redlock) = (TlsCluster::start(&authority), client(&authority));
+    find_and_end_a_stuck_job(|words| redlock(&cluster.url(), ALL, words));
+    cluster.primary.set_identity(&authority.identity("other.example"));
+    Finished::of(&mut redlock(&cluster.url(), ALL, &["run", "--resource", "r", "--", "true"]))
+        .assert(69, "also allowed: primary.example, localhost");
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod credentials;
 mod endpoint;
 mod sentinel;
 mod server;
+mod tls;
 mod uptime;
 mod url;
 

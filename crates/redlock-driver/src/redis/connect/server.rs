@@ -5,11 +5,12 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use redis::{Client, RedisError, StreamingCredentialsProvider};
+use redis::{Client, ConnectionAddr, RedisError, RedisResult, StreamingCredentialsProvider};
 use redlock_core::{Cause, CauseKind, Instant};
 
 use super::credentials::Login;
-use super::url::node_name;
+use super::tls::{OtherNames, is_for_another_name};
+use super::url::{client_at, is_tls, node_name};
 use crate::redis::command;
 use crate::redis::io::{Connect, PushSender};
 use crate::runtime::Runtime;
@@ -19,17 +20,31 @@ use crate::runtime::Runtime;
 pub(crate) struct Server {
     client: Client,
     login: Option<Arc<Login>>,
+    other_names: OtherNames,
 }
 
 impl Server {
     /// Makes a server for which `provider` returns the credentials of each connection.
     pub(crate) fn with_provider(client: Client, provider: Arc<dyn StreamingCredentialsProvider>) -> Self {
-        Self { client, login: Some(Arc::new(Login::new(provider))) }
+        Self { login: Some(Arc::new(Login::new(provider))), ..client.into() }
     }
 
     /// Makes another server with the same credentials.
     pub(super) fn at(&self, client: Client) -> Self {
-        Self { client, login: self.login.clone() }
+        Self { client, login: self.login.clone(), other_names: self.other_names.for_host("", []) }
+    }
+
+    /// Makes the server that a cluster or a sentinel has announced, with the same settings and credentials. Its
+    /// certificate may be for `host`, or for one of `names`.
+    pub(super) fn announced<'a>(
+        &self,
+        host: &str,
+        port: u16,
+        names: impl IntoIterator<Item = &'a str>,
+    ) -> Result<Self, Cause> {
+        let client = client_at(&self.client, host.to_owned(), port).map_err(|error| self.explain(&error))?;
+        let other_names = self.other_names.for_host(host, names.into_iter().filter(|_| is_tls(&self.client)));
+        Ok(Self { other_names, ..self.at(client) })
     }
 
     pub(crate) const fn client(&self) -> &Client {
@@ -47,10 +62,7 @@ impl Server {
             None => Cow::Borrowed(&self.client),
             Some(login) => Cow::Owned(login.client(runtime, deadline, &self.client).await?),
         };
-        let connected = match pushes {
-            None => runtime.connect(&client).await.map_err(|error| self.explain(&error)),
-            Some(pushes) => self.connect_listening(runtime, &client, pushes).await,
-        };
+        let connected = self.open(runtime, &client, pushes).await;
         if let (Some(login), Err(cause)) = (&self.login, &connected)
             && cause.kind() == CauseKind::Rejected
         {
@@ -59,20 +71,28 @@ impl Server {
         connected
     }
 
-    async fn connect_listening<R: Connect>(
+    async fn open<R: Connect>(
         &self,
         runtime: &R,
         client: &Client,
-        pushes: &PushSender,
+        pushes: Option<&PushSender>,
     ) -> Result<R::Connection, Cause> {
-        let explain = |error: RedisError| self.explain(&error);
-        let info = client.get_connection_info().clone();
-        let settings = info.redis_settings().clone().set_protocol(redis::ProtocolVersion::RESP3);
-        let speaking = Client::open(info.set_redis_settings(settings)).map_err(explain)?;
-        let connection = runtime.connect_listening(&speaking, pushes.clone()).await.map_err(explain)?;
-        connection.ok_or_else(|| {
-            Cause::with_detail(CauseKind::Rejected, "this runtime's connections do not receive push messages")
-        })
+        let attempt = |name| Box::pin(open_as(runtime, client, name, pushes)) as _;
+        let others = self.other_names.all();
+        match self.other_names.connect(node_name(client), attempt).await {
+            Ok(Some(connection)) => Ok(connection),
+            Ok(None) => Err(Cause::with_detail(
+                CauseKind::Rejected,
+                "this runtime's connections do not receive push messages",
+            )),
+            Err(error) if is_for_another_name(&error) && !others.is_empty() => {
+                let cause = self.explain(&error);
+                let text =
+                    format!("{} (also allowed: {})", cause.detail().unwrap_or_default(), others.join(", "));
+                Err(Cause::with_detail(cause.kind(), text))
+            }
+            Err(error) => Err(self.explain(&error)),
+        }
     }
 
     /// Converts an error of the attempt to connect, without the password.
@@ -93,7 +113,7 @@ impl Server {
 
 impl From<Client> for Server {
     fn from(client: Client) -> Self {
-        Self { client, login: None }
+        Self { client, login: None, other_names: OtherNames::default() }
     }
 }
 
@@ -101,6 +121,28 @@ impl fmt::Debug for Server {
     /// Shows only the address, because the client may have a password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Server").field(&node_name(&self.client)).finish()
+    }
+}
+
+/// Opens a connection to the server of `client`. Its certificate must be for `name`, or without that for its host.
+async fn open_as<R: Connect>(
+    runtime: &R,
+    client: &Client,
+    name: Option<&str>,
+    pushes: Option<&PushSender>,
+) -> RedisResult<Option<R::Connection>> {
+    let mut client = Cow::Borrowed(client);
+    if pushes.is_some() {
+        let info = client.get_connection_info().clone();
+        let settings = info.redis_settings().clone().set_protocol(redis::ProtocolVersion::RESP3);
+        client = Cow::Owned(Client::open(info.set_redis_settings(settings))?);
+    }
+    match (name, client.get_connection_info().addr(), pushes) {
+        (Some(name), ConnectionAddr::TcpTls { host, port, .. }, _) => {
+            runtime.connect_via(&client_at(&client, name.to_owned(), *port)?, host, pushes.cloned()).await
+        }
+        (.., Some(pushes)) => runtime.connect_listening(&client, pushes.clone()).await,
+        (.., None) => runtime.connect(&client).await.map(Some),
     }
 }
 

@@ -45,6 +45,21 @@ pub trait Connect: Runtime {
     ) -> impl Future<Output = redis::RedisResult<Option<Self::Connection>>> + Send + 'static {
         std::future::ready(Ok(None))
     }
+
+    /// Opens a TLS connection to `host`, and checks that the server's certificate is for the host of `client`. The port
+    /// and all other settings are those of `client`. With `pushes`, it also does what
+    /// [`connect_listening`](Self::connect_listening) does.
+    ///
+    /// Clusters and sentinels name their servers by addresses, which few certificates have. The method is optional: the
+    /// provided one returns `None`, and a certificate must then be for the host that the cluster or sentinel names.
+    fn connect_via(
+        &self,
+        _client: &redis::Client,
+        _host: &str,
+        _pushes: Option<PushSender>,
+    ) -> impl Future<Output = redis::RedisResult<Option<Self::Connection>>> + Send + 'static {
+        std::future::ready(Ok(None))
+    }
 }
 
 /// One connection, shared by all clones of the value.

@@ -5,13 +5,15 @@
 
 use std::future::Future;
 use std::io;
+use std::net::SocketAddr;
 
 use async_net::TcpStream;
 #[cfg(unix)]
 use async_net::unix::UnixStream;
 use futures_util::future::{Either, ready};
 use futures_util::io::AsyncRead;
-use redis::{Client, ConnectionAddr, RedisResult};
+use redis::io::AsyncDNSResolver;
+use redis::{Client, ConnectionAddr, RedisFuture, RedisResult};
 use redlock_core::Instant;
 use tokio_util::compat::{Compat, FuturesAsyncReadCompatExt as _};
 
@@ -85,6 +87,20 @@ pub fn connect_listening<R: Runtime>(
     }
 }
 
+/// Opens a TLS connection to `host`, whose certificate must be for the host of `client`: see
+/// [`Connect::connect_via`](super::Connect::connect_via).
+pub fn connect_via(
+    client: &Client,
+    host: &str,
+    pushes: Option<PushSender>,
+) -> impl Future<Output = RedisResult<Option<AdapterConnection>>> + Send + 'static + use<> {
+    let (client, mut config) = (client.clone(), dial_settings().set_dns_resolver(FixedHost(host.to_owned())));
+    if let Some(pushes) = pushes {
+        config = config.set_push_sender(pushes);
+    }
+    async move { Ok(Some(dial(&client, &config).await?.into())) }
+}
+
 #[cfg(unix)]
 type Stream = Either<TcpStream, UnixStream>;
 #[cfg(not(unix))]
@@ -103,5 +119,25 @@ async fn open(runtime: &impl Runtime, client: &Client) -> io::Result<Option<Stre
         #[cfg(unix)]
         ConnectionAddr::Unix(path) => Ok(Some(Either::Right(UnixStream::connect(path).await?))),
         _ => Ok(None),
+    }
+}
+
+/// Returns the addresses of this host for any name.
+struct FixedHost(String);
+
+impl AsyncDNSResolver for FixedHost {
+    fn resolve<'a, 'b: 'a>(
+        &'a self,
+        _name: &'b str,
+        port: u16,
+    ) -> RedisFuture<'a, Box<dyn Iterator<Item = SocketAddr> + Send + 'a>> {
+        Box::pin(async move {
+            let addresses: Vec<_> = async_net::resolve((self.0.as_str(), port)).await?;
+            if addresses.is_empty() {
+                // The `redis` crate would panic.
+                return Err(io::Error::new(io::ErrorKind::NotFound, "the host has no address").into());
+            }
+            Ok(Box::new(addresses.into_iter()) as _)
+        })
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The `redis` crate keeps its own map private, behind a client that opens connections and repeats commands itself.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use redis::{Value, from_redis_value_ref};
@@ -16,8 +16,8 @@ pub(crate) struct SlotMap {
     owners: Vec<Option<Arc<str>>>,
     /// How many slots each primary has.
     counts: BTreeMap<Arc<str>, usize>,
-    /// Primaries and replicas.
-    pub(super) members: BTreeSet<Arc<str>>,
+    /// Primaries and replicas, with the host name and the IP address that each announces besides its endpoint.
+    pub(super) members: BTreeMap<Arc<str>, Vec<String>>,
 }
 
 impl SlotMap {
@@ -34,7 +34,7 @@ impl SlotMap {
                 return None;
             };
             let owners = map.owners.get_mut(usize::try_from(*first).ok()?..=usize::try_from(*last).ok()?)?;
-            map.members.extend(members.iter().filter_map(member));
+            map.members.extend(members.iter().filter_map(|it| Some((member(it)?, announced_names(it)))));
             if let Some(primary) = members.first().and_then(member) {
                 *map.counts.entry(Arc::clone(&primary)).or_default() += owners.len();
                 owners.fill(Some(primary));
@@ -69,6 +69,13 @@ impl SlotMap {
         }
         self.counts.retain(|_, count| *count > 0);
     }
+}
+
+/// Returns the host name and the IP address in the fourth element of a member. Redis has that from version 7 on.
+fn announced_names(member: &Value) -> Vec<String> {
+    let metadata = member.as_sequence().and_then(|member| from_redis_value_ref(member.get(3)?).ok());
+    let mut metadata: BTreeMap<String, String> = metadata.unwrap_or_default();
+    ["hostname", "ip"].into_iter().filter_map(|key| metadata.remove(key)).collect()
 }
 
 /// The reply that another server has the keys of a command. The command was not executed.

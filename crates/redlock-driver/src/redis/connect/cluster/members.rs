@@ -11,7 +11,7 @@ use redlock_core::{Cause, CauseKind, Instant};
 use super::map::{SlotMap, host_and_port};
 use crate::redis::connect::sentinel::{detail, summary};
 use crate::redis::connect::server::{Server, no_connection};
-use crate::redis::connect::url::{client_at, node_name};
+use crate::redis::connect::url::node_name;
 use crate::redis::io::{Connect, Connection as _, PushSender};
 use crate::runtime::{Runtime, lock, timeout};
 
@@ -108,7 +108,7 @@ impl Members {
             members.rotate_left(start);
             members
         };
-        let mut known = rotated(self.map().members.iter().cloned().collect());
+        let mut known = rotated(self.map().members.keys().cloned().collect());
         known.truncate(MOST_KNOWN);
         let seeds = rotated(self.seeds.iter().filter(|seed| !known.contains(seed)).cloned().collect());
         [known, seeds].concat()
@@ -134,10 +134,12 @@ impl Members {
         }
     }
 
+    /// Returns a member. Its certificate may also be for the names that it announces, and for the hosts of the URL.
     fn server(&self, address: &str) -> Result<Server, Cause> {
         let (host, port) = host_and_port(address).ok_or_else(|| Cause::new(CauseKind::UnexpectedReply))?;
-        let client = client_at(self.settings.client(), host.to_owned(), port);
-        Ok(self.settings.at(client.map_err(|error| self.settings.explain(&error))?))
+        let announced = self.map().members.get(address).cloned().unwrap_or_default();
+        let of_url = self.seeds.iter().filter_map(|seed| Some(host_and_port(seed)?.0));
+        self.settings.announced(host, port, announced.iter().map(String::as_str).chain(of_url))
     }
 }
 
