@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use redis::{Client, ClientTlsConfig, TlsCertificates};
@@ -247,6 +248,52 @@ async fn certificates_reach_the_servers_that_sentinels_and_clusters_name() {
     let manager = redlock_tokio::Manager::single(Node::sentinel([address(sentinel.url())], "m"), config());
     let refused = manager.unwrap().lock("other").acquire().await.unwrap_err().to_string();
     assert!(refused.contains("primary_like(\"rediss://any\")"), "{refused}");
+}
+
+#[tokio::test]
+async fn provider_is_asked_for_the_certificates_of_all_servers() {
+    if !may_own_servers() {
+        return;
+    }
+    provider();
+    let authority = Authority::new();
+    let start = |server| TlsServer::start_with(server, &authority, &authority.identity("127.0.0.1"), true);
+    let (cluster, primary) = (TlsCluster::start(&authority), start(Server::builder().direct()));
+    let monitor = format!("tls-replication yes\nsentinel monitor m 127.0.0.1 {} 1\n", primary.port());
+    let sentinel = start(Server::builder().sentinel().config(&monitor));
+    let [valid, expired] = [authority.identity("locker"), authority.expired_identity("locker")];
+    let mismatched = Identity { key: expired.key.clone(), ..valid.clone() };
+
+    for (url, server) in [
+        (primary.url(), &primary.server),
+        (format!("rediss+sentinel://{}/m", sentinel.address()), &primary.server),
+        (cluster.url(), &cluster.primary.server),
+    ] {
+        let current = Arc::new(Mutex::new(certificates(&authority, Some(&mismatched))));
+        let replace = |identity| *current.lock().unwrap() = certificates(&authority, Some(identity));
+        let manager = |url: &str| {
+            let current = Arc::clone(&current);
+            let provide = move || std::future::ready(Ok(current.lock().unwrap().clone()));
+            redlock_tokio::Manager::single(Address::from(url).set_certificates_provider(provide), config())
+        };
+        let refused = manager(&url.replace("rediss", "redis")).unwrap_err().to_string();
+        assert!(refused.contains("certificates need TLS"), "{refused}");
+        let refused = manager(&url).unwrap().lock("tls").acquire().await.unwrap_err().to_string();
+        assert!(refused.contains("no certificates: the private key does not belong"), "{refused}");
+
+        replace(&expired);
+        let lock = manager(&url).unwrap().lock("tls");
+        assert!(lock.acquire().await.is_err(), "{url}");
+        replace(&valid);
+        let lease = lock.acquire_within(HANG_LIMIT).await.unwrap();
+        replace(&mismatched);
+        redis::cmd("CLIENT").arg(&["KILL", "TYPE", "normal"]).exec(&mut server.connection()).unwrap();
+        // The first extension may be sent on the connection that was closed.
+        if lease.extend(20 * HANG_LIMIT).await.is_err() {
+            lease.extend(20 * HANG_LIMIT).await.unwrap();
+        }
+        lease.release().await.unwrap();
+    }
 }
 
 macro_rules! tests {

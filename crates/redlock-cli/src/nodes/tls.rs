@@ -1,7 +1,7 @@
 //! Reads and checks the files of `--tls-ca`, `--tls-cert` and `--tls-key`.
 
-use std::path::Path;
-use std::{env, fs};
+use std::path::{Path, PathBuf};
+use std::{env, fs, io};
 
 #[cfg(feature = "etcd")]
 use redlock_etcd::EtcdNode;
@@ -11,16 +11,19 @@ use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
+use tokio::task::spawn_blocking;
 
 use super::urls;
 use crate::args::NodeArgs;
 use crate::exit::Failure;
 
-/// The contents of the files, in PEM format.
-#[derive(Default)]
+/// The contents of the files when the program started, in PEM format.
+#[derive(Clone, Default)]
 pub(super) struct Certificates {
     authority: Option<Vec<u8>>,
     identity: Option<redis::ClientTlsConfig>,
+    /// The files of the authority, the certificate and the key, if they can be read again.
+    files: [Option<PathBuf>; 3],
 }
 
 impl Certificates {
@@ -46,12 +49,36 @@ impl Certificates {
         Ok(Self {
             authority: args.tls_ca.as_deref().map(read_authority).transpose()?,
             identity: identity.map(|(certificate, key)| read_identity(certificate, key)).transpose()?,
+            // A pipe, such as `<(...)` of a shell, can be read only once.
+            files: [&args.tls_ca, &args.tls_cert, &args.tls_key]
+                .map(|path| path.clone().filter(|path| path.is_file())),
         })
     }
 
+    /// Returns an address for which the files are read again for each connection.
     pub(super) fn for_redis(&self, address: Address) -> Address {
         let (root_cert, client_tls) = (self.authority.clone(), self.identity.clone());
-        address.set_certificates(redis::TlsCertificates { client_tls, root_cert })
+        let address = address.set_certificates(redis::TlsCertificates { client_tls, root_cert });
+        if self.files.iter().all(Option::is_none) {
+            return address;
+        }
+        let initial = self.clone();
+        address.set_certificates_provider(move || {
+            let initial = initial.clone();
+            // On a thread of its own, because a file system that hangs would block renewals.
+            async { Ok(spawn_blocking(|| initial.read_again()).await.map_err(io::Error::other)??) }
+        })
+    }
+
+    /// Returns the current contents. The library checks them, and keeps the previous ones until they are usable.
+    fn read_again(self) -> io::Result<redis::TlsCertificates> {
+        let [authority, certificate, key] = self.files.map(|path| path.as_deref().map(read_pem).transpose());
+        let (certificate, key) = (certificate?, key?);
+        let client_tls = self.identity.map(|initial| redis::ClientTlsConfig {
+            client_cert: certificate.unwrap_or(initial.client_cert),
+            client_key: key.unwrap_or(initial.client_key),
+        });
+        Ok(redis::TlsCertificates { client_tls, root_cert: authority?.or(self.authority) })
     }
 
     #[cfg(feature = "etcd")]
@@ -118,10 +145,13 @@ fn read_certificates(option: &str, path: &Path) -> Result<(Vec<u8>, Vec<Certific
     }
 }
 
-/// Reads a file, without the byte order mark of an editor and the indentation of a YAML file.
 fn read(option: &str, path: &Path) -> Result<Vec<u8>, Failure> {
-    let bytes =
-        fs::read(path).map_err(|error| unusable(option, path, &format!("{error}; name a readable file")))?;
+    read_pem(path).map_err(|error| unusable(option, path, &format!("{error}; name a readable file")))
+}
+
+/// Reads a file, without the byte order mark of an editor and the indentation of a YAML file.
+fn read_pem(path: &Path) -> io::Result<Vec<u8>> {
+    let bytes = fs::read(path)?;
     let text = String::from_utf8_lossy(&bytes);
     let lines = text.trim_start_matches('\u{feff}').lines();
     Ok(lines.flat_map(|line| [line.trim(), "\n"]).collect::<String>().into())

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use redis::StreamingCredentialsProvider;
 use redlock_core::ConfigError;
 
+#[cfg(feature = "certificates")]
+use crate::redis::connect::{Certificates, CertificatesFn, with_certificates};
 use crate::redis::{Deployment, Members, Sentinels, Server, has_password_option, usable};
 
 /// The address of a node: a URL or a `redis::Client`. If its credentials change, add a
@@ -25,6 +27,8 @@ pub struct Address {
     credentials: Option<Arc<dyn StreamingCredentialsProvider>>,
     #[cfg(feature = "certificates")]
     certificates: Option<Arc<redis::TlsCertificates>>,
+    #[cfg(feature = "certificates")]
+    certificates_provider: Option<CertificatesFn>,
 }
 
 #[derive(Clone)]
@@ -62,6 +66,36 @@ impl Address {
         Self { certificates: Some(Arc::new(certificates)), ..self }
     }
 
+    /// Calls `provide` for the [certificates](Self::set_certificates) of each new connection. Use it for certificates
+    /// that are replaced while the program runs. A connection in use is replaced every 30 seconds.
+    ///
+    /// The previous certificates are used, and a warning is logged, if the function:
+    /// - fails, or takes more than half of the time for connecting
+    /// - returns a text that is empty or damaged, or a key that does not belong to the certificate
+    ///
+    /// So it may read files that are being replaced. At first, the previous ones are those of
+    /// [`set_certificates`](Self::set_certificates). Without any, connecting fails.
+    ///
+    /// Needs the feature `rustls` of the adapter.
+    ///
+    /// ```
+    /// # use redlock_driver::Address;
+    /// let node = Address::from("rediss://redis-a:6380").set_certificates_provider(|| async {
+    ///     let (client_cert, client_key) = (std::fs::read("client.pem")?, std::fs::read("client-key.pem")?);
+    ///     let client_tls = Some(redis::ClientTlsConfig { client_cert, client_key });
+    ///     Ok(redis::TlsCertificates { root_cert: Some(std::fs::read("ca.pem")?), client_tls })
+    /// });
+    /// ```
+    #[cfg(feature = "certificates")]
+    #[must_use]
+    pub fn set_certificates_provider<F, T>(self, provide: F) -> Self
+    where
+        F: Fn() -> T + Send + Sync + 'static,
+        T: Future<Output = redis::RedisResult<redis::TlsCertificates>> + Send + 'static,
+    {
+        Self { certificates_provider: Some(Arc::new(move || Box::pin(provide()))), ..self }
+    }
+
     /// Returns the user for the servers that have the keys. Not part of the API.
     #[doc(hidden)]
     #[must_use]
@@ -92,16 +126,33 @@ impl Address {
 
     /// Checks the address.
     pub(super) fn resolve(&self) -> Result<Target, ConfigError> {
+        // All servers share it, so that each of them knows the last usable certificates.
+        #[cfg(feature = "certificates")]
+        let certificates = self
+            .certificates_provider
+            .clone()
+            .map(|provider| Arc::new(Certificates::new(provider, self.certificates.as_deref().cloned())));
+        let server = |client, credentials: Option<&Arc<dyn StreamingCredentialsProvider>>| {
+            let client = self.with_tls(client)?;
+            let server = match credentials {
+                Some(provider) => Server::with_provider(client, Arc::clone(provider)),
+                None => client.into(),
+            };
+            #[cfg(feature = "certificates")]
+            let server = server.with_certificates(certificates.clone());
+            Ok::<_, ConfigError>(server)
+        };
+        let with_login = |client| server(client, self.credentials.as_ref());
         Ok(match self.deployment()? {
-            Deployment::Server(client) => Target::Server(self.with_login(client)?),
+            Deployment::Server(client) => Target::Server(with_login(client)?),
             Deployment::Sentinel { service, sentinels, primary } => {
-                let sentinels = sentinels.into_iter().map(|client| self.with_tls(client).map(Server::from));
+                let sentinels = sentinels.into_iter().map(|client| server(client, None));
                 let sentinels = sentinels.collect::<Result<_, _>>()?;
-                Target::Sentinel(Sentinels::new(&service, sentinels, self.with_login(primary)?, true)?)
+                Target::Sentinel(Sentinels::new(&service, sentinels, with_login(primary)?, true)?)
             }
             Deployment::Cluster(seeds) => {
                 let first = seeds.first().cloned().ok_or(ConfigError::NodeCount { given: 0 })?;
-                Target::Cluster(Members::new(&seeds, self.with_login(first)?))
+                Target::Cluster(Members::new(&seeds, with_login(first)?))
             }
         })
     }
@@ -124,19 +175,14 @@ impl Address {
         }
     }
 
-    fn with_login(&self, client: redis::Client) -> Result<Server, ConfigError> {
-        let client = self.with_tls(client)?;
-        Ok(match &self.credentials {
-            Some(provider) => Server::with_provider(client, Arc::clone(provider)),
-            None => client.into(),
-        })
-    }
-
     fn with_tls(&self, client: redis::Client) -> Result<redis::Client, ConfigError> {
         usable(&client)?;
         #[cfg(feature = "certificates")]
         if let Some(certificates) = &self.certificates {
-            return crate::redis::connect::with_certificates(&client, certificates);
+            return with_certificates(&client, certificates);
+        } else if self.certificates_provider.is_some() {
+            // Fails for an address without TLS.
+            return with_certificates(&client, &redis::TlsCertificates { client_tls: None, root_cert: None });
         }
         Ok(client)
     }
@@ -156,6 +202,8 @@ impl From<Form> for Address {
             credentials: None,
             #[cfg(feature = "certificates")]
             certificates: None,
+            #[cfg(feature = "certificates")]
+            certificates_provider: None,
         }
     }
 }

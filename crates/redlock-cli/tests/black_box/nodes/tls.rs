@@ -3,10 +3,11 @@
 use std::fs;
 use std::process::Command;
 
-use redlock_tests::harness::may_own_servers;
+use redis::cmd;
+use redlock_tests::harness::{HANG_LIMIT, may_own_servers, wait_until};
 use redlock_tls_tests::{Authority, TlsCluster, TlsServer};
 
-use crate::support::{Files, Finished, find_and_end_a_stuck_job, subcommand};
+use crate::support::{Files, Finished, Running, find_and_end_a_stuck_job, subcommand};
 
 const ALL: &str = "--tls-ca ca --tls-cert cert --tls-key key";
 
@@ -75,6 +76,50 @@ fn cluster_whose_members_announce_addresses() {
     cluster.primary.set_identity(&authority.identity("other.example"));
     Finished::of(&mut redlock(&cluster.url(), ALL, &["run", "--resource", "r", "--", "true"]))
         .assert(69, "also allowed: primary.example, localhost");
+}
+
+#[test]
+fn run_follows_files_that_are_replaced() {
+    if !may_own_servers() {
+        return;
+    }
+    let (old, new, files) = (Authority::new(), Authority::new(), Files::new());
+    let server = TlsServer::start(&old, &old.identity("127.0.0.1"), true);
+    let (first, second) = (old.identity("locker"), new.identity("locker"));
+    let write = |name: &str, text: &str| fs::write(files.path(name), text).unwrap();
+    write("ca", &old.certificate());
+    write("cert", &first.certificate);
+    write("key", &first.key);
+    let run = format!("run {ALL} -v --resource r --ttl 10m --renew 100ms -- sh -c");
+    let mut command = subcommand(&[server.url()], &run.split(' ').collect::<Vec<_>>());
+    command.arg("echo >runs; while [ ! -e go ]; do sleep 0.05; done").current_dir(&files);
+    let mut running = Running::start(command.env("SSL_CERT_FILE", "/dev/null").env_remove("SSL_CERT_DIR"));
+    files.await_line("runs");
+    let mut admin = server.server.connection();
+    let mut renews_on_a_new_connection = |what: &str| {
+        cmd("CLIENT").arg(&["KILL", "TYPE", "normal"]).exec(&mut admin).unwrap();
+        cmd("PEXPIRE").arg(("r", 300_000)).exec(&mut admin).unwrap();
+        wait_until(what, HANG_LIMIT, || cmd("PTTL").arg("r").query::<i64>(&mut admin).unwrap() > 300_000);
+    };
+
+    write("ca", "");
+    renews_on_a_new_connection("a renewal with an empty file");
+    write("ca", &(old.certificate() + &new.certificate()));
+    write("cert", &second.certificate[..200]);
+    renews_on_a_new_connection("a renewal with half a certificate");
+    write("cert", &second.certificate);
+    renews_on_a_new_connection("a renewal with the key of another certificate");
+    fs::remove_file(files.path("key")).unwrap();
+    renews_on_a_new_connection("a renewal without a key");
+    write("key", &second.key);
+    server.set_authority(&new);
+    server.set_identity(&new.identity("127.0.0.1"));
+    renews_on_a_new_connection("a renewal with the new files");
+
+    write("go", "");
+    let finished = running.finish();
+    assert_eq!((finished.code, server.server.get("r")), (0, None), "{finished:?}");
+    assert_eq!(finished.stderr.matches("using the previous certificates").count(), 1, "{finished:?}");
 }
 
 #[test]

@@ -132,7 +132,7 @@ impl Login {
 
 /// Returns the part of a provider's error that can be shown. Texts that were made at run time are left out, because
 /// they may have a secret.
-fn reason(error: &RedisError) -> String {
+pub(super) fn reason(error: &RedisError) -> String {
     if let Some(code) = error.code() {
         return code.to_owned();
     }

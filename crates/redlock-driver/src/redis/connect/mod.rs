@@ -17,6 +17,8 @@ pub use credentials::{CredentialsFn, credentials_fn};
 pub(crate) use endpoint::Endpoint;
 pub(crate) use sentinel::{PrimaryAddr, Sentinels};
 pub(crate) use server::{CONNECT_TIMEOUT, Server, no_connection};
+#[cfg(feature = "certificates")]
+pub(crate) use tls::{Certificates, CertificatesFn};
 pub(crate) use uptime::{Uptime, query_uptime};
 #[cfg(feature = "certificates")]
 pub(crate) use url::with_certificates;

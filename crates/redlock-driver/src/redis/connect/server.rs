@@ -9,17 +9,21 @@ use redis::{Client, ConnectionAddr, RedisError, RedisResult, StreamingCredential
 use redlock_core::{Cause, CauseKind, Instant};
 
 use super::credentials::Login;
+#[cfg(feature = "certificates")]
+use super::tls::Certificates;
 use super::tls::{OtherNames, is_for_another_name};
 use super::url::{client_at, is_tls, node_name};
 use crate::redis::command;
 use crate::redis::io::{Connect, PushSender};
 use crate::runtime::Runtime;
 
-/// One server: its address, and perhaps a provider of credentials. Clones share the provider's state.
+/// One server: its address, and perhaps providers of credentials and certificates. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct Server {
     client: Client,
     login: Option<Arc<Login>>,
+    #[cfg(feature = "certificates")]
+    certificates: Option<Arc<Certificates>>,
     other_names: OtherNames,
 }
 
@@ -29,9 +33,21 @@ impl Server {
         Self { login: Some(Arc::new(Login::new(provider))), ..client.into() }
     }
 
-    /// Makes another server with the same credentials.
+    /// Returns the same server, for which `certificates` has those of each connection.
+    #[cfg(feature = "certificates")]
+    pub(crate) fn with_certificates(self, certificates: Option<Arc<Certificates>>) -> Self {
+        Self { certificates, ..self }
+    }
+
+    /// Makes another server with the same credentials and certificates.
     pub(super) fn at(&self, client: Client) -> Self {
-        Self { client, login: self.login.clone(), other_names: self.other_names.for_host("", []) }
+        Self {
+            client,
+            login: self.login.clone(),
+            #[cfg(feature = "certificates")]
+            certificates: self.certificates.clone(),
+            other_names: self.other_names.for_host("", []),
+        }
     }
 
     /// Makes the server that a cluster or a sentinel has announced, with the same settings and credentials. Its
@@ -62,11 +78,16 @@ impl Server {
             None => Cow::Borrowed(&self.client),
             Some(login) => Cow::Owned(login.client(runtime, deadline, &self.client).await?),
         };
+        #[cfg(feature = "certificates")]
+        let client = match &self.certificates {
+            None => client,
+            Some(certificates) => Cow::Owned(certificates.client(runtime, deadline, &client).await?),
+        };
         let connected = self.open(runtime, &client, pushes).await;
-        if let (Some(login), Err(cause)) = (&self.login, &connected)
-            && cause.kind() == CauseKind::Rejected
-        {
-            login.refused();
+        if connected.as_ref().is_err_and(|cause| cause.kind() == CauseKind::Rejected) {
+            self.login.iter().for_each(|login| login.refused());
+            #[cfg(feature = "certificates")]
+            self.certificates.iter().for_each(|certificates| certificates.refused());
         }
         connected
     }
@@ -103,7 +124,14 @@ impl Server {
         command::connect_cause(error, password)
     }
 
+    /// Whether there are other credentials or certificates than those that were refused.
     pub(super) async fn has_new_credentials(&self, runtime: &impl Runtime, deadline: Instant) -> bool {
+        #[cfg(feature = "certificates")]
+        if let Some(certificates) = &self.certificates
+            && certificates.has_changed(runtime, deadline).await
+        {
+            return true;
+        }
         match &self.login {
             Some(login) => login.has_changed(runtime, deadline).await,
             None => false,
@@ -113,7 +141,13 @@ impl Server {
 
 impl From<Client> for Server {
     fn from(client: Client) -> Self {
-        Self { client, login: None, other_names: OtherNames::default() }
+        Self {
+            client,
+            login: None,
+            #[cfg(feature = "certificates")]
+            certificates: None,
+            other_names: OtherNames::default(),
+        }
     }
 }
 

@@ -1,5 +1,9 @@
 //! The certificates of a TLS connection.
 
 mod names;
+#[cfg(feature = "certificates")]
+mod provider;
 
 pub(super) use names::{OtherNames, is_for_another_name};
+#[cfg(feature = "certificates")]
+pub(crate) use provider::{Certificates, CertificatesFn};

@@ -1,0 +1,122 @@
+//! Certificates that a provider returns anew for each connection.
+
+use std::sync::{Arc, Mutex};
+
+use futures_util::future::BoxFuture;
+use redis::{Client, RedisResult, TlsCertificates};
+use redlock_core::{Cause, CauseKind, Instant};
+use rustls::RootCertStore;
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
+use tracing::warn;
+
+use crate::redis::connect::credentials::reason;
+use crate::redis::connect::url::node_name;
+use crate::runtime::{Runtime, lock, timeout};
+
+/// A user's function that returns the current certificates.
+pub(crate) type CertificatesFn =
+    Arc<dyn Fn() -> BoxFuture<'static, RedisResult<TlsCertificates>> + Send + Sync>;
+
+/// The provider of certificates for all servers of a node, and what came of the last ones.
+pub(crate) struct Certificates {
+    provider: CertificatesFn,
+    last: Mutex<Last>,
+}
+
+struct Last {
+    /// Files are not replaced at once. While they are incomplete or do not match, connections are opened with these.
+    usable: Option<TlsCertificates>,
+    has_provider_failed: bool,
+    is_refused: bool,
+}
+
+impl Certificates {
+    /// `initial` is used until the provider returns usable certificates.
+    pub(crate) fn new(provider: CertificatesFn, initial: Option<TlsCertificates>) -> Self {
+        Self {
+            provider,
+            last: Mutex::new(Last { usable: initial, has_provider_failed: false, is_refused: false }),
+        }
+    }
+
+    /// Returns the same client with the current certificates.
+    pub(crate) async fn client(
+        &self,
+        runtime: &impl Runtime,
+        deadline: Instant,
+        client: &Client,
+    ) -> Result<Client, Cause> {
+        // A provider that hangs must leave time to connect with the previous certificates.
+        let now = runtime.now();
+        let current = self.ask(runtime, now.saturating_add(deadline.saturating_since(now) / 2)).await;
+        let (previous, had_failed) = {
+            let mut last = lock(&self.last);
+            let before = (last.usable.take(), last.has_provider_failed);
+            let usable = current.as_ref().ok().or(before.0.as_ref()).cloned();
+            *last = Last { usable, has_provider_failed: current.is_err(), is_refused: false };
+            before
+        };
+        let certificates = match (current, previous) {
+            (Ok(current), _) => current,
+            (Err(reason), Some(previous)) => {
+                if !had_failed {
+                    warn!(node = %node_name(client), cause = %reason, "using the previous certificates until the new ones are usable");
+                }
+                previous
+            }
+            (Err(reason), None) => return Err(no_certificates(&reason)),
+        };
+        Client::build_with_tls(client.get_connection_info().clone(), certificates)
+            .map_err(|error| no_certificates(&reason(&error)))
+    }
+
+    /// Notes that a connection with the last certificates was refused.
+    pub(crate) fn refused(&self) {
+        lock(&self.last).is_refused = true;
+    }
+
+    /// Whether the provider returns other certificates than those that were refused, or any after a failure.
+    pub(crate) async fn has_changed(&self, runtime: &impl Runtime, deadline: Instant) -> bool {
+        let refused = match &*lock(&self.last) {
+            last if last.is_refused || last.usable.is_none() => last.usable.clone(),
+            _ => return false,
+        };
+        let parts = |it: TlsCertificates| (it.root_cert, it.client_tls.map(|own| own.client_cert));
+        self.ask(runtime, deadline).await.is_ok_and(|current| refused.map(parts) != Some(parts(current)))
+    }
+
+    /// Returns the certificates of the provider if they are usable. The error never quotes them.
+    async fn ask(&self, runtime: &impl Runtime, deadline: Instant) -> Result<TlsCertificates, String> {
+        let certificates = timeout::timeout_at(runtime, deadline, (self.provider)()).await;
+        let certificates =
+            certificates.ok_or("the provider takes too long")?.map_err(|error| reason(&error))?;
+        check(&certificates)?;
+        Ok(certificates)
+    }
+}
+
+/// Finds what the `redis` crate would notice only when it connects.
+fn check(certificates: &TlsCertificates) -> Result<(), &'static str> {
+    let parse = |pem| CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>().unwrap_or_default();
+    if let Some(authorities) = &certificates.root_cert
+        && !matches!(RootCertStore::empty().add_parsable_certificates(parse(authorities)), (1.., 0))
+    {
+        return Err("the certificate of the authority is missing or damaged");
+    }
+    let (Some(own), Some(crypto)) = (&certificates.client_tls, CryptoProvider::get_default()) else {
+        return Ok(());
+    };
+    let key = PrivateKeyDer::from_pem_slice(&own.client_key)
+        .map_err(|_| "the private key is missing or damaged")?;
+    CertifiedKey::from_der(parse(&own.client_cert), key, crypto).map(drop).map_err(|error| match error {
+        rustls::Error::InconsistentKeys(_) => "the private key does not belong to the client's certificate",
+        _ => "the client's certificate or its key is missing or damaged",
+    })
+}
+
+fn no_certificates(reason: &str) -> Cause {
+    Cause::with_detail(CauseKind::Unreachable, format!("no certificates: {reason}"))
+}
