@@ -3,9 +3,10 @@
 use std::fmt;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use redlock_driver::{Cause, CauseKind, Fault};
 
-use crate::api::{LeaseTimeToLiveRequest, RangeRequest};
+use crate::api::{KeyValue, LeaseTimeToLiveRequest, RangeRequest};
 use crate::cluster::{Cluster, Tries};
 use crate::keys::transaction;
 use crate::line::is_place;
@@ -71,8 +72,40 @@ impl KeyReader {
         let reply =
             self.cluster.call(&range, self.cluster.after(limit)).await.map_err(|error| error.cause)?;
         let next = reply.kvs.last().filter(|_| reply.more).map(|last| [&last.key[..], &[0]].concat());
-        let locks = reply.kvs.into_iter().filter(|found| found.lease != 0 && !is_place(&found.key));
-        Ok(KeyPage { keys: locks.map(|found| found.key).collect(), next })
+        let with_lease = reply.kvs.iter().filter(|found| found.lease != 0);
+        let mut keys: Vec<_> = with_lease.map(|found| found.key.clone()).collect();
+        if keys.is_empty() {
+            // etcd 3.7 reports no lease in a range of keys only. With their values, a page could have gigabytes.
+            keys = self.find_expiring(&reply.kvs, limit).await?;
+        }
+        keys.retain(|key| !is_place(key));
+        Ok(KeyPage { keys, next })
+    }
+
+    /// Returns those of these consecutive keys that have a lease, in order. Asks whether any of them has one, and then
+    /// the same for each half. Waits for each reply for at most `limit`.
+    async fn find_expiring(&self, keys: &[KeyValue], limit: Duration) -> Result<Vec<Vec<u8>>, Cause> {
+        let (mut parts, mut expiring) = (vec![keys], Vec::new());
+        while !parts.is_empty() {
+            let asked = parts.split_off(parts.len().saturating_sub(QUESTIONS_AT_ONCE));
+            let replies = try_join_all(asked.iter().map(|part| self.has_lease(part, limit))).await?;
+            for (part, has_lease) in asked.into_iter().zip(replies) {
+                match part {
+                    _ if !has_lease => {}
+                    [only] => expiring.push(only.key.clone()),
+                    _ => parts.extend(part.chunks(part.len().div_ceil(2))),
+                }
+            }
+        }
+        expiring.sort_unstable();
+        Ok(expiring)
+    }
+
+    async fn has_lease(&self, keys: &[KeyValue], limit: Duration) -> Result<bool, Cause> {
+        let Some((first, last)) = keys.first().zip(keys.last()) else { return Ok(false) };
+        let (question, end) = (transaction::none_expires(&first.key, &last.key), self.cluster.after(limit));
+        let reply = self.cluster.change(&question, &mut Tries::default(), end).await;
+        reply.map(|reply| !reply.succeeded).map_err(|error| error.cause)
     }
 
     /// Deletes the key if it has this value, and returns whether it had. Its etcd lease stays, because it may have
@@ -94,6 +127,9 @@ const MOST_READS: usize = 5;
 
 /// How many keys one request lists.
 const PAGE: i64 = 2_000;
+
+/// For how many parts of a page etcd is asked at the same time whether they have a lease.
+const QUESTIONS_AT_ONCE: usize = 32;
 
 impl fmt::Debug for KeyReader {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -118,7 +118,9 @@ pub struct Compare {
     pub target: i32,
     #[prost(bytes = "vec", tag = "3")]
     pub key: ::prost::alloc::vec::Vec<u8>,
-    #[prost(oneof = "compare::TargetUnion", tags = "5, 6, 7")]
+    #[prost(bytes = "vec", tag = "64")]
+    pub range_end: ::prost::alloc::vec::Vec<u8>,
+    #[prost(oneof = "compare::TargetUnion", tags = "5, 6, 7, 8")]
     pub target_union: ::core::option::Option<compare::TargetUnion>,
 }
 /// Nested message and enum types in `Compare`.
@@ -153,6 +155,7 @@ pub mod compare {
         Create = 1,
         Mod = 2,
         Value = 3,
+        Lease = 4,
     }
     impl CompareTarget {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -165,6 +168,7 @@ pub mod compare {
                 Self::Create => "CREATE",
                 Self::Mod => "MOD",
                 Self::Value => "VALUE",
+                Self::Lease => "LEASE",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -174,6 +178,7 @@ pub mod compare {
                 "CREATE" => Some(Self::Create),
                 "MOD" => Some(Self::Mod),
                 "VALUE" => Some(Self::Value),
+                "LEASE" => Some(Self::Lease),
                 _ => None,
             }
         }
@@ -186,6 +191,8 @@ pub mod compare {
         ModRevision(i64),
         #[prost(bytes, tag = "7")]
         Value(::prost::alloc::vec::Vec<u8>),
+        #[prost(int64, tag = "8")]
+        Lease(i64),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]

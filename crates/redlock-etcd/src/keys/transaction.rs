@@ -42,6 +42,18 @@ pub(super) fn read<'a>(keys: impl IntoIterator<Item = &'a [u8]>) -> TxnRequest {
     TxnRequest { success: keys.into_iter().map(range).collect(), ..TxnRequest::default() }
 }
 
+/// Succeeds if no key from `first` to `last` has a lease. etcd writes nothing to its log for that.
+pub(crate) fn none_expires(first: &[u8], last: &[u8]) -> TxnRequest {
+    let compare = Compare {
+        target: CompareTarget::Lease.into(),
+        key: first.to_vec(),
+        range_end: [last, &[0]].concat(),
+        target_union: Some(TargetUnion::Lease(0)),
+        ..Compare::default()
+    };
+    TxnRequest { compare: vec![compare], ..TxnRequest::default() }
+}
+
 /// Returns the step that deletes a further key.
 pub(super) fn also_delete(key: &str) -> RequestOp {
     op(Request::RequestDeleteRange(DeleteRangeRequest { key: key.into(), prev_kv: false }))

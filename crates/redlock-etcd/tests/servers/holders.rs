@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use prost::Message;
 use redlock_etcd::EtcdNode;
 use redlock_tests::harness::{EtcdCluster, HANG_LIMIT};
 use redlock_tokio::{Config, Manager, Tokio};
 
 use crate::relay::GrpcRelay;
-use crate::{HOUR, eventually, manager, node, patient};
+use crate::{HOUR, eventually, manager, node, patient, require_password};
 
 #[tokio::test]
 async fn label_is_reported_until_the_key_is_deleted() {
@@ -36,6 +37,39 @@ async fn label_is_reported_until_the_key_is_deleted() {
     assert_ne!(reader.delete("lock:r", &value[..40], HANG_LIMIT).await, Ok(true));
     assert_ne!(reader.delete("lock:r", &value, HANG_LIMIT).await, Ok(false));
     assert_eq!(watch.next().await, Some(Ok(None)));
+}
+
+/// etcd 3.7 replies to a range of keys only from its index, which has no leases.
+#[tokio::test]
+async fn locks_are_listed_also_if_a_range_of_keys_has_no_leases() {
+    #[derive(Message)]
+    struct Range {
+        #[prost(bytes, tag = "1")]
+        header: Vec<u8>,
+        #[prost(message, repeated, tag = "2")]
+        keys: Vec<Key>,
+    }
+    #[derive(Message)]
+    struct Key {
+        #[prost(bytes, tag = "1")]
+        name: Vec<u8>,
+    }
+
+    let servers = EtcdCluster::start(1);
+    for data in ["locks/0", "locks/10a", "locks/10b", "locks/data"] {
+        servers.ctl(&["put", data, "does not expire"]);
+    }
+    let names: Vec<_> = (10..90).map(|number| format!("locks/{number}")).collect();
+    let _lease = manager(&servers, patient().ttl(HOUR)).lock_all(&names).acquire().await.unwrap();
+    require_password(&servers);
+    let relay = GrpcRelay::start(&servers).await;
+    let reader = relay.node().reader(&Tokio::default()).unwrap();
+    for (prefix, expected) in [("locks/", &names[..]), ("locks/d", &[]), ("locks/none", &[])] {
+        relay.edit_reply("Range", |reply| Range::decode(reply).unwrap().encode_to_vec());
+        let keys = reader.list(prefix, None, HANG_LIMIT).await.unwrap().keys;
+        assert_eq!(keys.iter().map(|key| str::from_utf8(key).unwrap()).collect::<Vec<_>>(), expected);
+        assert_eq!(relay.clear(), 0);
+    }
 }
 
 #[tokio::test]

@@ -25,6 +25,7 @@ type Plan = Mutex<Vec<(&'static str, Action)>>;
 enum Action {
     Refuse(Status),
     ReplaceReply(Status),
+    EditReply(fn(&[u8]) -> Vec<u8>),
     HoldRequest(oneshot::Sender<Held>),
     HoldReply(oneshot::Sender<Held>),
 }
@@ -63,6 +64,11 @@ impl GrpcRelay {
     /// Replies this error to the next request of `method`, after it was executed.
     pub(crate) fn replace_reply(&self, method: &'static str, (code, text): (Code, &str)) {
         self.push(method, Action::ReplaceReply(Status::new(code, text)));
+    }
+
+    /// Changes the message in the next reply to `method`.
+    pub(crate) fn edit_reply(&self, method: &'static str, edit: fn(&[u8]) -> Vec<u8>) {
+        self.push(method, Action::EditReply(edit));
     }
 
     /// Holds the next request of `method` back. The future is ready when it has come.
@@ -132,6 +138,13 @@ async fn relay(
         None => execute.await?,
         Some(Action::Refuse(status)) => error(status),
         Some(Action::ReplaceReply(status)) => execute.await.map(|_| error(status))?,
+        Some(Action::EditReply(edit)) => {
+            let (head, frame, trailers) = execute.await?;
+            // A frame of gRPC begins with a flag for compression and four bytes of length.
+            let message = edit(&frame[5..]);
+            let length = u32::try_from(message.len())?.to_be_bytes();
+            (head, [&[0][..], &length, &message].concat().into(), trailers)
+        }
         Some(Action::HoldRequest(test)) => {
             wait_for(test).await;
             execute.await?
