@@ -13,7 +13,7 @@ use crate::output::stderr::note;
 use crate::output::stdout::print;
 use crate::runtime::block_on;
 use crate::status::Report;
-use crate::store::{Key, Status, Store, Value, Verdict, count_replies};
+use crate::store::{NodeReply, Status, Store, Value, Verdict, count_replies};
 
 /// Reads the key, and deletes it where it still has the value that was read.
 pub(crate) fn run(args: &ReleaseArgs) -> Result<Code, Failure> {
@@ -57,9 +57,17 @@ fn ticket(args: &ReleaseArgs) -> Result<Ticket, Failure> {
 
 /// Ends the lease of a ticket. Fails if it had ended before.
 pub(crate) async fn with_ticket(store: &mut Store, resource: &str, ticket: &Ticket) -> Result<(), Failure> {
-    let (status, token) = (read(store, resource).await?, ticket.token().to_hex());
+    let (status, token) = (store.status(resource).await, ticket.token().to_hex());
+    if let Err(failure) = require_majority(store, &status) {
+        // A user without scripts needs no `GET` to acquire. Without a label, the value of its key is the token.
+        let is_denied =
+            |node: &NodeReply<_>| node.reply.as_ref().is_err_and(|cause| cause.code() == Some("NOPERM"));
+        let is_released = status.nodes.iter().any(is_denied)
+            && matches!(delete(store, resource, &Value::Bytes(token.as_str().into())).await, Ok(Some(_)));
+        return if is_released { Ok(()) } else { Err(failure) };
+    }
     if let Some(key) = status.keys().find(|key| key.value.token() == Some(token.as_str()))
-        && delete(store, resource, key).await?.is_some()
+        && delete(store, resource, &key.value).await?.is_some()
     {
         return Ok(());
     }
@@ -71,7 +79,8 @@ pub(crate) async fn with_ticket(store: &mut Store, resource: &str, ticket: &Tick
 }
 
 async fn by_force(store: &mut Store, args: &ReleaseArgs) -> Result<Code, Failure> {
-    let (status, resource) = (read(store, &args.resource).await?, printable(&args.resource));
+    let (status, resource) = (store.status(&args.resource).await, printable(&args.resource));
+    require_majority(store, &status)?;
     let Some(key) = status.likely_holder() else { return without_release(store, &status) };
     let refusal = match key.value {
         Value::OtherType => {
@@ -91,7 +100,7 @@ async fn by_force(store: &mut Store, args: &ReleaseArgs) -> Result<Code, Failure
         print("nothing was changed\n");
         return Ok(Code::UNCHANGED);
     }
-    let deleted = delete(store, &args.resource, &key).await?;
+    let deleted = delete(store, &args.resource, &key.value).await?;
     let after = store.status(&args.resource).await;
     // A holder that repairs its keys can have set them again.
     let is_back = after.likely_holder().is_some_and(|holder| holder.value == key.value);
@@ -124,19 +133,18 @@ fn without_release(store: &Store, status: &Status) -> Result<Code, Failure> {
     Ok(code)
 }
 
-/// Reads the key. Fails unless a majority replies.
-async fn read(store: &mut Store, resource: &str) -> Result<Status, Failure> {
-    let status = store.status(resource).await;
+/// Fails unless a majority has replied.
+fn require_majority(store: &Store, status: &Status) -> Result<(), Failure> {
     if count_replies(&status.nodes) < store.majority() {
-        return Err(store.failure(&format!("{resource} was not released"), &status.nodes));
+        return Err(store.failure(&format!("{} was not released", status.resource), &status.nodes));
     }
-    Ok(status)
+    Ok(())
 }
 
 /// Deletes the key where it has this value, and returns at how many nodes. Returns `None` if the replies show that no
 /// majority had it. Fails unless a majority is free of it.
-async fn delete(store: &mut Store, resource: &str, key: &Key) -> Result<Option<usize>, Failure> {
-    let Some(value) = key.value.bytes() else { return Ok(None) };
+async fn delete(store: &mut Store, resource: &str, value: &Value) -> Result<Option<usize>, Failure> {
+    let Some(value) = value.bytes() else { return Ok(None) };
     let replies = store.delete(resource, value).await;
     if count_replies(&replies) < store.majority() {
         return Err(store.failure(&format!("{resource} is not known to be released"), &replies));

@@ -78,14 +78,10 @@ impl RedisStore {
     }
 
     pub(super) async fn delete(&self, resource: &str, value: &[u8], limit: Duration) -> Result<bool, Cause> {
-        match self
-            .call(resource, cmd("EVAL").arg(COMPARE_AND_DELETE).arg(1).arg(resource).arg(value), limit)
-            .await
-        {
-            // Old servers wrap the error of a script in their own.
-            Err(cause) if cause.detail().is_some_and(|detail| detail.contains("WRONGTYPE")) => Ok(false),
-            reply => reply.map(|(deleted, _)| deleted),
-        }
+        within(limit, async {
+            compare_and_delete(&self.node.connect_for(resource).await?, resource, value).await
+        })
+        .await
     }
 
     /// Scans all primaries. One that fails does not keep the leases of the others from being found.
@@ -133,6 +129,34 @@ impl RedisStore {
             cursor = next;
         }
     }
+}
+
+/// Deletes the key if it has this value, and returns whether it had. If the server refuses the script, tries the commands
+/// that Valkey 9.0 and Redis 8.4 have for that, as the library does.
+async fn compare_and_delete(connection: &AnyConnection, key: &str, value: &[u8]) -> Result<bool, Cause> {
+    let send = async |command: &Cmd| match connection.query::<bool>(command).await.map_err(cause) {
+        // Old servers wrap the error of a script in their own.
+        Err(cause) if says(&cause, "WRONGTYPE") => Ok(false),
+        reply => reply,
+    };
+    let refusal = match send(cmd("EVAL").arg(COMPARE_AND_DELETE).arg(1).arg(key).arg(value)).await {
+        Err(cause) if cause.kind() == CauseKind::Server => cause,
+        reply => return reply,
+    };
+    let is_not_executed = |cause: &Cause| says(cause, "NOPERM") || says(cause, "unknown command");
+    for command in [cmd("DELIFEQ").arg(key).arg(value), cmd("DELEX").arg(key).arg("IFEQ").arg(value)] {
+        match send(command).await {
+            Err(cause) if is_not_executed(&cause) => {}
+            // After another error, such as that of a proxy, the script may have deleted the key.
+            Ok(false) | Err(_) if !is_not_executed(&refusal) => break,
+            reply => return reply,
+        }
+    }
+    Err(refusal)
+}
+
+fn says(cause: &Cause, words: &str) -> bool {
+    cause.detail().is_some_and(|detail| detail.contains(words))
 }
 
 async fn read_keys(connection: &AnyConnection, names: &[&str]) -> RedisResult<Vec<Option<Key>>> {

@@ -1,6 +1,6 @@
 //! Tests with the rights that the documentation names.
 
-use redlock_tests::harness::{Server, may_own_servers};
+use redlock_tests::harness::{Capabilities, Server, may_own_servers};
 
 use crate::support::{Finished, find_and_end_a_stuck_job, ms, subcommand};
 
@@ -35,4 +35,44 @@ fn documented_rights_are_sufficient_and_missing_ones_are_named() {
     call(&["status", "--resource", "lock:held"]).assert(0, "locked by aaaaaaaa…");
     let quiet = call(&["run", "--resource", "lock:held", "--", "true"]);
     assert_eq!((quiet.code, quiet.stderr.as_str()), (75, ""));
+}
+
+/// Newer servers have a command that compares and deletes. `cargo xtask test` runs this on Valkey too.
+#[test]
+fn leases_are_released_without_scripts_if_the_server_can_compare() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = Server::builder().direct().config("user locker on >PASSWORD ~* +@all -@scripting\n").start();
+    let capabilities = Capabilities::detect(&server);
+    let call = |line: &str| {
+        let words: Vec<_> = line.split_whitespace().collect();
+        let mut command = subcommand(&[format!("redis://locker@{}", server.address())], &words);
+        Finished::of(command.env("REDLOCK_PASSWORD", "PASSWORD"))
+    };
+    let (token, ticket) = ("a".repeat(40), format!("ticket-{}", "a".repeat(40)));
+    for option in ["--force".to_owned(), format!("--token {ticket}")] {
+        server.set_px("r", &token, ms(600_000));
+        let finished = call(&format!("release --resource r {option}"));
+        if capabilities.delifeq || capabilities.delex {
+            finished.assert(0, "is released");
+            assert_eq!(server.get("r"), None);
+        } else {
+            finished.assert(69, "'eval'");
+        }
+    }
+    if !capabilities.can_extend_without_scripts() {
+        return;
+    }
+    let ticket = call("acquire --resource r --ttl 10m --label build").succeeded();
+    call("list").assert(0, "build");
+    call(&format!("release --resource r --token {ticket}")).assert(0, "is released");
+
+    // The rights that docs/operations.md gives for this server have no `GET`.
+    let rights = ["SETUSER", "locker", "-@all", "+set", "+delifeq"];
+    redis::cmd("ACL").arg(&rights).exec(&mut server.connection()).unwrap();
+    let second = call("acquire --resource r --ttl 10m").succeeded();
+    call(&format!("release --resource r --token {ticket}")).assert(69, "'get'");
+    call(&format!("release --resource r --token {second}")).assert(0, "is released");
+    assert_eq!(server.keys(), [""; 0]);
 }

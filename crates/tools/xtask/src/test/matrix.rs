@@ -17,7 +17,7 @@ const TESTS: [(&str, &[&str]); 8] = [
     ("crates/redlock-tokio/tests/cluster/main.rs", &[]),
     ("crates/redlock-tokio/tests/clock.rs", &[]),
     ("crates/redlock-claims/tests/queue/main.rs", &[]),
-    ("crates/redlock-cli/tests/black_box/main.rs", &["check::", "status::", DOCUMENTED]),
+    ("crates/redlock-cli/tests/black_box/main.rs", &["check::", "status::", "without_scripts", DOCUMENTED]),
 ];
 
 /// More tests for each version of Redis and Valkey. Only `--servers` repeats them, because they take much processor time.
@@ -37,7 +37,7 @@ const DOCUMENTED: &str = "services::the_server_under_test";
 
 /// The description of these tests in the summary.
 const DESCRIPTION: &str = "the harness; the model of a server; the suite through tokio, nodes of the user's, clusters, \
-                    clocks that jump; queues; waiting lines, replicas, tickets; redlock check and status. On Kvrocks \
+                    clocks that jump; queues; waiting lines, replicas, tickets; redlock check, status and release. On Kvrocks \
                     and through a proxy: the suite, nodes of the user's, and queues";
 
 /// The result on one server.
