@@ -16,7 +16,8 @@ use super::nodes::{DurabilityArgs, NodeArgs};
 ///
 /// The command has standard input, output and error and the terminal to itself. It runs in its own process group.
 /// redlock forwards these signals to the group: SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2 and SIGWINCH. A
-/// second Ctrl-C kills the group.
+/// second Ctrl-C kills the group. If the command ends after one of these signals, other than SIGWINCH, redlock holds the
+/// lease until all processes of the group have ended.
 ///
 /// The command gets these environment variables: REDLOCK_RESOURCE (the resource; several are on lines of their own),
 /// REDLOCK_TOKEN (the token of the lease) and, with --fence, REDLOCK_FENCING_TOKEN (the fencing token).

@@ -15,6 +15,7 @@ use std::ops::ControlFlow;
 use redlock_tokio::{Config, Renewal};
 
 use acquisition::Acquisition;
+use process::child::remove_zombies;
 pub(crate) use process::exec;
 use process::terminal::Terminal;
 use session::Session;
@@ -50,11 +51,16 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
         reporter: &reporter,
     };
     let session = Session { args, reporter: &reporter, events: &events };
-    let result =
-        block_on(wait::close_after(&manager, async |signals| match acquisition.run(signals).await? {
+    let result = block_on(wait::close_after(&manager, async |signals| {
+        let acquired = tokio::select! {
+            acquired = acquisition.run(signals) => acquired?,
+            never = remove_zombies() => match never {},
+        };
+        match acquired {
             ControlFlow::Continue(lease) => session.run(lease, terminal, signals).await,
             ControlFlow::Break(code) => Ok(code),
-        }));
+        }
+    }));
     let code = result.unwrap_or_else(|failure| {
         reporter.print(format!("{}: {}", wanted.names(), failure.message));
         failure.code

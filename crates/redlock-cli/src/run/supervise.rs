@@ -6,10 +6,10 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use redlock_tokio::{Lease, LossReason};
 use rustix::process::Signal as RawSignal;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::process::child::{Child, StateChange};
-use super::process::signals::{INTERRUPT, REPEAT_WINDOW, Signal, Signals};
+use super::process::signals::{INTERRUPT, REPEAT_WINDOW, Signal, Signals, ends_by_default};
 use super::process::terminal::{self, Terminal};
 use crate::args::OnLost;
 use crate::exit::Code;
@@ -42,7 +42,9 @@ pub(super) struct End {
 #[derive(Clone, Copy, Debug, Default)]
 struct Escalation {
     lease_lost: bool,
-    /// When the first terminating signal was forwarded.
+    /// Whether the command has had a signal that ends a shell. The processes that a shell has started may end later.
+    is_signalled: bool,
+    /// When the first terminating signal was forwarded, or the command has ended.
     first_termination: Option<Instant>,
     /// When to send SIGKILL.
     kill_at: Option<Instant>,
@@ -51,41 +53,101 @@ struct Escalation {
 }
 
 impl Supervisor<'_> {
-    /// Waits until the command has ended. After a lost lease, also until no process of its group is left.
+    /// Waits until the command has ended. After a signal or a lost lease, also until no process of its group is left.
     pub(super) async fn run(mut self, signals: &mut Signals) -> io::Result<End> {
         let mut escalation = Escalation::default();
-        let mut lost = self.lease.lost();
         let code = loop {
-            tokio::select! {
-                // In this order. If this program was frozen, the lease may have expired, and that matters most.
-                biased;
-                reason = &mut lost, if !escalation.lease_lost => self.on_lease_lost(reason, &mut escalation),
-                () = sleep_until_some(escalation.kill_at) => self.kill(&mut escalation),
-                change = self.child.wait() => match change? {
-                    StateChange::Ended(code) => break code,
-                    StateChange::Stopped(signal) => self.on_stopped(signal, &mut escalation),
-                },
-                () = sleep_until_some(escalation.continue_at) => self.continue_command(&mut escalation),
-                signal = signals.recv() => self.forward(signal, &mut escalation),
+            if let Some(code) = self.next_event(signals, &mut escalation).await? {
+                break code;
             }
         };
-        if let Some(terminal) = &self.terminal {
-            terminal.take_back_from(self.child.group());
-        }
-        if !escalation.lease_lost
-            && let Some(reason) = lost.now_or_never()
-        {
-            self.on_lease_lost(reason, &mut escalation);
-        }
+        self.take_terminal_back();
+        self.check_lease(&mut escalation);
         self.reporter.print_verbose(|| format!("the command has ended; its exit code is {}", code.get()));
-        if escalation.lease_lost && self.on_lost != OnLost::Warn {
-            self.end_group(signals, escalation).await;
-        }
+        self.wait_for_group(signals, &mut escalation).await?;
+        self.take_terminal_back();
         Ok(End { code, lease_lost: escalation.lease_lost })
     }
 
+    /// Waits for one event and handles it. Returns the exit code if the command has ended. Dropping the future loses no
+    /// event.
+    async fn next_event(
+        &mut self,
+        signals: &mut Signals,
+        escalation: &mut Escalation,
+    ) -> io::Result<Option<Code>> {
+        tokio::select! {
+            // In this order. If this program was frozen, the lease may have expired, and that matters most. A signal
+            // that went to all processes of a service may have ended the command already.
+            biased;
+            reason = self.lease.lost(), if !escalation.lease_lost => self.on_lease_lost(reason, escalation),
+            () = sleep_until_some(escalation.kill_at) => self.kill(escalation),
+            signal = signals.recv() => self.forward(signal, escalation),
+            change = self.child.wait() => match change? {
+                StateChange::Exited(status) => return Ok(Some(Code::from_status(status))),
+                StateChange::Killed(signal) => {
+                    // A terminal sends its signals to the group of the command, and not to this program.
+                    escalation.is_signalled |= ends_by_default(signal);
+                    return Ok(Some(Code::from_signal(signal)));
+                }
+                StateChange::Stopped(signal) => self.on_stopped(signal, escalation),
+            },
+            () = sleep_until_some(escalation.continue_at) => self.continue_command(escalation),
+        }
+        Ok(None)
+    }
+
+    /// Supervises the processes that the command has left in its group, unless it has ended by itself.
+    async fn wait_for_group(&mut self, signals: &mut Signals, escalation: &mut Escalation) -> io::Result<()> {
+        let ended = Instant::now();
+        // The first Ctrl-C may have gone to the group alone.
+        escalation.first_termination.get_or_insert(ended);
+        let mut is_reported = false;
+        while self.must_wait_for_group(escalation) {
+            if !is_reported && !escalation.lease_lost && ended.elapsed() >= REPORT_DELAY {
+                is_reported = true;
+                let (resources, group) = (names::join(self.lease.resources()), self.child.group());
+                self.reporter.print(format!(
+                    "the command has ended, but its process group still has processes; {resources} stays locked \
+                     until they have ended. To kill them: kill -s KILL -- -{group}"
+                ));
+            }
+            if let Ok(result) = timeout(GROUP_CHECK_INTERVAL, self.next_event(signals, escalation)).await {
+                result?;
+            }
+            self.check_lease(escalation);
+        }
+        Ok(())
+    }
+
+    fn must_wait_for_group(&self, escalation: &Escalation) -> bool {
+        let is_ending = if escalation.lease_lost && self.on_lost != OnLost::Warn {
+            // After SIGKILL there is nothing left to do, and no lease to keep.
+            escalation.kill_at.is_some()
+        } else {
+            escalation.is_signalled
+        };
+        is_ending && self.child.has_processes()
+    }
+
+    /// Handles a loss that has come together with another event.
+    fn check_lease(&mut self, escalation: &mut Escalation) {
+        if !escalation.lease_lost
+            && let Some(reason) = self.lease.lost().now_or_never()
+        {
+            self.on_lease_lost(reason, escalation);
+        }
+    }
+
+    fn take_terminal_back(&mut self) {
+        self.has_terminal = false;
+        if let Some(terminal) = &self.terminal {
+            terminal.take_back_from(self.child.group());
+        }
+    }
+
     /// Does what `--on-lost` says.
-    fn on_lease_lost(&self, reason: LossReason, escalation: &mut Escalation) {
+    fn on_lease_lost(&mut self, reason: LossReason, escalation: &mut Escalation) {
         escalation.lease_lost = true;
         let action = match self.on_lost {
             OnLost::Term => "sending SIGTERM to the command",
@@ -98,9 +160,7 @@ impl Supervisor<'_> {
                 self.child.terminate();
                 escalation.kill_at = Instant::now().checked_add(self.grace);
                 // From here on Ctrl-C reaches this program, which then kills the command.
-                if let Some(terminal) = &self.terminal {
-                    terminal.take_back_from(self.child.group());
-                }
+                self.take_terminal_back();
             }
             OnLost::Kill => self.kill(escalation),
             OnLost::Warn => {}
@@ -126,6 +186,7 @@ impl Supervisor<'_> {
         if signal == INTERRUPT && (escalation.kill_at.is_some() || self.is_second_ctrl_c(escalation)) {
             return self.kill(escalation);
         }
+        escalation.is_signalled |= ends_by_default(signal.number);
         if signal.terminates {
             escalation.first_termination.get_or_insert_with(Instant::now);
         }
@@ -155,16 +216,17 @@ impl Supervisor<'_> {
         // The command tried to read from the terminal or to write to it.
         let wants_terminal = [RawSignal::TTIN, RawSignal::TTOU].map(RawSignal::as_raw).contains(&signal);
         let suspended = job_in_foreground && signal == RawSignal::TSTP.as_raw();
-        if !wants_terminal && !suspended {
+        // After the end of the command, several processes can report the same stop.
+        let is_handled = escalation.continue_at.is_some() || !self.may_continue();
+        if is_handled || (!wants_terminal && !suspended) {
             return;
         }
         if suspended || !job_in_foreground {
             terminal.take_back_from(group);
             terminal::suspend();
         }
-        // The job may have been stopped for a long time. If the lease has expired meanwhile, the command is not
-        // continued: the main loop ends it.
-        if !self.lease.is_valid() {
+        // The job may have been stopped for a long time.
+        if !self.may_continue() {
             return;
         }
         if terminal.is_ours() && (wants_terminal || self.has_terminal) {
@@ -178,21 +240,14 @@ impl Supervisor<'_> {
         escalation.continue_at = Instant::now().checked_add(delay);
     }
 
+    /// Returns whether a stopped command may be continued. If not, the loss of the lease ends it.
+    fn may_continue(&self) -> bool {
+        self.lease.is_valid() || self.on_lost == OnLost::Warn
+    }
+
     fn continue_command(&self, escalation: &mut Escalation) {
         escalation.continue_at = None;
         self.child.signal(RawSignal::CONT);
-    }
-
-    /// Ends the processes that the command has left in its group. They have no lease either.
-    async fn end_group(&self, signals: &mut Signals, mut escalation: Escalation) {
-        while escalation.kill_at.is_some() && self.child.has_processes() {
-            tokio::select! {
-                biased;
-                () = sleep_until_some(escalation.kill_at) => self.kill(&mut escalation),
-                signal = signals.recv() => self.forward(signal, &mut escalation),
-                () = sleep(GROUP_CHECK_INTERVAL) => {}
-            }
-        }
     }
 }
 
@@ -206,6 +261,9 @@ async fn sleep_until_some(deadline: Option<Instant>) {
 
 /// How long a command that cannot have the terminal stays stopped before it may try again.
 const CONTINUE_DELAY: Duration = Duration::from_secs(1);
+
+/// How long the group may outlive the command before a message says why this program still runs.
+const REPORT_DELAY: Duration = Duration::from_secs(1);
 
 /// Time between two checks for processes in the group. The system does not report the end of a group.
 const GROUP_CHECK_INTERVAL: Duration = Duration::from_millis(10);

@@ -88,6 +88,11 @@ impl Signal {
     }
 }
 
+/// Returns whether this is a forwarded signal that ends a process without a handler for it, such as a shell.
+pub(crate) fn ends_by_default(number: i32) -> bool {
+    number != WINDOW_CHANGE.number && FORWARDED.iter().any(|signal| signal.number == number)
+}
+
 /// A signal that follows another within this time is taken for a repetition. A person who presses Ctrl-C twice takes
 /// longer.
 pub(crate) const REPEAT_WINDOW: Duration = Duration::from_millis(500);
@@ -113,13 +118,15 @@ const FORWARDED: [Signal; 7] = [
     signal(SignalKind::quit(), "SIGQUIT", true),
     signal(SignalKind::user_defined1(), "SIGUSR1", false),
     signal(SignalKind::user_defined2(), "SIGUSR2", false),
-    // `docker stop` sends it to images of Apache, which end their requests then.
-    signal(SignalKind::window_change(), "SIGWINCH", false),
+    WINDOW_CHANGE,
 ];
 
 pub(crate) const INTERRUPT: Signal = signal(SignalKind::interrupt(), "SIGINT", true);
 
 const TERMINATE: Signal = signal(SignalKind::terminate(), "SIGTERM", true);
+
+/// `docker stop` sends it to images of Apache, which end their requests then.
+const WINDOW_CHANGE: Signal = signal(SignalKind::window_change(), "SIGWINCH", false);
 
 /// The signal that Ctrl-Z sends.
 const SUSPEND: Signal =

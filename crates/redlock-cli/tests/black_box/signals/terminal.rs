@@ -6,6 +6,7 @@ use std::thread;
 use redlock_tests::harness::{unique, wait_until};
 use rustix::process::Signal;
 
+use super::worker::{WAITS, Worker};
 use crate::support::{Files, Pty, SLACK, is_anywhere, ms, run, run_script, shared};
 
 // Scripts that Ctrl-Z stops must not start another program at that moment. A shell that does so by vfork cannot be
@@ -90,6 +91,64 @@ fn a_job_stopped_beyond_the_ttl_is_ended_when_it_continues() {
     shell.type_in("echo code=$?\n");
     shell.expect("code=76\r");
     assert!(files.exists("term"));
+}
+
+#[test]
+fn with_on_lost_warn_a_job_stopped_beyond_the_ttl_continues() {
+    let ((nodes, urls), resource) = (shared(1), unique("cli:warned-job"));
+    let mut shell = shell();
+    let script = "sh -c 'echo begun; read line; echo got:$line; exit 7'";
+    shell.type_in(&format!("{}\n", redlock_line(&urls[0], &resource, "--ttl 2s --on-lost warn", script)));
+    shell.expect("begun\r");
+    shell.type_in("\x1a");
+    shell.expect("ready> ");
+    wait_until("the lease is over", SLACK, || !is_anywhere(&resource, &nodes));
+    shell.type_in("fg\n");
+    shell.expect("goes on without it");
+    shell.type_in("again\n");
+    shell.expect("got:again");
+    shell.expect("ready> ");
+    shell.type_in("echo code=$?\n");
+    shell.expect("code=7\r");
+}
+
+/// The terminal sends the first SIGINT to the group of the command, and not to `redlock`.
+#[test]
+fn workers_that_outlive_ctrl_c_keep_the_lease_and_get_ctrl_z_and_a_second_ctrl_c() {
+    let ((nodes, urls), resource) = (shared(1), unique("cli:left"));
+    let mut shell = shell();
+    let script = "sh -c '(echo begun; exec sleep 100) & (echo begun; exec sleep 100) & wait'";
+    shell.type_in(&format!("{}\n", redlock_line(&urls[0], &resource, "--ttl 10m", script)));
+    shell.expect("begun\r");
+    shell.expect("begun\r");
+    shell.type_in("\x03");
+    shell.expect(WAITS);
+    shell.type_in("\x1a");
+    shell.expect("Stopped");
+    shell.expect("ready> ");
+    assert!(is_anywhere(&resource, &nodes));
+    shell.type_in("fg\n");
+    shell.expect("$REDLOCK");
+    // The shell prints the command before it passes the terminal on, and ignores Ctrl-C until then.
+    wait_until("the key is gone", SLACK, || {
+        shell.type_in("\x03");
+        thread::sleep(ms(200));
+        !is_anywhere(&resource, &nodes)
+    });
+}
+
+#[test]
+fn a_worker_that_outlives_the_command_can_read_from_the_terminal() {
+    let ((_, urls), worker) = (shared(1), Worker::new());
+    let script = format!("(trap '' TERM; {}; read line; echo got:$line); exit 3", worker.command());
+    let mut session = Pty::start(&run_script(&urls, &unique("cli:asks"), &[], &script));
+    worker.0.await_pid("pid");
+    crate::support::send(session.pid(), Signal::TERM);
+    session.expect(WAITS);
+    worker.end();
+    session.type_in("yes\n");
+    session.expect("got:yes");
+    assert_eq!(session.finish(), 143);
 }
 
 /// In a pipeline other programs may need the terminal too, so the command gets it only when it tries to read from it.

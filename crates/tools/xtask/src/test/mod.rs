@@ -164,7 +164,8 @@ fn last_lines(not_run: &[String], valkey: &Valkey, smoke: &Smoke) -> String {
     if !not_run.is_empty() {
         let lines: String = not_run.iter().map(|name| format!("  {name}\n")).collect();
         return format!(
-            "{head}not run, because they would harm the servers of REDLOCK_REDIS_ADDRS:\n{lines}\
+            "{head}not run, because they would harm the servers of REDLOCK_REDIS_ADDRS, or for the reason in \
+             brackets:\n{lines}\
              all others passed, {} not run\n",
             not_run.len()
         );
