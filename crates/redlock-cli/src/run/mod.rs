@@ -33,7 +33,7 @@ use crate::store::Store;
 pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
     // All usage errors are found here, before anything is sent to Redis.
     let target = Target::from_args(&args.nodes)?;
-    let manager = target.manager(config(args)?)?;
+    let manager = target.manager(config(args, &target)?)?;
     let wanted = Wanted::for_run(&manager, args)?;
     let store = Store::new(&target, manager.config().operation_timeout())?;
 
@@ -69,9 +69,11 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
     Ok(code)
 }
 
-fn config(args: &RunArgs) -> Result<Config, Failure> {
+fn config(args: &RunArgs, target: &Target) -> Result<Config, Failure> {
     let renewal = args.renew.map_or(Renewal::ThirdOfTtl, Renewal::Every);
     let mut builder = args.durability.config(args.ttl, args.nodes.timeout).auto_renew(renewal);
+    // Without repairs, a node that has lost the key never gets it again, and maintenance of the next node ends the lease.
+    builder = builder.repair(target.has_several_nodes());
     if let Some(span) = args.at_least {
         builder = builder.hold_at_least(span);
     }

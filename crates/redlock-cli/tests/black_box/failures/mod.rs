@@ -6,3 +6,4 @@ mod frozen;
 mod killed;
 mod limits;
 mod lost_lease;
+mod maintenance;
