@@ -239,6 +239,9 @@ pub fn remedy(cause: &Cause) -> &'static str {
         CauseKind::Unreachable if cause.detail().is_some_and(|detail| detail.starts_with(NO_CREDENTIALS)) => {
             "check where the password comes from"
         }
+        CauseKind::Unreachable if cause.detail().is_some_and(|detail| detail.contains("knows no host")) => {
+            "set cluster-announce-hostname on that member, or cluster-preferred-endpoint-type ip on all"
+        }
         CauseKind::Server | CauseKind::UnexpectedReply => "check that this is a Redis or Valkey server",
         CauseKind::NotReplicated => {
             "check that the primary has enough replicas (INFO replication), and that no proxy is in between"

@@ -5,3 +5,4 @@ mod labels;
 mod list;
 mod release;
 mod tickets;
+mod unknown_endpoint;

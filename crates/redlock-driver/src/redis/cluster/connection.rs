@@ -172,7 +172,7 @@ impl<R: Connect> ClusterConnection<R> {
         let (leaving, now) = node.input(|machine, now| (machine.take_leaving(ends_pauses, has_moved), now));
         let has_any = !leaving.is_empty();
         for (mut entry, redirect) in leaving {
-            let target = redirect.as_ref().and_then(|it| it.target(from.as_deref().unwrap_or_default()));
+            let target = redirect.as_ref().map(|it| it.target(from.as_deref().unwrap_or_default()));
             entry.asking = target.is_some() && redirect.is_some_and(|redirect| redirect.is_ask);
             if let Some(target) = target.as_ref().filter(|_| !entry.asking) {
                 self.members.map().set_owner(hash_slot(entry.request.key.as_bytes()), target);

@@ -60,8 +60,7 @@ impl<R: Connect> Connection for Redirecting<R> {
             for _ in 0..MOST_REDIRECTS {
                 let redirect =
                     reply.as_ref().err().and_then(|error| Redirect::parse(error.code()?, error.detail()?));
-                let Some((target, is_ask)) = redirect.and_then(|it| Some((it.target(&address)?, it.is_ask)))
-                else {
+                let Some((target, is_ask)) = redirect.map(|it| (it.target(&address), it.is_ask)) else {
                     break;
                 };
                 let dialled = cluster.new_node(Some(Arc::clone(&target))).dial().await;

@@ -9,7 +9,7 @@ use redis::{Value, from_redis_value_ref};
 
 use crate::transport::SLOTS;
 
-/// What is known of a cluster. Addresses are `host:port`, with an IPv6 address in brackets.
+/// What is known of a cluster. Addresses are `host:port`, with an IPv6 address in brackets. The host may be [`UNKNOWN`].
 #[derive(Debug, Default)]
 pub(crate) struct SlotMap {
     /// The primary of each slot. Empty until a member has replied.
@@ -27,7 +27,7 @@ impl SlotMap {
         let member = |member: &Value| {
             let [host, port, ..] = member.as_sequence()? else { return None };
             let host: Option<String> = from_redis_value_ref(host).ok()?;
-            address(&host.unwrap_or_default(), from_redis_value_ref(port).ok()?, from)
+            Some(address(&host.unwrap_or_default(), from_redis_value_ref(port).ok()?, from))
         };
         for range in reply.as_sequence()? {
             let [Value::Int(first), Value::Int(last), members @ ..] = range.as_sequence()? else {
@@ -91,15 +91,11 @@ impl Redirect {
     /// Reads an error such as `MOVED 3999 10.0.0.7:6379`.
     pub(crate) fn parse(code: &str, message: &str) -> Option<Self> {
         let (host, port) = host_and_port(message.split_once(' ')?.1)?;
-        (matches!(code, "ASK" | "MOVED") && host != UNKNOWN && port != 0).then(|| Self {
-            is_ask: code == "ASK",
-            host: host.into(),
-            port,
-        })
+        matches!(code, "ASK" | "MOVED").then(|| Self { is_ask: code == "ASK", host: host.into(), port })
     }
 
     /// Returns the address of the other server, if the reply came from the one at `from`.
-    pub(crate) fn target(&self, from: &str) -> Option<Arc<str>> {
+    pub(crate) fn target(&self, from: &str) -> Arc<str> {
         address(&self.host, self.port, from)
     }
 }
@@ -110,14 +106,15 @@ pub(super) fn host_and_port(address: &str) -> Option<(&str, u16)> {
 }
 
 /// Returns an address that the server at `from` has named. An empty host means that of this server.
-fn address(host: &str, port: u16, from: &str) -> Option<Arc<str>> {
-    let host = if host.is_empty() { host_and_port(from)?.0 } else { host }.to_ascii_lowercase();
-    let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
-    (host != UNKNOWN && port != 0 && host.bytes().all(|byte| byte.is_ascii_graphic())).then(|| address.into())
+fn address(host: &str, port: u16, from: &str) -> Arc<str> {
+    let host = if host.is_empty() { host_and_port(from).map_or(UNKNOWN, |(host, _)| host) } else { host };
+    let is_usable = port != 0 && host.bytes().all(|byte| byte.is_ascii_graphic());
+    let host = if is_usable { host } else { UNKNOWN }.to_ascii_lowercase();
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }.into()
 }
 
-/// The host of a member that should announce a name and has none.
-const UNKNOWN: &str = "?";
+/// The host of a member that should announce a name and has none. It stays in the map, because it has keys.
+pub(super) const UNKNOWN: &str = "?";
 
 #[cfg(test)]
 mod tests {
@@ -138,12 +135,12 @@ mod tests {
             (Some("::1"), Some("[::1]:7")),
             (Some(""), Some("asked:7")),
             (None, Some("asked:7")),
-            (Some("?"), None),
-            (Some("a\x1b"), None),
+            (Some("?"), Some("?:7")),
+            (Some("a\x1b"), Some("?:7")),
         ] {
             assert_eq!(slots(&[(0, 9, host)]).unwrap().owner(9).map(|it| &**it), expected);
             let redirect = Redirect::parse("MOVED", &format!("9 {}:7", host.unwrap_or_default()));
-            assert_eq!(redirect.and_then(|it| it.target("asked:1")).as_deref(), expected);
+            assert_eq!(redirect.map(|it| it.target("asked:1")).as_deref(), expected);
         }
     }
 

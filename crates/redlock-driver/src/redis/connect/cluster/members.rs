@@ -8,7 +8,7 @@ use futures_util::stream::FuturesUnordered;
 use redis::{Value, cmd};
 use redlock_core::{Cause, CauseKind, Instant};
 
-use super::map::{SlotMap, host_and_port};
+use super::map::{SlotMap, UNKNOWN, host_and_port};
 use crate::redis::connect::sentinel::{detail, summary};
 use crate::redis::connect::server::{Server, no_connection};
 use crate::redis::connect::url::node_name;
@@ -58,7 +58,8 @@ impl Members {
                 return Err(Cause::with_detail(CauseKind::Unreachable, "no shard is known for the key"));
             }
         };
-        let cause = match self.server(primary)?.connect(runtime, deadline, pushes).await {
+        let connect = || async { self.server(primary)?.connect(runtime, deadline, pushes).await };
+        let cause = match connect().await {
             Ok(connection) => return Ok(connection),
             Err(cause) => cause,
         };
@@ -109,6 +110,7 @@ impl Members {
             members
         };
         let mut known = rotated(self.map().members.keys().cloned().collect());
+        known.retain(|member| !member.starts_with(UNKNOWN));
         known.truncate(MOST_KNOWN);
         let seeds = rotated(self.seeds.iter().filter(|seed| !known.contains(seed)).cloned().collect());
         [known, seeds].concat()
@@ -137,6 +139,10 @@ impl Members {
     /// Returns a member. Its certificate may also be for the names that it announces, and for the hosts of the URL.
     fn server(&self, address: &str) -> Result<Server, Cause> {
         let (host, port) = host_and_port(address).ok_or_else(|| Cause::new(CauseKind::UnexpectedReply))?;
+        if host == UNKNOWN {
+            let text = "the cluster knows no host for it, as when cluster-announce-hostname is missing";
+            return Err(Cause::with_detail(CauseKind::Unreachable, text));
+        }
         let announced = self.map().members.get(address).cloned().unwrap_or_default();
         let of_url = self.seeds.iter().filter_map(|seed| Some(host_and_port(seed)?.0));
         self.settings.announced(host, port, announced.iter().map(String::as_str).chain(of_url))
