@@ -202,6 +202,33 @@ async fn member_may_have_a_certificate_for_the_url_its_name_or_its_address<R: Co
     manager.lock("tls").try_acquire().await.unwrap().release().await.unwrap();
 }
 
+#[tokio::test]
+async fn member_that_gets_its_first_slot_may_have_a_certificate_for_its_name() {
+    if !may_own_servers() {
+        return;
+    }
+    provider();
+    let authority = Authority::new();
+    let (cluster, identity) = (TlsCluster::start(&authority), authority.identity("locker"));
+    let address = Address::from(cluster.url()).set_certificates(certificates(&authority, Some(&identity)));
+    let lock = redlock_tokio::Manager::single(address, config()).unwrap().lock("{a}");
+    lock.try_acquire().await.unwrap().release().await.unwrap();
+
+    cluster.seed.set_identity(&authority.identity("new.example"));
+    cluster.seed.server.config_set("cluster-announce-hostname", "new.example");
+    let [mut new, mut old] = [&cluster.seed, &cluster.primary].map(|member| member.server.connection());
+    wait_until("the name is known", HANG_LIMIT, || {
+        redis::cmd("CLUSTER").arg("NODES").query::<String>(&mut old).unwrap().contains("new.example")
+    });
+    let id: String = redis::cmd("CLUSTER").arg("MYID").query(&mut new).unwrap();
+    for member in [&mut new, &mut old] {
+        redis::cmd("CLUSTER").arg(("SETSLOT", 15_495, "NODE", &id)).exec(member).unwrap();
+    }
+    wait_until("it is ready", HANG_LIMIT, || redis::cmd("GET").arg("{a}").exec(&mut new).is_ok());
+    let _lease = lock.try_acquire().await.unwrap();
+    assert!(cluster.seed.server.get("{a}").is_some());
+}
+
 #[test]
 fn blocking_adapter_accepts_a_member_with_a_certificate_for_the_url() {
     if !may_own_servers() {

@@ -59,14 +59,24 @@ impl Members {
             }
         };
         let connect = || async { self.server(primary)?.connect(runtime, deadline, pushes).await };
-        let cause = match connect().await {
+        let is_known = || self.map().members.contains_key(primary);
+        let was_known = is_known();
+        let mut cause = match connect().await {
             Ok(connection) => return Ok(connection),
             Err(cause) => cause,
         };
-        if cause.kind() == CauseKind::Unreachable && pushes.is_none() {
-            // It may have been replaced long ago. Then the requests that wait go to its successor, and do not fail.
+        // An unreachable primary may have been replaced long ago. Then the requests that wait go to its successor, and do
+        // not fail. Of a primary that only a redirect has named, the names for its certificate are missing.
+        let lacks_names = cause.kind() == CauseKind::Rejected && !was_known;
+        if (cause.kind() == CauseKind::Unreachable || lacks_names) && pushes.is_none() {
             let now = runtime.now();
             let _ = self.refresh(runtime, now.saturating_add(deadline.saturating_since(now) / 2)).await;
+        }
+        if lacks_names && is_known() {
+            cause = match connect().await {
+                Ok(connection) => return Ok(connection),
+                Err(cause) => cause,
+            };
         }
         Err(Cause::with_detail(cause.kind(), format!("shard {primary}: {}", detail(&cause))))
     }
