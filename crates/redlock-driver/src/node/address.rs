@@ -18,7 +18,7 @@ use crate::redis::{Deployment, Members, Sentinels, Server, has_password_option, 
 /// | --- | --- |
 /// | one server | `redis://user:password@host:port/database` |
 /// | Sentinel | `redis+sentinel://user:password@host:port,host:port/name/database` |
-/// | Cluster | `redis+cluster://user:password@host:port,host:port` |
+/// | Cluster | `redis+cluster://user:password@host:port,host:port/database` |
 ///
 /// For TLS, each begins with `rediss`.
 #[derive(Clone)]

@@ -133,7 +133,8 @@ impl Members {
         deadline: Instant,
     ) -> Result<(R::Connection, SlotMap), Cause> {
         let server = self.server(member)?;
-        let connection = server.connect(runtime, deadline, None).await?;
+        let connection =
+            server.connect(runtime, deadline, None).await.map_err(|it| explain_database(it, member))?;
         let reply =
             connection.call(cmd("CLUSTER").arg("SLOTS").to_owned()).await.and_then(Value::extract_error);
         let reply = reply.map_err(|error| explain_refusal(server.explain(&error), member))?;
@@ -169,6 +170,17 @@ fn explain_refusal(cause: Cause, member: &str) -> Cause {
     } else {
         return cause;
     };
+    Cause::with_detail(CauseKind::Rejected, format!("{text}: {advice}"))
+}
+
+/// Adds what to do to the error of `SELECT`.
+fn explain_database(cause: Cause, member: &str) -> Cause {
+    let text = detail(&cause);
+    if !text.contains("SELECT is not allowed") && !text.contains("DB index is out of range") {
+        return cause;
+    }
+    let advice =
+        format!("write redis+cluster://{member} for database 0; others need cluster-databases of Valkey 9");
     Cause::with_detail(CauseKind::Rejected, format!("{text}: {advice}"))
 }
 

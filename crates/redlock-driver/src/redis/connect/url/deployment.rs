@@ -82,10 +82,8 @@ impl<'a> Parts<'a> {
     }
 
     fn cluster(&self) -> Result<Deployment, Box<str>> {
-        if !matches!(self.path, "" | "0") || self.option(&["db", "database"]).is_some_and(|it| it != "0") {
-            return Err("on a cluster, only database 0 can be used: leave the database out".into());
-        }
-        let members = self.hosts.iter().map(|host| self.server(host, ""));
+        // The members decide which databases there are.
+        let members = self.hosts.iter().map(|host| self.server(host, self.path));
         members.collect::<Result<_, _>>().map(Deployment::Cluster)
     }
 
@@ -168,7 +166,7 @@ mod tests {
         for (url, expected) in [
             ("redis+cluster://a:1,b", "cluster a:1/0 b:6379/0"),
             (" Redis-Cluster://u:p,%40@a:1, [::1]:2,/0\n", "cluster u:p,@@a:1/0 u:p,@@[::1]:2/0"),
-            ("valkey+cluster://a:1?node=b:2", "cluster a:1/0 b:2/0"),
+            ("valkey+cluster://a:1/3?node=b:2", "cluster a:1/3 b:2/3"),
             ("redis+sentinel://a:1,b,[::1]/m", "m any:6379/0 by a:1/0 b:26379/0 [::1]:26379/0"),
             ("redis+sentinel://u:p@a:1/m%2Fn+/3/", "m/n+ u:p@any:6379/3 by a:1/0"),
             ("redis-sentinel://a:1/3?sentinelMasterId=m", "m any:6379/3 by a:1/0"),
@@ -198,7 +196,8 @@ mod tests {
             ("redis://a?password=hunter2", "USER:PASSWORD@"),
             ("unix:///s?password=hunter2", "pass=PASSWORD"),
             ("redis://:hunter2@a:1,b:2", "redis+cluster://"),
-            ("redis+cluster://:hunter2@a,b/1", "redis+cluster://a,b: on a cluster, only database 0"),
+            ("redis+cluster://:hunter2@a,b/x", "redis+cluster://a,b: Invalid database number"),
+            ("redis+cluster://a,b?db=3", "write /3"),
             ("redis+cluster://a,redis://b", "the scheme once"),
             ("redis+cluster://user:hunter2", "HOST:PORT,HOST:PORT"),
             ("redis+cluster://a:1;b:2", "HOST:PORT,HOST:PORT"),
