@@ -24,6 +24,7 @@ impl<R: Runtime> Manager<R> {
     /// - nodes on which no lease can be held
     /// - replicas, shards of a cluster, and servers that are given twice under different names
     /// - servers that may evict or forget locks
+    /// - slots of a cluster that are being moved
     /// - clocks that differ
     /// - servers that were started less than a ttl ago
     ///

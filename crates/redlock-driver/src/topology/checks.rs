@@ -62,6 +62,9 @@ fn alone(name: &Arc<str>, server: &ServerFacts, config: &Config, findings: &mut 
     if server.shard {
         add(Severity::Error, FindingKind::Shard);
     }
+    if !server.open_slots.is_empty() {
+        add(Severity::Warning, FindingKind::OpenSlots { slots: server.open_slots.clone() });
+    }
     if let (true, limited) = server.may_evict() {
         let severity = if limited { Severity::Error } else { Severity::Warning };
         add(severity, FindingKind::MayEvict { policy: server.maxmemory_policy.clone(), limited });

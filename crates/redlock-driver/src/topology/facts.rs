@@ -107,6 +107,8 @@ pub struct ServerFacts {
     /// The fields of [`FIELDS`] that are missing in its `INFO`.
     pub(super) missing: Vec<&'static str>,
     pub(super) is_sentinel: bool,
+    /// The slots of a cluster that it is migrating or importing.
+    pub(super) open_slots: Vec<u16>,
 }
 
 /// Fields of `INFO` that have no default: if one is missing, its value is unknown.

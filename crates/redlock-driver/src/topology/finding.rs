@@ -133,6 +133,12 @@ pub enum FindingKind {
         /// How many must confirm.
         confirming: u32,
     },
+    /// The server is moving slots of a cluster to or from another one. If either fails over before that ends, Redis
+    /// forgets the move: there can be two holders, and a fencing counter can begin again.
+    OpenSlots {
+        /// The slots that it is migrating or importing.
+        slots: Vec<u16>,
+    },
 }
 
 impl FindingKind {
@@ -150,6 +156,7 @@ impl FindingKind {
             Self::SameServer => "same-server",
             Self::SameCluster => "same-cluster",
             Self::Shard => "shard",
+            Self::OpenSlots { .. } => "open-slots",
             Self::MayEvict { .. } => "may-evict",
             Self::ForgetsOnRestart { .. } => "forgets-on-restart",
             Self::ForgetsOnCrash { .. } => "forgets-on-crash",
@@ -190,7 +197,10 @@ impl FindingKind {
             Self::SameCluster => {
                 "use independent servers, or the cluster as one logical node in single mode".to_owned()
             }
-Self::Shard => "use the whole cluster: write redis+cluster://HOST:PORT".to_owned(),
+            Self::Shard => "use the whole cluster: write redis+cluster://HOST:PORT".to_owned(),
+            Self::OpenSlots { .. } => {
+                "let the resharding end before any failover; if none is running, run redis-cli --cluster fix".to_owned()
+            }
             Self::MayEvict { .. } => "set maxmemory-policy noeviction".to_owned(),
             Self::ForgetsOnRestart { .. } | Self::ForgetsOnCrash { .. } => {
                 "set appendonly yes and appendfsync always, or keep a restarted node away for a full ttl"
@@ -282,6 +292,13 @@ impl fmt::Display for FindingKind {
             Self::SameCluster => f.write_str("are parts of one Redis Cluster"),
             Self::Shard => {
                 f.write_str("is one shard of a Redis Cluster, and refuses locks that belong to another shard (MOVED)")
+            }
+            Self::OpenSlots { slots } => {
+                match &slots[..] {
+                    [slot] => write!(f, "is migrating or importing slot {slot}")?,
+                    _ => write!(f, "is migrating or importing {} slots", slots.len())?,
+                }
+                f.write_str(", whose locks a failover may lose")
             }
             Self::MayEvict { policy, limited: true } => {
                 write!(f, "may evict locks (maxmemory-policy {})", printable(policy))

@@ -54,6 +54,7 @@ pub(crate) async fn query(clock: Clock, connection: impl Connection) -> Result<S
         let has_none = reply.as_ref().is_err_and(is_about_no_cluster);
         let nodes = reply.ok().and_then(|nodes| from_redis_value::<String>(nodes).ok()).unwrap_or_default();
         facts.cluster = members(&nodes);
+        facts.open_slots = open_slots(&nodes);
         facts.shard = !is_cluster && !has_none && own_slots(&nodes) < SLOTS;
     }
     Ok(facts)
@@ -125,18 +126,28 @@ fn members(nodes: &str) -> BTreeSet<String> {
         .collect()
 }
 
-/// The number of slots of the server that has replied to `CLUSTER NODES`. They are at the end of its own line, such as
-/// `0-5460 7000`.
-fn own_slots(nodes: &str) -> u32 {
+/// The slots of the server that has replied to `CLUSTER NODES`. They are at the end of its own line, such as
+/// `0-5460 7000 [93-<-07c3]`.
+fn own_ranges(nodes: &str) -> impl Iterator<Item = &str> {
     let is_own = |line: &&str| {
         line.split(' ').nth(2).is_some_and(|flags| flags.split(',').any(|flag| flag == "myself"))
     };
+    nodes.lines().filter(is_own).flat_map(|line| line.split(' ').skip(8))
+}
+
+/// The slots that this server is migrating (`[93->-07c3]`) or importing (`[93-<-07c3]`).
+fn open_slots(nodes: &str) -> Vec<u16> {
+    own_ranges(nodes).filter_map(|range| range.strip_prefix('[')?.split_once('-')?.0.parse().ok()).collect()
+}
+
+/// The number of slots that this server has.
+fn own_slots(nodes: &str) -> u32 {
     let count = |range: &str| {
         let (first, last) = range.split_once('-').unwrap_or((range, range));
         // Slots in brackets are being moved from or to another server.
         Some(u32::from(last.parse::<u16>().ok()?.checked_sub(first.parse().ok()?)?) + 1)
     };
-    nodes.lines().filter(is_own).flat_map(|line| line.split(' ').skip(8)).filter_map(count).sum()
+    own_ranges(nodes).filter_map(count).sum()
 }
 
 #[cfg(test)]
