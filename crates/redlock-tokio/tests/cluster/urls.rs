@@ -17,17 +17,17 @@ pub(crate) async fn cycle(manager: &Manager, key: &str) -> Result<(), Error> {
     manager.lock(key).try_acquire().await?.release().await
 }
 
-async fn refusal(url: &str) -> String {
+pub(crate) async fn refusal(url: &str) -> String {
     cycle(&manager(url), "{a}").await.unwrap_err().to_string()
 }
 
-async fn findings(url: &str) -> String {
+pub(crate) async fn findings(url: &str) -> String {
     let report = manager(url).verify_with(HANG_LIMIT, &Trial::default().fencing(true)).await.unwrap();
     report.findings.iter().map(|finding| format!("{finding}\n")).collect()
 }
 
 #[track_caller]
-fn assert_has(text: &str, part: &str) {
+pub(crate) fn assert_has(text: &str, part: &str) {
     assert!(text.contains(part) && !text.contains("sesame"), "no {part:?} in: {text}");
 }
 

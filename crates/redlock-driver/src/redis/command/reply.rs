@@ -39,6 +39,11 @@ pub(crate) fn server_error(code: &str, details: Option<&str>) -> ServerError {
         Some((before, _)) => before.trim_end_matches([',', ' ']),
         None => message,
     };
+    // With `cluster-allow-reads-when-down`, a cluster that is down starts a script and refuses its first write, with a
+    // plain `ERR`. Only by the code is the script known not to have written, and another primary looked for.
+    if message.contains("while the cluster is down and readonly") {
+        return ServerError::new("CLUSTERDOWN", "The cluster is down and only accepts read commands");
+    }
     let Some(inner) = within_script(message) else { return ServerError::new(code, message) };
     match inner.split_once(' ') {
         Some((inner, message)) if is_code(inner) => ServerError::new(inner, message),
