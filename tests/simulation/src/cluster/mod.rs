@@ -2,6 +2,7 @@
 
 mod model;
 mod runtime;
+mod stale_maps;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -155,9 +156,10 @@ impl Run {
         }
         sleep(duration(2_000)).await;
         let before = self.network.model().counts["CLUSTER SLOTS"];
-        sleep(duration(1_500)).await;
-        let after = self.network.model().counts["CLUSTER SLOTS"];
-        assert_eq!(before, after, "a cluster that works is not asked");
+        sleep(duration(5_000)).await;
+        let asked = self.network.model().counts["CLUSTER SLOTS"] - before;
+        // Two managers are in use. Each asks a host of its URL and a member, once in 20 s.
+        assert!(asked <= 4, "a cluster that works was asked {asked} times");
         self.is_over.set(true);
     }
 

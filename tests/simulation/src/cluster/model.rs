@@ -16,6 +16,10 @@ pub(super) const SERVERS: usize = 8;
 
 pub(super) struct Model {
     pub(super) choices: Choices,
+    /// The host that its servers announce.
+    pub(super) host: &'static str,
+    /// A primary that has lost the other servers, and runs with `cluster-allow-reads-when-down yes`.
+    pub(super) cut_off: Option<usize>,
     pub(super) servers: [Server; SERVERS],
     /// The primary of each tag.
     pub(super) owners: [usize; 4],
@@ -57,10 +61,12 @@ pub(super) struct Migration {
 }
 
 impl Model {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(super) fn new(seed: u64, host: &'static str) -> Self {
         let owners = [0, 2, 4, 4];
         Self {
             choices: Choices::new(seed),
+            host,
+            cut_off: None,
             servers: [Server { health: Health::Up, run: 0, view: owners }; SERVERS],
             owners,
             migration: None,
@@ -89,10 +95,16 @@ impl Model {
             }
             _ => return error("ERR unknown command"),
         };
+        if self.cut_off == Some(server) {
+            return error(match script {
+                Script::Set => "CLUSTERDOWN The cluster is down and only accepts read commands",
+                _ => "ERR Script attempted to execute a write command while the cluster is down and readonly",
+            });
+        }
         self.locks.retain(|_, (_, end)| *end > Instant::now());
         if let Some((code, slot, to)) = self.redirect(server, keys, is_asking) {
             *self.counts.entry(code).or_default() += 1;
-            return error(&format!("{code} {slot} member:{}", to + 1));
+            return error(&format!("{code} {slot} {}:{}", self.host, to + 1));
         }
         let (key, token) = (&keys[0], &arguments[0]);
         let is_ours = self.locks.get(key).is_some_and(|(value, _)| value == token);
@@ -143,7 +155,7 @@ impl Model {
     fn slots(&mut self, server: usize) -> Value {
         *self.counts.entry("CLUSTER SLOTS").or_default() += 1;
         let member =
-            |at: usize| Value::Array(vec![Value::BulkString("member".into()), Value::Int(at as i64 + 1)]);
+            |at: usize| Value::Array(vec![Value::BulkString(self.host.into()), Value::Int(at as i64 + 1)]);
         let range = |((_, slot), at)| {
             Value::Array(vec![Value::Int(slot), Value::Int(slot), member(at), member(at ^ 1)])
         };

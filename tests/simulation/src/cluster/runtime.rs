@@ -15,12 +15,22 @@ use crate::choices::duration;
 #[derive(Clone)]
 pub(super) struct Network {
     model: Arc<Mutex<Model>>,
+    /// A second cluster, whose servers have the host `other`.
+    other: Arc<Mutex<Model>>,
+    /// The ports at which the host `name` leads to the second cluster, and not to the first.
+    pub(super) moved: Arc<Mutex<Vec<u16>>>,
     epoch: Instant,
 }
 
 impl Network {
     pub(super) fn new(seed: u64) -> Self {
-        Self { model: Arc::new(Mutex::new(Model::new(seed))), epoch: Instant::now() }
+        let [model, other] = ["member", "other"].map(|host| Arc::new(Mutex::new(Model::new(seed, host))));
+        Self { model, other, moved: Arc::default(), epoch: Instant::now() }
+    }
+
+    /// Returns the second cluster.
+    pub(super) fn other(&self) -> Self {
+        Self { model: Arc::clone(&self.other), ..self.clone() }
     }
 
     pub(super) fn model(&self) -> MutexGuard<'_, Model> {
@@ -74,10 +84,11 @@ impl Connect for Network {
     type Connection = Link;
 
     fn connect(&self, client: &Client) -> impl Future<Output = RedisResult<Link>> + Send + 'static {
-        let ConnectionAddr::Tcp(_, port) = client.get_connection_info().addr() else {
+        let ConnectionAddr::Tcp(host, port) = client.get_connection_info().addr() else {
             panic!("not a member")
         };
-        let (network, server) = (self.clone(), usize::from(*port) - 1);
+        let is_other = host == "other" || (host == "name" && self.moved.lock().unwrap().contains(port));
+        let (network, server) = (if is_other { self.other() } else { self.clone() }, usize::from(*port) - 1);
         async move {
             let distance = network.model().choices.span(1..=15);
             sleep(2 * distance).await;

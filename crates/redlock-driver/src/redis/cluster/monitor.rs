@@ -1,12 +1,16 @@
 //! The task that finds the successor of a primary. A primary that is frozen or gone sends no `MOVED`.
 //!
-//! It runs while there are requests, and asks the cluster only while a shard is silent or slots move. So a cluster that
-//! works gets no commands but those of leases.
+//! It runs while there are requests, and asks the cluster while a shard is silent or slots move. Otherwise it asks once
+//! in 20 seconds, because no reply tells that the URL leads to another cluster, or that a primary which allows reads is
+//! cut off.
 
+use std::future::pending;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::{BoxFuture, select};
 use redlock_core::Instant;
 use tracing::debug;
 
@@ -40,30 +44,46 @@ impl<R: Connect> ClusterConnection<R> {
     async fn monitor(self: &Arc<Self>) -> Option<u64> {
         let runtime = self.template.runtime();
         let (mut refresh, mut refresh_at, mut doubts_map) = (None, Instant::EPOCH, false);
+        let mut url_query: Option<BoxFuture<'_, ()>> = None;
 
         loop {
             let next_check = runtime.now().saturating_add(CHECK_INTERVAL);
-            if let Some(query) = &mut refresh {
+            let wait = async {
+                let Some(query) = &mut refresh else {
+                    return timeout::sleep_until(runtime, next_check).await;
+                };
                 if let Some(result) = timeout::timeout_at(runtime, next_check, query).await {
                     if let Err(cause) = result {
                         debug!(node = %self.members.name(), %cause, "cluster query failed");
                     }
                     (refresh, refresh_at) = (None, runtime.now().saturating_add(REFRESH_PAUSE));
                 }
-            } else {
-                timeout::sleep_until(runtime, next_check).await;
-            }
+            };
+            // Beside the refresh, so that silent hosts in the URL do not delay a failover.
+            let follow_url = async {
+                if let Some(query) = &mut url_query {
+                    query.await;
+                    url_query = None;
+                }
+                pending::<()>().await;
+            };
+            select(pin!(follow_url), pin!(wait)).await;
             let (now, last_id) = (runtime.now(), self.last_id.load(Ordering::SeqCst));
             let unused = self.unused_for(now, last_id);
             let health = self.check_shards(now)?;
             // A shard that stays down must not be asked about for ever.
             let is_needed = health.has_requests || unused < PATIENCE;
             doubts_map |= health.doubts_map && is_needed;
+            if is_needed && self.members.begin_check(now) {
+                url_query =
+                    Some(Box::pin(self.members.follow_url(runtime, now.saturating_add(REFRESH_TIMEOUT))));
+                doubts_map = true;
+            }
             if doubts_map && refresh.is_none() && now >= refresh_at {
                 (refresh, doubts_map) = (Some(Box::pin(self.refresh(REFRESH_TIMEOUT))), false);
             }
             let is_busy = unused.is_zero() || health.has_requests || (health.is_waiting && is_needed);
-            if !is_busy && !doubts_map && refresh.is_none() {
+            if !is_busy && !doubts_map && refresh.is_none() && url_query.is_none() {
                 return Some(last_id);
             }
         }

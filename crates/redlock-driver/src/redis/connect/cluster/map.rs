@@ -2,7 +2,7 @@
 //!
 //! The `redis` crate keeps its own map private, behind a client that opens connections and repeats commands itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use redis::{Value, from_redis_value_ref};
@@ -18,6 +18,10 @@ pub(crate) struct SlotMap {
     counts: BTreeMap<Arc<str>, usize>,
     /// Primaries and replicas, with the host name and the IP address that each announces besides its endpoint.
     pub(super) members: BTreeMap<Arc<str>, Vec<String>>,
+    /// The ids of the members, or their addresses if a server reports none.
+    ids: BTreeSet<Arc<str>>,
+    /// How often the map of another cluster has replaced the one before.
+    pub(super) moves: u64,
 }
 
 impl SlotMap {
@@ -35,6 +39,7 @@ impl SlotMap {
             };
             let owners = map.owners.get_mut(usize::try_from(*first).ok()?..=usize::try_from(*last).ok()?)?;
             map.members.extend(members.iter().filter_map(|it| Some((member(it)?, announced_names(it)))));
+            map.ids.extend(members.iter().filter_map(|it| id(it).or_else(|| member(it))));
             if let Some(primary) = members.first().and_then(member) {
                 *map.counts.entry(Arc::clone(&primary)).or_default() += owners.len();
                 owners.fill(Some(primary));
@@ -45,6 +50,11 @@ impl SlotMap {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.counts.is_empty()
+    }
+
+    /// Whether the maps have a member in common.
+    pub(super) fn is_same_cluster(&self, other: &Self) -> bool {
+        !self.ids.is_disjoint(&other.ids)
     }
 
     #[inline]
@@ -69,6 +79,11 @@ impl SlotMap {
         }
         self.counts.retain(|_, count| *count > 0);
     }
+}
+
+/// Returns the id in the third element of a member.
+fn id(member: &Value) -> Option<Arc<str>> {
+    from_redis_value_ref::<String>(member.as_sequence()?.get(2)?).ok().map(Into::into)
 }
 
 /// Returns the host name and the IP address in the fourth element of a member. Redis has that from version 7 on.
@@ -142,6 +157,17 @@ mod tests {
             let redirect = Redirect::parse("MOVED", &format!("9 {}:7", host.unwrap_or_default()));
             assert_eq!(redirect.map(|it| it.target("asked:1")).as_deref(), expected);
         }
+    }
+
+    #[test]
+    fn cluster_is_known_by_the_ids_of_its_members_and_not_by_their_addresses() {
+        let map = |host: &str, id: &str| {
+            let primary = vec![Value::BulkString(host.into()), Value::Int(7), Value::BulkString(id.into())];
+            let range = Value::Array(vec![Value::Int(0), Value::Int(9), Value::Array(primary)]);
+            SlotMap::parse(&Value::Array(vec![range]), "asked:1").unwrap()
+        };
+        assert!(map("a", "07c3").is_same_cluster(&map("b", "07c3")));
+        assert!(!map("a", "07c3").is_same_cluster(&map("a", "e7d1")));
     }
 
     #[test]

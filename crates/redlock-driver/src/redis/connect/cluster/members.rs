@@ -7,6 +7,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use redis::{Value, cmd};
 use redlock_core::{Cause, CauseKind, Instant};
+use tracing::warn;
 
 use super::map::{SlotMap, UNKNOWN, host_and_port};
 use crate::redis::connect::sentinel::{detail, summary};
@@ -23,6 +24,8 @@ pub(crate) struct Members {
     /// The settings and credentials for all members. Its host and port are not used.
     pub(in crate::redis::connect) settings: Server,
     map: Mutex<SlotMap>,
+    /// When the map is to be checked next. `None` before the first request.
+    check_at: Mutex<Option<Instant>>,
 }
 
 impl Members {
@@ -30,7 +33,7 @@ impl Members {
         let mut seeds: Vec<_> = seeds.iter().map(node_name).collect();
         seeds.sort();
         seeds.dedup();
-        Self { seeds, settings, map: Mutex::default() }
+        Self { seeds, settings, map: Mutex::default(), check_at: Mutex::default() }
     }
 
     /// Returns the name for logs: `cluster@host:port,host:port`.
@@ -81,13 +84,72 @@ impl Members {
         Err(Cause::with_detail(cause.kind(), format!("shard {primary}: {}", detail(&cause))))
     }
 
-    /// Takes the map of the first member that replies. The next one is asked when one has failed or is slow.
+    /// Takes the map of the first member that replies.
     pub(crate) async fn refresh<R: Connect>(
         &self,
         runtime: &R,
         deadline: Instant,
     ) -> Result<R::Connection, Cause> {
-        let mut candidates = self.candidates(runtime).into_iter();
+        let moves = self.map().moves;
+        let take = |map| {
+            self.take(map, moves);
+            true
+        };
+        self.ask_until(runtime, self.candidates(runtime), deadline, take).await
+    }
+
+    /// Returns true once in each [`MAP_LIFETIME`].
+    pub(crate) fn begin_check(&self, now: Instant) -> bool {
+        let (mut check_at, next) = (lock(&self.check_at), now.saturating_add(MAP_LIFETIME));
+        let is_due = now >= *check_at.get_or_insert(next);
+        if is_due {
+            *check_at = Some(next);
+        }
+        is_due
+    }
+
+    /// Changes to another cluster if a host of the URL leads to one, and none that replies leads to the present one.
+    ///
+    /// A map of the present cluster is not taken: the host may have been cut off or removed, and not know it.
+    pub(crate) async fn follow_url<R: Connect>(&self, runtime: &R, deadline: Instant) {
+        let (moves, mut other) = (self.map().moves, None);
+        let is_present = |map| {
+            let is_present = self.map().is_same_cluster(&map);
+            other.get_or_insert(map);
+            is_present
+        };
+        let present =
+            self.ask_until(runtime, rotated(runtime, self.seeds.clone()), deadline, is_present).await;
+        if let (Err(_), Some(map)) = (present, other) {
+            self.take(map, moves);
+        }
+    }
+
+    /// Takes a map that was asked for after `moves` changes of the cluster. After another change, it would lead back.
+    fn take(&self, mut map: SlotMap, moves: u64) {
+        let mut present = self.map();
+        if present.moves != moves {
+            return;
+        }
+        let has_moved = !present.is_empty() && !present.is_same_cluster(&map);
+        map.moves = moves + u64::from(has_moved);
+        std::mem::swap(&mut *present, &mut map);
+        drop(present);
+        if has_moved {
+            warn!(node = %self.name(), "leads to other servers than before, which get all further requests");
+        }
+    }
+
+    /// Passes the maps of members to `is_last` until that returns true, and returns the connection to that member. The
+    /// next one is asked when one has failed or is slow.
+    async fn ask_until<R: Connect>(
+        &self,
+        runtime: &R,
+        candidates: Vec<Arc<str>>,
+        deadline: Instant,
+        mut is_last: impl FnMut(SlotMap) -> bool,
+    ) -> Result<R::Connection, Cause> {
+        let mut candidates = candidates.into_iter();
         let (mut running, mut failures) = (FuturesUnordered::new(), Vec::new());
         while runtime.now() < deadline {
             if let Some(member) = candidates.next() {
@@ -98,8 +160,9 @@ impl Members {
             let until = deadline.min(runtime.now().saturating_add(NEXT_MEMBER));
             match timeout::timeout_at(runtime, until, running.next()).await {
                 Some(Some((_, Ok((connection, map))))) => {
-                    let _old = std::mem::replace(&mut *self.map(), map);
-                    return Ok(connection);
+                    if is_last(map) {
+                        return Ok(connection);
+                    }
                 }
                 Some(Some((at, Err(cause)))) => failures[at].1 = cause,
                 Some(None) => break,
@@ -113,16 +176,12 @@ impl Members {
     /// Returns the members to ask, from a random one on: so clients spread their queries, and one with an outdated map
     /// is not asked each time. Those of the URL are always among them, because all others may have been replaced.
     fn candidates(&self, runtime: &impl Runtime) -> Vec<Arc<str>> {
-        let random = runtime.random_seed().unwrap_or_default() as usize;
-        let rotated = |mut members: Vec<Arc<str>>| {
-            let start = random % members.len().max(1);
-            members.rotate_left(start);
-            members
-        };
-        let mut known = rotated(self.map().members.keys().cloned().collect());
+        let mut known = self.map().members.keys().cloned().collect();
+        known = rotated(runtime, known);
         known.retain(|member| !member.starts_with(UNKNOWN));
         known.truncate(MOST_KNOWN);
-        let seeds = rotated(self.seeds.iter().filter(|seed| !known.contains(seed)).cloned().collect());
+        let seeds =
+            rotated(runtime, self.seeds.iter().filter(|seed| !known.contains(seed)).cloned().collect());
         [known, seeds].concat()
     }
 
@@ -160,6 +219,13 @@ impl Members {
     }
 }
 
+/// Returns the members from a random one on.
+fn rotated(runtime: &impl Runtime, mut members: Vec<Arc<str>>) -> Vec<Arc<str>> {
+    let start = runtime.random_seed().unwrap_or_default() as usize % members.len().max(1);
+    members.rotate_left(start);
+    members
+}
+
 /// Adds what to do to the error of `CLUSTER SLOTS`.
 fn explain_refusal(cause: Cause, member: &str) -> Cause {
     let text = detail(&cause);
@@ -183,6 +249,10 @@ fn explain_database(cause: Cause, member: &str) -> Cause {
         format!("write redis+cluster://{member} for database 0; others need cluster-databases of Valkey 9");
     Cause::with_detail(CauseKind::Rejected, format!("{text}: {advice}"))
 }
+
+/// How long a map is used without a check. With the time that the check may take, it must stay below the 30 seconds
+/// within which a name that moves is followed.
+const MAP_LIFETIME: Duration = Duration::from_secs(20);
 
 /// How long a member may take before another one is asked too.
 const NEXT_MEMBER: Duration = Duration::from_millis(100);
