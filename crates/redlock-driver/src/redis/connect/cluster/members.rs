@@ -160,7 +160,8 @@ impl Members {
             let until = deadline.min(runtime.now().saturating_add(NEXT_MEMBER));
             match timeout::timeout_at(runtime, until, running.next()).await {
                 Some(Some((_, Ok((connection, map))))) => {
-                    if is_last(map) {
+                    let is_done = is_last(map);
+                    if is_done {
                         return Ok(connection);
                     }
                 }
