@@ -53,7 +53,7 @@ impl Cluster {
             servers[..number].iter().for_each(|other| meet(server, other));
         }
         let this = Self { servers };
-        wait_until("the shards know each other", HANG_LIMIT, || this.is_ready());
+        this.wait_until_ready();
         this
     }
 
@@ -74,7 +74,44 @@ impl Cluster {
                 nodes.lines().any(|line| line.starts_with(&id) && line.contains("slave "))
             })
         });
-        wait_until("all servers know its primary", HANG_LIMIT, || self.is_ready());
+        self.wait_until_ready();
+    }
+
+    /// All servers: the shards, their replicas, and those that were added.
+    pub fn servers(&self) -> &[Server] {
+        &self.servers
+    }
+
+    /// Starts a further member: a replica of a shard, or else a primary without slots.
+    pub fn add_server(
+        &mut self,
+        configure: impl FnOnce(ServerBuilder) -> ServerBuilder,
+        shard: Option<usize>,
+    ) {
+        let server = configure(member()).start();
+        self.servers.iter().for_each(|other| meet(&server, other));
+        self.servers.push(server);
+        self.wait_until_ready();
+        if let (Some(shard), Some(server)) = (shard, self.servers.last()) {
+            server.ask::<()>(cmd("CLUSTER").arg("REPLICATE").arg(id(&self.servers[shard])));
+            self.wait_for_replica(server);
+        }
+    }
+
+    /// Makes the others forget a server without slots, and ends it. Later servers get lower numbers.
+    pub fn remove_server(&mut self, server: usize) {
+        let server = self.servers.remove(server);
+        for other in &self.servers {
+            // From Redis 7.2 on, a server may have learned it from another, and then refuses the command.
+            let _ = cmd("CLUSTER").arg("FORGET").arg(id(&server)).exec(&mut other.connection());
+        }
+        server.shut_down();
+        self.wait_until_ready();
+    }
+
+    /// Waits until all servers know each other, and have a primary for each slot.
+    pub fn wait_until_ready(&self) {
+        wait_until("the cluster is ready", HANG_LIMIT, || self.is_ready());
     }
 
     /// The servers that begin as replicas, in the order of their shards.
@@ -84,8 +121,8 @@ impl Cluster {
 
     /// The URL of the whole cluster, without a password.
     pub fn url(&self) -> String {
-        let hosts: Vec<_> = self.shards().iter().map(|shard| shard.address()).collect();
-        format!("redis+cluster://{}", hosts.join(","))
+        let hosts: Vec<_> = self.shards().iter().map(Server::public_address).collect();
+        format!("{}+cluster://{}", self.servers[0].scheme(), hosts.join(","))
     }
 
     /// Begins to move the slot of `key` from one primary to another.
@@ -153,16 +190,21 @@ impl Migration<'_> {
         while let Some(key) =
             self.from.ask::<Vec<String>>(cmd("CLUSTER").arg("GETKEYSINSLOT").arg(self.slot).arg(1)).pop()
         {
-            self.from
-                .ask::<()>(cmd("MIGRATE").arg(("127.0.0.1", self.to.port(), key, 0, 60_000)).arg(&login));
+            self.from.ask::<()>(
+                cmd("MIGRATE").arg(("127.0.0.1", self.to.public_port(), key, 0, 60_000)).arg(&login),
+            );
             thread::sleep(Duration::from_millis(20));
         }
     }
 
     /// Gives the slot to the new primary, once it has all keys.
     pub fn finish(self) {
-        for server in [self.to, self.from] {
-            server.ask::<()>(cmd("CLUSTER").arg("SETSLOT").arg(self.slot).arg("NODE").arg(id(self.to)));
+        let mut assign = cmd("CLUSTER");
+        assign.arg("SETSLOT").arg(self.slot).arg("NODE").arg(id(self.to));
+        self.to.ask::<()>(&assign);
+        // A primary that learns of the loss of its last slot becomes a replica, and refuses the command.
+        if let Err(error) = assign.exec(&mut self.from.connection()) {
+            assert_eq!(self.from.info("role").as_deref(), Some("slave"), "{error}");
         }
     }
 }
@@ -172,7 +214,7 @@ fn id(server: &Server) -> String {
 }
 
 fn meet(server: &Server, other: &Server) {
-    server.ask::<()>(cmd("CLUSTER").arg("MEET").arg("127.0.0.1").arg(other.port()));
+    server.ask::<()>(cmd("CLUSTER").arg("MEET").arg("127.0.0.1").arg(other.public_port()));
 }
 
 /// Shards talk to each other on a port that is 10000 higher. Before Redis 7 this cannot be changed.

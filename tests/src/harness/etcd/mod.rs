@@ -1,20 +1,20 @@
 //! Real etcd servers, which tests can kill, freeze and restart.
 
+mod member;
 mod program;
 mod proxy;
 
-use std::io::{self, Write as _};
-use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
-use std::{env, fs, thread};
+use std::sync::OnceLock;
+use std::time::Duration;
+use std::{fs, thread};
 
+use self::member::Member;
 pub use self::proxy::EtcdProxy;
-use super::server::{Supervisor, tail};
+use super::server::tail;
 use super::util::clock::{HANG_LIMIT, Stopwatch, wait_until};
 use super::util::ports::{ATTEMPTS, free_port};
-use super::util::unique::unique;
 
 /// The members of an etcd cluster, on loopback ports and in temporary directories of their own.
 ///
@@ -26,14 +26,6 @@ pub struct EtcdCluster {
     options: EtcdBuilder,
     /// `name:password` for `etcdctl`, once authentication is on.
     root: OnceLock<String>,
-}
-
-#[derive(Debug)]
-struct Member {
-    port: u16,
-    peer_url: String,
-    dir: PathBuf,
-    supervisor: Mutex<Supervisor>,
 }
 
 /// Options for an [`EtcdCluster`].
@@ -100,38 +92,7 @@ impl EtcdCluster {
         let all = peers.iter().enumerate().map(|(number, url)| format!("m{number}={url}"));
         let all = all.collect::<Vec<_>>().join(",");
         let members = ports.iter().zip(&peers).enumerate().map(|(number, ([port, _], peer_url))| {
-            let dir = env::temp_dir().join(unique("redlock-server-etcd"));
-            let path = |name: &str| dir.join(name).display().to_string();
-            let url = options.url(*port);
-            let (name, data) = (format!("m{number}"), path("data"));
-            let mut arguments: Vec<String> = [
-                ["--name", &name],
-                ["--data-dir", &data],
-                ["--listen-client-urls", &url],
-                ["--advertise-client-urls", &url],
-                ["--listen-peer-urls", peer_url],
-                ["--initial-advertise-peer-urls", peer_url],
-                ["--initial-cluster", &all],
-                ["--logger", "zap"],
-            ]
-            .concat()
-            .into_iter()
-            .map(str::to_owned)
-            .collect();
-            if options.tls.is_some() {
-                arguments.push("--client-cert-auth".to_owned());
-                for (name, file) in [("--trusted-ca-file", CA), ("--cert-file", CERT), ("--key-file", KEY)] {
-                    arguments.extend([name.to_owned(), path(file)]);
-                }
-            }
-            arguments.extend(options.arguments.iter().cloned());
-            let mut supervisor = Supervisor::new(&dir, &program::server(), &arguments);
-            // The supervisor replies after it has created the directory.
-            supervisor.is_alive();
-            for (file, content) in [CA, CERT, KEY].iter().zip(options.tls.iter().flatten()) {
-                fs::write(dir.join(file), content).expect("the directory can be written");
-            }
-            Member { port: *port, peer_url: peer_url.clone(), dir, supervisor: Mutex::new(supervisor) }
+            Member::prepare(&format!("m{number}"), *port, peer_url, &all, &options)
         });
         Self { members: members.collect(), options, root: OnceLock::new() }
     }
@@ -171,6 +132,61 @@ impl EtcdCluster {
         self.members[member].supervisor().kill();
     }
 
+    /// Ends a member as a service manager does (`SIGTERM`), and returns when it is gone.
+    pub fn shut_down(&self, member: usize) {
+        self.members[member].supervisor().shut_down();
+    }
+
+    /// Makes a member the leader.
+    pub fn move_leader(&self, member: usize) {
+        let id = self.id(member);
+        wait_until("the member leads", HANG_LIMIT, || {
+            self.ctl(&["move-leader", &id]);
+            self.leader() == Some(member)
+        });
+    }
+
+    /// Adds a member, and waits until it replies.
+    pub fn add_member(&mut self) {
+        let (port, peer_url) = (free_port(), format!("http://127.0.0.1:{}", free_port()));
+        let (name, mut all) = (format!("m{port}"), None);
+        // etcd refuses until all members have been connected for 5 s.
+        wait_until("the member is accepted", HANG_LIMIT, || {
+            let output = self.ctl(&["member", "add", &name, "--peer-urls", &peer_url]);
+            let value = output.lines().find_map(|line| line.strip_prefix("ETCD_INITIAL_CLUSTER="));
+            all = value.map(|value| value.trim_matches('"').to_owned());
+            if all.is_none() {
+                thread::sleep(Duration::from_millis(500));
+            }
+            all.is_some()
+        });
+        let options = self.options.clone().arg("--initial-cluster-state", "existing");
+        self.members.push(Member::prepare(&name, port, &peer_url, &all.unwrap_or_default(), &options));
+        self.restart(self.members.len() - 1);
+        self.wait_until_ready();
+    }
+
+    /// Removes a member from the cluster, and ends it. Later members get lower numbers.
+    pub fn remove_member(&mut self, member: usize) {
+        let (id, member) = (self.id(member), self.members.remove(member));
+        wait_until("the member is removed", HANG_LIMIT, || {
+            let is_removed = self.ctl(&["member", "remove", &id]).contains("removed from cluster");
+            if !is_removed {
+                thread::sleep(Duration::from_millis(500));
+            }
+            is_removed
+        });
+        member.supervisor().shut_down();
+        self.wait_until_ready();
+    }
+
+    /// Replaces the files of [`EtcdBuilder::tls`] of a member.
+    pub fn write_certificates(&self, member: usize, authority: &str, certificate: &str, key: &str) {
+        for (file, content) in [(CA, authority), (CERT, certificate), (KEY, key)] {
+            fs::write(self.members[member].dir.join(file), content).expect("the directory can be written");
+        }
+    }
+
     /// Stops a member (`SIGSTOP`). The system still accepts connections for it.
     pub fn freeze(&self, member: usize) {
         assert!(self.members[member].supervisor().freeze(), "member {member} does not run");
@@ -181,7 +197,7 @@ impl EtcdCluster {
         self.members[member].supervisor().thaw();
     }
 
-    /// Starts a member that was killed. Does not wait until it replies.
+    /// Starts a member that has ended. Does not wait until it replies.
     pub fn restart(&self, member: usize) {
         self.members[member].supervisor().start();
     }
@@ -247,6 +263,11 @@ impl EtcdCluster {
         self.ctl_at(&self.urls().join(","), arguments)
     }
 
+    fn id(&self, member: usize) -> String {
+        let status = self.ctl_at(&self.urls()[member], &["endpoint", "status"]);
+        status.split(", ").nth(1).unwrap_or_else(|| panic!("no id in {status:?}")).to_owned()
+    }
+
     fn ctl_at(&self, urls: &str, arguments: &[&str]) -> String {
         let mut command = Command::new(program::client());
         command.env("ETCDCTL_API", "3").args(["--endpoints", urls]);
@@ -276,7 +297,7 @@ impl EtcdCluster {
                 let log = fs::read(ended.unwrap_or(&self.members[0]).dir.join("log")).unwrap_or_default();
                 return Err(tail(&String::from_utf8_lossy(&log)));
             }
-            thread::sleep(std::time::Duration::from_millis(50));
+            thread::sleep(Duration::from_millis(50));
         }
     }
 }
@@ -284,20 +305,6 @@ impl EtcdCluster {
 impl EtcdBuilder {
     fn url(&self, port: u16) -> String {
         format!("{}://127.0.0.1:{port}", if self.tls.is_some() { "https" } else { "http" })
-    }
-}
-
-impl Member {
-    fn metric(&self, name: &str) -> u64 {
-        let mut member = TcpStream::connect(("127.0.0.1", self.port)).expect("the member runs");
-        member.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").expect("the member reads");
-        let metrics = io::read_to_string(member).expect("the member replies");
-        let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
-        value.unwrap_or_else(|| panic!("etcd has no metric {name}"))
-    }
-
-    fn supervisor(&self) -> MutexGuard<'_, Supervisor> {
-        self.supervisor.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -14,6 +14,7 @@ pub struct ServerBuilder {
     pub(super) of_the_system: bool,
     pub(super) clock: bool,
     pub(super) direct: bool,
+    pub(super) tls: bool,
 }
 
 impl ServerBuilder {
@@ -40,9 +41,9 @@ impl ServerBuilder {
         self
     }
 
-    /// Sets the lines of the configuration file, for options that a command line cannot have.
+    /// Adds lines to the configuration file, for options that a command line cannot have.
     pub fn config(mut self, lines: &str) -> Self {
-        self.config = Some(lines.to_owned());
+        self.config.get_or_insert_default().extend([lines, "\n"]);
         self
     }
 
@@ -50,6 +51,21 @@ impl ServerBuilder {
     pub fn file(mut self, name: &str, content: &str) -> Self {
         self.files.push((name.to_owned(), content.to_owned()));
         self
+    }
+
+    /// Adds a port with TLS, for clients and other servers. They need a certificate of `authority`. The texts are in PEM
+    /// format, and become the files `ca.crt`, `own.crt` and `own.key`.
+    pub fn tls(mut self, authority: &str, certificate: &str, key: &str) -> Self {
+        self.tls = true;
+        self.of_the_system()
+            .file("ca.crt", authority)
+            .file("own.crt", certificate)
+            .file("own.key", key)
+            .arg("--tls-ca-cert-file", "ca.crt")
+            .arg("--tls-cert-file", "own.crt")
+            .arg("--tls-key-file", "own.key")
+            .arg("--tls-replication", "yes")
+            .arg("--tls-cluster", "yes")
     }
 
     /// Starts a sentinel, configured by [`config`](Self::config). A sentinel rewrites that file, so it keeps what it

@@ -39,6 +39,7 @@ use crate::harness::util::unique::unique;
 pub struct Server {
     primary: Primary,
     port: u16,
+    tls_port: Option<u16>,
     dir: PathBuf,
     supervisor: Mutex<Supervisor>,
     clock: Option<ClockShift>,
@@ -70,7 +71,9 @@ impl ServerBuilder {
         let dir = env::temp_dir().join(unique("redlock-server"));
         let program = if self.of_the_system { system_program() } else { program::program() };
         let clock = self.clock.then(ClockShift::new);
-        let command_line = self.command_line(program.as_ref(), port, &dir);
+        let mut command_line = self.command_line(program.as_ref(), port, &dir);
+        let tls_port = self.tls.then(free_port);
+        command_line.extend(tls_port.iter().flat_map(|port| ["--tls-port".to_owned(), port.to_string()]));
         let mut supervisor = match &clock {
             None => Supervisor::new(&dir, program, &command_line),
             Some(clock) => {
@@ -92,7 +95,7 @@ impl ServerBuilder {
         if let Some(proxy) = &proxy {
             primary = primary.behind(proxy.address());
         }
-        Server { primary, port, dir, supervisor: Mutex::new(supervisor), clock, _proxy: proxy }
+        Server { primary, port, tls_port, dir, supervisor: Mutex::new(supervisor), clock, _proxy: proxy }
     }
 }
 
@@ -113,6 +116,26 @@ impl Server {
         self.port
     }
 
+    /// The port that other servers use and announce: the one with [TLS](ServerBuilder::tls), if there is one.
+    pub fn public_port(&self) -> u16 {
+        self.tls_port.unwrap_or(self.port)
+    }
+
+    /// `host:port` with that port, past any proxy.
+    pub fn public_address(&self) -> String {
+        format!("127.0.0.1:{}", self.public_port())
+    }
+
+    /// `rediss` with TLS, otherwise `redis`.
+    pub fn scheme(&self) -> &'static str {
+        if self.tls_port.is_some() { "rediss" } else { "redis" }
+    }
+
+    /// Replaces a file in its directory.
+    pub fn write_file(&self, name: &str, content: &str) {
+        fs::write(self.dir.join(name), content).unwrap_or_else(|error| panic!("{name}: {error}"));
+    }
+
     /// The path of its Unix socket, which a sentinel does not have.
     pub fn socket(&self) -> PathBuf {
         self.dir.join(builder::SOCKET)
@@ -120,7 +143,7 @@ impl Server {
 
     /// Makes it a replica of `primary`, and waits until it has the primary's data.
     pub fn follow(&self, primary: &Self) {
-        self.ask::<()>(cmd("REPLICAOF").arg("127.0.0.1").arg(primary.port));
+        self.ask::<()>(cmd("REPLICAOF").arg("127.0.0.1").arg(primary.public_port()));
         wait_until("the replica has the data", HANG_LIMIT, || {
             self.info("master_link_status").as_deref() == Some("up")
         });
@@ -162,6 +185,11 @@ impl Server {
     /// new ones. Does nothing to a server that is not running.
     pub fn kill(&self) {
         self.supervisor().kill();
+    }
+
+    /// Ends the process as a service manager does (`SIGTERM`), and returns when it is gone.
+    pub fn shut_down(&self) {
+        self.supervisor().shut_down();
     }
 
     /// Kills the process if it runs, then starts it on the same port, in the same directory and with the same options,

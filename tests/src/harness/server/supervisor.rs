@@ -48,6 +48,7 @@ while read -r word; do
     alive) if alive; then echo yes; else echo no; fi ;;
     freeze) if alive && kill -STOP "$pid"; then echo yes; else echo no; fi ;;
     thaw) if alive && kill -CONT "$pid"; then echo yes; else echo no; fi ;;
+    terminate) if alive && kill -TERM "$pid"; then echo yes; else echo no; fi ;;
     kill) end; echo yes ;;
   esac
 done
@@ -111,6 +112,13 @@ impl Supervisor {
     /// Continues a frozen server. `false` if there is none.
     pub(crate) fn thaw(&mut self) -> bool {
         self.ask("thaw") == "yes"
+    }
+
+    /// Asks the server to end (`SIGTERM`), and returns when it is gone.
+    pub(crate) fn shut_down(&mut self) {
+        self.ask("terminate");
+        wait_until("the server has ended", HANG_LIMIT, || !self.is_alive());
+        self.kill();
     }
 
     /// Kills the server, frozen or not, and returns when it is gone.

@@ -66,6 +66,13 @@ impl SentinelBuilder {
         self
     }
 
+    /// Changes the options of the sentinels.
+    #[must_use]
+    pub fn sentinels(mut self, change: impl FnOnce(ServerBuilder) -> ServerBuilder) -> Self {
+        self.sentinel = change(self.sentinel);
+        self
+    }
+
     /// Starts all servers, and waits until they are [ready](SentinelDeployment::wait_until_ready).
     ///
     /// # Panics
@@ -86,7 +93,7 @@ impl SentinelBuilder {
             "sentinel monitor {service} 127.0.0.1 {} {quorum}\n\
              sentinel down-after-milliseconds {service} {}\n\
              sentinel failover-timeout {service} {}\n",
-            primary.port(),
+            primary.public_port(),
             millis(self.down_after),
             millis(self.failover_timeout),
         );
@@ -158,7 +165,7 @@ impl SentinelDeployment {
 
     /// The URL with all sentinels, without a password.
     pub fn url(&self) -> String {
-        url_of(self.sentinels.iter().map(|sentinel| sentinel.address()))
+        self.url_with(self.sentinels.iter().map(Server::public_address))
     }
 
     /// Starts relays that put clients at this distance, one way, from all sentinels and servers. These stay near each
@@ -174,7 +181,7 @@ impl SentinelDeployment {
         for (server, its_relay) in self.servers.iter().zip(of_servers) {
             of_sentinels.iter().for_each(|relay| relay.replace_port(server.port(), its_relay.port()));
         }
-        (url_of(of_sentinels.iter().map(Relay::address)), relays)
+        (self.url_with(of_sentinels.iter().map(|relay| relay.address().to_owned())), relays)
     }
 
     /// The number of the server that the first sentinel names.
@@ -185,8 +192,12 @@ impl SentinelDeployment {
     /// Promotes a replica, and makes the old primary its replica. That server keeps its connections, which a sentinel
     /// would close if it demoted the server itself.
     pub fn swap(&self) {
-        let [from, to] = self.promote();
-        follow_for_good(&self.servers[from], &self.servers[to]);
+        self.demote(self.promote()[0]);
+    }
+
+    /// Makes an old primary a replica of the new one, without waiting for a sentinel to do it.
+    pub fn demote(&self, old: usize) {
+        follow_for_good(&self.servers[old], &self.servers[self.primary()]);
     }
 
     /// Promotes a replica while the primary still runs, by `SENTINEL FAILOVER` at the first sentinel. The old primary
@@ -228,13 +239,8 @@ impl SentinelDeployment {
 
     /// Waits until all sentinels know each other and name one primary, and all other servers are its replicas.
     pub fn wait_until_ready(&self) {
-        let [replicas, others] = [&self.servers, &self.sentinels].map(|all| (all.len() - 1).to_string());
         poll("the sentinels know all servers and each other", || {
-            self.sentinels.iter().map(state_at).all(|state| {
-                state["flags"] == "master"
-                    && state["num-slaves"] == replicas
-                    && state["num-other-sentinels"] == others
-            })
+            self.sentinels.iter().all(|sentinel| self.knows_all(sentinel))
         });
         poll("all replicas follow the primary", || {
             let Some(primary) = self.named_by_all().map(|primary| &self.servers[primary]) else {
@@ -277,15 +283,30 @@ impl SentinelDeployment {
         self.reset_sentinels();
     }
 
+    fn url_with(&self, sentinels: impl Iterator<Item = String>) -> String {
+        let hosts = sentinels.collect::<Vec<_>>().join(",");
+        format!("{}+sentinel://{hosts}/{}", self.sentinel().scheme(), Self::SERVICE)
+    }
+
+    /// Resets one sentinel after the other, so that the others can still replace a primary.
     fn reset_sentinels(&self) {
         for sentinel in &self.sentinels {
             sentinel.ask::<()>(cmd("SENTINEL").arg("RESET").arg(Self::SERVICE));
+            poll("the sentinel has found all again", || self.knows_all(sentinel));
         }
+    }
+
+    fn knows_all(&self, sentinel: &Server) -> bool {
+        let [replicas, others] = [&self.servers, &self.sentinels].map(|all| (all.len() - 1).to_string());
+        let state = state_at(sentinel);
+        state["flags"] == "master"
+            && state["num-slaves"] == replicas
+            && state["num-other-sentinels"] == others
     }
 
     fn named_by(&self, sentinel: &Server) -> Option<usize> {
         let port = &state_at(sentinel)["port"];
-        self.servers.iter().position(|server| server.port().to_string() == *port)
+        self.servers.iter().position(|server| server.public_port().to_string() == *port)
     }
 
     fn named_by_all(&self) -> Option<usize> {
@@ -310,10 +331,6 @@ fn replication_of(server: &Server) -> Option<String> {
     cmd("INFO").arg("replication").query(&mut server.try_connection(HANG_LIMIT).ok()?).ok()
 }
 
-fn url_of<'a>(sentinels: impl Iterator<Item = &'a str>) -> String {
-    format!("redis+sentinel://{}/{}", sentinels.collect::<Vec<_>>().join(","), SentinelDeployment::SERVICE)
-}
-
 /// Waits with longer pauses than [`wait_until`], because each check connects to several servers.
 #[track_caller]
 fn poll(what: &str, mut condition: impl FnMut() -> bool) {
@@ -327,43 +344,4 @@ fn poll(what: &str, mut condition: impl FnMut() -> bool) {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::harness::may_own_servers;
-
-    #[test]
-    fn swap_exchanges_the_roles() {
-        if !may_own_servers() {
-            return;
-        }
-        let deployment = SentinelDeployment::start_with_passwords("open-sesame", "close-sesame");
-        let [first, second] = deployment.servers();
-        first.set("key", "value");
-        wait_until("the replica has the key", HANG_LIMIT, || second.get("key").is_some());
-        deployment.swap();
-        second.set("key", "another");
-        wait_until("the new replica has the key", HANG_LIMIT, || {
-            first.get("key").as_deref() == Some("another")
-        });
-    }
-
-    #[test]
-    fn three_sentinels_name_the_relay_of_the_new_primary_to_distant_clients() {
-        if !may_own_servers() {
-            return;
-        }
-        let deployment = SentinelDeployment::builder().passwords("open-sesame", "close-sesame").start();
-        let (_, relays) = deployment.at_a_distance(Duration::from_millis(1));
-        deployment.swap();
-        deployment.wait_until_ready();
-        let primary = deployment.primary();
-        assert_ne!(primary, 0);
-        for relay in &relays[..3] {
-            let client = redis::Client::open(format!("redis://:close-sesame@{}", relay.address())).unwrap();
-            let mut ask = cmd("SENTINEL");
-            ask.arg("GET-MASTER-ADDR-BY-NAME").arg(SentinelDeployment::SERVICE);
-            let (_, port): (String, u16) = ask.query(&mut client.get_connection().unwrap()).unwrap();
-            assert_eq!(port, relays[3 + primary].port());
-        }
-    }
-}
+mod tests;

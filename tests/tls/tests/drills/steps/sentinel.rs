@@ -1,0 +1,91 @@
+//! A primary, two replicas and three sentinels. The clients have `replicas(1)`.
+
+use redlock_tests::harness::{Relay, SentinelBuilder, SentinelDeployment};
+
+use super::one_redis::client;
+use crate::access::{Access, reload_certificates, sentinel_rights};
+use crate::load::{Load, keys_of, patient};
+
+pub(crate) fn replace_a_client() {
+    let (deployment, mut load) = start(&Access::plain());
+    load.replace_clients();
+    finish(load, &deployment);
+}
+
+pub(crate) fn add_and_remove_a_replica() {
+    let (mut deployment, load) = start(&Access::plain());
+    load.step("a replica is added", || {
+        deployment.add_replica();
+    });
+    load.step("a replica is removed", || deployment.remove_replica(1));
+    finish(load, &deployment);
+}
+
+pub(crate) fn add_and_remove_a_sentinel() {
+    let (mut deployment, load) = start(&Access::plain());
+    load.step("a sentinel is added", || {
+        deployment.add_sentinel();
+        deployment.wait_until_ready();
+    });
+    load.step("a sentinel of the URL is removed", || deployment.remove_sentinel(0));
+    finish(load, &deployment);
+}
+
+pub(crate) fn change_a_password() {
+    let access = Access::plain();
+    let (deployment, load) = start(&access);
+    access.change_password(&load, deployment.all_servers().iter().chain(deployment.sentinels()));
+    finish(load, &deployment);
+}
+
+pub(crate) fn replace_a_certificate() {
+    let access = Access::tls();
+    let (deployment, load) = start(&access);
+    access.replace_certificates(
+        &load,
+        deployment.all_servers().iter().chain(deployment.sentinels()),
+        |server| {
+            if deployment.sentinels().iter().any(|sentinel| sentinel.port() == server.port()) {
+                server.shut_down();
+                server.restart();
+            } else {
+                reload_certificates(server);
+            }
+        },
+    );
+    finish(load, &deployment);
+}
+
+pub(crate) fn move_a_name() {
+    let access = Access::plain();
+    let mut deployment = builder(&access, sentinel_rights()).start();
+    let name = Relay::start(deployment.sentinel().address());
+    let url = deployment.url().replace(deployment.sentinel().address(), name.address());
+    let load = Load::start(client(&access, &url, patient().replicas(1)));
+    load.step("the name has moved", || {
+        let new = deployment.add_sentinel().public_address();
+        deployment.wait_until_ready();
+        name.set_target(new);
+    });
+    load.step("the old sentinel is removed", || deployment.remove_sentinel(0));
+    finish(load, &deployment);
+}
+
+/// Returns a deployment in which the clients have these rights on the sentinels.
+pub(crate) fn builder(access: &Access, rights: &str) -> SentinelBuilder {
+    SentinelDeployment::builder()
+        .passwords("operator", "operator")
+        .servers(|server| access.server(server))
+        .sentinels(|sentinel| access.with_user(sentinel, rights))
+}
+
+fn start(access: &Access) -> (SentinelDeployment, Load) {
+    let deployment = builder(access, sentinel_rights()).start();
+    let load = Load::start(client(access, &deployment.url(), patient().replicas(1)));
+    (deployment, load)
+}
+
+#[track_caller]
+fn finish(load: Load, deployment: &SentinelDeployment) {
+    load.finish(|| keys_of(deployment.all_servers()));
+}

@@ -1,0 +1,73 @@
+//! Three independent nodes. The clients have `repair(true)`.
+
+use std::thread;
+use std::time::Duration;
+
+use redlock_tests::harness::{Relay, Server};
+use redlock_tokio::{ConfigBuilder, Manager};
+
+use super::one_redis::{move_name, replicate, url};
+use crate::access::{Access, reload_certificates};
+use crate::load::{HOLD, Load, keys_of, patient};
+
+pub(crate) fn replace_a_client() {
+    let (nodes, mut load) = start(&Access::plain(), patient());
+    load.replace_clients();
+    load.finish(|| keys_of(&nodes));
+}
+
+pub(crate) fn add_and_remove_a_replica() {
+    let (nodes, load) = start(&Access::plain(), patient());
+    replicate(&load, &nodes[0]);
+    load.finish(|| keys_of(&nodes));
+}
+
+pub(crate) fn change_a_password() {
+    let access = Access::plain();
+    let (nodes, load) = start(&access, patient());
+    access.change_password(&load, &nodes);
+    load.finish(|| keys_of(&nodes));
+}
+
+pub(crate) fn replace_a_certificate() {
+    let access = Access::tls();
+    let (nodes, load) = start(&access, patient());
+    access.replace_certificates(&load, &nodes, reload_certificates);
+    load.finish(|| keys_of(&nodes));
+}
+
+pub(crate) fn move_a_name() {
+    let access = Access::plain();
+    let [old, new, second, third] = [(); 4].map(|()| access.server(Server::builder()).start());
+    let name = Relay::start(old.address());
+    let load = Load::start(client(&access, [name.url(), url(&second), url(&third)], patient()));
+    load.outage("the name has moved", || move_name(&name, &old, &new));
+    load.step("the old server is stopped", || old.shut_down());
+    thread::sleep(HOLD);
+    // Without another node, clients need the new server.
+    take_down(&load, &second, Duration::ZERO);
+    load.finish(|| keys_of([&new, &second, &third]));
+}
+
+fn take_down(load: &Load, node: &Server, time: Duration) {
+    // A lease that has only two of the nodes may need this one to confirm its release.
+    load.outage("a node is stopped", || {
+        node.shut_down();
+        thread::sleep(HOLD);
+    });
+    load.step("the node is back", || {
+        thread::sleep(time);
+        node.restart();
+    });
+}
+
+fn start(access: &Access, config: ConfigBuilder) -> ([Server; 3], Load) {
+    let nodes = [(); 3].map(|()| access.server(Server::builder()).start());
+    let load = Load::start(client(access, nodes.each_ref().map(url), config));
+    (nodes, load)
+}
+
+fn client(access: &Access, urls: [String; 3], config: ConfigBuilder) -> impl Fn() -> Manager + use<> {
+    let (addresses, config) = (urls.map(|url| access.address(&url)), config.repair(true).build().unwrap());
+    move || Manager::redlock(addresses.clone(), config.clone()).unwrap()
+}
