@@ -135,6 +135,11 @@ impl FakeServer {
         lock(&self.server).tests_idle = true;
     }
 
+    /// Accepts the next dials, whatever was planned for them.
+    pub(super) fn accept_all(&self) {
+        lock(&self.server).dials.clear();
+    }
+
     /// The number of dials.
     pub(super) fn dialled(&self) -> usize {
         lock(&self.server).dialled.len()

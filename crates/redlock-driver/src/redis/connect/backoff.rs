@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-/// Returns a random pause after this many failures in a row, from zero up to [`ceiling`]. It is random so that
-/// processes that lost a server at the same time do not reconnect at the same time.
-pub(crate) fn pause(failures: u32, random: u64) -> Duration {
-    part_of(ceiling(failures), random)
+/// Returns a random pause after this many failures in a row, from zero up to [`ceiling`] or `longest`. It is random
+/// so that processes that lost a server at the same time do not reconnect at the same time.
+pub(crate) fn pause(failures: u32, longest: Duration, random: u64) -> Duration {
+    part_of(ceiling(failures).min(longest), random)
 }
 
-/// The longest pause after this many failures. It doubles with each failure, up to [`LONGEST`].
+/// The longest pause after this many failures. It doubles with each failure.
 fn ceiling(failures: u32) -> Duration {
     let doubled = 1_u32.checked_shl(failures.saturating_sub(1)).unwrap_or(u32::MAX);
-    SHORTEST.saturating_mul(doubled).min(LONGEST)
+    SHORTEST.saturating_mul(doubled)
 }
 
 /// Scales `random` from the range of `u64` to the range from zero to `ceiling`.
@@ -22,7 +22,13 @@ fn part_of(ceiling: Duration, random: u64) -> Duration {
 }
 
 const SHORTEST: Duration = Duration::from_millis(50);
-const LONGEST: Duration = Duration::from_secs(5);
+
+/// The longest pause before a connection that leases need. With the default `retry_delay`, a lease asks again within
+/// 300 ms, so it finds a server that is back within a second.
+pub(crate) const NEEDED: Duration = Duration::from_millis(500);
+
+/// The longest pause before something that no caller waits for.
+pub(crate) const BACKGROUND: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {
@@ -30,7 +36,7 @@ mod tests {
 
     #[test]
     fn doubles_up_to_the_cap() {
-        let ceilings = [1, 2, 3, 7, 8, 32, 33, u32::MAX].map(|failures| ceiling(failures).as_millis());
+        let ceilings = [1, 2, 3, 7, 8, 32, 33, u32::MAX].map(|it| ceiling(it).min(BACKGROUND).as_millis());
         assert_eq!(ceilings, [50, 100, 200, 3_200, 5_000, 5_000, 5_000, 5_000]);
         assert_eq!(ceiling(0), SHORTEST);
     }

@@ -57,23 +57,16 @@ impl<F> fmt::Debug for CredentialsFn<F> {
     }
 }
 
-/// The provider of credentials for one server, and what came of the last ones.
+/// The provider of credentials for one server.
 pub(crate) struct Login {
     provider: Arc<dyn StreamingCredentialsProvider>,
-    last: Mutex<Last>,
-}
-
-#[derive(Clone, Default)]
-struct Last {
-    /// `None` if the provider has failed.
-    credentials: Option<BasicAuth>,
-    /// Whether others are needed: the provider has failed, or the server has refused these.
-    needs_others: bool,
+    /// The last password that it has returned.
+    password: Mutex<Option<String>>,
 }
 
 impl Login {
     pub(crate) fn new(provider: Arc<dyn StreamingCredentialsProvider>) -> Self {
-        Self { provider, last: Mutex::default() }
+        Self { provider, password: Mutex::default() }
     }
 
     /// Returns the same client with the current credentials.
@@ -83,10 +76,8 @@ impl Login {
         deadline: Instant,
         client: &Client,
     ) -> Result<Client, Cause> {
-        let credentials = self.ask(runtime, deadline).await;
-        *lock(&self.last) =
-            Last { credentials: credentials.as_ref().ok().cloned(), needs_others: credentials.is_err() };
-        let credentials = credentials?;
+        let credentials = self.ask(runtime, deadline).await?;
+        *lock(&self.password) = Some(credentials.password().to_owned());
         let info = client.get_connection_info().clone();
         let mut settings = info.redis_settings().clone().set_password(credentials.password());
         if !credentials.username().is_empty() {
@@ -96,25 +87,9 @@ impl Login {
             .map_err(|error| command::connect_cause(&error, self.password().as_deref()))
     }
 
-    /// Notes that the server has refused the last credentials.
-    pub(super) fn refused(&self) {
-        lock(&self.last).needs_others = true;
-    }
-
-    /// Whether the provider returns other credentials than those that the server has refused, or any after a failure.
-    pub(super) async fn has_changed(&self, runtime: &impl Runtime, deadline: Instant) -> bool {
-        let last = lock(&self.last).clone();
-        if !last.needs_others {
-            return false;
-        }
-        let credentials = self.ask(runtime, deadline).await;
-        let parts = |it: &BasicAuth| (it.username().to_owned(), it.password().to_owned());
-        credentials.is_ok_and(|credentials| last.credentials.as_ref().map(parts) != Some(parts(&credentials)))
-    }
-
     /// The last password, to be removed from the texts of errors.
     pub(super) fn password(&self) -> Option<String> {
-        lock(&self.last).credentials.as_ref().map(|credentials| credentials.password().to_owned())
+        lock(&self.password).clone()
     }
 
     async fn ask(&self, runtime: &impl Runtime, deadline: Instant) -> Result<BasicAuth, Cause> {

@@ -9,7 +9,6 @@ use super::cluster::Members;
 use super::sentinel::{PrimaryAddr, Sentinels};
 use super::server::Server;
 use crate::redis::io::{Connect, PushSender};
-use crate::runtime::Runtime;
 
 /// The server to which a node opens its connections.
 #[derive(Clone, Debug)]
@@ -41,15 +40,6 @@ impl Endpoint {
         pushes: &PushSender,
     ) -> Result<R::Connection, Cause> {
         self.open(runtime, deadline, Some(pushes)).await.map(|(connection, _)| connection)
-    }
-
-    /// Whether there are other credentials than those that the server has refused.
-    pub(crate) async fn has_new_credentials(&self, runtime: &impl Runtime, deadline: Instant) -> bool {
-        match self {
-            Self::Server(server) => server.has_new_credentials(runtime, deadline).await,
-            Self::Sentinel(sentinels) => sentinels.have_new_credentials(runtime, deadline).await,
-            Self::Cluster(members, _) => members.settings.has_new_credentials(runtime, deadline).await,
-        }
     }
 
     async fn open<R: Connect>(

@@ -19,7 +19,7 @@ use redlock_core::{Cause, CauseKind, ConfigError, Instant, printable};
 use super::server::{CONNECT_TIMEOUT, Server};
 use super::url::{client_at, is_tls, node_name};
 use crate::redis::io::{Connect, Connection, PushSender};
-use crate::runtime::{Runtime, timeout};
+use crate::runtime::timeout;
 
 /// The sentinels of one primary. Clones share what they learn.
 #[derive(Clone)]
@@ -170,16 +170,6 @@ impl Sentinels {
         first.store(index, Ordering::Relaxed);
         *kept = Some((connection, index));
         Ok(node_name(&self.client(host, port)?) != *addr)
-    }
-
-    /// Whether there are new credentials for a sentinel or primary that has refused the last ones.
-    pub(super) async fn have_new_credentials(&self, runtime: &impl Runtime, deadline: Instant) -> bool {
-        for server in self.0.sentinels.iter().chain([&self.0.primary]) {
-            if server.has_new_credentials(runtime, deadline).await {
-                return true;
-            }
-        }
-        false
     }
 
     /// Connects to a sentinel, and asks it for the primary's address.

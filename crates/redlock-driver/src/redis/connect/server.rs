@@ -15,7 +15,6 @@ use super::tls::{OtherNames, is_for_another_name};
 use super::url::{client_at, is_tls, node_name};
 use crate::redis::command;
 use crate::redis::io::{Connect, PushSender};
-use crate::runtime::Runtime;
 
 /// One server: its address, and perhaps providers of credentials and certificates. Clones share their state.
 #[derive(Clone)]
@@ -83,13 +82,7 @@ impl Server {
             None => client,
             Some(certificates) => Cow::Owned(certificates.client(runtime, deadline, &client).await?),
         };
-        let connected = self.open(runtime, &client, pushes).await;
-        if connected.as_ref().is_err_and(|cause| cause.kind() == CauseKind::Rejected) {
-            self.login.iter().for_each(|login| login.refused());
-            #[cfg(feature = "certificates")]
-            self.certificates.iter().for_each(|certificates| certificates.refused());
-        }
-        connected
+        self.open(runtime, &client, pushes).await
     }
 
     async fn open<R: Connect>(
@@ -122,20 +115,6 @@ impl Server {
         let password =
             said.as_deref().or_else(|| self.client.get_connection_info().redis_settings().password());
         command::connect_cause(error, password)
-    }
-
-    /// Whether there are other credentials or certificates than those that were refused.
-    pub(super) async fn has_new_credentials(&self, runtime: &impl Runtime, deadline: Instant) -> bool {
-        #[cfg(feature = "certificates")]
-        if let Some(certificates) = &self.certificates
-            && certificates.has_changed(runtime, deadline).await
-        {
-            return true;
-        }
-        match &self.login {
-            Some(login) => login.has_changed(runtime, deadline).await,
-            None => false,
-        }
     }
 }
 

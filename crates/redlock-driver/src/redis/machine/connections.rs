@@ -6,7 +6,7 @@ use std::time::Duration;
 use redlock_core::{Cause, CauseKind, ErrorClass, Fault, Instant, Reply};
 
 use super::node::{Dial, NodeMachine, Output, Phase, Reason};
-use crate::redis::connect::Uptime;
+use crate::redis::connect::{Uptime, backoff};
 use crate::redis::pipeline::{Liveness, Mode, Pipeline};
 use crate::transport::Request;
 
@@ -68,9 +68,9 @@ impl<S> NodeMachine<S> {
         }
     }
 
-    /// Ends the pause of a node that is down. With `forgive`, the pauses after it are short again.
-    pub(crate) fn dial_now(&mut self, now: Instant, forgive: bool) {
-        if self.is_down() && forgive {
+    /// Ends the pause of a node that is down, and makes the pauses after it short again.
+    pub(crate) fn dial_now(&mut self, now: Instant) {
+        if self.is_down() {
             self.failures = 1;
         }
         if self.is_down() && self.dial != Dial::Running {
@@ -106,15 +106,10 @@ impl<S> NodeMachine<S> {
     /// Notes that a request needs a connection.
     #[inline]
     pub(super) fn on_use(&mut self, now: Instant, request: &Request, urgent: bool) {
+        self.is_used = true;
         match (&self.phase, &mut self.current) {
             _ if self.is_unmanaged => {}
-            // A queue has no other node to go on with.
-            (Phase::Down(_), _) if request.is_script() => {
-                if let Dial::At(at) = self.dial {
-                    self.dial_at(now, at.min(now.saturating_add(SCRIPT_PAUSE)));
-                }
-            }
-            (Phase::Idle, _) => {
+            (Phase::Idle | Phase::Down(_), _) if self.dial == Dial::None => {
                 self.phase = Phase::Connecting;
                 self.dial_at(now, now);
             }
@@ -142,9 +137,7 @@ impl<S> NodeMachine<S> {
     /// Uses the current connection, which is new or has passed its test: for the pending releases, and then for the
     /// requests that wait.
     pub(super) fn resume(&mut self, now: Instant) {
-        if mem::replace(&mut self.dial, Dial::None) == Dial::Running {
-            self.outputs.push_back(Output::CancelDial);
-        }
+        self.set_dial(Dial::None);
         self.expire_waiting(now);
         self.phase = Phase::Up;
         self.mark_used(now);
@@ -165,7 +158,7 @@ impl<S> NodeMachine<S> {
         match reply {
             Reply::Error(error) if self.is_up() && self.dial == Dial::None => {
                 let class @ (ErrorClass::Replica | ErrorClass::NoLogin) = error.class() else { return };
-                let pause = self.pause(self.redials);
+                let pause = self.pause(self.redials, backoff::NEEDED);
                 self.redials = self.redials.saturating_add(1);
                 self.outputs.push_back(Output::Redial { class, count: self.redials });
                 self.dial_at(now, now.saturating_add(pause));
@@ -209,26 +202,36 @@ impl<S> NodeMachine<S> {
     }
 
     pub(super) fn go_down(&mut self, now: Instant, cause: Cause) {
-        let is_new = !self.is_down();
         self.phase = Phase::Down(cause.clone());
         self.leave(now, Reason::Replaced);
         self.fail_waiting(now, |_| Some(Fault::NotExecuted(cause.clone())));
         self.failures = self.failures.saturating_add(1);
-        let until = now.saturating_add(self.pause(self.failures));
-        self.outputs.push_back(Output::Down { cause, until, is_new });
-        self.dial_at(now, until);
+        self.outputs.push_back(Output::Down(cause));
+        // A dial to a host that drops packets takes a second. If requests have come meanwhile, that counts as the pause.
+        let since = if self.is_used { self.dialled_at } else { now };
+        let pause = self.pause(self.failures, backoff::NEEDED);
+        self.dial_at(now, since.saturating_add(pause));
     }
 
     /// Sets the time of the next dial, which takes the place of one in progress.
     pub(super) fn dial_at(&mut self, now: Instant, at: Instant) {
-        if now >= at {
-            self.dial = Dial::Running;
-            return self.outputs.push_back(Output::Dial);
+        let is_needed = !self.is_down() || self.is_used || !self.releases.waiting.is_empty();
+        if now >= at && is_needed {
+            (self.dial, self.dialled_at, self.is_used) = (Dial::Running, now, false);
+            self.outputs.push_back(Output::Dial);
+        } else if now >= at {
+            self.set_dial(Dial::None);
+        } else {
+            self.set_dial(Dial::At(at));
+            self.wake_at(at);
         }
-        if mem::replace(&mut self.dial, Dial::At(at)) == Dial::Running {
+    }
+
+    /// Cancels the dial in progress, and sets what follows.
+    pub(super) fn set_dial(&mut self, next: Dial) {
+        if mem::replace(&mut self.dial, next) == Dial::Running {
             self.outputs.push_back(Output::CancelDial);
         }
-        self.wake_at(at);
     }
 
     /// Closes the current connection if it is broken, and otherwise keeps it for the replies that are missing.
@@ -284,6 +287,3 @@ const IDLE: Duration = Duration::from_secs(1);
 /// A connection in use is replaced after this time, because its address may lead to another server by then, and its
 /// credentials may expire.
 const LIFETIME: Duration = Duration::from_secs(30);
-
-/// The longest pause before the next dial once a script has failed because the node is down.
-const SCRIPT_PAUSE: Duration = Duration::from_millis(50);

@@ -18,7 +18,9 @@ use crate::transport::RequestId;
 /// Owns all that a node knows of its connections and requests. `S` receives the reply to a request.
 ///
 /// - It dials at the first request. Meanwhile requests wait, first in, first out, each up to its deadline. If the dial
-///   fails, the node is *down*: requests fail at once with the cause, and dials follow after growing, random pauses.
+///   fails, the node is *down*: requests fail at once with the cause.
+/// - A node that is down dials again after a random pause of half a second at most, if a request has come since the last
+///   dial or a release is pending. Otherwise it leaves the dial to the next request, which waits for it.
 /// - A request without a reply at its deadline makes its connection *retired*: another one is opened, and the old one
 ///   is kept for the replies that are missing. After an I/O error a connection is closed. If a second connection in a
 ///   row ends without any reply, the node is down.
@@ -49,6 +51,10 @@ pub(crate) struct NodeMachine<S> {
     pub(crate) replicas: u32,
     /// How long a dial may take: as long as the most patient request so far, and at least [`CONNECT_TIMEOUT`].
     pub(crate) connect_timeout: Duration,
+    /// When the last dial began.
+    pub(super) dialled_at: Instant,
+    /// A request has come since then.
+    pub(super) is_used: bool,
     /// Failed dials, and connections without any reply, since the last reply.
     pub(super) failures: u32,
     /// Dials because of an error reply, since the last write.
@@ -103,12 +109,8 @@ pub(crate) enum Output {
     Close(u64),
     /// The connection of this generation is not in use any more.
     Left(u64, Reason),
-    /// The node is down, and the next dial is due at `until`.
-    Down {
-        cause: Cause,
-        until: Instant,
-        is_new: bool,
-    },
+    /// The node is down, or still is.
+    Down(Cause),
     /// After such an error another connection is opened, for the `count`-th time in a row.
     Redial {
         class: ErrorClass,
@@ -144,6 +146,8 @@ impl<S> NodeMachine<S> {
             quarantine: restart_guard.map(Quarantine::new),
             replicas: 0,
             connect_timeout: CONNECT_TIMEOUT,
+            dialled_at: Instant::EPOCH,
+            is_used: false,
             failures: 0,
             redials: 0,
             idle_at: Instant::EPOCH,
@@ -240,11 +244,11 @@ impl<S> NodeMachine<S> {
     }
 
     /// Returns a random pause after this many failures in a row. Without a failure there is none.
-    pub(super) fn pause(&mut self, failures: u32) -> Duration {
+    pub(super) fn pause(&mut self, failures: u32, longest: Duration) -> Duration {
         self.random = self.random.wrapping_add(1);
         match failures {
             0 => Duration::ZERO,
-            _ => backoff::pause(failures, FixedState::default().hash_one(self.random)),
+            _ => backoff::pause(failures, longest, FixedState::default().hash_one(self.random)),
         }
     }
 }

@@ -203,7 +203,7 @@ impl World {
             match output {
                 Output::Dial | Output::CancelDial => self.is_dialling = output == Output::Dial,
                 Output::Close(generation) => assert!(self.connections.remove(&generation).is_some()),
-                Output::Down { .. } => self.seen.extend(["down"]),
+                Output::Down(_) => self.seen.extend(["down"]),
                 Output::Left(..) | Output::Redial { .. } | Output::Redirected => {}
             }
         }

@@ -1,12 +1,12 @@
 //! Does what is due at a time: deadlines of requests, repetitions of releases, and dials.
 
 use std::mem;
-use std::time::Duration;
 
 use redlock_core::{Cause, CauseKind, Fault, Instant};
 
 use super::node::{Dial, NodeMachine, Phase, Reason};
 use super::requests::RELEASE_PATIENCE;
+use crate::redis::connect::backoff;
 use crate::redis::io::{MAX_UNANSWERED, MOST_UNANSWERED};
 use crate::redis::pipeline::{Entry, Pipeline};
 
@@ -75,8 +75,9 @@ impl<S> NodeMachine<S> {
     /// because the release itself may make the server close the connection.
     pub(super) fn repeat_later(&mut self, now: Instant, mut entry: Entry<S>, has_reply: bool) {
         let repeat = entry.repeat.get_or_insert_with(|| self.releases.first_repeat(&entry.request));
-        let pause = self.pause(repeat.failures.saturating_sub(1));
-        let not_before = now.saturating_add(if has_reply { pause.min(RETRY) } else { pause });
+        let longest = if has_reply { backoff::NEEDED } else { backoff::BACKGROUND };
+        let pause = self.pause(repeat.failures.saturating_sub(1), longest);
+        let not_before = now.saturating_add(pause);
         repeat.failures = repeat.failures.saturating_add(1);
         self.wake_at(if self.is_up() { not_before } else { repeat.give_up_at });
         self.releases.waiting.push_back((not_before, entry));
@@ -106,7 +107,7 @@ impl<S> NodeMachine<S> {
                     self.wake_at(timeout);
                     continue;
                 }
-                (Phase::Up, _) => now.saturating_add(RETRY),
+                (Phase::Up, _) => now.saturating_add(backoff::NEEDED),
                 _ => give_up_at,
             };
             self.wake_at(next);
@@ -119,6 +120,3 @@ impl<S> NodeMachine<S> {
         self.replies.extend(entry.answer(Err(Fault::NotExecuted(cause))).finish());
     }
 }
-
-/// The longest pause before a release is sent again to a server that could not write.
-const RETRY: Duration = Duration::from_secs(1);

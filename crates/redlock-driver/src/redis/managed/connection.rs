@@ -129,7 +129,7 @@ impl<R: Connect> ManagedConnection<R> {
         async move {
             let mut up = shared.input(|machine, now| {
                 if machine.has_pending_releases() {
-                    machine.dial_now(now, true);
+                    machine.dial_now(now);
                 }
                 now
             });

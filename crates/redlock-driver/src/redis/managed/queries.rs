@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::join;
 use redis::{Value, cmd};
-use redlock_core::{Cause, CauseKind, Instant};
+use redlock_core::{Cause, CauseKind};
 use tracing::debug;
 
 use super::shared::Shared;
@@ -66,17 +66,6 @@ async fn check_not_shared(connection: &impl Connection) -> Result<(), Cause> {
     Err(Cause::with_detail(CauseKind::NotReplicated, detail))
 }
 
-/// Ends the pause before the next dial if there are other credentials than at the last one.
-pub(super) async fn watch_credentials<R: Connect>(shared: Arc<Shared<R>>, until: Instant) {
-    let Shared { runtime, endpoint, .. } = &*shared;
-    while runtime.now().saturating_add(CREDENTIALS_INTERVAL) < until {
-        timeout::sleep(runtime, CREDENTIALS_INTERVAL).await;
-        if endpoint.has_new_credentials(runtime, until).await {
-            return shared.input(|machine, now| machine.dial_now(now, false));
-        }
-    }
-}
-
 /// Ends the watches of keys, unless their connection still works and leads to the same server as this new one.
 pub(super) async fn check_tracking<R: Connect>(shared: Arc<Shared<R>>, new: R::Connection, limit: Duration) {
     let Shared { runtime, tracking, .. } = &*shared;
@@ -122,8 +111,5 @@ pub(super) async fn watch_server<R: Connect>(
         }
     }
 }
-
-/// How often credentials are asked for while those that were rejected keep the node from connecting.
-const CREDENTIALS_INTERVAL: Duration = Duration::from_millis(500);
 
 const QUERY_INTERVAL: Duration = Duration::from_secs(1);

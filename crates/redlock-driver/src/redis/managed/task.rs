@@ -42,6 +42,7 @@ pub(super) fn start<'a, R: Connect>(shared: &'a Arc<Shared<R>>, mut state: Locke
         watch: None,
         timer: None,
         has_yielded: false,
+        is_down: false,
     };
     if let Err(error) = fork::spawn(&shared.runtime, task) {
         warn!(node = %shared.name, %error, "not connecting");
@@ -60,10 +61,12 @@ struct NodeTask<R: Connect> {
     /// Replies that are not delivered yet.
     replies: VecDeque<Delivery<Sink>>,
     dial: Option<BoxFuture<'static, Result<Dialled<R::Connection>, Cause>>>,
-    /// Watches the server of the connection in use, or the credentials of a node that is down.
+    /// Watches the server of the connection in use.
     watch: Option<BoxFuture<'static, ()>>,
     timer: Option<BoxFuture<'static, ()>>,
     has_yielded: bool,
+    /// The node was logged as down, and has not connected since.
+    is_down: bool,
 }
 
 impl<R: Connect> Future for NodeTask<R> {
@@ -193,6 +196,7 @@ impl<R: Connect> NodeTask<R> {
         task.connections.push((generation, Arc::clone(&open)));
         Shared::<R>::unlock(state, now);
         debug!(%node, generation, "connected");
+        self.is_down = false;
         // They end the watch of the connection before.
         self.carry_out_all();
         let uptime_from = asks_uptime.then(|| open.0.clone());
@@ -218,8 +222,13 @@ impl<R: Connect> NodeTask<R> {
                     self.watch = None;
                     self.shared.tracking.disconnect();
                 }
-                Output::Down { until, .. } => {
-                    self.watch = Some(Box::pin(queries::watch_credentials(Arc::clone(&self.shared), until)));
+                Output::Down(cause) => {
+                    let node = &self.shared.name;
+                    if mem::replace(&mut self.is_down, true) {
+                        debug!(%node, %cause, "node is still down");
+                    } else {
+                        warn!(%node, %cause, "node is down");
+                    }
                 }
                 Output::Redial { .. } => {}
             }
@@ -272,8 +281,6 @@ fn log(node: &str, output: &Output) {
         Output::Left(generation, Reason::Replaced) => {
             debug!(%node, generation, "connection replaced by a new one");
         }
-        Output::Down { cause, is_new: true, .. } => warn!(%node, %cause, "node is down"),
-        Output::Down { cause, .. } => debug!(%node, %cause, "node is still down"),
         Output::Redial { class: ErrorClass::Replica, count: 1 } => {
             warn!(%node, "the server is a replica: connecting again, because the address may lead to the primary by now");
         }
@@ -283,6 +290,6 @@ fn log(node: &str, output: &Output) {
         Output::Redial { count, .. } => {
             debug!(%node, reconnects = count, "the server still refuses: connecting again");
         }
-        Output::Dial | Output::CancelDial | Output::Redirected | Output::Close(_) => {}
+        Output::Dial | Output::CancelDial | Output::Redirected | Output::Close(_) | Output::Down(_) => {}
     }
 }

@@ -86,7 +86,8 @@ impl<C> State<C> {
             CauseKind::Server => cause.detail().is_none_or(|error| error.starts_with("ERR")),
             _ => false,
         };
-        let pause = if refused { REFUSED } else { backoff::pause(self.failures, random) };
+        let pause =
+            if refused { REFUSED } else { backoff::pause(self.failures, backoff::BACKGROUND, random) };
         Some(now.saturating_add(pause))
     }
 

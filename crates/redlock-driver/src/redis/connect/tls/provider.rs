@@ -30,16 +30,12 @@ struct Last {
     /// Files are not replaced at once. While they are incomplete or do not match, connections are opened with these.
     usable: Option<TlsCertificates>,
     has_provider_failed: bool,
-    is_refused: bool,
 }
 
 impl Certificates {
     /// `initial` is used until the provider returns usable certificates.
     pub(crate) fn new(provider: CertificatesFn, initial: Option<TlsCertificates>) -> Self {
-        Self {
-            provider,
-            last: Mutex::new(Last { usable: initial, has_provider_failed: false, is_refused: false }),
-        }
+        Self { provider, last: Mutex::new(Last { usable: initial, has_provider_failed: false }) }
     }
 
     /// Returns the same client with the current certificates.
@@ -56,7 +52,7 @@ impl Certificates {
             let mut last = lock(&self.last);
             let before = (last.usable.take(), last.has_provider_failed);
             let usable = current.as_ref().ok().or(before.0.as_ref()).cloned();
-            *last = Last { usable, has_provider_failed: current.is_err(), is_refused: false };
+            *last = Last { usable, has_provider_failed: current.is_err() };
             before
         };
         let certificates = match (current, previous) {
@@ -71,21 +67,6 @@ impl Certificates {
         };
         Client::build_with_tls(client.get_connection_info().clone(), certificates)
             .map_err(|error| no_certificates(&reason(&error)))
-    }
-
-    /// Notes that a connection with the last certificates was refused.
-    pub(crate) fn refused(&self) {
-        lock(&self.last).is_refused = true;
-    }
-
-    /// Whether the provider returns other certificates than those that were refused, or any after a failure.
-    pub(crate) async fn has_changed(&self, runtime: &impl Runtime, deadline: Instant) -> bool {
-        let refused = match &*lock(&self.last) {
-            last if last.is_refused || last.usable.is_none() => last.usable.clone(),
-            _ => return false,
-        };
-        let parts = |it: TlsCertificates| (it.root_cert, it.client_tls.map(|own| own.client_cert));
-        self.ask(runtime, deadline).await.is_ok_and(|current| refused.map(parts) != Some(parts(current)))
     }
 
     /// Returns the certificates of the provider if they are usable. The error never quotes them.

@@ -30,7 +30,8 @@ impl Rig {
     async fn new(dials: impl IntoIterator<Item = Dial>) -> Self {
         let (server, connection) = rig(dials);
         let rig = Self { server, connection, sink: Arc::default() };
-        rig.connection.cancel(rig.send(0, &set(0, 100)));
+        // The second request comes during the first dial, so another dial follows if that fails.
+        (0..2).for_each(|_| rig.connection.cancel(rig.send(0, &set(0, 100))));
         after(50).await;
         rig
     }

@@ -62,21 +62,49 @@ async fn node_is_down_from_a_failed_dial_to_the_next_success() {
 
     // It fails at once, and does not wait for the next attempt.
     assert_eq!(node.send_and_wait(&set(2, 2_000)).now_or_never(), Some(down()));
-    after(200).await;
-    assert_eq!(server.dialled(), 3);
+    after(50).await;
+    assert_eq!(server.dialled(), 2);
+    after(100).await;
     let sent = send(&node, &set(3, 2_000)).await;
     server.reply(0, 0, Ok(Value::Okay));
     assert_eq!(sent.await.unwrap(), Ok(Reply::Ok));
 }
 
 #[tokio::test(start_paused = true)]
-async fn dials_back_off() {
-    let (server, node) = rig(vec![Dial::Refuse; 1_000]);
+async fn callers_share_the_dials_and_none_waits_long_for_the_next() {
+    for (dial, longest, usual) in [(Dial::Refuse, 510, 150..350), (Dial::Hang, 1_010, 58..62)] {
+        let (server, node) = rig(vec![dial; 1_000]);
+        let (mut dialled, mut since) = (0, 0);
+        for millis in (0..60_000).step_by(10) {
+            send(&node, &set(1, millis + 500)).await;
+            after(10).await;
+            if std::mem::replace(&mut dialled, server.dialled()) < dialled {
+                since = millis;
+            }
+            assert!(millis - since <= longest, "no dial from {since} to {millis} ms");
+        }
+        assert!(usual.contains(&dialled), "{dialled} dials in a minute");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn unused_node_does_not_dial_and_its_next_command_waits_for_a_connection() {
+    let (server, node) = rig([Dial::Refuse, Dial::AcceptAfter(Duration::from_millis(50))]);
     assert_eq!(send(&node, &set(1, 1_000)).await.await.unwrap(), down());
     after(60_000).await;
-    let dialled = server.dialled();
-    assert!((10..100).contains(&dialled), "{dialled} dials in a minute");
-    assert_eq!(node.send_and_wait(&delete(1, 61_000)).now_or_never(), Some(down()));
+    assert_eq!(server.dialled(), 1);
+    let sent = send(&node, &set(2, 61_000)).await;
+    after(50).await;
+    server.reply(0, 0, Ok(Value::Okay));
+    assert_eq!(sent.await.unwrap(), Ok(Reply::Ok));
+}
+
+#[tokio::test(start_paused = true)]
+async fn pending_release_keeps_a_node_dialling() {
+    let (server, node) = rig(vec![Dial::Refuse; 20]);
+    assert_eq!(send(&node, &delete(1, 1_000)).await.await.unwrap(), down());
+    after(10_000).await;
+    assert_eq!(server.calls(0), ["EVAL 01"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -87,8 +115,6 @@ async fn dial_has_a_timeout() {
     assert!(!sent.is_finished());
     assert_eq!(sent.await.unwrap(), not_executed(CauseKind::Unreachable, "no connection in time"));
     assert_eq!(server.dialled(), 1);
-    after(100).await;
-    assert_eq!(server.dialled(), 2);
 }
 
 #[test]

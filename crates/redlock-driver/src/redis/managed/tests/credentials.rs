@@ -6,7 +6,7 @@ use redis::{BasicAuth, RedisResult};
 
 use super::*;
 use crate::redis::{Server, credentials_fn};
-use crate::runtime::{Runtime as _, lock};
+use crate::runtime::lock;
 
 /// A node whose provider of credentials returns this password.
 fn rig_with(
@@ -84,44 +84,17 @@ async fn provider_has_as_long_as_a_dial() {
     }
 }
 
+/// A file with a password may be outdated, empty or missing while it is replaced.
 #[tokio::test(start_paused = true)]
-async fn new_credentials_are_tried_soon() {
-    let password = Arc::new(Mutex::new(Ok("old")));
-    let (server, node) = rig_with(vec![wrong_password(); 12], &password);
-    let down = send(&node, &set(1, 1_000)).await.await.unwrap();
-    assert_eq!(down, not_executed(CauseKind::Rejected, "authentication failed"));
-    while server.dialled() < 12 {
-        // In short steps, because the next pause is random, and the server accepts any password then.
-        after(10).await;
-    }
-    let tried = server.now();
-    assert!(
-        // They are random. Without growth they take half a second together.
-        tried.since_epoch() > Duration::from_secs(1),
-        "the pauses between attempts with the same credentials grow: {tried:?}"
-    );
-    *lock(&password) = Ok("new");
-    after(510).await;
-    assert_eq!(server.passwords().last().unwrap(), "new");
-    prove(&server, &node, 0).await;
-}
-
-/// A file with a password may be empty or missing while it is replaced.
-#[tokio::test(start_paused = true)]
-async fn provider_that_has_failed_is_asked_again_soon() {
-    let password = Arc::new(Mutex::new(Ok("first")));
-    let (server, node) = rig_with([], &password);
-    prove(&server, &node, 0).await;
-    for connection in 1..10 {
-        *lock(&password) = Err(io::Error::other("no such file").into());
-        let _lost = send(&node, &set(1, 1_000_000)).await;
-        server.hang_up(connection - 1);
-        after(60_000).await;
-        assert_eq!(server.dialled(), connection);
-        *lock(&password) = Ok("first");
-        after(510).await;
-        assert_eq!(server.dialled(), connection + 1);
-        prove(&server, &node, connection).await;
+async fn credentials_that_were_refused_or_missing_are_asked_for_again_soon() {
+    for (first, refusals) in [(Ok("old"), 1), (Err(io::Error::other("no such file").into()), 0)] {
+        let password = Arc::new(Mutex::new(first));
+        let (server, node) = rig_with(vec![wrong_password(); refusals], &password);
+        assert!(send(&node, &set(1, 1_000)).await.await.unwrap().is_err());
+        *lock(&password) = Ok("new");
+        after(50).await;
+        prove(&server, &node, 0).await;
+        assert_eq!(server.passwords().last().unwrap(), "new");
     }
 }
 

@@ -96,13 +96,12 @@ async fn delete_waits_for_a_node_that_is_down() {
 async fn closing_connects_at_once_to_a_node_that_was_down() {
     // Several times, because the pause is random.
     for _ in 0..10 {
-        let (server, node) = rig([vec![Dial::Accept], vec![Dial::Refuse; 12]].concat());
+        let (server, node) = rig([vec![Dial::Accept], vec![Dial::Refuse; 1_000]].concat());
         prove(&server, &node, 0).await;
         let _sent = send(&node, &delete(1, 1_000)).await;
         server.hang_up(0);
-        while server.dialled() < 13 {
-            after(100).await;
-        }
+        after(5_000).await;
+        server.accept_all();
         let closing = tokio::spawn(node.settled());
         after(10).await;
         assert_eq!(deletes(&server, 1), ["01"]);

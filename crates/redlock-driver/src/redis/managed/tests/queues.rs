@@ -63,15 +63,3 @@ async fn burst_of_calls_leaves_room_for_renewals() {
     run(&runner, &extend(1, 1_000), false).await;
     assert_eq!(server.calls(0).last().unwrap(), "EVAL 01");
 }
-
-#[tokio::test(start_paused = true)]
-async fn script_shortens_the_pause_of_a_node_that_is_down() {
-    let server = FakeServer::new(vec![Dial::Refuse; 1_000]);
-    let runner = runner(&server, FakeServer::client());
-    for _ in 0..20 {
-        let before = server.dialled();
-        assert_eq!(run(&runner, &fenced(1, 10_000), false).await.await.unwrap(), down());
-        after(50).await;
-        assert!(server.dialled() > before);
-    }
-}

@@ -62,7 +62,7 @@ async fn lasting_replica_is_dialled_with_growing_pauses() {
         after(100).await;
     }
     let dialled = server.dialled();
-    assert!((10..100).contains(&dialled), "{dialled} dials in a minute");
+    assert!((100..300).contains(&dialled), "{dialled} dials in a minute");
     assert_eq!(server.dropped(), dialled - 1);
 
     // The server is promoted, and becomes a replica again much later. The first attempt follows at once again.

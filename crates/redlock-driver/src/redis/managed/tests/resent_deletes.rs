@@ -86,14 +86,12 @@ async fn delete_without_a_reply_is_sent_on_the_next_connection_too() {
 
 #[tokio::test(start_paused = true)]
 async fn pending_delete_is_dropped_when_its_key_must_have_expired() {
-    let (server, node) = rig([vec![Dial::Accept], vec![Dial::Refuse; 100]].concat());
+    let (server, node) = rig([vec![Dial::Accept], vec![Dial::Refuse; 1_000]].concat());
     prove(&server, &node, 0).await;
     let _sent = send(&node, &delete(1, 1_000)).await;
     server.hang_up(0);
-    after(61_000).await;
-    while server.dialled() <= 101 {
-        after(1_000).await;
-    }
+    after(64_000).await;
+    server.accept_all();
     prove(&server, &node, 1).await;
     assert_eq!(server.calls(1).len(), 1);
 }
