@@ -1,6 +1,7 @@
 //! A set of nodes and the settings for their leases.
 
 use std::fmt;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use crate::acquire::Acquirer;
 use crate::contention::{Lines, RecentLeases};
 use crate::drive::{Context, Counters, LeaseRegistry, Stats};
 use crate::holder::{Holder, HolderReader, HolderWatch};
+use crate::lock::failover;
 use crate::lock::{IntoResources, Lock};
 use crate::locks::AnyLock;
 use crate::node::{IntoNode, Node};
@@ -230,6 +232,7 @@ impl<R: Runtime> Manager<R> {
     ///
     /// It waits for the reply of each node to each delete, also to those that are sent again because their connection
     /// broke. That takes at most one operation timeout, and at most one second for leases on a node that is down.
+    /// While sentinels replace the primary, it waits for the new one, for 15 seconds at most.
     /// Keys that are not deleted by then expire with their ttl.
     ///
     /// Leases that are still held are lost with [`LossReason::Closed`](redlock_core::LossReason::Closed). Acquires in
@@ -269,7 +272,15 @@ impl<R: Runtime> Manager<R> {
                 join_all(nodes.iter().map(Node::settled)).await;
                 join_all(lines.iter().map(|lines| lines.left(&runtime))).await;
             };
-            let _ = timeout::timeout_at(&runtime, runtime.now().saturating_add(limit), settled).await;
+            let (mut settled, begun) = (pin!(settled), runtime.now());
+            // During a failover the deletes wait for the new primary, which is named later than one `limit`.
+            while timeout::timeout_at(&runtime, runtime.now().saturating_add(limit), &mut settled)
+                .await
+                .is_none()
+                && !limit.is_zero()
+                && runtime.now().saturating_since(begun) < failover::LONGEST_WAIT
+                && nodes.iter().any(|node| node.had_failover(limit))
+            {}
             drop(stop);
             // The caller may have stopped waiting.
             let _ = sender.send(());

@@ -1,5 +1,6 @@
 //! The resource and the settings of a lease.
 
+pub(crate) mod failover;
 mod part;
 mod resources;
 mod spec;
@@ -209,7 +210,8 @@ impl<R: Runtime> Lock<R> {
     /// asks the nodes. Between managers there is a line that works alike.
     ///
     /// If several nodes refuse the last attempt although no client has a majority, it is repeated after random pauses.
-    /// That takes up to six operation timeouts more.
+    /// That takes up to six operation timeouts more. While sentinels replace the primary, the attempts begin again, for 15
+    /// seconds at most.
     ///
     /// # Cancel safety
     /// The future may be dropped at any point. Keys that it has set are deleted in the background.
@@ -222,7 +224,9 @@ impl<R: Runtime> Lock<R> {
     /// - [`Error::NoRuntime`] if no async runtime runs here, or it shuts down.
     /// - [`Error::NoRandomness`] if the operating system has no random bytes for the token.
     pub async fn acquire(&self) -> Result<Lease<R>, Error> {
-        self.acquirer.acquire(self.spec.clone()?, AcquireMode::Attempts, None).await.map(Lease::into_use)
+        let acquire =
+            || async { self.acquirer.acquire(self.spec.clone()?, AcquireMode::Attempts, None).await };
+        failover::across_failover(slice::from_ref(self), |error| error, acquire).await.map(Lease::into_use)
     }
 
     /// Acquires a lease with one attempt, without waiting in the queue.

@@ -11,6 +11,7 @@ use super::choice::{Choice, no_resource};
 use crate::contention::{AcquireMode, PoolKey};
 use crate::lease::{Lease, RunError};
 use crate::lock::Lock;
+use crate::lock::failover::across_failover;
 use crate::runtime::Runtime;
 
 /// Acquires a lease on one of several resources, whichever is free. [`Lease::resource`] says which. Cheap to clone.
@@ -132,7 +133,7 @@ impl<R: Runtime> AnyLock<R> {
     /// As for [`Lock::acquire`], and [`Error::Config`] if there is no resource.
     /// [`is_taken`](redlock_core::NotAcquired::is_taken) is true only if all resources are taken.
     pub async fn acquire(&self) -> Result<Lease<R>, Error> {
-        self.acquire_in(AcquireMode::Attempts).await
+        across_failover(&self.locks, |error| error, || self.acquire_in(AcquireMode::Attempts)).await
     }
 
     /// Acquires a lease on one of the resources. It makes one attempt for each of them, in random order, until one

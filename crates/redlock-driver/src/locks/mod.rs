@@ -20,6 +20,7 @@ pub use self::error::{LocksRunError, PartError};
 pub use self::leases::Leases;
 use crate::contention::AcquireMode;
 use crate::lock::Lock;
+use crate::lock::failover::across_failover;
 use crate::runtime::Runtime;
 
 /// Acquires the leases of several locks: all of them, or none. Cheap to clone.
@@ -80,7 +81,8 @@ impl<R: Runtime> Locks<R> {
         };
         let patience = self.parts.iter().filter_map(patience).max().unwrap_or_default();
         // Without time to wait in a line, each part settles a split vote by itself.
-        self.acquire_in(patience, if patience.is_zero() { AcquireMode::Attempts } else { AcquireMode::Once })
+        let mode = if patience.is_zero() { AcquireMode::Attempts } else { AcquireMode::Once };
+        across_failover(&self.parts, |failed: &PartError| &failed.error, || self.acquire_in(patience, mode))
             .await
     }
 

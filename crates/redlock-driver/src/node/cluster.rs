@@ -62,6 +62,14 @@ impl<R: Connect> NodeConnection for Arc<ClusterConnection<R>> {
         Some(Box::pin(Self::clone(self).connect_for(key.into())))
     }
 
+    fn has_task(&self) -> bool {
+        ClusterConnection::has_task(self)
+    }
+
+    fn start(&self) {
+        ClusterConnection::start(self);
+    }
+
     fn shards(&self) -> Option<&dyn Shards> {
         Some(self)
     }

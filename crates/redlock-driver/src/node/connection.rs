@@ -72,6 +72,18 @@ pub(super) trait NodeConnection: Send + Sync {
     fn check(&self) -> BoxFuture<'static, Result<(), Cause>> {
         Box::pin(std::future::ready(Ok(())))
     }
+
+    fn had_failover(&self, _: Duration) -> bool {
+        false
+    }
+
+    /// Whether it has a task on any runtime. Only a node with an address can tell.
+    fn has_task(&self) -> bool {
+        false
+    }
+
+    /// Starts its task on the runtime that is running here.
+    fn start(&self) {}
 }
 
 /// The primaries of a cluster.
@@ -131,6 +143,22 @@ impl<R: Connect> NodeConnection for Arc<ManagedConnection<R>> {
 
     fn with_own_connections(&self) -> Option<Arc<dyn NodeConnection>> {
         Some(Arc::new(ManagedConnection::with_own_connections(self, None)))
+    }
+
+    fn check(&self) -> BoxFuture<'static, Result<(), Cause>> {
+        Box::pin(ManagedConnection::check(self))
+    }
+
+    fn had_failover(&self, span: Duration) -> bool {
+        ManagedConnection::had_failover(self, span)
+    }
+
+    fn has_task(&self) -> bool {
+        ManagedConnection::has_task(self)
+    }
+
+    fn start(&self) {
+        ManagedConnection::start(self);
     }
 
     fn open(&self, _: &str) -> Option<BoxFuture<'static, Result<AnyConnection, Cause>>> {

@@ -5,6 +5,7 @@ mod cluster;
 mod connection;
 mod function;
 mod memory;
+mod per_runtime;
 mod queries;
 mod sentinel;
 mod task;
@@ -26,6 +27,7 @@ use self::connection::NodeConnection;
 pub use self::function::FnNode;
 use self::function::{BoxError, FnRuntime};
 pub use self::memory::MemoryServer;
+use self::per_runtime::PerRuntime;
 pub use self::sentinel::SentinelNode;
 use self::task::TaskNode;
 use self::user_transport::UserTransport;
@@ -151,11 +153,19 @@ impl Node {
             Target::Server(server) => (node_name(server.client()), server.into()),
             Target::Sentinel(sentinels) => (sentinels.name(), Endpoint::Sentinel(sentinels)),
             Target::Cluster(members) => {
-                let node = Self::new(members.name(), ClusterConnection::new(runtime, members));
+                let node = Self::per_runtime(
+                    members.name(),
+                    runtime.clone(),
+                    ClusterConnection::new(runtime, members),
+                );
                 return Self { kind: Kind::Cluster, ..node };
             }
         };
-        Self::new(Arc::clone(&name), ManagedConnection::new(runtime, endpoint, name))
+        Self::per_runtime(Arc::clone(&name), runtime.clone(), ManagedConnection::new(runtime, endpoint, name))
+    }
+
+    fn per_runtime(name: Arc<str>, runtime: impl Runtime, connection: impl NodeConnection + 'static) -> Self {
+        Self::new(name, PerRuntime::new(runtime, Arc::new(connection)))
     }
 
     fn new(name: Arc<str>, connection: impl NodeConnection + 'static) -> Self {
@@ -294,7 +304,12 @@ impl Node {
         self.connection.peek().is_none_or(|connection| connection.open("").is_some())
     }
 
-    /// Lets a user's transport look for problems.
+    /// Whether sentinels have been replacing its primary at any time within the last `span`.
+    pub(crate) fn had_failover(&self, span: Duration) -> bool {
+        self.connection.peek().is_some_and(|connection| connection.had_failover(span))
+    }
+
+    /// Lets a user's transport look for problems, or checks that sentinels warn of failovers.
     pub(crate) async fn check(&self) -> Result<(), Cause> {
         self.connection.get().ok_or_else(|| Cause::new(CauseKind::Closed))?.check().await
     }
@@ -326,10 +341,10 @@ where
     C: Connection,
 {
     fn into_node(self, runtime: &R) -> Result<Node, ConfigError> {
-        let runtime = FnRuntime(runtime.clone(), Arc::new(self.connect));
+        let connector = FnRuntime(runtime.clone(), Arc::new(self.connect));
         let unused = Address::from("redis://unused").server()?;
-        let connection = ManagedConnection::new(runtime, unused, Arc::clone(&self.name));
-        Ok(Node { kind: Kind::Function, ..Node::new(self.name, connection) })
+        let connection = ManagedConnection::new(connector, unused, Arc::clone(&self.name));
+        Ok(Node { kind: Kind::Function, ..Node::per_runtime(self.name, runtime.clone(), connection) })
     }
 }
 

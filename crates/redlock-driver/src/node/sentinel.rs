@@ -10,9 +10,9 @@ use crate::redis::Sentinels;
 /// The current primary of a Sentinel deployment, as one logical node. Made by
 /// [`Node::sentinel`](crate::Node::sentinel).
 ///
-/// For each new connection, the sentinels are asked one after the other for the address of the primary. The server at
-/// that address is used only if it reports that it is a primary (`ROLE`). A connection is replaced in the same way if
-/// it breaks, or if its server becomes a replica.
+/// All sentinels are asked for the address of the primary, and the latest configuration wins. The server at that address is
+/// used only if it reports that it is a primary (`ROLE`). From the moment at which a sentinel announces a failover, requests
+/// wait for the new primary. Name all sentinels, because only these are listened to.
 ///
 /// Replication is asynchronous, so a replica may be promoted before it has received the key of a lease. The holder
 /// learns of this at the next renewal, or when the validity ends. No client can detect it earlier.

@@ -32,5 +32,5 @@ pub(crate) use connect::{
     Deployment, Endpoint, Members, Sentinels, Server, has_password_option, node_name, usable,
 };
 pub use io::{Connect, Connection, MAX_UNANSWERED, PushSender};
-pub(crate) use managed::ManagedConnection;
+pub(crate) use managed::{ManagedConnection, reply_to};
 pub(crate) use unmanaged::UnmanagedConnection;

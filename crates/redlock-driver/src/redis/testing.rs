@@ -11,7 +11,6 @@ use redis::{PushInfo, PushKind, RedisResult, Value};
 use redlock_core::{Command, CommandId, DelayedRelease, Instant, Intent, NodeId, Token, Ttl, script};
 
 use super::command::PackedPipeline;
-use super::connect::node_name;
 use super::io::{Connect, Connection, PushSender};
 use crate::runtime::{NotRunning, Runtime, lock};
 use crate::transport::Request;
@@ -101,7 +100,7 @@ pub(crate) struct FakeServer {
 struct Server {
     /// What the server does at the next dials. After the last entry, it accepts them all.
     dials: VecDeque<Dial>,
-    dialled: Vec<Arc<str>>,
+    dialled: usize,
     /// The password of each dial.
     passwords: Vec<String>,
     connections: Vec<Vec<Call>>,
@@ -142,12 +141,7 @@ impl FakeServer {
 
     /// The number of dials.
     pub(super) fn dialled(&self) -> usize {
-        lock(&self.server).dialled.len()
-    }
-
-    /// The address of each dial.
-    pub(super) fn addresses(&self) -> Vec<Arc<str>> {
-        lock(&self.server).dialled.clone()
+        lock(&self.server).dialled
     }
 
     /// The password of each dial.
@@ -249,7 +243,7 @@ impl Connect for FakeServer {
         let fake = self.clone();
         let dial = {
             let mut server = lock(&self.server);
-            server.dialled.push(node_name(client));
+            server.dialled += 1;
             let password = client.get_connection_info().redis_settings().password();
             server.passwords.push(password.unwrap_or_default().to_owned());
             server.dials.pop_front().unwrap_or(Dial::Accept)

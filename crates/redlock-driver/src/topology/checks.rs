@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_core::Config;
+use redlock_core::{CauseKind, Config};
 
 use super::facts::{AOF_ENABLED, NodeFacts, Role, ServerFacts};
 use super::finding::{Finding, FindingKind, Severity};
@@ -43,7 +43,12 @@ fn transport(node: &NodeFacts, tried: &Tried, config: &Config, findings: &mut Ve
     };
     // If the trial lease has failed too, its cause says more.
     if let (Err(cause), Tried::Held) = (&node.check, tried) {
-        warn(FindingKind::CheckFailed { cause: cause.clone() });
+        match node.server {
+            Ok(None) => warn(FindingKind::CheckFailed { cause: cause.clone() }),
+            // The sentinels have not replied, and the node is reported as unreachable.
+            _ if cause.kind() == CauseKind::Timeout => {}
+            _ => warn(FindingKind::MissesFailovers { cause: cause.clone() }),
+        }
     }
     let (ttl, min_ttl) = (config.ttl().as_duration(), node.min_ttl);
     if ttl < min_ttl {

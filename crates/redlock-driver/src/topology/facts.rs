@@ -17,7 +17,8 @@ pub struct NodeFacts {
     /// The facts that its server reports, or why there are none. `Ok(None)` if the node is not a Redis server, but in
     /// memory or behind a user's transport.
     pub server: Result<Option<ServerFacts>, Cause>,
-    /// What a user's transport has found: see [`Transport::check`](crate::Transport::check). `Ok` for other nodes.
+    /// What a user's transport has found: see [`Transport::check`](crate::Transport::check). For a node with
+    /// sentinels, why it would not hear of a failover. `Ok` for other nodes.
     pub check: Result<(), Cause>,
     /// The shortest time after which the node deletes a key: see [`Transport::min_ttl`](crate::Transport::min_ttl).
     pub min_ttl: Duration,

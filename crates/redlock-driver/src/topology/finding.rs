@@ -139,6 +139,12 @@ pub enum FindingKind {
         /// The slots that it is migrating or importing.
         slots: Vec<u16>,
     },
+    /// A sentinel can begin a failover without a warning to this client. The old primary then grants leases for about a second
+    /// that the new one grants again.
+    MissesFailovers {
+        /// Why the client does not hear that sentinel.
+        cause: Cause,
+    },
 }
 
 impl FindingKind {
@@ -157,6 +163,7 @@ impl FindingKind {
             Self::SameCluster => "same-cluster",
             Self::Shard => "shard",
             Self::OpenSlots { .. } => "open-slots",
+            Self::MissesFailovers { .. } => "misses-failovers",
             Self::MayEvict { .. } => "may-evict",
             Self::ForgetsOnRestart { .. } => "forgets-on-restart",
             Self::ForgetsOnCrash { .. } => "forgets-on-crash",
@@ -198,6 +205,9 @@ impl FindingKind {
                 "use independent servers, or the cluster as one logical node in single mode".to_owned()
             }
             Self::Shard => "use the whole cluster: write redis+cluster://HOST:PORT".to_owned(),
+            Self::MissesFailovers { .. } => {
+                "name all sentinels, and give the user the rights on them that docs/operations.md lists".to_owned()
+            }
             Self::OpenSlots { .. } => {
                 "let the resharding end before any failover; if none is running, run redis-cli --cluster fix".to_owned()
             }
@@ -292,6 +302,10 @@ impl fmt::Display for FindingKind {
             Self::SameCluster => f.write_str("are parts of one Redis Cluster"),
             Self::Shard => {
                 f.write_str("is one shard of a Redis Cluster, and refuses locks that belong to another shard (MOVED)")
+            }
+            Self::MissesFailovers { cause } => {
+                let reason = cause.detail().unwrap_or_default();
+                write!(f, "is not warned of each failover, so a planned one can give two holders ({reason})")
             }
             Self::OpenSlots { slots } => {
                 match &slots[..] {

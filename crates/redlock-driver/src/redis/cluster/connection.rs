@@ -117,6 +117,18 @@ impl<R: Connect> ClusterConnection<R> {
         self.shard(self.owner(key)).watch(key)
     }
 
+    /// Whether it has a task on any runtime.
+    pub(crate) fn has_task(&self) -> bool {
+        self.template.has_task()
+            || self.has_monitor.load(Ordering::SeqCst)
+            || self.nodes().iter().any(|it| it.has_task())
+    }
+
+    /// Starts a task that does nothing, and ends with the runtime that is running here.
+    pub(crate) fn start(&self) {
+        self.template.start();
+    }
+
     pub(crate) fn close(&self) {
         self.template.close();
         lock(&self.state).is_closed = true;

@@ -1,10 +1,11 @@
-//! Gives connecting a longer limit, without waiting that long for an attempt that hangs.
+//! Gives connecting a longer limit, without waiting that long for an attempt that hangs, and describes failed attempts.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::select;
-use redlock_core::{Cause, Instant};
+use redlock_core::{Cause, CauseKind, Instant};
 
 use super::server::{CONNECT_TIMEOUT, no_connection};
 use crate::runtime::{Runtime, timeout};
@@ -34,4 +35,17 @@ pub(crate) async fn within<T, F: Future<Output = Result<T, Cause>>>(
         }
     };
     select(pin!(attempt(deadline)), pin!(short_attempts)).await.factor_first().0
+}
+
+/// Joins the causes of all servers that were asked into one.
+pub(super) fn summary(role: &str, failures: &[(Arc<str>, Cause)]) -> Cause {
+    let rejected = failures.iter().all(|(_, cause)| cause.kind() == CauseKind::Rejected);
+    let kind = if rejected { CauseKind::Rejected } else { CauseKind::Unreachable };
+    let texts: Vec<_> =
+        failures.iter().map(|(name, cause)| format!("{role} {name}: {}", detail(cause))).collect();
+    Cause::with_detail(kind, texts.join("; "))
+}
+
+pub(super) fn detail(cause: &Cause) -> String {
+    cause.detail().map_or_else(|| cause.to_string(), str::to_owned)
 }

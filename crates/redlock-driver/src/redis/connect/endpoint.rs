@@ -6,7 +6,7 @@ use redis::Client;
 use redlock_core::{Cause, Instant};
 
 use super::cluster::Members;
-use super::sentinel::{PrimaryAddr, Sentinels};
+use super::sentinel::Sentinels;
 use super::server::Server;
 use crate::redis::io::{Connect, PushSender};
 
@@ -18,46 +18,23 @@ pub(crate) enum Endpoint {
     /// The server that the sentinels name as the primary at that time.
     Sentinel(Sentinels),
     /// This primary of a cluster, or any member that knows the primaries.
-    Cluster(Arc<Members>, Option<PrimaryAddr>),
+    Cluster(Arc<Members>, Option<Arc<str>>),
 }
 
 impl Endpoint {
-    /// Opens one connection. Also returns the address of the server if sentinels have named it. The caller must stop
-    /// the attempt at `deadline`; here it only serves to divide the time between sentinels.
+    /// Opens one connection. The caller must stop the attempt at `deadline`. With `pushes`, the connection is in RESP3,
+    /// and passes on the server's push messages.
     pub(crate) async fn connect<R: Connect>(
         &self,
         runtime: &R,
         deadline: Instant,
-    ) -> Result<(R::Connection, Option<PrimaryAddr>), Cause> {
-        self.open(runtime, deadline, None).await
-    }
-
-    /// Opens a connection in RESP3 that passes the server's push messages to `pushes`.
-    pub(crate) async fn connect_listening<R: Connect>(
-        &self,
-        runtime: &R,
-        deadline: Instant,
-        pushes: &PushSender,
-    ) -> Result<R::Connection, Cause> {
-        self.open(runtime, deadline, Some(pushes)).await.map(|(connection, _)| connection)
-    }
-
-    async fn open<R: Connect>(
-        &self,
-        runtime: &R,
-        deadline: Instant,
         pushes: Option<&PushSender>,
-    ) -> Result<(R::Connection, Option<PrimaryAddr>), Cause> {
+    ) -> Result<R::Connection, Cause> {
         match self {
-            Self::Server(server) => {
-                server.connect(runtime, deadline, pushes).await.map(|connection| (connection, None))
-            }
-            Self::Sentinel(sentinels) => {
-                let (connection, primary) = sentinels.connect(runtime, deadline, pushes).await?;
-                Ok((connection, Some(primary)))
-            }
+            Self::Server(server) => server.connect(runtime, deadline, pushes).await,
+            Self::Sentinel(sentinels) => Box::pin(sentinels.connect(runtime, deadline, pushes)).await,
             Self::Cluster(members, primary) => {
-                Ok((members.connect(runtime, primary.as_deref(), deadline, pushes).await?, None))
+                members.connect(runtime, primary.as_deref(), deadline, pushes).await
             }
         }
     }

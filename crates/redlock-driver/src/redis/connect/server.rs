@@ -164,6 +164,5 @@ pub(crate) fn no_connection() -> Cause {
     Cause::with_detail(CauseKind::Unreachable, "no connection in time")
 }
 
-/// How long one attempt to connect may take, including the handshake and the queries to sentinels, unless
-/// the operation timeout is longer.
+/// How long one attempt to connect may take, including the handshake, unless the operation timeout is longer.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);

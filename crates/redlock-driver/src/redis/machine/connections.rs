@@ -6,7 +6,7 @@ use std::time::Duration;
 use redlock_core::{Cause, CauseKind, ErrorClass, Fault, Instant, Reply};
 
 use super::node::{Dial, NodeMachine, Output, Phase, Reason};
-use crate::redis::connect::{Uptime, backoff};
+use crate::redis::connect::{Uptime, Verdict, backoff};
 use crate::redis::pipeline::{Liveness, Mode, Pipeline};
 use crate::transport::Request;
 
@@ -31,7 +31,9 @@ impl<S> NodeMachine<S> {
             self.on_uptime(now, self.last_generation, uptime);
         }
         self.resume(now);
-        Some(self.last_generation)
+        let generation = self.last_generation;
+        self.on_sentinels(now, |sentinels| sentinels.on_dialled(now, true));
+        Some(generation)
     }
 
     /// Takes the failure of a dial. A connection that works stays in use.
@@ -46,7 +48,13 @@ impl<S> NodeMachine<S> {
                 self.phase = Phase::Testing { until, dial_failure: Some(cause), has_probe };
                 self.wake_at(until);
             }
-            _ => self.go_down(now, cause),
+            _ => {
+                self.on_sentinels(now, |sentinels| sentinels.on_dialled(now, false));
+                // With another verdict, requests wait for the next primary.
+                if self.dial == Dial::None && self.phase != Phase::Failover {
+                    self.go_down(now, cause);
+                }
+            }
         }
     }
 
@@ -58,13 +66,6 @@ impl<S> NodeMachine<S> {
             }
             (true, Some(quarantine), Uptime::Unknown(reason)) => quarantine.observe_unknown(reason),
             _ => {}
-        }
-    }
-
-    /// Notes that the sentinels name another primary than the server of this connection.
-    pub(crate) fn on_moved(&mut self, now: Instant, generation: u64) {
-        if self.is_current(generation) {
-            self.disconnect(now, Reason::Moved);
         }
     }
 
@@ -110,8 +111,12 @@ impl<S> NodeMachine<S> {
         match (&self.phase, &mut self.current) {
             _ if self.is_unmanaged => {}
             (Phase::Idle | Phase::Down(_), _) if self.dial == Dial::None => {
-                self.phase = Phase::Connecting;
-                self.dial_at(now, now);
+                if matches!(self.sentinels(), Some((_, Verdict::Failover))) {
+                    self.phase = Phase::Failover;
+                } else {
+                    self.phase = Phase::Connecting;
+                    self.dial_at(now, now);
+                }
             }
             (Phase::Up, Some(connection))
                 if now >= self.idle_at && self.waiting.is_empty() && connection.is_idle() =>
@@ -186,12 +191,13 @@ impl<S> NodeMachine<S> {
             self.is_up() && self.current.as_ref().is_some_and(|connection| !connection.has_replied);
         let detail = match &reason {
             Reason::Broken(cause) => cause.to_string(),
-            Reason::Moved => "the primary is changing".to_owned(),
             Reason::Stalled | Reason::Replaced => "accepts connections but does not answer".to_owned(),
         };
         self.phase = Phase::Connecting;
         self.leave(now, reason);
         if has_failed && self.failures > 0 {
+            // Its dial has succeeded, so the pause begins here.
+            self.dialled_at = now;
             return self.go_down(now, Cause::with_detail(CauseKind::Unreachable, detail));
         }
         self.failures += u32::from(has_failed);
@@ -262,6 +268,14 @@ impl<S> NodeMachine<S> {
         }
     }
 
+    /// Closes all connections, because their server has been replaced. Requests in flight have an unknown result.
+    pub(super) fn close_all(&mut self, now: Instant, cause: &Cause) {
+        for connection in mem::take(&mut self.retired) {
+            self.close_connection(now, connection, cause);
+        }
+        self.leave(now, Reason::Broken(cause.clone()));
+    }
+
     /// Closes the retired connections on which no reply is missing.
     pub(super) fn close_finished(&mut self) {
         for connection in self.retired.extract_if(.., |connection| connection.is_idle()) {
@@ -286,4 +300,4 @@ const IDLE: Duration = Duration::from_secs(1);
 
 /// A connection in use is replaced after this time, because its address may lead to another server by then, and its
 /// credentials may expire.
-const LIFETIME: Duration = Duration::from_secs(30);
+pub(crate) const LIFETIME: Duration = Duration::from_secs(30);

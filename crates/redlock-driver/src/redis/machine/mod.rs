@@ -7,6 +7,7 @@
 //! ```
 
 mod connections;
+mod failover;
 mod node;
 mod releases;
 mod requests;
@@ -14,6 +15,7 @@ mod shard;
 mod silence;
 mod timeouts;
 
+pub(super) use self::connections::LIFETIME;
 #[cfg(test)]
 pub(super) use self::connections::MOST_RETIRED;
 pub(super) use self::node::{NodeMachine, Output, Reason};

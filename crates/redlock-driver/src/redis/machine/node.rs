@@ -8,6 +8,7 @@ use std::time::Duration;
 use foldhash::quality::FixedState;
 use redlock_core::{Cause, ErrorClass, Instant, Quarantine};
 
+use super::failover::FailoverState;
 use super::releases::PendingReleases;
 use super::shard::ShardState;
 use crate::redis::command::Capabilities;
@@ -43,6 +44,8 @@ pub(crate) struct NodeMachine<S> {
     pub(super) releases: PendingReleases<S>,
     /// Set if the server is a primary of a cluster.
     pub(super) shard: Option<Box<ShardState<S>>>,
+    /// Set if sentinels name the server.
+    pub(super) failover: Option<Box<FailoverState>>,
     /// What the next connection begins with.
     pub(super) capabilities: Capabilities,
     /// What is known of the last restart of the current server, if there is a restart guard.
@@ -87,6 +90,8 @@ pub(super) enum Phase {
     },
     Up,
     Down(Cause),
+    /// The sentinels replace the primary. There is no connection and no dial, and requests wait.
+    Failover,
     Closed,
 }
 
@@ -111,6 +116,10 @@ pub(crate) enum Output {
     Left(u64, Reason),
     /// The node is down, or still is.
     Down(Cause),
+    /// The sentinels have begun a failover, or name another primary.
+    Failover {
+        has_moved: bool,
+    },
     /// After such an error another connection is opened, for the `count`-th time in a row.
     Redial {
         class: ErrorClass,
@@ -124,8 +133,6 @@ pub(crate) enum Reason {
     /// A request had no reply in time.
     Stalled,
     Broken(Cause),
-    /// The sentinels name another primary.
-    Moved,
     /// A new connection is open, or this one has not passed its test.
     Replaced,
 }
@@ -142,6 +149,7 @@ impl<S> NodeMachine<S> {
             waiting: VecDeque::new(),
             releases: PendingReleases::new(),
             shard: None,
+            failover: None,
             capabilities: Capabilities::default(),
             quarantine: restart_guard.map(Quarantine::new),
             replicas: 0,
@@ -178,6 +186,12 @@ impl<S> NodeMachine<S> {
 
     pub(crate) fn has_output(&self) -> bool {
         !self.outputs.is_empty()
+    }
+
+    /// Whether the task has not seen yet that its dial is replaced. That dial may lead to a former primary, so its result
+    /// must not be passed on as that of the new one.
+    pub(crate) fn has_new_dial(&self) -> bool {
+        self.outputs.contains(&Output::Dial)
     }
 
     /// Moves the replies for callers to the end of `replies`.

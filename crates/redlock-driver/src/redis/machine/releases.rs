@@ -8,6 +8,7 @@
 //! and shorten what a later extension has granted.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::mem;
 use std::time::Duration;
 
 use redlock_core::{CauseKind, Fault, Instant, Reply, Token};
@@ -15,7 +16,7 @@ use redlock_core::{CauseKind, Fault, Instant, Reply, Token};
 use crate::redis::command::is_passing;
 use crate::redis::io::MOST_UNANSWERED;
 use crate::redis::pipeline::{Answer, Entry, Pipeline, Repeat};
-use crate::transport::{Request, Role};
+use crate::transport::{Request, RequestId, Role};
 
 /// The releases of a node that are to be sent again.
 pub(super) struct PendingReleases<S> {
@@ -25,11 +26,54 @@ pub(super) struct PendingReleases<S> {
     /// these leave nothing behind if they fail.
     refused: BTreeSet<Token>,
     longest_ttl: Duration,
+    /// The last releases that have removed a key, with their times. Set if a replica may take the place of the server.
+    recent: Option<VecDeque<(Instant, Request)>>,
 }
 
 impl<S> PendingReleases<S> {
     pub(super) const fn new() -> Self {
-        Self { waiting: VecDeque::new(), refused: BTreeSet::new(), longest_ttl: Duration::ZERO }
+        Self { waiting: VecDeque::new(), refused: BTreeSet::new(), longest_ttl: Duration::ZERO, recent: None }
+    }
+
+    /// Keeps the last releases from here on, for [`repeat_recent`](Self::repeat_recent).
+    pub(super) fn keep_recent(&mut self) {
+        self.recent.get_or_insert_default();
+    }
+
+    /// Keeps a release that has removed a key.
+    #[inline]
+    pub(super) fn remember(&mut self, now: Instant, answer: &Answer<S>) {
+        let (Some(recent), request) = (&mut self.recent, &answer.entry().request) else { return };
+        let is_done = match answer.reply() {
+            Ok(reply) => *reply == Reply::Int(1),
+            Err(fault) => fault.cause().kind() == CauseKind::NotReplicated,
+        };
+        if request.role == Role::Release && is_done {
+            while recent.len() >= MOST_RECENT
+                || recent.front().is_some_and(|it| now.saturating_since(it.0) > RECENT)
+            {
+                recent.pop_front();
+            }
+            recent.push_back((now, request.clone()));
+        }
+    }
+
+    /// Makes the last releases pending again. A replica may have got a key and not its release, and if it is promoted, the
+    /// resource is locked without a holder until the key expires.
+    pub(super) fn repeat_recent(&mut self, now: Instant) {
+        for (_, request) in self.recent.as_mut().map(mem::take).unwrap_or_default() {
+            let mut entry = Entry::new(RequestId::default(), request, None);
+            let repeat = self.first_repeat(&entry.request);
+            if now < repeat.give_up_at && self.waiting.len() < MOST_UNANSWERED {
+                entry.repeat = Some(repeat);
+                self.waiting.push_back((now, entry));
+            }
+        }
+    }
+
+    /// Whether [`repeat_recent`](Self::repeat_recent) has releases to look at.
+    pub(super) fn has_recent(&self) -> bool {
+        self.recent.as_ref().is_some_and(|recent| !recent.is_empty())
     }
 
     /// Learns from a request how long a token can stay.
@@ -92,6 +136,13 @@ impl<S> PendingReleases<S> {
 
 /// How much longer than its ttl a key can exist: a command may reach the server late, and the ttl counts from then.
 const MARGIN: Duration = Duration::from_secs(60);
+
+/// How long before the last release the others are kept. Sentinels replace a primary 30 s after its replicas have lost it,
+/// and a cluster after 15 s, unless they are set up otherwise.
+const RECENT: Duration = Duration::from_secs(60);
+
+/// How many releases are kept. All clients send theirs at the same time, ahead of their renewals.
+const MOST_RECENT: usize = 1_024;
 
 #[cfg(test)]
 mod tests {

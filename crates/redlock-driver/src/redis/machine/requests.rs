@@ -190,6 +190,7 @@ impl<S> NodeMachine<S> {
             self.wake_at(entry.request.deadline);
             return self.waiting.insert(self.waiting.partition_point(|other| other.id < entry.id), entry);
         }
+        self.releases.remember(now, &answer);
         if self.releases.needs_repeat(&answer) && !matches!(self.phase, Phase::Idle | Phase::Closed) {
             self.repeat_later(now, answer.copy(), answer.reply().is_ok());
         }

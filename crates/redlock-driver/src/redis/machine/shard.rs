@@ -57,6 +57,7 @@ impl<S> ShardState<S> {
 impl<S> NodeMachine<S> {
     /// Makes this the machine of a primary in a cluster.
     pub(crate) fn join_cluster(&mut self, last_id: Arc<AtomicU64>) {
+        self.releases.keep_recent();
         self.shard = Some(Box::new(ShardState {
             last_id,
             leaving: Vec::new(),
@@ -151,6 +152,9 @@ impl<S> NodeMachine<S> {
         shard.silent_since = (is_waiting || is_replaced).then(|| shard.silent_since.unwrap_or(now));
         let is_silent = shard.silent_since.is_some_and(|since| now.saturating_since(since) >= SILENCE);
         let doubts_map = mem::take(&mut shard.doubts_map) || (is_silent && !is_replaced);
+        if is_replaced {
+            self.releases.repeat_recent(now);
+        }
         if is_silent && is_replaced {
             let cause = Cause::with_detail(CauseKind::Disconnected, "the cluster has replaced this primary");
             while let Some(generation) =
@@ -179,6 +183,7 @@ impl<S> NodeMachine<S> {
     pub(crate) fn has_requests(&self) -> bool {
         self.unanswered() > 0
             || !self.releases.waiting.is_empty()
+            || self.releases.has_recent()
             || !self.retired.iter().all(Pipeline::is_idle)
     }
 }

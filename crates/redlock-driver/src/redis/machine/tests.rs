@@ -10,6 +10,7 @@ use redis::Value;
 use redlock_core::{Cause, CauseKind, Fault, Instant, Reply, Token, script};
 
 use super::{MOST_RETIRED, NodeMachine, Output};
+use crate::redis::connect::{Primary, Report, Stage};
 use crate::redis::io::MOST_UNANSWERED;
 use crate::redis::pipeline::{BatchId, CallResult};
 use crate::redis::testing::{delayed_release, delete, extend, fenced, on_two_keys, set, words};
@@ -49,7 +50,10 @@ impl World {
         machine.seed(seed);
         let connections = is_unmanaged.then_some((0, VecDeque::new())).into_iter().collect();
         let (sent, awaited, executions, released, seen) = Default::default();
-        Self {
+        if seed % 4 == 1 {
+            machine.follow_sentinels(1);
+        }
+        let mut world = Self {
             machine,
             seed,
             draws: 0,
@@ -61,7 +65,15 @@ impl World {
             executions,
             released,
             seen,
-        }
+        };
+        world.name_primary();
+        world
+    }
+
+    fn name_primary(&mut self) {
+        let (now, primary) = (self.now(), Primary { host: "server".into(), port: 1 });
+        let report = Report { epoch: 0, primary, stage: Stage::None, sentinels: 1 };
+        self.machine.on_sentinels(now, |it| it.on_report(now, 0, it.version(0), report));
     }
 
     fn below(&mut self, limit: usize) -> usize {
@@ -85,7 +97,12 @@ impl World {
             }
             18 => self.cancel(),
             _ if !self.machine.is_unmanaged && self.below(4) == 0 => {
-                self.machine.on_moved(self.now(), self.machine.last_generation);
+                // A failover of 100 ms.
+                let now = self.now();
+                self.machine.on_sentinels(now, |sentinels| sentinels.on_event(now, 0));
+                self.take_outputs();
+                self.pass(100);
+                self.name_primary();
             }
             _ => (0..8).for_each(|_| self.send()),
         }
@@ -204,6 +221,7 @@ impl World {
                 Output::Dial | Output::CancelDial => self.is_dialling = output == Output::Dial,
                 Output::Close(generation) => assert!(self.connections.remove(&generation).is_some()),
                 Output::Down(_) => self.seen.extend(["down"]),
+                Output::Failover { .. } => self.seen.extend(["failover"]),
                 Output::Left(..) | Output::Redial { .. } | Output::Redirected => {}
             }
         }
@@ -222,7 +240,8 @@ impl World {
         }
     }
 
-    /// Ends the faults. Then each request has its reply, each release is executed, and one connection is left.
+    /// Ends the faults. Then each request has its reply, each release is executed, and one connection is left
+    /// unless the node has not been used since it went down.
     fn heal(&mut self) {
         for _ in 0..60 {
             self.pass(100);
@@ -236,7 +255,10 @@ impl World {
             }
         }
         assert!(self.awaited.is_empty() && !self.machine.has_pending_releases(), "{:?}", self.awaited);
-        assert_eq!((self.connections.len(), self.machine.unanswered()), (1, 0));
+        assert_eq!(
+            (self.connections.len(), self.machine.unanswered()),
+            (usize::from(!self.machine.is_down()), 0)
+        );
         for (_, token) in self.sent.range((RELEASE, 0)..) {
             let is_stored = self.executions.get(&(ACQUIRE, *token)).is_some_and(|tries| *tries > 0);
             assert!(!is_stored || self.released.contains(token), "token {token} is left");
@@ -285,7 +307,10 @@ fn random_inputs_keep_the_rules() {
         });
         seen.extend(run.unwrap_or_else(|_| panic!("seed {seed}")));
     }
-    assert_eq!(seen, ["down", "joined deletes", "repeated release", "several retired connections"].into());
+    assert_eq!(
+        seen,
+        ["down", "failover", "joined deletes", "repeated release", "several retired connections"].into()
+    );
 }
 
 #[test]

@@ -6,7 +6,7 @@ use redlock_core::{Cause, CauseKind, Fault, Instant};
 
 use super::node::{Dial, NodeMachine, Phase, Reason};
 use super::requests::RELEASE_PATIENCE;
-use crate::redis::connect::backoff;
+use crate::redis::connect::{backoff, failover_cause};
 use crate::redis::io::{MAX_UNANSWERED, MOST_UNANSWERED};
 use crate::redis::pipeline::{Entry, Pipeline};
 
@@ -38,6 +38,7 @@ impl<S> NodeMachine<S> {
             self.dial_at(now, at);
         }
         self.send_pending_releases(now);
+        self.on_sentinels(now, |_| ());
     }
 
     /// Fails the requests that have no connection by their deadline.
@@ -45,7 +46,11 @@ impl<S> NodeMachine<S> {
         if self.is_up() {
             return;
         }
-        let cause = || Cause::with_detail(CauseKind::Timeout, "still connecting");
+        let is_failover = self.phase == Phase::Failover;
+        let cause = || match is_failover {
+            true => failover_cause(CauseKind::Unreachable),
+            false => Cause::with_detail(CauseKind::Timeout, "still connecting"),
+        };
         self.fail_waiting(now, |request| (now >= request.deadline).then(|| Fault::NotExecuted(cause())));
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use redlock_core::{Cause, CommandId, Fault, Instant, Reply};
 
+use super::sentinels::OPEN_TIMEOUT;
 use super::shared::{Shared, Sink};
 use super::task::{self, no_runtime};
 use crate::redis::connect::{CONNECT_TIMEOUT, Endpoint};
@@ -96,17 +97,39 @@ impl<R: Connect> ManagedConnection<R> {
         let shared = Arc::clone(&self.0);
         async move {
             let Shared { runtime, endpoint, .. } = &*shared;
-            let (started, connect) =
-                (runtime.now(), |limit| endpoint.connect(runtime, runtime.now().saturating_add(limit)));
-            let mut connected = connect(CONNECT_TIMEOUT).await;
-            // Each sentinel had only a share of that time, which is too little on a slow network.
-            if connected.is_err()
-                && matches!(endpoint, Endpoint::Sentinel(_))
-                && runtime.now().saturating_since(started) >= CONNECT_TIMEOUT / 2
-            {
-                connected = connect(20 * CONNECT_TIMEOUT).await;
-            }
-            connected.map(|(connection, _)| connection)
+            let limit =
+                if matches!(endpoint, Endpoint::Sentinel(_)) { OPEN_TIMEOUT } else { CONNECT_TIMEOUT };
+            endpoint.connect(runtime, runtime.now().saturating_add(limit), None).await
+        }
+    }
+
+    /// Fails if the node has sentinels, and would not hear of a failover that one of them begins.
+    pub(crate) fn check(&self) -> impl Future<Output = Result<(), Cause>> + Send + 'static + use<R> {
+        let shared = Arc::clone(&self.0);
+        async move {
+            let Shared { runtime, endpoint: Endpoint::Sentinel(sentinels), .. } = &*shared else {
+                return Ok(());
+            };
+            sentinels.check(runtime, runtime.now().saturating_add(OPEN_TIMEOUT)).await
+        }
+    }
+
+    /// Whether its sentinels have been busy with a failover at any time within the last `span`.
+    pub(crate) fn had_failover(&self, span: Duration) -> bool {
+        let now = self.0.runtime.now();
+        self.0.lock().machine.had_failover(now, span)
+    }
+
+    /// Whether it has a task on any runtime.
+    pub(crate) fn has_task(&self) -> bool {
+        self.0.lock().task.is_some()
+    }
+
+    /// Starts its task on the runtime that is running here, unless it has one. That opens no connection to the server.
+    pub(crate) fn start(&self) {
+        let state = self.0.lock();
+        if state.task.is_none() && !state.machine.is_closed() {
+            drop(task::start(&self.0, state));
         }
     }
 

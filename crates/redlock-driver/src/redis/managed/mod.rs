@@ -3,6 +3,7 @@
 mod calls;
 mod connection;
 mod queries;
+mod sentinels;
 mod shard;
 mod shared;
 mod task;

@@ -1,4 +1,4 @@
-//! The slow work of a node's task: dials, and queries to servers, sentinels and providers of credentials.
+//! The slow work of a node's task: dials, and queries to servers.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -8,18 +8,18 @@ use futures_util::FutureExt as _;
 use futures_util::future::join;
 use redis::{Value, cmd};
 use redlock_core::{Cause, CauseKind};
-use tracing::debug;
 
 use super::shared::Shared;
 use crate::redis::command;
-use crate::redis::connect::{CONNECT_TIMEOUT, Endpoint, PrimaryAddr, Uptime, query_uptime, within};
+use crate::redis::connect::{
+    CONNECT_TIMEOUT, Endpoint, Primary, Sentinels, Uptime, Verdict, no_connection, query_uptime, within,
+};
 use crate::redis::io::{Connect, Connection};
 use crate::runtime::timeout;
 
 /// A connection that is not used yet, and what is known of its server.
 pub(super) struct Dialled<C> {
     pub(super) connection: C,
-    pub(super) primary: Option<PrimaryAddr>,
     pub(super) uptime: Option<Uptime>,
     /// How long other connections and queries of the node may take, by the time that this one took.
     pub(super) limit: Duration,
@@ -29,19 +29,48 @@ pub(super) struct Dialled<C> {
 pub(super) async fn dial<R: Connect>(shared: Arc<Shared<R>>) -> Result<Dialled<R::Connection>, Cause> {
     let Shared { runtime, endpoint, restart_guard, .. } = &*shared;
     let (limit, replicas) = shared.input(|machine, _| (machine.connect_timeout, machine.replicas));
+    let named = &match endpoint {
+        Endpoint::Sentinel(sentinels) => Some((sentinels, named_primary(&shared, sentinels, limit).await?)),
+        _ => None,
+    };
     let connect = |deadline| async move {
         let started = runtime.now();
-        let (connection, primary) = endpoint.connect(runtime, deadline).await?;
+        let connection = match named {
+            Some((sentinels, primary)) => sentinels.connect_to(runtime, primary, deadline, None).await?,
+            None => endpoint.connect(runtime, deadline, None).await?,
+        };
         if replicas > 0 {
             check_not_shared(&connection).await?;
         }
         let uptime = if restart_guard.is_some() { Some(query_uptime(&connection).await?) } else { None };
         let limit = runtime.now().saturating_since(started).saturating_mul(2).clamp(CONNECT_TIMEOUT, limit);
-        Ok(Dialled { connection, primary, uptime, limit })
+        Ok(Dialled { connection, uptime, limit })
     };
-    // A user's provider of credentials runs here. Its panic must not end the connection in use.
-    let dialled = AssertUnwindSafe(within(runtime, limit, connect)).catch_unwind().await;
-    dialled.unwrap_or_else(|_| Err(Cause::with_detail(CauseKind::Unreachable, "connecting has panicked")))
+    without_panic(within(runtime, limit, connect)).await
+}
+
+/// Turns a panic of an attempt to connect into its failure. A user's provider of credentials runs in the attempt, and its
+/// panic must not end the connection in use.
+pub(super) async fn without_panic<T>(attempt: impl Future<Output = Result<T, Cause>>) -> Result<T, Cause> {
+    let result = AssertUnwindSafe(attempt).catch_unwind().await;
+    result.unwrap_or_else(|_| Err(Cause::with_detail(CauseKind::Unreachable, "connecting has panicked")))
+}
+
+/// Returns the primary that the sentinels name. Without a verdict it waits for `limit`: the machine replaces the dial as soon
+/// as it has one.
+async fn named_primary<R: Connect>(
+    shared: &Shared<R>,
+    sentinels: &Sentinels,
+    limit: Duration,
+) -> Result<Primary, Cause> {
+    let verdict = shared.lock().machine.sentinels().map(|(_, verdict)| verdict.clone());
+    match verdict {
+        Some(Verdict::Primary(primary)) => return Ok(primary),
+        Some(Verdict::Undecided) => timeout::sleep(&shared.runtime, limit).await,
+        _ => {}
+    }
+    let cause = shared.lock().machine.sentinels().map(|(machine, _)| sentinels.explain(machine));
+    Err(cause.unwrap_or_else(no_connection))
 }
 
 /// Fails unless the server sees the connection as one client. Behind a proxy that spreads commands over connections of
@@ -77,37 +106,20 @@ pub(super) async fn check_tracking<R: Connect>(shared: Arc<Shared<R>>, new: R::C
     }
 }
 
-/// Queries once a second what can change while a connection is in use: whether the sentinels still name `primary`,
-/// and how long the server behind `uptime_from` has been running, until that is known.
-///
-/// A healthy primary that is replaced accepts writes for about ten seconds more. They are lost, so the node must leave
-/// it soon.
-pub(super) async fn watch_server<R: Connect>(
+/// Asks a server once a second how long it has been running, until that is known.
+pub(super) async fn watch_uptime<R: Connect>(
     shared: Arc<Shared<R>>,
     generation: u64,
-    primary: Option<PrimaryAddr>,
-    mut uptime_from: Option<R::Connection>,
+    mut connection: Option<R::Connection>,
     limit: Duration,
 ) {
-    let Shared { runtime, endpoint, name: node, .. } = &*shared;
-    let mut sentinel = None;
-    while primary.is_some() || uptime_from.is_some() {
+    let runtime = &shared.runtime;
+    while let Some(asked) = connection.clone() {
         timeout::sleep(runtime, QUERY_INTERVAL).await;
         let deadline = runtime.now().saturating_add(limit);
-        if let Some(connection) = uptime_from.clone()
-            && let Some(Ok(uptime)) = timeout::timeout_at(runtime, deadline, query_uptime(&connection)).await
-        {
-            uptime_from.take_if(|_| matches!(uptime, Uptime::Known(..)));
+        if let Some(Ok(uptime)) = timeout::timeout_at(runtime, deadline, query_uptime(&asked)).await {
+            connection.take_if(|_| matches!(uptime, Uptime::Known(..)));
             shared.input(|machine, now| machine.on_uptime(now, generation, uptime));
-        }
-        if let (Endpoint::Sentinel(sentinels), Some(primary)) = (endpoint, &primary) {
-            let moved = sentinels.has_moved(runtime, &mut sentinel, primary);
-            match timeout::timeout_at(runtime, deadline, moved).await {
-                Some(Ok(true)) => return shared.input(|machine, now| machine.on_moved(now, generation)),
-                Some(Ok(false)) => {}
-                Some(Err(cause)) => debug!(%node, %cause, "sentinel query failed"),
-                None => debug!(%node, "sentinel query timed out"),
-            }
         }
     }
 }

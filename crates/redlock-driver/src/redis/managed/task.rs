@@ -13,9 +13,10 @@ use tracing::{debug, warn};
 
 use super::calls::{Call, next_ended};
 use super::queries::{self, Dialled};
+use super::sentinels;
 use super::shared::{Locked, Open, Shared, Sink, TaskState, deliver};
 use super::wake_budget::WakeBudget;
-use crate::redis::connect::Uptime;
+use crate::redis::connect::{Endpoint, Uptime};
 use crate::redis::io::Connect;
 use crate::redis::machine::{NodeMachine, Output, Reason};
 use crate::redis::pipeline::{BatchId, CallResult, Delivery};
@@ -33,8 +34,16 @@ pub(super) fn start<'a, R: Connect>(shared: &'a Arc<Shared<R>>, mut state: Locke
         waker: None,
     });
     state.machine.seed(shared.runtime.random_seed().unwrap_or_default());
+    let sentinels = match &shared.endpoint {
+        Endpoint::Sentinel(sentinels) => {
+            state.machine.follow_sentinels(sentinels.count());
+            Some(sentinels::follow(Arc::clone(shared), sentinels.clone()).boxed())
+        }
+        _ => None,
+    };
     drop(state);
     let task = NodeTask {
+        sentinels,
         shared: Arc::clone(shared),
         calls: Vec::new(),
         replies: VecDeque::new(),
@@ -63,6 +72,7 @@ struct NodeTask<R: Connect> {
     dial: Option<BoxFuture<'static, Result<Dialled<R::Connection>, Cause>>>,
     /// Watches the server of the connection in use.
     watch: Option<BoxFuture<'static, ()>>,
+    sentinels: Option<BoxFuture<'static, ()>>,
     timer: Option<BoxFuture<'static, ()>>,
     has_yielded: bool,
     /// The node was logged as down, and has not connected since.
@@ -163,9 +173,12 @@ impl<R: Connect> NodeTask<R> {
     /// Polls the dial and the watch, but not on a caller's thread. They call a user's provider of credentials, which may
     /// need a lock that the caller holds. And TLS would use the caller's tokio runtime, which is blocked.
     fn poll_queries(&mut self, cx: &mut Context<'_>) {
-        if (self.dial.is_some() || self.watch.is_some()) && self.shared.runtime.runs_on_caller() {
+        if (self.dial.is_some() || self.watch.is_some() || self.sentinels.is_some())
+            && self.shared.runtime.runs_on_caller()
+        {
             return cx.waker().wake_by_ref();
         }
+        poll_some(&mut self.sentinels, cx);
         if let Some(dialled) = poll_some(&mut self.dial, cx) {
             // The dial may have brought a new map of slots.
             self.shared.reroute();
@@ -177,11 +190,15 @@ impl<R: Connect> NodeTask<R> {
     fn on_dialled(&mut self, dialled: Result<Dialled<R::Connection>, Cause>, cx: &Context<'_>) {
         let shared = Arc::clone(&self.shared);
         let node = &shared.name;
-        let Dialled { connection, primary, uptime, limit } = match dialled {
+        let Dialled { connection, uptime, limit } = match dialled {
             Ok(dialled) => dialled,
             Err(cause) => {
                 debug!(%node, %cause, "could not connect");
-                return shared.input(|machine, now| machine.on_dial_failed(now, cause));
+                return shared.input(|machine, now| {
+                    if !machine.has_new_dial() {
+                        machine.on_dial_failed(now, cause);
+                    }
+                });
             }
         };
         let asks_uptime = matches!(uptime, Some(Uptime::Unknown(_)));
@@ -190,6 +207,9 @@ impl<R: Connect> NodeTask<R> {
         }
         let open = Arc::new(Open(connection, cx.waker().clone()));
         let (now, mut state) = (shared.runtime.now(), shared.lock());
+        if state.machine.has_new_dial() {
+            return;
+        }
         let (Some(generation), Some(task)) = (state.machine.on_dialled(now, uptime), &mut state.task) else {
             return;
         };
@@ -200,9 +220,14 @@ impl<R: Connect> NodeTask<R> {
         // They end the watch of the connection before.
         self.carry_out_all();
         let uptime_from = asks_uptime.then(|| open.0.clone());
-        shared.tracking.set_connect_timeout(limit);
+        // Its connection begins with queries to the sentinels.
+        shared.tracking.set_connect_timeout(if self.sentinels.is_some() {
+            sentinels::OPEN_TIMEOUT
+        } else {
+            limit
+        });
         let tracking = queries::check_tracking(Arc::clone(&shared), open.0.clone(), limit);
-        let server = queries::watch_server(shared, generation, primary, uptime_from, limit);
+        let server = queries::watch_uptime(shared, generation, uptime_from, limit);
         self.watch = Some(Box::pin(join(tracking, server).map(drop)));
     }
 
@@ -230,7 +255,7 @@ impl<R: Connect> NodeTask<R> {
                         warn!(%node, %cause, "node is down");
                     }
                 }
-                Output::Redial { .. } => {}
+                Output::Redial { .. } | Output::Failover { .. } => {}
             }
         }
     }
@@ -275,9 +300,8 @@ fn log(node: &str, output: &Output) {
         Output::Left(generation, Reason::Stalled) => {
             warn!(%node, generation, "no reply in time, connection replaced");
         }
-        Output::Left(generation, Reason::Moved) => {
-            warn!(%node, generation, "the sentinels name another primary");
-        }
+        Output::Failover { has_moved: false } => warn!(%node, "a failover is under way: requests wait"),
+        Output::Failover { has_moved: true } => warn!(%node, "the sentinels name another primary"),
         Output::Left(generation, Reason::Replaced) => {
             debug!(%node, generation, "connection replaced by a new one");
         }

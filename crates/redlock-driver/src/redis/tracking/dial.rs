@@ -95,7 +95,7 @@ async fn connect<R: Connect>(
     deadline: Instant,
     pushes: &PushSender,
 ) -> Result<R::Connection, Cause> {
-    let connection = endpoint.connect_listening(runtime, deadline, pushes).await?;
+    let connection = endpoint.connect(runtime, deadline, Some(pushes)).await?;
     let reply = connection.call(cmd("CLIENT").arg("TRACKING").arg("ON").to_owned()).await;
     match reply.and_then(Value::extract_error) {
         Ok(Value::Okay) => Ok(connection),

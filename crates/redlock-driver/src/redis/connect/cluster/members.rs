@@ -10,7 +10,7 @@ use redlock_core::{Cause, CauseKind, Instant};
 use tracing::warn;
 
 use super::map::{SlotMap, UNKNOWN, host_and_port};
-use crate::redis::connect::sentinel::{detail, summary};
+use crate::redis::connect::attempts::{detail, summary};
 use crate::redis::connect::server::{Server, no_connection};
 use crate::redis::connect::url::node_name;
 use crate::redis::io::{Connect, Connection as _, PushSender};
