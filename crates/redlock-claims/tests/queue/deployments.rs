@@ -1,12 +1,9 @@
-//! Queues on a cluster, and behind sentinels.
+//! Queues on a cluster, with few rights, and with replicas.
 
-use std::cell::Cell;
-
-use futures_util::future::join_all;
 use redis::cluster::ClusterClientBuilder;
 use redis::cmd;
 use redlock_claims::{Added, Claims};
-use redlock_tests::harness::{Cluster, HANG_LIMIT, SentinelDeployment, Server, may_own_servers, wait_until};
+use redlock_tests::harness::{Cluster, HANG_LIMIT, Server, may_own_servers, wait_until};
 use redlock_tokio::{AioConnection, Config, IntoNode, Manager, Node, Tokio};
 
 use crate::support::{Queue, ms, next};
@@ -57,84 +54,6 @@ async fn queue_follows_its_slot_to_another_shard() {
     queue.add("second", "").await.unwrap();
     work.await.unwrap().unwrap();
     assert_eq!(queue.counts().await.unwrap().completed, 2);
-}
-
-#[tokio::test]
-async fn queue_follows_a_failover() {
-    if !may_own_servers() {
-        return;
-    }
-    let deployment = SentinelDeployment::start();
-    let node = Node::sentinel([deployment.sentinel().url()], SentinelDeployment::SERVICE);
-    let queue = queue(node, "failover");
-    for id in ["a", "b"] {
-        queue.add(id, "").await.unwrap();
-    }
-    let held = next(&queue).await;
-    wait_until("the replica has the data", HANG_LIMIT, || {
-        let mut replica = deployment.servers()[1].connection();
-        cmd("HEXISTS").arg("{failover}:items").arg("h:a").query(&mut replica).unwrap()
-    });
-    deployment.swap();
-    let claim = next(&queue).await;
-    assert_eq!((held.id(), claim.id()), ("a", "b"));
-    for claim in [held, claim] {
-        claim.complete().await.unwrap();
-    }
-    assert_eq!(queue.counts().await.unwrap().completed, 2);
-}
-
-/// After `SENTINEL FAILOVER` the old primary takes writes for about 10 s, and then forgets them.
-#[tokio::test]
-async fn busy_queue_loses_no_add_from_two_seconds_after_a_planned_failover() {
-    if !may_own_servers() {
-        return;
-    }
-    let deployment = SentinelDeployment::start();
-    let node = || Node::sentinel([deployment.sentinel().url()], SentinelDeployment::SERVICE);
-    let [busy, idle] = [(); 2].map(|()| queue(node(), "planned"));
-    idle.add("first", "").await.unwrap();
-    let has_switched = Cell::new(false);
-    let add = async |caller: u32| {
-        let mut confirmed = Vec::new();
-        for number in 0.. {
-            let (id, counts) = (format!("{caller}:{number}"), has_switched.get());
-            let added = busy.add(&id, "").await;
-            if counts {
-                assert_eq!(added, Ok(Added::New));
-                confirmed.push(id);
-            }
-            if confirmed.len() == 25 {
-                break;
-            }
-            tokio::time::sleep(ms(10)).await;
-        }
-        confirmed
-    };
-    let switch = async {
-        next(&busy).await.complete().await.unwrap();
-        let promote = move || (deployment.promote(), deployment);
-        let ([_, new], deployment) = tokio::task::spawn_blocking(promote).await.unwrap();
-        tokio::time::sleep(ms(2_000)).await;
-        has_switched.set(true);
-        idle.add("idle", "").await.unwrap();
-        (deployment, new)
-    };
-    let (confirmed, (deployment, new)) = tokio::join!(join_all((0..4).map(add)), switch);
-
-    let primary = queue(deployment.servers()[new].url(), "planned");
-    let mut lost = Vec::new();
-    for id in confirmed.iter().flatten().map(String::as_str).chain(["idle"]) {
-        if primary.add(id, "").await.unwrap() == Added::New {
-            lost.push(id);
-        }
-    }
-    assert!(lost.is_empty(), "{} confirmed adds are lost: {lost:?}", lost.len());
-    let (ours, theirs) = (next(&busy).await, next(&primary).await);
-    assert!(
-        ours.id() != theirs.id() && ours.fencing_token() < theirs.fencing_token(),
-        "{ours:?}, {theirs:?}"
-    );
 }
 
 /// The rights in the README are enough for everything, and none of them is missing in the log of the server.

@@ -6,6 +6,7 @@
 
 mod access;
 mod load;
+mod repeated;
 mod steps;
 
 use std::collections::BTreeSet;
@@ -29,14 +30,16 @@ macro_rules! drills {
 }
 
 drills! {
-    one_redis: replace_a_client, add_and_remove_a_replica, change_a_password,
+    one_redis: replace_a_client, restart_a_server, add_and_remove_a_replica, change_a_password,
         replace_a_certificate, move_a_name;
-    several_nodes: replace_a_client, add_and_remove_a_replica, change_a_password, replace_a_certificate, move_a_name;
-    sentinel: replace_a_client, add_and_remove_a_replica,
-        add_and_remove_a_sentinel, change_a_password, replace_a_certificate, move_a_name;
-    cluster: replace_a_client, resharding, add_and_remove_a_replica,
-        add_and_remove_a_shard, change_a_password, replace_a_certificate, move_a_name;
-    etcd: replace_a_client, add_and_remove_a_replica, change_a_password, replace_a_certificate, move_a_name;
+    several_nodes: replace_a_client, restart_a_server, add_and_remove_a_replica, rolling_maintenance,
+        change_a_password, replace_a_certificate, move_a_name;
+    sentinel: replace_a_client, restart_a_server, planned_failover, add_and_remove_a_replica,
+        add_and_remove_a_sentinel, rolling_maintenance, change_a_password, replace_a_certificate, move_a_name;
+    cluster: replace_a_client, restart_a_server, planned_failover, resharding, add_and_remove_a_replica,
+        add_and_remove_a_shard, rolling_maintenance, change_a_password, replace_a_certificate, move_a_name;
+    etcd: replace_a_client, restart_a_server, planned_failover, add_and_remove_a_replica, rolling_maintenance,
+        change_a_password, replace_a_certificate, move_a_name;
 }
 
 const MANUAL: &str = include_str!("../../../../docs/operations.md");

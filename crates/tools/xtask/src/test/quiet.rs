@@ -29,13 +29,11 @@ const QUIET: &[&str] = &[
     "delayed_item_comes_when_it_is_due",
     "item_that_kills_its_workers_is_set_aside",
     "replaced_worker_can_change_nothing",
-    // A queue must have left the old primary after 2 s.
-    "busy_queue_loses_no_add_from_two_seconds_after_a_planned_failover",
     // Their processes would stall other tests.
     "fifty_programs_on_three_nodes_never_overlap",
     "one_of_64_clients_gets_a_ticket",
-    // Each single attempt must succeed soon after a failover, beside 64 clients.
-    "leases_go_on_after_failovers_and_a_resharding",
+    // No call may fail in a failover, beside 64 clients.
+    "cluster_is_failed_over_and_resharded_under_64_clients",
     // It has a real server, so it must not get the low priority of the simulator.
     "model_agrees_with_the_script",
     // It counts late replies, and its 128 callers would slow down other tests.

@@ -3,15 +3,32 @@
 use std::thread;
 use std::time::Duration;
 
-use redlock_tests::harness::{Cluster, Relay, Server};
+use redlock_tests::harness::{Cluster, HANG_LIMIT, Relay, Server, wait_until};
 
-use super::one_redis::client;
-use crate::access::{Access, reload_certificates};
+use super::one_redis::{client, restart};
+use crate::access::{Access, reload_certificates, run};
+use crate::is_long;
 use crate::load::{Load, TAGS, keys_of, patient};
 
 pub(crate) fn replace_a_client() {
     let (cluster, mut load) = start(&Access::plain());
     load.replace_clients();
+    finish(load, &cluster);
+}
+
+pub(crate) fn restart_a_server() {
+    let (cluster, load) = start(&Access::plain());
+    take_down(&load, &cluster, &cluster.replicas()[0]);
+    load.outage("the primary is back", || {
+        restart(&cluster.shards()[0]);
+        cluster.wait_until_ready();
+    });
+    finish(load, &cluster);
+}
+
+pub(crate) fn planned_failover() {
+    let (cluster, load) = start(&Access::plain());
+    fail_over(&load, &cluster, 0);
     finish(load, &cluster);
 }
 
@@ -37,6 +54,16 @@ pub(crate) fn add_and_remove_a_shard() {
     move_slot(&load, &cluster, old, new);
     move_slot(&load, &cluster, new, old);
     load.step("the primary is removed", || cluster.remove_server(6));
+    finish(load, &cluster);
+}
+
+pub(crate) fn rolling_maintenance() {
+    let (cluster, load) = start(&Access::plain());
+    for shard in 0..if is_long() { 3 } else { 1 } {
+        take_down(&load, &cluster, &cluster.replicas()[shard]);
+        fail_over(&load, &cluster, shard);
+        take_down(&load, &cluster, &cluster.shards()[shard]);
+    }
     finish(load, &cluster);
 }
 
@@ -66,6 +93,18 @@ pub(crate) fn move_a_name() {
     finish(load, &cluster);
 }
 
+/// Promotes the first replica of a shard.
+pub(crate) fn fail_over(load: &Load, cluster: &Cluster, shard: usize) {
+    load.step("the replica is promoted", || promote(&cluster.replicas()[shard], "CLUSTER FAILOVER"));
+    cluster.wait_for_replica(&cluster.shards()[shard]);
+}
+
+/// Sends a command to a replica, and waits until it is a primary.
+pub(crate) fn promote(replica: &Server, command: &str) {
+    run::<()>(replica, command);
+    wait_until("the replica is promoted", HANG_LIMIT, || replica.info("role").as_deref() == Some("master"));
+}
+
 /// Moves the slot of the leader, the contended resource and the queue.
 pub(crate) fn move_slot(load: &Load, cluster: &Cluster, from: &Server, to: &Server) {
     load.step("the slot has moved", || {
@@ -80,6 +119,14 @@ fn start(access: &Access) -> (Cluster, Load) {
     let cluster = Cluster::with_replicas(|server| access.server(server));
     let load = Load::start(client(access, &cluster.url(), patient()));
     (cluster, load)
+}
+
+fn take_down(load: &Load, cluster: &Cluster, replica: &Server) {
+    load.step("a replica is stopped", || replica.shut_down());
+    load.step("it is back", || {
+        replica.restart();
+        cluster.wait_for_replica(replica);
+    });
 }
 
 #[track_caller]

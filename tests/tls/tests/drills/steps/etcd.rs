@@ -14,11 +14,29 @@ pub(crate) fn replace_a_client() {
     finish(load, &members);
 }
 
+pub(crate) fn restart_a_server() {
+    let (members, load) = start();
+    take_down(&load, &members, 0);
+    finish(load, &members);
+}
+
+pub(crate) fn planned_failover() {
+    let (members, load) = start();
+    load.step("another member leads", || members.move_leader((members.wait_for_leader() + 1) % 3));
+    finish(load, &members);
+}
+
 pub(crate) fn add_and_remove_a_replica() {
     let (mut members, load) = start();
     load.step("a member is added", || members.add_member());
     step_down(&load, &members, 0);
     load.outage("a member is removed", || members.remove_member(0));
+    finish(load, &members);
+}
+
+pub(crate) fn rolling_maintenance() {
+    let (members, load) = start();
+    (0..3).for_each(|member| take_down(&load, &members, member));
     finish(load, &members);
 }
 

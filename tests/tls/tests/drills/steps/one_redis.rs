@@ -1,5 +1,8 @@
 //! One Redis.
 
+use std::thread;
+use std::time::Duration;
+
 use redlock_tests::harness::{HANG_LIMIT, Relay, Server, wait_until};
 use redlock_tokio::{ConfigBuilder, Manager};
 
@@ -9,6 +12,12 @@ use crate::load::{Load, patient};
 pub(crate) fn replace_a_client() {
     let (server, mut load) = start(&Access::plain());
     load.replace_clients();
+    load.finish(|| server.keys());
+}
+
+pub(crate) fn restart_a_server() {
+    let (server, load) = start(&Access::plain());
+    load.outage("the server is back", || restart(&server));
     load.finish(|| server.keys());
 }
 
@@ -51,6 +60,13 @@ pub(crate) fn client(access: &Access, url: &str, config: ConfigBuilder) -> impl 
 
 pub(crate) fn url(server: &Server) -> String {
     format!("{}://{}", server.scheme(), server.public_address())
+}
+
+/// Stops a server for so long that the pauses of its clients have grown, and starts it again.
+pub(crate) fn restart(server: &Server) {
+    server.shut_down();
+    thread::sleep(Duration::from_secs(3));
+    server.restart();
 }
 
 pub(super) fn replicate(load: &Load, primary: &Server) {

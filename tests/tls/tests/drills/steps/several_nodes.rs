@@ -3,11 +3,12 @@
 use std::thread;
 use std::time::Duration;
 
-use redlock_tests::harness::{Relay, Server};
+use redlock_tests::harness::{HANG_LIMIT, Relay, Server};
 use redlock_tokio::{ConfigBuilder, Manager};
 
 use super::one_redis::{move_name, replicate, url};
 use crate::access::{Access, reload_certificates};
+use crate::is_long;
 use crate::load::{HOLD, Load, keys_of, patient};
 
 pub(crate) fn replace_a_client() {
@@ -16,9 +17,27 @@ pub(crate) fn replace_a_client() {
     load.finish(|| keys_of(&nodes));
 }
 
+pub(crate) fn restart_a_server() {
+    let (nodes, load) = start(&Access::plain(), patient());
+    take_down(&load, &nodes[0], Duration::ZERO);
+    load.finish(|| keys_of(&nodes));
+}
+
 pub(crate) fn add_and_remove_a_replica() {
     let (nodes, load) = start(&Access::plain(), patient());
     replicate(&load, &nodes[0]);
+    load.finish(|| keys_of(&nodes));
+}
+
+/// The first node is away for longer than the ttl, so the leader needs `repair` to do without the second.
+pub(crate) fn rolling_maintenance() {
+    let ttl = HANG_LIMIT / 6;
+    let (nodes, load) = start(&Access::plain(), patient().ttl(ttl).operation_timeout(ttl / 2));
+    for (number, node) in nodes.iter().enumerate() {
+        take_down(&load, node, if number == 0 || is_long() { ttl } else { Duration::ZERO });
+        // Leases that are not renewed lack this node until they end.
+        thread::sleep(HOLD);
+    }
     load.finish(|| keys_of(&nodes));
 }
 
