@@ -27,7 +27,9 @@ pub(super) fn pack_wait<S>(
     out: &mut PackedPipeline,
 ) -> bool {
     let confirmed = batch.iter().filter(|entry| entry.sink.is_some() && is_replicated(&entry.request));
-    let Some(timeout) = confirmed.map(|entry| entry.timeout.unwrap_or(now)).min() else { return false };
+    // `WAIT` returns as soon as the replicas have confirmed. Its limit is that of the request with the most time, because the
+    // short timeout of one lock must not fail the others.
+    let Some(timeout) = confirmed.map(|entry| entry.timeout.unwrap_or(now)).max() else { return false };
     // The rest is for the round trip, for the next batch, and for a server that checks its timeouts every 100 ms.
     // Zero would mean no limit.
     let millis = (timeout.saturating_since(now) / 3).as_millis().clamp(1, i32::MAX as u128);

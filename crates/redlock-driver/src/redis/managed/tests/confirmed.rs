@@ -54,7 +54,7 @@ async fn requests_behind_a_wait_share_the_next_one_and_a_delete_has_none() {
     after(300).await;
     reply(&server, 0, [Value::Okay, Value::Int(0)]).await;
     assert_eq!(server.calls(0)[4..], ["SET 02", "SET 03", "WAIT -"]);
-    assert_eq!(server.words(0, 6), ["WAIT", "2", "100"]);
+    assert_eq!(server.words(0, 6), ["WAIT", "2", "200"], "a third of the longest time that is left");
     reply(&server, 0, [Value::Okay, Value::Okay, Value::Int(2)]).await;
     let _delete = send(&node, &delete(1, 900)).await;
     assert_eq!(server.calls(0)[7..], ["EVAL 01"]);
