@@ -56,12 +56,14 @@ impl<S> NodeMachine<S> {
         if let Some(at) = state.sentinels.next_timeout(now) {
             self.wake_at(at);
         }
-        if !is_new || matches!(self.phase, Phase::Idle | Phase::Closed) {
+        if !is_new || self.is_closed() {
             return Some(output);
         }
         if has_moved || verdict == Verdict::Failover {
             self.outputs.push_back(Output::Failover { has_moved });
-            self.begin_failover(now);
+            if self.phase != Phase::Idle {
+                self.begin_failover(now);
+            }
         }
         let may_connect = matches!(verdict, Verdict::Primary(_)) && self.is_down();
         if verdict != Verdict::Failover

@@ -242,7 +242,7 @@ impl<R: Connect> NodeTask<R> {
                 Output::Close(generation) => self.close(generation),
                 // The next connection shows whether the watches of keys can go on.
                 Output::Left(_, Reason::Replaced) => self.watch = None,
-                Output::Left(..) => {
+                Output::Left(..) | Output::Failover { .. } => {
                     // The next server may be another one.
                     self.watch = None;
                     self.shared.tracking.disconnect();
@@ -255,7 +255,7 @@ impl<R: Connect> NodeTask<R> {
                         warn!(%node, %cause, "node is down");
                     }
                 }
-                Output::Redial { .. } | Output::Failover { .. } => {}
+                Output::Redial { .. } => {}
             }
         }
     }

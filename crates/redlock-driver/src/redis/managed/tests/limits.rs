@@ -134,7 +134,7 @@ async fn errors_show_neither_password_nor_token() {
     let first = send(&node, &set(1, 10_000)).await.await.unwrap();
     assert_eq!(first, Err(Fault::NotExecuted(Cause::new(CauseKind::Server))));
     after(60).await;
-    let second = node.send_and_wait(&set(1, 10_000)).now_or_never().unwrap();
+    let second = node.send_and_wait(&set(1, 10_000)).await;
     assert_eq!(second, not_executed(CauseKind::Rejected, "client error"));
 
     let (server, node) = rig([]);
