@@ -38,6 +38,9 @@ impl Advice {
     pub(crate) fn for_options(self, cause: &Cause) -> Option<&'static str> {
         let detail = cause.detail().unwrap_or_default();
         let has = |words: &[&str]| words.iter().any(|word| detail.contains(word));
+        if has(&[FAILOVER]) {
+            return None;
+        }
         if let Some((_, advice)) = BY_TEXT.iter().find(|(words, _)| has(words)) {
             return Some(advice);
         }
@@ -72,6 +75,9 @@ impl Advice {
         })
     }
 }
+
+/// The words of the library while sentinels replace the primary.
+pub(crate) const FAILOVER: &str = "a failover is under way";
 
 /// Words in the errors of rustls, servers and the library, and what to do about them.
 const BY_TEXT: &[(&[&str], &str)] = &[

@@ -12,7 +12,7 @@ use std::process::Command;
 
 use redlock_tokio::{Address, Config, IntoNode as _, Manager, Tokio};
 
-pub(crate) use advice::Advice;
+pub(crate) use advice::{Advice, FAILOVER};
 use password::{PASSWORD, Password};
 use tls::Certificates;
 

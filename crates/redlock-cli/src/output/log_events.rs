@@ -79,7 +79,9 @@ impl Subscriber for EventPrinter {
             self.reporter.print(text.rejection());
             return;
         }
-        if !self.reporter.is_verbose() || PRINTED_ELSEWHERE.contains(&text.message.as_str()) {
+        // For the same reason: the previous certificates will expire.
+        let is_urgent = text.message.starts_with("using the previous certificates");
+        if !(is_urgent || self.reporter.is_verbose()) || PRINTED_ELSEWHERE.contains(&text.message.as_str()) {
             return;
         }
         if text.message == "attempt failed" {

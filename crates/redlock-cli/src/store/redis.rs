@@ -8,10 +8,11 @@ use redis::{Cmd, FromRedisValue, RedisError, RedisResult, cmd};
 use redlock_core::script::COMPARE_AND_DELETE;
 use redlock_driver::AnyConnection;
 use redlock_tokio::{Address, Cause, CauseKind, IntoNode as _, Node, Tokio};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::key::{Expiry, Key, Value};
 use crate::exit::Failure;
+use crate::nodes::FAILOVER;
 
 #[derive(Clone)]
 pub(crate) struct RedisStore {
@@ -36,7 +37,7 @@ impl RedisStore {
         command: &Cmd,
         limit: Duration,
     ) -> Result<(T, AnyConnection), Cause> {
-        within(limit, async {
+        across_failover(limit, || async {
             let connection = self.node.connect_for(key).await?;
             Ok((connection.query(command).await.map_err(cause)?, connection))
         })
@@ -63,14 +64,18 @@ impl RedisStore {
             let keys = read_keys(&connection, resources).await;
             keys.map(|keys| (keys, connection)).map_err(cause)
         };
-        let (keys, connection) = within(limit, async {
-            // The server may have closed it since.
-            if let Some(kept) = self.connection.take()
-                && let Ok(read) = read_all(kept).await
-            {
-                return Ok(read);
+        let (node, mut kept) = (&self.node, self.connection.take());
+        let (keys, connection) = across_failover(limit, || {
+            let kept = kept.take();
+            async move {
+                // The server may have closed it since.
+                if let Some(kept) = kept
+                    && let Ok(read) = read_all(kept).await
+                {
+                    return Ok(read);
+                }
+                read_all(node.connect_for(first).await?).await
             }
-            read_all(self.node.connect_for(first).await?).await
         })
         .await?;
         self.connection = Some(connection);
@@ -231,6 +236,21 @@ fn pattern(prefix: &str) -> String {
 async fn within<T>(limit: Duration, reply: impl Future<Output = Result<T, Cause>>) -> Result<T, Cause> {
     let late = |_| Err(Cause::with_detail(CauseKind::Timeout, format!("no answer in {limit:?}")));
     timeout(limit, reply).await.unwrap_or_else(late)
+}
+
+/// Gives each attempt `limit`, and makes further ones for five seconds while sentinels replace the primary. The node opens no
+/// connection meanwhile, because a delete at the old primary would be lost.
+async fn across_failover<T, F: Future<Output = Result<T, Cause>>>(
+    limit: Duration,
+    mut attempt: impl FnMut() -> F,
+) -> Result<T, Cause> {
+    for _ in 0..50 {
+        match within(limit, attempt()).await {
+            Err(cause) if cause.detail() == Some(FAILOVER) => sleep(Duration::from_millis(100)).await,
+            result => return result,
+        }
+    }
+    within(limit, attempt()).await
 }
 
 /// Converts the error of a command.

@@ -1,8 +1,10 @@
 //! Tests of `redlock acquire` and `redlock release --token`.
 
-use redlock_tests::harness::{unique, unused_address};
+use redlock_tests::harness::{
+    HANG_LIMIT, SentinelDeployment, may_own_servers, unique, unused_address, wait_until,
+};
 
-use crate::support::{Finished, Running, call, is_anywhere, shared, subcommand};
+use crate::support::{Finished, Running, call, is_anywhere, run, shared, subcommand};
 
 #[test]
 fn a_ticket_ends_only_its_own_lease() {
@@ -38,6 +40,23 @@ fn a_ticket_that_only_a_minority_has_is_lost() {
     let ticket = call(&urls[..1], &["acquire", "--resource", &resource, "--ttl", "10m"]).succeeded();
     call(&urls, &["release", "--resource", &resource, "--token", &ticket]).assert(76, "had ended before");
     assert!(!is_anywhere(&resource, &nodes));
+}
+
+#[test]
+fn a_release_and_a_job_wait_for_the_end_of_a_planned_failover() {
+    if !may_own_servers() {
+        return;
+    }
+    let deployment = SentinelDeployment::start();
+    let (urls, new) = ([deployment.url()], &deployment.servers()[1]);
+    let ticket = call(&urls, &["acquire", "--resource", "deploy", "--ttl", "10m"]).succeeded();
+    wait_until("the replica has the key", HANG_LIMIT, || new.get("deploy").is_some());
+    deployment.begin_failover(0);
+    wait_until("the replica is promoted", HANG_LIMIT, || deployment.is_primary(1));
+    let mut job = Running::start(run(&urls, "job", &["--fence", "job:fence"]).arg("true"));
+    call(&urls, &["release", "--resource", "deploy", "--token", &ticket]).assert(0, "is released");
+    assert_eq!(job.finish().code, 0);
+    assert_eq!(new.keys(), ["job:fence"]);
 }
 
 #[test]
