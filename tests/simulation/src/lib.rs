@@ -12,5 +12,6 @@ mod queue;
 mod run;
 mod scenario;
 mod seeds;
+mod sentinel;
 mod several;
 mod world;

@@ -226,8 +226,7 @@ macro_rules! suite {
             server::sentinel: [
                 credentials_of_sentinels_and_primary_may_differ,
                 failover_keeps_or_reports_each_lease,
-                demoted_primary_is_replaced,
-                replaced_primary_is_left_before_its_demotion,
+                planned_failover_is_followed,
             ]
         }
         $crate::suite! { @module $adapter, $block_on,

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
+mod runtimes;
+mod sentinels;
 mod settings;
 mod urls;
 

@@ -10,6 +10,7 @@ pub(crate) mod protocol;
 pub(crate) mod queue;
 mod replica;
 pub(crate) mod runtime;
+pub(crate) mod sentinel;
 mod server;
 mod socket;
 pub(crate) mod state;

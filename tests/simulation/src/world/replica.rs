@@ -25,7 +25,7 @@ impl Replica {
 }
 
 impl State {
-    pub(super) fn cut_replica(&mut self, node: usize, until: Millis, is_promoted: bool) {
+    pub(crate) fn cut_replica(&mut self, node: usize, until: Millis, is_promoted: bool) {
         let server = &mut self.servers[node];
         if self.now <= server.replica.cut_until || server.replica.promoted.is_some() {
             return;

@@ -35,6 +35,12 @@ pub(crate) fn manager(world: &World, client: usize) -> Manager<Simulated> {
     manager.expect("the nodes of a scenario are valid")
 }
 
+/// Makes the manager of a client whose node has this URL. Its hosts are `node0`, `node1` and so on.
+pub(crate) fn manager_at(world: &World, client: usize, url: &str) -> Manager<Simulated> {
+    let runtime = Simulated { world: world.clone(), client };
+    Manager::single_on(runtime.clone(), url, runtime.plan().config.clone()).unwrap()
+}
+
 impl Runtime for Simulated {
     fn now(&self) -> Instant {
         Instant::from_epoch(self.world.epoch.elapsed())

@@ -28,10 +28,13 @@ impl State {
     /// Executes a command and returns the bytes of its reply.
     pub(super) fn execute(&mut self, link: usize, command: &SentCommand) -> String {
         let (node, source) = (self.links[link].node, Source { link, written_at: command.written_at });
+        let words: Vec<_> = command.words.iter().map(String::as_str).collect();
+        if let Some(reply) = self.execute_at_sentinel(link, &words) {
+            return reply;
+        }
         let server = &mut self.servers[node];
         server.memory.set_read_only(self.now < server.read_only_until);
         let has_scripts = self.scenario.has_scripts;
-        let words: Vec<_> = command.words.iter().map(String::as_str).collect();
         match words[..] {
             ["HELLO", "3"] => "%1\r\n+proto\r\n:3\r\n".to_owned(),
             ["INFO", "server"] => {
@@ -43,6 +46,9 @@ impl State {
                 server.tracking.push(link);
                 self.links[link].tracked = Some(BTreeSet::new());
                 encode(&Reply::Ok)
+            }
+            ["ROLE"] => {
+                format!("*1\r\n{}", bulk(if self.now < server.read_only_until { "slave" } else { "master" }))
             }
             ["CLIENT", "ID"] => format!(":{link}\r\n"),
             ["WAIT", "1", _] => format!(":{}\r\n", u8::from(self.links[link].replicated_at <= self.now)),

@@ -12,6 +12,7 @@ use super::link::{Event, Link};
 use super::protocol::{Script, parse_token};
 use super::queue::QueueState;
 use super::replica::Replica;
+use super::sentinel::Sentinel;
 use crate::choices::{Choices, Millis, duration, millis};
 use crate::coverage::Coverage;
 use crate::scenario::Scenario;
@@ -56,6 +57,8 @@ pub(crate) struct Server {
     pub(crate) emptied_at: Option<Millis>,
     pub(crate) queue: QueueState,
     pub(crate) replica: Replica,
+    /// Set if it is a sentinel.
+    pub(super) sentinel: Option<Sentinel>,
     pub(super) scripts: Vec<Script>,
     /// The links with `CLIENT TRACKING`.
     pub(super) tracking: Vec<usize>,

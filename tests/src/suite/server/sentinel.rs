@@ -1,7 +1,4 @@
 //! One logical node behind sentinels, and what a failover does to its leases.
-//!
-//! A sentinel must answer within a part of the second that a connect may take. On a busy machine it may not, so
-//! acquires are repeated.
 
 use redlock_driver::topology::Role;
 use redlock_driver::{Config, Error, LossReason, Manager, Node, NotAcquiredReason};
@@ -119,58 +116,24 @@ pub async fn failover_keeps_or_reports_each_lease<R: Adapter>() {
     assert!(unreachable, "{refused}");
 }
 
-/// The connection to the old primary still works, but the server is a replica now.
-pub async fn demoted_primary_is_replaced<R: Adapter>() {
-    if !may_own_servers() {
-        return;
-    }
-    let deployment = SentinelDeployment::start();
-    let node = Node::sentinel(sentinels(&deployment), SentinelDeployment::SERVICE);
-    let manager: Manager<R> = Manager::single(node, config()).unwrap();
-    let lease = manager.lock("held").acquire_within(HANG_LIMIT).await.unwrap();
-    eventually::<R>("the replica has the key", HANG_LIMIT, || deployment.servers()[1].get("held").is_some())
-        .await;
-    // The sentinels are asked every second, so the manager may change to the new primary before a command reaches the
-    // replica.
-    let mut tries = 0..10;
-    let second = loop {
-        let failed = manager.stats().attempts_failed;
-        deployment.swap();
-        let second = manager.lock("second").acquire_within(HANG_LIMIT).await.unwrap();
-        if manager.stats().attempts_failed > failed {
-            break second;
-        }
-        second.release().await.unwrap();
-        assert!(tries.next().is_some(), "no command has reached the replica");
-    };
-    let new = &deployment.servers()[usize::from(deployment.is_primary(1))];
-    assert_eq!(new.get("second").as_deref(), Some(second.token().to_hex().as_str()));
-    lease.extend(2 * LONG).await.unwrap();
-    lease.release().await.unwrap();
-    second.release().await.unwrap();
-    assert_eq!((new.get("held"), new.get("second")), (None, None));
-}
-
-/// The old primary accepts writes for 10 s more. The lease must be renewed on the new one.
-pub async fn replaced_primary_is_left_before_its_demotion<R: Adapter>() {
+/// The connection to the old primary still works, and that server accepts writes for 10 s more.
+pub async fn planned_failover_is_followed<R: Adapter>() {
     if !may_own_servers() {
         return;
     }
     let deployment = SentinelDeployment::start();
     let [_, new] = deployment.servers();
-    let manager: Manager<R> =
-        Manager::single(Node::sentinel(sentinels(&deployment), SentinelDeployment::SERVICE), config())
-            .unwrap();
-    let lease = manager.lock("held").auto_renew(ms(200)).acquire_within(HANG_LIMIT).await.unwrap();
+    let node = Node::sentinel(sentinels(&deployment), SentinelDeployment::SERVICE);
+    let manager: Manager<R> = Manager::single(node, config()).unwrap();
+    let lease = manager.lock("held").acquire_within(HANG_LIMIT).await.unwrap();
     eventually::<R>("the replica has the key", HANG_LIMIT, || new.get("held").is_some()).await;
-    deployment.promote();
-    let mut left = i64::MAX;
-    eventually::<R>("it is renewed at the new primary", HANG_LIMIT, || {
-        std::mem::replace(&mut left, new.pttl("held")) < left
-    })
-    .await;
-    assert!(deployment.is_primary(0), "the old primary is not demoted yet");
-    assert!(lease.is_valid());
+    deployment.begin_failover(0);
+    eventually::<R>("the replica is promoted", HANG_LIMIT, || deployment.is_primary(1)).await;
+    // The sentinel may not have switched yet.
+    let second = manager.lock("second").acquire().await.unwrap();
+    assert_eq!(new.get("second").as_deref(), Some(second.token().to_hex().as_str()));
+    lease.extend(2 * LONG).await.unwrap();
     lease.release().await.unwrap();
-    assert_eq!(new.get("held"), None);
+    second.release().await.unwrap();
+    assert_eq!((new.get("held"), new.get("second")), (None, None));
 }

@@ -9,13 +9,17 @@ use crate::steps::Steps;
 
 /// The files with tests that depend on the server, and which of their tests to run if not all. All other tests use no
 /// server, or repeat these through another adapter.
-const TESTS: [(&str, &[&str]); 8] = [
+const TESTS: [(&str, &[&str]); 9] = [
     ("tests/src/lib.rs", &["--skip", "harness::etcd"]),
     ("tests/tests/differential/main.rs", &[]),
     ("crates/redlock-tokio/tests/real_servers.rs", &[]),
     ("crates/redlock-tokio/tests/custom_nodes.rs", &[]),
     ("crates/redlock-tokio/tests/cluster/main.rs", &[]),
     ("crates/redlock-tokio/tests/clock.rs", &[]),
+    (
+        "tests/tls/tests/drills/main.rs",
+        &["cluster::planned_failover", "sentinel::planned_failover", "cluster::resharding"],
+    ),
     ("crates/redlock-claims/tests/queue/main.rs", &[]),
     ("crates/redlock-cli/tests/black_box/main.rs", &["check::", "status::", "without_scripts", DOCUMENTED]),
 ];

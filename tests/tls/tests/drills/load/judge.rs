@@ -68,9 +68,11 @@ impl Judge {
         }
     }
 
-    /// Judges a failed call. Only one that overlaps an outage may fail.
+    /// Judges a failed call. Only one that overlaps an outage may fail, or that is in flight when sentinels begin a
+    /// failover: its reply must not count.
     pub(super) fn failed(&self, call: &str, began: Moment, error: impl Display) {
-        if began.outage_edges % 2 == 1 || began.outage_edges != self.now().outage_edges {
+        let was_in_flight = error.to_string().contains("connection lost: a failover is under way");
+        if was_in_flight || began.outage_edges % 2 == 1 || began.outage_edges != self.now().outage_edges {
             let verdict = &mut self.record().verdict;
             verdict.failed_calls += 1;
             verdict.last_failure = format!("{call}: {error}");

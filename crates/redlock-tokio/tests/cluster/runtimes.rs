@@ -1,0 +1,47 @@
+//! One manager on several runtimes, with one server and with a cluster.
+
+use std::thread;
+
+use redlock_tests::harness::{Cluster, HANG_LIMIT, Server, may_own_servers};
+use redlock_tokio::{Config, Manager};
+use tokio::runtime::{Builder, Runtime};
+
+fn runtime() -> Runtime {
+    Builder::new_current_thread().enable_all().build().unwrap()
+}
+
+fn with_each_deployment(test: impl Fn(&Manager)) {
+    if !may_own_servers() {
+        return;
+    }
+    let (server, cluster) = (Server::start(), Cluster::start());
+    for url in [server.url(), cluster.url()] {
+        let config = Config::builder().ttl(3 * HANG_LIMIT).operation_timeout(HANG_LIMIT / 2);
+        let manager = Manager::single(url, config.build().unwrap()).unwrap();
+        test(&manager);
+        runtime().block_on(manager.close());
+    }
+    assert_eq!(cluster.shards().iter().chain([&server]).flat_map(Server::keys).collect::<Vec<_>>(), [""; 0]);
+}
+
+async fn cycle(manager: &Manager, resource: String) {
+    manager.lock(resource).try_acquire().await.unwrap().release().await.unwrap();
+}
+
+#[test]
+fn end_of_a_runtime_costs_the_others_no_request() {
+    with_each_deployment(|manager| {
+        let work =
+            |thread| (0..50).for_each(|it| runtime().block_on(cycle(manager, format!("{thread}:{it}"))));
+        thread::scope(|scope| (0..4).for_each(|thread| _ = scope.spawn(move || work(thread))));
+    });
+}
+
+#[test]
+fn runtime_that_is_not_driven_holds_up_no_other() {
+    with_each_deployment(|manager| {
+        let idle = runtime();
+        idle.block_on(cycle(manager, "a".to_owned()));
+        runtime().block_on(cycle(manager, "a".to_owned()));
+    });
+}
