@@ -96,7 +96,7 @@ impl<R: Connect> Follower<'_, R> {
             let asked = self.sentinels.ask(connection);
             match timeout::timeout_at(runtime, runtime.now().saturating_add(*limit), asked).await {
                 Some(Ok(report)) => {
-                    _ = self.input(|it| it.on_report(runtime.now(), self.index, version, report))
+                    _ = self.input(|it| it.on_report(runtime.now(), self.index, version, report));
                 }
                 Some(Err(cause)) => return cause,
                 None => return Cause::with_detail(CauseKind::Unreachable, "no answer in time"),
