@@ -83,7 +83,7 @@ impl RedisStore {
     }
 
     pub(super) async fn delete(&self, resource: &str, value: &[u8], limit: Duration) -> Result<bool, Cause> {
-        within(limit, async {
+        across_failover(limit, || async {
             compare_and_delete(&self.node.connect_for(resource).await?, resource, value).await
         })
         .await
