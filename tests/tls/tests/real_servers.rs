@@ -323,6 +323,27 @@ async fn provider_is_asked_for_the_certificates_of_all_servers() {
     }
 }
 
+#[tokio::test]
+async fn primary_of_sentinels_may_have_a_certificate_for_the_url_and_for_no_other_name() {
+    if !may_own_servers() {
+        return;
+    }
+    provider();
+    let authority = Authority::new();
+    let start = |server| TlsServer::start_with(server, &authority, &authority.identity("localhost"), false);
+    let primary = start(Server::builder().direct());
+    let monitor = format!("tls-replication yes\nsentinel monitor m 127.0.0.1 {} 1\n", primary.port());
+    let sentinel = start(Server::builder().sentinel().config(&monitor));
+    let url = format!("rediss+sentinel://localhost:{}/m", sentinel.port());
+    let address = Address::from(url).set_certificates(certificates(&authority, None));
+    let lock = || redlock_tokio::Manager::single(address.clone(), config()).unwrap().lock("tls");
+
+    lock().acquire().await.unwrap().release().await.unwrap();
+    primary.set_identity(&authority.identity("another"));
+    let refused = lock().acquire().await.unwrap_err().to_string();
+    assert!(refused.contains("not valid for name"), "{refused}");
+}
+
 macro_rules! tests {
     ($module:ident, $adapter:ty, $block_on:path) => {
         tests! { @each $module, $adapter, $block_on,
