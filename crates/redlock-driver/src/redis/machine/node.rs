@@ -225,7 +225,13 @@ impl<S> NodeMachine<S> {
         !self.releases.waiting.is_empty() || sent.any(|entry| entry.repeat.is_some())
     }
 
-    pub(crate) const fn is_down(&self) -> bool {
+    /// Whether the node is down, or has been and has not replied since. A server that accepts connections and then resets
+    /// them is up for a moment after each dial.
+    pub(crate) const fn is_failing(&self) -> bool {
+        self.is_down() || self.failures > 1
+    }
+
+    pub(super) const fn is_down(&self) -> bool {
         matches!(self.phase, Phase::Down(_))
     }
 

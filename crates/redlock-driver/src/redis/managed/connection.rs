@@ -145,7 +145,7 @@ impl<R: Connect> ManagedConnection<R> {
         self.0.input(NodeMachine::close);
     }
 
-    /// Ends when no release has to be sent again, or when the node has been down for [`WAIT_WHILE_DOWN`]: it may be
+    /// Ends when no release has to be sent again, or when the node has been failing for [`WAIT_WHILE_DOWN`]: it may be
     /// back in a moment, but a node that is gone must not delay the end of a program.
     pub(crate) fn settled(&self) -> impl Future<Output = ()> + Send + 'static + use<R> {
         let shared = Arc::clone(&self.0);
@@ -158,7 +158,7 @@ impl<R: Connect> ManagedConnection<R> {
             });
             let is_settled = || {
                 shared.input(|machine, now| {
-                    up = if machine.is_down() { up } else { now };
+                    up = if machine.is_failing() { up } else { now };
                     !machine.has_pending_releases() || now.saturating_since(up) >= WAIT_WHILE_DOWN
                 })
             };

@@ -111,6 +111,18 @@ async fn closing_connects_at_once_to_a_node_that_was_down() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn closing_does_not_wait_long_for_a_server_that_resets_each_connection() {
+    let (server, node) = rig([]);
+    let _sent = send(&node, &delete(1, 60_000)).await;
+    let closing = tokio::spawn(node.settled());
+    for _ in 0..150 {
+        after(10).await;
+        server.hang_up(server.dialled() - 1);
+    }
+    assert!(closing.is_finished());
+}
+
+#[tokio::test(start_paused = true)]
 async fn closing_drops_pending_deletes() {
     let (server, node) = rig([vec![Dial::Accept], vec![Dial::Refuse; 1_000]].concat());
     prove(&server, &node, 0).await;
