@@ -118,7 +118,7 @@ async fn contend(world: World, client: usize, shared: Arc<Mutex<Shared>>) {
             world.state().require("fencing", last < token, format_args!("{token} after {last}"));
             shared.leases += 1;
         }
-        pause(50).await;
+        pause(200).await;
         shared.lock().unwrap().holder = None;
         // During a failover the result is not known, and the delete is repeated.
         let _ = lease.release().await;
@@ -141,7 +141,7 @@ async fn run_short_processes(world: World, shared: Arc<Mutex<Shared>>, mut choic
                     format_args!("job {token} after {fencing}"),
                 );
                 fencing = token;
-                pause(choices.within(0..=300)).await;
+                pause(choices.within(0..=600)).await;
             }
             Err(error) => {
                 let has_outage = shared.lock().unwrap().has_outage;

@@ -126,6 +126,10 @@ fn take_down(load: &Load, cluster: &Cluster, replica: &Server) {
     load.step("it is back", || {
         replica.restart();
         cluster.wait_for_replica(replica);
+        // Replication may begin before the cluster bus is connected, without which `CLUSTER FAILOVER` is refused.
+        wait_until("it is connected to all members", HANG_LIMIT, || {
+            !run::<String>(replica, "CLUSTER NODES").contains("disconnected")
+        });
     });
 }
 
