@@ -17,8 +17,8 @@ use crate::choices::{Choices, Millis, duration, millis};
 use crate::coverage::Coverage;
 use crate::scenario::Scenario;
 
-/// How long a client may need to use a node again: 5 s of pause, and 1 s each for the attempts to connect before and
-/// after it.
+/// How long a client may need to use a node again: 5 s of pause before a release or a watch, and 1 s each for the
+/// attempts to connect before and after it.
 pub(crate) const RECOVERY: Millis = 7_000;
 
 pub(crate) struct State {

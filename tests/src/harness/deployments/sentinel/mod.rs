@@ -207,8 +207,19 @@ impl SentinelDeployment {
     }
 
     /// The same at another sentinel.
+    ///
+    /// The sentinel may choose a former primary that another sentinel has not seen as a replica yet. That one then undoes
+    /// the promotion (`+convert-to-slave`), and the failover is aborted. So the command is sent again after an abort.
     pub fn promote_by(&self, sentinel: usize) -> [usize; 2] {
         let from = self.begin_failover(sentinel);
+        poll("the sentinel has switched", || {
+            let state = state_at(&self.sentinels[sentinel]);
+            let has_switched = state["port"] != self.servers[from].public_port().to_string();
+            if !has_switched && state["flags"] == "master" {
+                self.begin_failover(sentinel);
+            }
+            has_switched
+        });
         [from, self.wait_for_another_primary(from)]
     }
 
