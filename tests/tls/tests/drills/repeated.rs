@@ -37,18 +37,17 @@ fn planned_failovers(rights: &str, allowed: &[Violation]) {
         let deployment = sentinel::builder(&access, rights).start();
         let distant = (distance > 0).then(|| deployment.at_a_distance(Duration::from_millis(distance)));
         let url = distant.as_ref().map_or_else(|| deployment.url(), |(url, _)| url.clone());
-        repeat(rounds, |round| {
+        let verdict = repeat(rounds, |round| {
             let load = Load::start(client(&access, &url, settings(round).replicas(replicas)));
             let [old, _] = load.outage("the sentinels have switched", || deployment.promote_by(round % 3));
             let verdict = load.verdict(|| deployment.all_servers()[deployment.primary()].keys());
             deployment.demote(old);
             deployment.wait_until_ready();
             verdict
-        })
-    });
-    for (verdict, (replicas, distance)) in verdicts.iter().zip(variants) {
+        });
         println!("{rounds} failovers, replicas({replicas}), {distance} ms away: {verdict}");
-    }
+        verdict
+    });
     verdicts.into_iter().for_each(|verdict| verdict.assert_only(allowed));
 }
 

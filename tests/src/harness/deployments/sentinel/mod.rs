@@ -207,19 +207,20 @@ impl SentinelDeployment {
     }
 
     /// The same at another sentinel.
-    ///
-    /// The sentinel may choose a former primary that another sentinel has not seen as a replica yet. That one then undoes
-    /// the promotion (`+convert-to-slave`), and the failover is aborted. So the command is sent again after an abort.
     pub fn promote_by(&self, sentinel: usize) -> [usize; 2] {
-        let from = self.begin_failover(sentinel);
-        poll("the sentinel has switched", || {
-            let state = state_at(&self.sentinels[sentinel]);
-            let has_switched = state["port"] != self.servers[from].public_port().to_string();
-            if !has_switched && state["flags"] == "master" {
-                self.begin_failover(sentinel);
-            }
-            has_switched
+        // A sentinel asks replicas for their roles every 10 s. If it has last seen a former primary in that role, and its next
+        // query comes while that server is promoted again, it undoes the promotion (`+convert-to-slave`).
+        let is_outdated = |replica: &BTreeMap<String, String>| {
+            replica["role-reported"] == "master"
+                && replica["role-reported-time"].parse::<u64>().unwrap_or(0) > 4_000
+        };
+        poll("no sentinel is about to demote a replica", || {
+            self.sentinels.iter().all(|sentinel| {
+                let replicas: Vec<_> = sentinel.ask(cmd("SENTINEL").arg("REPLICAS").arg(Self::SERVICE));
+                !replicas.iter().any(is_outdated)
+            })
         });
+        let from = self.begin_failover(sentinel);
         [from, self.wait_for_another_primary(from)]
     }
 
