@@ -4,7 +4,7 @@ on:
   push:
     branches: [main]
   pull_request:
-  # Advisories appear without a commit.
+  # Advisories appear without a commit, and the job `long` runs only then.
   schedule:
     - cron: "17 5 * * 1"
 
@@ -25,6 +25,23 @@ jobs:
       # A fixed version, because each version of clippy has new warnings.
       - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
       - run: .ci/run
+
+  long:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    env:
+      CARGO_INCREMENTAL: "0"
+    steps:
+      # The released states are built from the history.
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+      - uses: mamba-org/setup-micromamba@v2
+      - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
+      # No test has 100,000 seeds, so each run has new ones. A run that is repeated keeps its number.
+      - run: echo "REDLOCK_FIRST_SEED=$((GITHUB_RUN_NUMBER * 100000))" | tee -a "$GITHUB_ENV" "$GITHUB_STEP_SUMMARY"
+      - run: cargo xtask test --long
 
   check:
     strategy:
