@@ -12,7 +12,7 @@ use crate::scenario::{Feature, Scenario};
 use crate::world::faults::disturb_nodes;
 use crate::world::handle::{World, pause};
 use crate::world::runtime::{Simulated, manager};
-use crate::world::state::{RECOVERY, Report};
+use crate::world::state::{BACKGROUND_PAUSE, RECOVERY, Report};
 
 pub(crate) fn run(seed: u64, traces: bool) -> Report {
     let mut choices = Choices::new(seed);
@@ -124,6 +124,11 @@ pub(crate) async fn end_faults(world: &World) {
     let faults_end_at = world.state().faults_end_at;
     if faults_end_at > 0 {
         // A release that is sent again has pauses of its own, besides those of its connection.
-        pause(faults_end_at.saturating_sub(world.now()) + 2 * RECOVERY).await;
+        pause(
+            faults_end_at.saturating_sub(world.now())
+                + BACKGROUND_PAUSE
+                + 2 * (RECOVERY + world.scenario.timeout),
+        )
+        .await;
     }
 }

@@ -117,7 +117,7 @@ listed! {
         ReadOnly,
         /// Its replica gets no writes.
         ReplicaCut,
-        /// The same, and then the replica takes its place.
+        /// The same, and then the replica takes its place, with only the writes that it has confirmed.
         Failover,
     }
 }
@@ -172,6 +172,10 @@ impl Scenario {
             node_faults.clear();
             command_faults.clear();
         }
+        let has_failovers = seed % 10 == 3;
+        if has_failovers && !node_faults.contains(&NodeFault::Failover) {
+            node_faults.push(NodeFault::Failover);
+        }
         let mut scenario = Self {
             nodes,
             resources: &["a", "b", "c", "d", "e", "f", "g", "h"][..choices.one_of(&[1, 2, 3, 4, 8])],
@@ -184,7 +188,7 @@ impl Scenario {
             has_scripts,
             splits_bytes: choices.one_in(8),
             shuffles_tasks: choices.one_in(2),
-            faulty_nodes: if focus.is_some() || choices.one_in(2) {
+            faulty_nodes: if focus.is_some() || has_failovers || choices.one_in(2) {
                 (0..nodes).collect()
             } else {
                 choices.some_of(0..nodes)

@@ -31,9 +31,11 @@ pub(crate) fn run_seeds(
     }
     let usual = if std::env::var_os("REDLOCK_LONG").is_some() { LONG_FACTOR * default } else { default };
     let seeds = variable("REDLOCK_SEEDS").unwrap_or(usual);
+    let first = variable("REDLOCK_FIRST_SEED").unwrap_or(0);
+    println!("{seeds} seeds from REDLOCK_FIRST_SEED={first} on");
     let mut coverage = Coverage::default();
     let mut violations = BTreeMap::<_, Vec<_>>::new();
-    for seed in 0..seeds {
+    for seed in first..first + seeds {
         let report = run(seed, false);
         coverage.add(report.coverage);
         if let Some((check, message)) = report.violation {

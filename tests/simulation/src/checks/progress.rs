@@ -1,8 +1,10 @@
 //! Checks that each call ends by its documented bound, and that none waits for a resource that is not in use.
 
+use redlock_core::Token;
+
 use super::call::{Call, LockKind, Mode, overlap};
 use crate::choices::{Millis, millis};
-use crate::world::history::Role;
+use crate::world::history::{Role, Short};
 use crate::world::state::State;
 
 impl State {
@@ -32,6 +34,23 @@ impl State {
         let more = more + split_votes * 6 * attempt;
         self.check_duration(call.client, "acquire", call.begun, more + acquire_bound(call, attempt));
         self.check_not_blocked(call);
+    }
+
+    /// Checks that the acquire of a lease has gone to each node that the client can reach. Call it before the release.
+    pub(crate) fn check_nodes_are_used(&mut self, client: usize, token: Token) {
+        // After the release, an acquire that is not written yet may be left out.
+        if self.now < self.history.leases[&token].received_at + self.scenario.timeout
+            || self.closed_at[client].is_some()
+        {
+            return;
+        }
+        let acquires = || self.history.commands_of(token).filter(|command| command.role == Role::Acquire);
+        let sent_at = acquires().map(|command| command.written_at).min().unwrap_or(0);
+        let unused = (0..self.scenario.nodes).find(|node| {
+            !self.is_disturbed(client, *node, sent_at) && acquires().all(|command| command.node != *node)
+        });
+        let message = format_args!("node {unused:?} works, and has not got the acquire of {}", Short(token));
+        self.require("unused-node", unused.is_none(), message);
     }
 
     fn check_not_blocked(&mut self, call: &Call) {

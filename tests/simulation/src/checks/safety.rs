@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use redlock_core::{FencingToken, Token};
+use redlock_core::{FencingToken, MemoryNode, Token};
 
 use super::call::{Call, overlap};
 use crate::choices::{Millis, millis};
 use crate::coverage::Situation;
+use crate::scenario::COUNTER;
 use crate::world::history::{Executed, LeaseRecord, Role, Short};
 use crate::world::state::State;
 
@@ -36,6 +37,13 @@ impl State {
                 let last = self.history.fencing.insert(Arc::clone(resource), number).unwrap_or(0);
                 self.require("fencing", last < number, format_args!("{resource} has {number} after {last}"));
             }
+            let has_counted = |keys: &MemoryNode| {
+                keys.get(self.instant(), COUNTER)
+                    .is_some_and(|counter| counter.parse::<u64>().unwrap() >= number)
+            };
+            let nodes = self.count_nodes(|node| self.copies(node).all(has_counted));
+            let message = format_args!("only {nodes} nodes keep a counter of {number}, for {name}");
+            self.require("fencing", nodes >= self.scenario.quorum(), message);
         }
         let granted_at = self.history.grants(token).nth(self.scenario.quorum() - 1).map(|grant| grant.at);
         self.require("backing", granted_at.is_some(), format_args!("no majority has granted {name}"));
@@ -182,12 +190,14 @@ impl State {
         }
     }
 
-    /// Requires that a majority keeps all keys of a lease until this time. A node that has lost them in a restart
-    /// counts, because the restart guard keeps it from voting.
+    /// Requires that a majority keeps all keys of a lease until this time, also if its replicas are promoted. A node
+    /// that has lost them in a restart counts, because the restart guard keeps it from voting.
     fn require_majority(&mut self, check: &'static str, token: Token, until: Millis) {
         let keeps = |node, resource: &str| {
-            let lock = self.lock_at(node, resource);
-            lock.is_some_and(|(value, expires_at)| self.history.origin(value) == token && expires_at >= until)
+            self.copies(node).all(|keys| {
+                let lock = self.lock_in(keys, resource);
+                lock.is_some_and(|(value, end)| self.history.origin(value) == token && end >= until)
+            })
         };
         let resources = &self.history.leases[&token].resources;
         let nodes = self.count_nodes(|node| {

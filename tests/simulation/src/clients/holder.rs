@@ -196,7 +196,11 @@ impl Holder {
     fn stop(&self) {
         let state = &mut *self.world.state();
         for (token, _) in &self.parts {
-            state.history.leases.get_mut(token).unwrap().ended_at.get_or_insert(state.now);
+            let lease = state.history.leases.get_mut(token).unwrap();
+            if lease.ended_at.is_none() {
+                lease.ended_at = Some(state.now);
+                state.check_nodes_are_used(self.call.client, *token);
+            }
         }
     }
 

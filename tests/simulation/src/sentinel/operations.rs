@@ -80,8 +80,9 @@ impl Deployment {
             }
             Operation::FrozenPrimary => {
                 // Without `replicas`, the writes that a replica lacks are lost with their leases.
-                let keys = self.keys();
+                let mut keys = self.keys();
                 if world.scenario.has_replicas {
+                    keys = world.state().promote(self.primary);
                     let until = world.now() + 3_000;
                     world.state().cut_replica(self.primary, until, false);
                     pause(1_000).await;

@@ -20,7 +20,7 @@ pub(crate) async fn disturb_nodes(world: World, mut choices: Choices) {
 }
 
 impl State {
-    fn begin_fault(&mut self, fault: NodeFault, node: usize, span: Millis) {
+    pub(crate) fn begin_fault(&mut self, fault: NodeFault, node: usize, span: Millis) {
         if !self.has_faults {
             return;
         }
@@ -32,7 +32,11 @@ impl State {
         let server = &mut self.servers[node];
         match fault {
             NodeFault::Freeze => server.frozen_until = end,
-            NodeFault::DropConnects => server.drops_connects_until = end,
+            NodeFault::DropConnects => {
+                server.drops_connects_until = end;
+                // A dial that hangs takes a second, and the pause before the next one may follow.
+                self.disturb_node(node, end + 500);
+            }
             NodeFault::Loading => server.loading_until = end,
             NodeFault::ReadOnly => server.read_only_until = end,
             NodeFault::ReplicaCut | NodeFault::Failover => {
@@ -55,6 +59,7 @@ impl State {
             self.servers[node].memory.remove(now, resource);
             self.invalidate(node, resource);
         }
+        self.synchronize(node);
     }
 
     fn restart(&mut self, node: usize, at: Millis) {
@@ -64,7 +69,8 @@ impl State {
         server.scripts.clear();
         (server.down_until, server.started_at) = (at, Some(at));
         self.cut_all(node);
-        self.disturb_node(node, at + self.scenario.restart_guard.unwrap_or(0));
+        // A server tells its uptime in whole seconds.
+        self.disturb_node(node, at + self.scenario.restart_guard.map_or(0, |guard| guard + 1_000));
     }
 
     pub(super) fn cut_all(&mut self, node: usize) {

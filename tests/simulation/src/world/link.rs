@@ -1,10 +1,12 @@
 //! Describes one connection, and what is on its way there.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::task::Waker;
 
 use redlock_core::Token;
 
+use super::replica::Snapshot;
 use crate::choices::Millis;
 use crate::scenario::CommandFault;
 
@@ -21,8 +23,10 @@ pub(crate) struct Link {
     pub(super) commands: VecDeque<SentCommand>,
     pub(super) last_command_at: Millis,
     pub(super) last_reply_at: Millis,
-    /// When the replica has what this connection has written.
-    pub(super) replicated_at: Millis,
+    /// Whether the command that is being executed has changed keys.
+    pub(super) has_written: bool,
+    /// What a `WAIT` on this connection waits for.
+    pub(super) last_write: Option<Arc<Snapshot>>,
     /// When the `WAIT` times out that blocks it.
     pub(super) waits_until: Option<Millis>,
     /// Bytes that have arrived at the client.

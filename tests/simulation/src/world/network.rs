@@ -143,6 +143,9 @@ impl State {
                 _ => {}
             }
             let reply = self.execute(link, &command);
+            if std::mem::take(&mut self.links[link].has_written) && self.scenario.has_replicas {
+                self.on_write(link, &command);
+            }
             let (words, sent, text) = (Readable(&command.words), command.written_at, reply.trim_end());
             self.note_link(link, format_args!("{words} (sent at {sent}) = {}", text.escape_debug()));
             let mut reply = reply.into_bytes();
@@ -173,7 +176,7 @@ impl State {
         at
     }
 
-    fn distance(&mut self, link: usize) -> Millis {
+    pub(super) fn distance(&mut self, link: usize) -> Millis {
         let Link { client, node, .. } = self.links[link];
         self.scenario.clients[client].distances[node] + Millis::from(self.choices.one_in(4))
     }

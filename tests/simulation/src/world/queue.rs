@@ -79,7 +79,7 @@ impl State {
             (QueueScript::Add | QueueScript::Update | QueueScript::Revive | QueueScript::Remove, _) => true,
         };
         if has_written {
-            self.links[link].replicated_at = server.replica.gets_write_at(self.now);
+            self.links[link].has_written = true;
         }
         if server.memory.get(now, ADDED) != before.as_deref() {
             self.invalidate(node, ADDED);

@@ -1,66 +1,121 @@
-//! Gives each server a replica, which may fall behind and take its place.
+//! Gives each server a replica, which has only what a `WAIT` has confirmed, and may take its place.
 
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use redlock_core::{MemoryNode, Token};
 
-use super::link::Event;
+use super::link::{Event, SentCommand};
+use super::protocol::Script;
 use super::state::State;
 use crate::choices::Millis;
+use crate::scenario::NodeFault;
 
-/// It has the keys of its primary, except while it is cut off.
+/// It is as far behind as Redis allows: it has the writes up to the last one that a `WAIT` has confirmed.
 #[derive(Default)]
 pub(crate) struct Replica {
+    confirmed: Arc<Snapshot>,
+    /// How many writes the primary has executed.
+    writes: u64,
     cut_until: Millis,
-    /// Its keys, if it is promoted when the cut ends.
-    promoted: Option<MemoryNode>,
-    /// The times whose writes a failover loses.
+    /// Whether it takes the place of the primary when the cut ends.
+    is_promoted: bool,
+    /// The times whose writes a failover has lost.
     lost: Vec<RangeInclusive<Millis>>,
 }
 
+/// The keys of a primary right after a write.
+#[derive(Default)]
+pub(super) struct Snapshot {
+    writes: u64,
+    at: Millis,
+    keys: MemoryNode,
+}
+
 impl Replica {
-    pub(super) fn gets_write_at(&self, now: Millis) -> Millis {
-        if self.promoted.is_some() { Millis::MAX } else { self.cut_until.max(now + 1) }
+    pub(crate) fn keys(&self) -> &MemoryNode {
+        &self.confirmed.keys
+    }
+
+    /// Returns from when on it can confirm a write.
+    fn confirms_at(&self, write: Option<&Snapshot>) -> Millis {
+        match write.filter(|write| write.writes > self.confirmed.writes) {
+            None => 0,
+            Some(_) if self.is_promoted => Millis::MAX,
+            Some(write) => self.cut_until.max(write.at + 1),
+        }
     }
 }
 
 impl State {
     pub(crate) fn cut_replica(&mut self, node: usize, until: Millis, is_promoted: bool) {
-        let server = &mut self.servers[node];
-        if self.now <= server.replica.cut_until || server.replica.promoted.is_some() {
+        let replica = &mut self.servers[node].replica;
+        if self.now <= replica.cut_until || replica.is_promoted {
             return;
         }
-        server.replica.cut_until = until;
+        (replica.cut_until, replica.is_promoted) = (until, is_promoted);
         if is_promoted {
-            server.replica.promoted = Some(server.memory.clone());
-            server.replica.lost.push(self.now..=until);
             self.schedule(until, Event::Failover(node));
         }
     }
 
+    /// Notes that a command has changed keys. In some runs, a write without a `WAIT` behind it is lost as soon as its
+    /// reply has arrived.
+    pub(super) fn on_write(&mut self, link: usize, command: &SentCommand) {
+        let node = self.links[link].node;
+        self.links[link].last_write = Some(self.snapshot(node));
+        let is_delete = command.words[0] == "DELIFEQ"
+            || matches!(
+                Script::of(&command.words),
+                Some(Script::Delete | Script::DeleteAll | Script::JoinedDeletes)
+            );
+        if !is_delete && !self.links[link].commands.iter().any(|next| next.words[0] == "WAIT") {
+            self.may_promote(link, 0, 2);
+        }
+    }
+
+    /// Gives the replica all that the primary has.
+    pub(super) fn synchronize(&mut self, node: usize) {
+        self.servers[node].replica.confirmed = self.snapshot(node);
+    }
+
+    /// Returns the keys of a replica that is promoted, and notes what they lack.
+    pub(crate) fn promote(&mut self, node: usize) -> MemoryNode {
+        let replica = &mut self.servers[node].replica;
+        replica.lost.push(replica.confirmed.at..=self.now);
+        replica.is_promoted = false;
+        replica.keys().clone()
+    }
+
     pub(super) fn fail_over(&mut self, node: usize) {
         self.note(format_args!("FAULT the replica of node {node} is promoted"));
+        let keys = self.promote(node);
         let server = &mut self.servers[node];
-        let restarts = server.memory.restarts();
-        server.memory = server.replica.promoted.take().unwrap();
+        let restarts = std::mem::replace(&mut server.memory, keys).restarts();
         // Restart guards tell runs apart by this number.
         while server.memory.restarts() < restarts {
             server.memory.restart_with_data();
         }
         server.scripts.clear();
+        self.synchronize(node);
         self.cut_all(node);
     }
 
-    /// Whether the next command of a link is a `WAIT` that cannot return yet.
+    /// Whether the next command of a link is a `WAIT` that cannot return yet. In some runs it times out, and the write
+    /// is lost as soon as that reply has arrived.
     pub(super) fn is_blocked(&mut self, number: usize) -> bool {
-        let link = &mut self.links[number];
-        let words = &link.commands[0].words;
+        let words = &self.links[number].commands[0].words;
         if words[0] != "WAIT" {
             return false;
         }
         let limit: Millis = words[2].parse().unwrap();
         assert!(limit > 0, "a WAIT without a limit");
-        let until = link.replicated_at.min(link.waits_until.take().unwrap_or(self.now + limit));
+        if self.links[number].waits_until.is_none() && self.confirms_at(number) > 0 {
+            self.may_promote(number, limit, 12);
+        }
+        let confirms_at = self.confirms_at(number);
+        let link = &mut self.links[number];
+        let until = confirms_at.min(link.waits_until.take().unwrap_or(self.now + limit));
         if self.now < until {
             link.waits_until = Some(until);
             self.schedule(until, Event::Serve(number));
@@ -68,9 +123,45 @@ impl State {
         self.now < until
     }
 
-    /// Whether a failover undoes a release of this token. Replicas do not confirm deletes.
+    /// Ends a `WAIT`. Returns whether the replica has all that this connection has written.
+    pub(super) fn confirm(&mut self, number: usize) -> bool {
+        let is_confirmed = self.confirms_at(number) <= self.now;
+        let link = &mut self.links[number];
+        let replica = &mut self.servers[link.node].replica;
+        if let Some(write) = link.last_write.take_if(|_| is_confirmed)
+            && write.writes > replica.confirmed.writes
+        {
+            replica.confirmed = write;
+        }
+        is_confirmed
+    }
+
+    /// Whether a failover has undone a release of this token. Replicas do not confirm deletes.
     pub(crate) fn loses_release(&self, node: usize, token: Token) -> bool {
         let is_lost = |at| self.servers[node].replica.lost.iter().any(|lost| lost.contains(&at));
         self.history.commands_of(token).any(|it| it.node == node && it.role.releases() && is_lost(it.at))
+    }
+
+    fn confirms_at(&self, link: usize) -> Millis {
+        let link = &self.links[link];
+        self.servers[link.node].replica.confirms_at(link.last_write.as_deref())
+    }
+
+    fn snapshot(&mut self, node: usize) -> Arc<Snapshot> {
+        let server = &mut self.servers[node];
+        server.replica.writes += 1;
+        Arc::new(Snapshot { writes: server.replica.writes, at: self.now, keys: server.memory.clone() })
+    }
+
+    /// In one of so many `cases`, promotes the replica when a reply has arrived that is sent after `delay`.
+    fn may_promote(&mut self, link: usize, delay: Millis, cases: u64) {
+        let (scenario, node) = (&self.scenario, self.links[link].node);
+        if scenario.node_faults.contains(&NodeFault::Failover)
+            && scenario.faulty_nodes.contains(&node)
+            && self.choices.one_in(cases)
+        {
+            let span = delay + self.distance(link) + 2;
+            self.begin_fault(NodeFault::Failover, node, span);
+        }
     }
 }

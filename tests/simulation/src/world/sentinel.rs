@@ -69,6 +69,7 @@ impl State {
         let server = &mut self.servers[node];
         server.read_only_until = if keys.is_some() { 0 } else { Millis::MAX };
         (server.memory, server.lines) = (keys.unwrap_or_default(), MemoryNode::default());
+        self.synchronize(node);
         self.cut_all(node);
     }
 

@@ -51,7 +51,7 @@ impl State {
                 format!("*1\r\n{}", bulk(if self.now < server.read_only_until { "slave" } else { "master" }))
             }
             ["CLIENT", "ID"] => format!(":{link}\r\n"),
-            ["WAIT", "1", _] => format!(":{}\r\n", u8::from(self.links[link].replicated_at <= self.now)),
+            ["WAIT", "1", _] => format!(":{}\r\n", u8::from(self.confirm(link))),
             ["DELEX", ..] => "-ERR unknown command 'DELEX'\r\n".to_owned(),
             ["DELIFEQ", ..] if has_scripts => "-ERR unknown command 'DELIFEQ'\r\n".to_owned(),
             ["DELIFEQ"] => "-ERR wrong number of arguments for 'delifeq' command\r\n".to_owned(),
@@ -176,6 +176,13 @@ impl State {
         let (Link { client, node, .. }, now) = (&self.links[source.link], self.instant());
         let (client, node) = (*client, *node);
         let before: Vec<_> = keys.iter().map(|key| self.lock_at(node, key)).collect();
+        let counter = |state: &Self| match &intent {
+            Intent::FencedAcquire { fence, .. } => {
+                state.servers[node].memory.get(now, fence).map(str::to_owned)
+            }
+            _ => None,
+        };
+        let counter_before = counter(self);
         self.check_value(token, arguments[0]);
         let holder = HolderInfo::parse(arguments[0].as_bytes()).map(|(holder, _)| Arc::new(holder));
         let reply = self.servers[node].memory.with_holder(holder, |memory| {
@@ -184,8 +191,8 @@ impl State {
                 self.history.replaced.insert(replacement, token);
                 let release = DelayedRelease::new(replacement, now.saturating_add(ttl().as_duration()));
                 let key = Arc::clone(&keys[0]);
-                let command =
-                    Command { id: CommandId::new(0), node: NodeId::new(0), deadline: now, key, intent };
+                let (id, intent) = (CommandId::new(0), intent.clone());
+                let command = Command { id, node: NodeId::new(0), deadline: now, key, intent };
                 memory.execute_delayed_release(now, &command, &extras, release)
             } else if let Some(overridden) = script.overridden(arguments) {
                 if let Override::TakeOver(ticket) = overridden {
@@ -200,13 +207,14 @@ impl State {
         if matches!(reply, Reply::Error(_)) {
             return reply;
         }
+        let is_done = matches!(reply, Reply::Ok | Reply::Int(1) | Reply::Text(_));
+        self.links[source.link].has_written |=
+            counter(self) != counter_before || (role == Role::Extend && is_done);
         for (key, before) in keys.iter().zip(&before) {
-            if !self.servers[node].tracking.is_empty() && self.lock_at(node, key) != *before {
+            if self.lock_at(node, key) != *before {
+                self.links[source.link].has_written = true;
                 self.invalidate(node, key);
             }
-        }
-        if keys.iter().zip(&before).any(|(key, before)| self.lock_at(node, key) != *before) {
-            self.links[source.link].replicated_at = self.servers[node].replica.gets_write_at(self.now);
         }
         let executed = Executed {
             at: self.now,
@@ -215,7 +223,7 @@ impl State {
             node,
             keys,
             role,
-            is_done: matches!(reply, Reply::Ok | Reply::Int(1) | Reply::Text(_)),
+            is_done,
             found: before.into_iter().flatten().map(|(token, _)| token).collect(),
             link: source.link,
         };

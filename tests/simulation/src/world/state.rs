@@ -17,9 +17,11 @@ use crate::choices::{Choices, Millis, duration, millis};
 use crate::coverage::Coverage;
 use crate::scenario::Scenario;
 
-/// How long a client may need to use a node again: 5 s of pause before a release or a watch, and 1 s each for the
-/// attempts to connect before and after it.
-pub(crate) const RECOVERY: Millis = 7_000;
+/// How long a client may need to use a node again, besides the round trips of a new connection.
+pub(crate) const RECOVERY: Millis = 1_000;
+
+/// The longest pause before a release is repeated, or before the connection for watches is opened again.
+pub(crate) const BACKGROUND_PAUSE: Millis = 5_000;
 
 pub(crate) struct State {
     pub(crate) now: Millis,
@@ -133,7 +135,16 @@ impl State {
 
     /// Returns the token that a node has for a resource, and when it expires.
     pub(crate) fn lock_at(&self, node: usize, resource: &str) -> Option<(Token, Millis)> {
-        let memory = &self.servers[node].memory;
+        self.lock_in(&self.servers[node].memory, resource)
+    }
+
+    /// Returns the keys of a node, and with `replicas` those that it would have after a failover.
+    pub(crate) fn copies(&self, node: usize) -> impl Iterator<Item = &MemoryNode> {
+        let server = &self.servers[node];
+        [&server.memory].into_iter().chain(self.scenario.has_replicas.then(|| server.replica.keys()))
+    }
+
+    pub(crate) fn lock_in(&self, memory: &MemoryNode, resource: &str) -> Option<(Token, Millis)> {
         let token = parse_token(memory.get(self.instant(), resource)?).expect("a lock holds a token");
         let Pttl::Expires(left) = memory.pttl(self.instant(), resource) else { panic!("a lock expires") };
         Some((token, self.now + millis(left)))
@@ -155,7 +166,7 @@ impl State {
 
     pub(super) fn disturb(&mut self, client: usize, node: usize, until: Millis) {
         let known = &mut self.disturbed_until[client][node];
-        *known = (until + RECOVERY).max(*known);
+        *known = (until + RECOVERY + self.scenario.timeout).max(*known);
     }
 
     pub(super) fn schedule(&mut self, at: Millis, event: Event) {
