@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use redlock_driver::{Error, FencingToken, Lease, LockLost, Lost, Runtime};
 
-use crate::item::Item;
+use crate::item::{Item, MAX_REASON};
 use crate::queue::Queue;
 use crate::time::within;
 use crate::tokens::End;
@@ -53,6 +53,13 @@ impl<R: Runtime> Claim<R> {
     #[must_use]
     pub const fn attempt(&self) -> u32 {
         self.item.attempt
+    }
+
+    /// Whether the item has no further attempt, so that [`retry_in`](Self::retry_in) sets it aside. To say why it has
+    /// failed, call [`set_aside`](Self::set_aside) then. Needs no network.
+    #[must_use]
+    pub fn is_last_attempt(&self) -> bool {
+        self.item.attempt >= self.queue.attempts
     }
 
     /// A number that is larger than those of all earlier claims of the queue, also after an id was added again. The
@@ -108,7 +115,7 @@ impl<R: Runtime> Claim<R> {
 
     /// Removes the item from the queue, because its work is done.
     ///
-    /// This also works after the claim has run out, as long as no other worker has got the item.
+    /// This also works after the claim has run out, until another worker finds that.
     ///
     /// # Cancel safety
     /// Once the future was polled, the item is completed even if the future is dropped.
@@ -123,8 +130,8 @@ impl<R: Runtime> Claim<R> {
         self.end(End::Complete).await
     }
 
-    /// Gives the item back because its work has failed. It is handed out again after `delay`. After its last attempt
-    /// it is set aside at once.
+    /// Gives the item back because its work has failed. It is handed out again after `delay`. After its
+    /// [last attempt](Self::is_last_attempt) it is set aside at once.
     ///
     /// # Cancel safety
     /// As for [`complete`](Self::complete).
@@ -132,7 +139,22 @@ impl<R: Runtime> Claim<R> {
     /// # Errors
     /// As for [`complete`](Self::complete).
     pub async fn retry_in(self, delay: Duration) -> Result<(), Error> {
-        self.end(End::GiveBack { delay, counted: true }).await
+        self.end(End::Retry(delay)).await
+    }
+
+    /// Sets the item aside at once, because further attempts would fail too. [`Claims::failed`](crate::Claims::failed)
+    /// and `redlock queue` show the first 512 bytes of `reason`.
+    ///
+    /// An item that was [updated](crate::Claims::add_or_update) during the claim is handed out again with its new payload.
+    ///
+    /// # Cancel safety
+    /// As for [`complete`](Self::complete).
+    ///
+    /// # Errors
+    /// As for [`complete`](Self::complete).
+    pub async fn set_aside(self, reason: &str) -> Result<(), Error> {
+        let short = (0..=reason.len().min(MAX_REASON)).rev().find_map(|end| reason.get(..end));
+        self.end(End::SetAside(short.unwrap_or_default().into())).await
     }
 
     /// Gives the item back untouched, for example because the program ends. The next worker gets it, and the attempt
@@ -144,7 +166,7 @@ impl<R: Runtime> Claim<R> {
     /// # Errors
     /// As for [`complete`](Self::complete).
     pub async fn release(self) -> Result<(), Error> {
-        self.end(End::UNUSED).await
+        self.end(End::Unused).await
     }
 
     async fn end(self, end: End) -> Result<(), Error> {

@@ -47,31 +47,18 @@ pub enum Added {
     Known,
 }
 
-/// How many items a queue has.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Counts {
-    /// Items that wait for a worker.
-    pub ready: u64,
-    /// Items whose delay is not over, or is over and they wait for a worker.
-    pub later: u64,
-    /// Items that a worker has, or had until its claim ran out.
-    pub claimed: u64,
-    /// Items that were set aside, because they have used up their attempts.
-    pub failed: u64,
-    /// Items that were completed since the queue was created.
-    pub completed: u64,
-}
-
 impl<R: Runtime> Claims<R> {
     /// Makes a handle for the queue `name`, on the server of a manager with one node. Does no I/O.
+    ///
+    /// The keys of `jobs` begin with `{jobs}:`. A name with a `{tag}` of its own is used as it is, so those of
+    /// `shop:{jobs}` begin with `shop:{jobs}:`.
     ///
     /// Claims have the settings of the manager, with these differences: they are renewed after each third of their ttl
     /// if the manager has no automatic renewal, and an item has 5 attempts.
     ///
     /// # Errors
     /// - [`Error::NoServer`] for a manager with several nodes, or with neither Redis nor a `MemoryServer`.
-    /// - [`Error::InvalidName`] for a name that is empty or has braces.
+    /// - [`Error::InvalidName`] for a name that is empty, or has a brace and no `{tag}`.
     /// - [`Error::Unsupported`] for a manager with `restart_guard` or `hold_at_least`.
     pub fn new(manager: &Manager<R>, name: impl Into<Arc<str>>) -> Result<Self, Error> {
         let scripts = manager.script_runner().ok_or(Error::NoServer)?;
@@ -183,7 +170,7 @@ impl<R: Runtime> Claims<R> {
 
     /// Claims the next item, or returns `None` if there is none at the moment.
     ///
-    /// It takes one request, and one more for each 64 items on its way that it has to set aside.
+    /// It takes one request, and one more for each 64 items on its way that it has to set aside or put off.
     ///
     /// # Cancel safety
     /// The future may be dropped at any point. An item that the server has handed out meanwhile is given back, and the
@@ -213,29 +200,6 @@ impl<R: Runtime> Claims<R> {
         let item = self.queue.tokens.hand_over(lease.token());
         let operation_timeout = self.config().operation_timeout();
         Ok(item.map(|item| Claim::new(lease, item, Arc::clone(&self.queue), operation_timeout)))
-    }
-
-    /// Counts the items.
-    ///
-    /// # Errors
-    /// [`Error::Server`] if the server has not replied as expected.
-    pub async fn counts(&self) -> Result<Counts, Error> {
-        let Keys { items, ready, later, claimed, failed, .. } = &self.queue.keys;
-        let reply = self.call(&scripts::COUNTS, &[items, ready, later, claimed, failed], &[]).await?;
-        let number = |reply: &Reply| match reply {
-            Reply::Int(number) => u64::try_from(*number).ok(),
-            _ => None,
-        };
-        let numbers: Option<Vec<u64>> = match &reply {
-            Reply::Array(numbers) => numbers.iter().map(number).collect(),
-            _ => None,
-        };
-        match numbers.as_deref() {
-            Some(&[ready, later, claimed, failed, completed]) => {
-                Ok(Counts { ready, later, claimed, failed, completed })
-            }
-            _ => Err(Error::Server(unexpected())),
-        }
     }
 
     /// Gives back the items of all claims that this handle and its clones have made, configured ones too, and waits

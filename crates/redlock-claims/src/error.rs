@@ -26,8 +26,10 @@ pub enum Error {
         /// The setting.
         setting: &'static str,
     },
-    /// The name of the queue is empty, or contains a brace.
-    #[error("{name:?} cannot be the name of a queue: it must not be empty and have no braces")]
+    /// The name of the queue is empty, or has a brace and no `{tag}`.
+    #[error(
+        "{name:?} cannot be the name of a queue: it must not be empty, and may have braces only around a {{tag}}"
+    )]
     InvalidName {
         /// The name.
         name: Box<str>,

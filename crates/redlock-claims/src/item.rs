@@ -1,9 +1,14 @@
 //! An item as the server returns it.
 
+use std::fmt;
+use std::time::SystemTime;
+
 use redlock_driver::Reply;
 
-/// An item of a queue.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// An item of a queue. `Debug` shows it as text, with escapes for control characters and for bytes that are not UTF-8.
+///
+/// Its times are those of the server's clock. That of a `MemoryServer` begins in 1970.
+#[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Item {
     /// The id with which it was added.
@@ -12,11 +17,18 @@ pub struct Item {
     pub payload: Box<[u8]>,
     /// The number of its last attempt, counted from 1.
     pub attempt: u32,
-    /// Its place among the items that were set aside.
+    /// For a claimed item: when its claim runs out unless it is renewed.
+    pub claimed_until: Option<SystemTime>,
+    /// For a failed item: when it was set aside.
+    pub failed_at: Option<SystemTime>,
+    /// For a failed item: the text of [`Claim::set_aside`](crate::Claim::set_aside), or words on how its last attempt has
+    /// ended. `None` if that text was empty, or an older version of this crate has set the item aside.
+    pub reason: Option<Box<str>>,
+    /// Its place in the list that it comes from.
     pub(crate) position: Option<Position>,
 }
 
-/// The time at which an item was set aside, and its id, as the server has them.
+/// The score and the member of an item in `claimed` or `failed`, as the server has them.
 pub(crate) type Position = [Box<[u8]>; 2];
 
 impl Item {
@@ -25,7 +37,38 @@ impl Item {
         let [Reply::Text(id), Reply::Text(payload), Reply::Int(attempt)] = fields else { return None };
         // Another program may have added an id that is not UTF-8.
         let id = String::from_utf8_lossy(&id).into();
-        Some(Self { id, payload, attempt: u32::try_from(attempt).unwrap_or(u32::MAX), position: None })
+        let attempt = u32::try_from(attempt).unwrap_or(u32::MAX);
+        Some(Self {
+            id,
+            payload,
+            attempt,
+            claimed_until: None,
+            failed_at: None,
+            reason: None,
+            position: None,
+        })
+    }
+}
+
+impl fmt::Debug for Item {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut item = f.debug_struct("Item");
+        item.field("id", &self.id);
+        match str::from_utf8(&self.payload) {
+            Ok(text) => item.field("payload", &text),
+            Err(_) => item.field("payload", &format_args!("b\"{}\"", self.payload.escape_ascii())),
+        };
+        item.field("attempt", &self.attempt);
+        for (name, time) in [("claimed_until", self.claimed_until), ("failed_at", self.failed_at)] {
+            if let Some(Ok(time)) = time.map(|time| time.duration_since(SystemTime::UNIX_EPOCH)) {
+                item.field(name, &format_args!("{time:?} after 1970"));
+            }
+        }
+        if let Some(reason) = &self.reason {
+            item.field("reason", reason);
+        }
+        // The position of a claimed item has its token, with which any client could end the claim.
+        item.finish_non_exhaustive()
     }
 }
 
@@ -34,3 +77,6 @@ pub const MAX_PAYLOAD: usize = 64 * 1024;
 
 /// The longest id, in bytes. Without a limit, the reply to a claim could be too long to be read.
 pub(crate) const MAX_ID: usize = 64 * 1024;
+
+/// How many bytes of a reason are stored. A full server stores them too.
+pub(crate) const MAX_REASON: usize = 512;

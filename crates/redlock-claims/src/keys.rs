@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use crate::error::Error;
 
-/// The names of the keys. They share a hash tag, so that a cluster keeps them in one slot.
+/// The names of the keys. They share a hash tag, which is the name of the queue unless that has one, so
+/// that a cluster keeps them in one slot.
 #[derive(Debug)]
 pub(crate) struct Keys {
     /// A hash with everything about each item, and the fencing counter.
@@ -15,7 +16,7 @@ pub(crate) struct Keys {
     pub(crate) later: String,
     /// The tokens of claims, by the time at which they end.
     pub(crate) claimed: String,
-    /// The ids of items that have used up their attempts, by the time at which that was found.
+    /// The ids of items that were set aside, by the time of that.
     pub(crate) failed: String,
     /// A counter that changes when there may be an item for a worker that waits.
     pub(crate) added: Arc<str>,
@@ -23,10 +24,14 @@ pub(crate) struct Keys {
 
 impl Keys {
     pub(crate) fn new(queue: &str) -> Result<Self, Error> {
-        if queue.is_empty() || queue.contains(['{', '}']) {
-            return Err(Error::InvalidName { name: queue.into() });
-        }
-        let key = |name| format!("{{{queue}}}:{name}");
+        // A cluster takes what stands between the first `{` and the next `}`, unless that is empty.
+        let tag = queue.split_once('{').and_then(|(_, rest)| rest.split_once('}'));
+        let prefix = match tag {
+            Some((tag, _)) if !tag.is_empty() => queue.to_owned(),
+            _ if !queue.is_empty() && !queue.contains(['{', '}']) => format!("{{{queue}}}"),
+            _ => return Err(Error::InvalidName { name: queue.into() }),
+        };
+        let key = |name| format!("{prefix}:{name}");
         Ok(Self {
             items: key("items").into(),
             ready: key("ready"),

@@ -52,22 +52,24 @@
 mod claim;
 mod claims;
 mod error;
+mod inspect;
 mod item;
 mod keys;
 mod queue;
 mod scripts;
-mod set_aside;
+mod status;
 mod time;
 mod tokens;
 mod wait;
 
 pub use claim::Claim;
-pub use claims::{Added, Claims, Counts};
+pub use claims::{Added, Claims};
 pub use error::Error;
 pub use item::{Item, MAX_PAYLOAD};
 pub use redlock_driver::Runtime;
 #[doc(hidden)]
 pub use scripts::SCRIPTS;
+pub use status::{Counts, Status};
 
 /// Compiles the program in the README.
 #[cfg(doctest)]

@@ -87,21 +87,25 @@ impl<R: Runtime> Queue<R> {
             Ending::Of(end, accepted) => (end, accepted),
         };
         let Keys { items, ready, later, claimed, failed, added } = &self.keys;
-        let reply = match end {
-            End::Complete => {
-                self.scripts
-                    .send(&scripts::COMPLETE, &[items, ready, claimed, added], &[], command, false)
-                    .await
-            }
-            End::GiveBack { delay, counted } => {
-                let (delay, most) = (delay_argument(delay), self.attempts.to_string());
-                let counted: &[u8] = if counted { b"1" } else { b"0" };
-                let keys = [&**items, ready, later, claimed, failed, added];
-                let arguments = [delay.as_bytes(), counted, most.as_bytes()];
-                let is_dropped = accepted.is_none();
-                self.scripts.send(&scripts::GIVE_BACK, &keys, &arguments, command, is_dropped).await
-            }
+        let give_back = |delay, attempt: &str, most: u32, reason: &str| {
+            let keys = [&**items, ready, later, claimed, failed, added];
+            let (delay, most) = (delay_argument(delay), most.to_string());
+            let arguments = [&delay, attempt, &most, reason].map(str::as_bytes);
+            let is_dropped = accepted.is_none();
+            self.scripts.send(&scripts::GIVE_BACK, &keys, &arguments, command, is_dropped)
         };
+        let (at_once, most) = (Duration::ZERO, self.attempts);
+        let reply = match &end {
+            End::Complete => {
+                self.scripts.send(&scripts::COMPLETE, &[items, ready, claimed, added], &[], command, false)
+            }
+            End::Retry(delay) => give_back(*delay, "failed", most, "the last attempt failed"),
+            // With a limit of one attempt, only an item that was updated meanwhile is handed out again.
+            End::SetAside(reason) => give_back(at_once, "failed", 1, reason),
+            End::Unused => give_back(at_once, "unused", most, "no attempt was left"),
+            End::Dropped => give_back(at_once, "dropped", most, "the last claim was dropped or lost"),
+        };
+        let reply = reply.await;
         if let (Some(accepted), Ok(Reply::Int(ended))) = (accepted, &reply) {
             // The caller may have gone away.
             let _ = accepted.send(*ended == 1);

@@ -15,12 +15,26 @@
 //! | field | value |
 //! | --- | --- |
 //! | `p:` and an id | the payload |
-//! | `a:` and an id | how many attempts were begun with this payload. A claimed item lacks it after an update |
+//! | `a:` and an id | the state: how many attempts were begun with this payload. A claimed item lacks it after an update |
 //! | `h:` and an id | the token of the claim, while there is one |
 //! | `t:` and a token | the id |
 //! | `fence` | the last fencing token |
 //! | `done` | how many items were completed |
 //! | `turn` | set if a ready item comes before the next delayed one |
+//! | `alone` | the token of the claim whose item was handed out alone after crashes |
+//!
+//! Unless the item is claimed, a zero byte, a mark and a text follow the number in its state:
+//!
+//! | mark | the item | text |
+//! | --- | --- | --- |
+//! | `n` | was added, updated or revived | since when it waits |
+//! | `b` | was given back | since when it waits |
+//! | `c` | is back after a crash: its claim has run out or was dropped | since when it waits |
+//! | `f` | was set aside | the reason |
+//!
+//! They share the field because of the scripts of 2bf268d and 3fb1bc4. These replace or delete it when they claim,
+//! revive, update or remove the item, and would leave another field behind for ever. They still read the number, because
+//! `tonumber` of Lua 5.1 stops at a zero byte; with another Lua they read 0. They write no mark, so each may be missing.
 //!
 //! The texts are in the folder `lua`, and begin with the names of their `KEYS` and `ARGV`. The first key is `items`.
 //! `common.lua` comes before each of them, with these functions:
@@ -29,6 +43,7 @@
 //!   Scripts that store a payload do not call it.
 //! - `unchanged()` returns 0. If the last argument is 1, it writes first: an earlier call that has failed may have made
 //!   the change, and replicas confirm that only together with a later write.
+//! - `set_state()` and `read_state()` write and read a state. `set_state()` takes further fields for the same write.
 //!
 //! Times are in milliseconds. `memory/queue` in `redlock-core` does the same for a server in memory.
 
@@ -54,6 +69,10 @@ pub(crate) static UPDATE: LuaScript = script!(Update, "lua/update.lua").replicat
 ///
 /// An item that has used up its attempts is set aside. An entry is skipped if its payload was deleted, or if
 /// its item belongs to another claim.
+///
+/// A crash ends the claims of all items of a process, and does not tell which item is the cause. So an item that is back
+/// after a crash, and has had two attempts or has only one left, goes alone: it is put off for 250 ms at a time while
+/// another such item is claimed.
 pub(crate) static CLAIM: LuaScript = script!(Claim, "lua/claim.lua");
 
 /// Sets the end of a claim, and replies 1, or 0 if the token has no item.
@@ -64,7 +83,7 @@ pub(crate) static PROLONG: LuaScript = script!(Prolong, "lua/prolong.lua");
 pub(crate) static COMPLETE: LuaScript = script!(Complete, "lua/complete.lua");
 
 /// Ends a claim without completing its item, and replies 1, or 0 if the token has no item. Without a delay, the item
-/// is the next one that is ready. Without attempts it is set aside.
+/// is the next one that is ready. Without attempts it is set aside with the reason.
 pub(crate) static GIVE_BACK: LuaScript = script!(GiveBack, "lua/give_back.lua");
 
 /// Counts the items that can be claimed now. It finds up to 511 that are due in each set by a binary search, because
@@ -72,11 +91,15 @@ pub(crate) static GIVE_BACK: LuaScript = script!(GiveBack, "lua/give_back.lua");
 pub(crate) static BACKLOG: LuaScript = script!(Backlog, "lua/backlog.lua");
 
 /// Counts the items that are ready, delayed, claimed and set aside, and those that were completed.
+///
+/// With an argument, it adds the longest wait of an item that can be claimed, or -1. For that it reads the first 256 that
+/// are ready. Then the reply is 0 for a queue that has never had an item.
 pub(crate) static COUNTS: LuaScript = script!(Counts, "lua/counts.lua");
 
-/// Returns a page of the items that were set aside, behind a time and an id if these are given. Each has its time as
-/// text and its id, and, unless it was deleted, its payload and its number of attempts.
-pub(crate) static FAILED: LuaScript = script!(Failed, "lua/failed.lua");
+/// Returns a page of `claimed` or `failed`, behind a time and a member if these are given. Each entry has its time as text
+/// and its member. Unless the item was deleted, its payload and its number of attempts follow, and then the id of a
+/// claimed item or the reason of a failed one.
+pub(crate) static LIST: LuaScript = script!(List, "lua/list.lua");
 
 /// Puts an item that was set aside at the end of the queue, and replies 1, or 0 if there is none.
 pub(crate) static REVIVE: LuaScript = script!(Revive, "lua/revive.lua").replicated();
@@ -87,4 +110,4 @@ pub(crate) static REMOVE: LuaScript = script!(Remove, "lua/remove.lua").replicat
 /// All scripts, for the tests of this workspace. Not part of the API.
 #[doc(hidden)]
 pub static SCRIPTS: [&LuaScript; 11] =
-    [&ADD, &UPDATE, &CLAIM, &PROLONG, &COMPLETE, &GIVE_BACK, &BACKLOG, &COUNTS, &FAILED, &REVIVE, &REMOVE];
+    [&ADD, &UPDATE, &CLAIM, &PROLONG, &COMPLETE, &GIVE_BACK, &BACKLOG, &COUNTS, &LIST, &REVIVE, &REMOVE];

@@ -10,21 +10,17 @@ use redlock_driver::{Instant, Token};
 use crate::item::Item;
 
 /// What to do with the item when its claim ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum End {
     Complete,
-    /// `counted` says whether the attempt is one of those that an item has.
-    GiveBack {
-        delay: Duration,
-        counted: bool,
-    },
-}
-
-impl End {
-    /// For a claim that no caller has got.
-    pub(crate) const UNUSED: Self = Self::GiveBack { delay: Duration::ZERO, counted: false };
-    /// For a claim that was dropped. The attempt counts, because the item may be the reason.
-    const DROPPED: Self = Self::GiveBack { delay: Duration::ZERO, counted: true };
+    /// The work has failed, and is tried again after this delay.
+    Retry(Duration),
+    /// The work has failed for this reason, and is not tried again.
+    SetAside(Box<str>),
+    /// The work was not begun, so the attempt does not count.
+    Unused,
+    /// The claim was dropped or lost. The attempt counts, because the item may be the reason.
+    Dropped,
 }
 
 /// The tokens of claims, from the reply to the claim until the claim ends.
@@ -79,7 +75,7 @@ impl Tokens {
     pub(crate) fn hand_over(&self, token: Token) -> Option<Item> {
         let entries = &mut self.lock().entries;
         let entry = entries.get_mut(&token)?;
-        match std::mem::replace(entry, Entry::Handed(End::DROPPED, None)) {
+        match std::mem::replace(entry, Entry::Handed(End::Dropped, None)) {
             Entry::Answered { item, .. } => Some(item),
             other => {
                 *entry = other;
@@ -103,7 +99,7 @@ impl Tokens {
         match self.lock().entries.remove(&token) {
             Some(Entry::Nothing { .. }) => Ending::Nothing,
             Some(Entry::Handed(end, accepted)) => Ending::Of(end, accepted),
-            Some(Entry::Answered { .. }) | None => Ending::Of(End::UNUSED, None),
+            Some(Entry::Answered { .. }) | None => Ending::Of(End::Unused, None),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Queues whose items are leased to one worker at a time: [`redlock_claims`] on smol. Needs the feature `claims`.
 
-pub use redlock_claims::{Added, Counts, Error, Item, MAX_PAYLOAD};
+pub use redlock_claims::{Added, Counts, Error, Item, MAX_PAYLOAD, Status};
 
 use crate::runtime::Smol;
 

@@ -46,6 +46,12 @@ impl Claim {
         self.claim.attempt()
     }
 
+    /// Whether the item has no further attempt, so that [`retry_in`](Self::retry_in) sets it aside.
+    #[must_use]
+    pub fn is_last_attempt(&self) -> bool {
+        self.claim.is_last_attempt()
+    }
+
     /// A number that is larger than those of all earlier claims of the queue.
     #[must_use]
     pub fn fencing_token(&self) -> Option<FencingToken> {
@@ -99,6 +105,14 @@ impl Claim {
     /// As for [`redlock_claims::Claim::retry_in`].
     pub fn retry_in(self, delay: Duration) -> Result<(), Error> {
         wait(|| self.claim.retry_in(delay))
+    }
+
+    /// Sets the item aside at once, because further attempts would fail too. The first 512 bytes of `reason` are stored.
+    ///
+    /// # Errors
+    /// As for [`redlock_claims::Claim::set_aside`].
+    pub fn set_aside(self, reason: &str) -> Result<(), Error> {
+        wait(|| self.claim.set_aside(reason))
     }
 
     /// Gives the item back untouched. The next worker gets it, and the attempt does not count.

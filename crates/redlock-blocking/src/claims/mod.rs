@@ -22,7 +22,7 @@
 mod claim;
 mod queue;
 
-pub use redlock_claims::{Added, Counts, Error, Item, MAX_PAYLOAD};
+pub use redlock_claims::{Added, Counts, Error, Item, MAX_PAYLOAD, Status};
 
 pub use self::claim::Claim;
 pub use self::queue::Claims;

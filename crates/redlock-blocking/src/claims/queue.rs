@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_claims::{Added, Counts, Error, Item};
+use redlock_claims::{Added, Counts, Error, Item, Status};
 use redlock_driver::{Config, ConfigBuilder};
 
 use super::claim::Claim;
@@ -84,6 +84,30 @@ impl Claims {
     /// As for [`redlock_claims::Claims::counts`].
     pub fn counts(&self) -> Result<Counts, Error> {
         wait(|| self.claims.counts())
+    }
+
+    /// Counts the items, and finds the age of the oldest. Returns `None` if the queue has never had an item.
+    ///
+    /// # Errors
+    /// As for [`redlock_claims::Claims::status`].
+    pub fn status(&self) -> Result<Option<Status>, Error> {
+        wait(|| self.claims.status())
+    }
+
+    /// Returns up to `most` items that a worker has, in the order in which their claims end.
+    ///
+    /// # Errors
+    /// As for [`redlock_claims::Claims::claimed`].
+    pub fn claimed(&self, most: u32) -> Result<Vec<Item>, Error> {
+        wait(|| self.claims.claimed(most))
+    }
+
+    /// Returns the next page of [`claimed`](Self::claimed): up to `most` items behind `last`.
+    ///
+    /// # Errors
+    /// As for [`redlock_claims::Claims::claimed_after`].
+    pub fn claimed_after(&self, last: &Item, most: u32) -> Result<Vec<Item>, Error> {
+        wait(|| self.claims.claimed_after(last, most))
     }
 
     /// Returns up to `most` items that were set aside, the oldest first.

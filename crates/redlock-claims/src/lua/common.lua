@@ -11,3 +11,11 @@ local function unchanged()
   end
   return 0
 end
+local NEW, BACK, CRASHED, FAILED = 'n', 'b', 'c', 'f'
+local function set_state(id, attempts, mark, text, ...)
+  return redis.call('HSET', items, 'a:' .. id, attempts .. '\0' .. mark .. text, ...)
+end
+local function read_state(state)
+  local attempts, mark, text = string.match(state or '', '^(%d*).?(.?)(.*)$')
+  return tonumber(attempts) or 0, mark, text
+end

@@ -2,15 +2,17 @@ local _, ready, claimed, added = unpack(KEYS)
 local token = unpack(ARGV)
 local id = redis.call('HGET', items, 't:' .. token)
 if not id then return 0 end
-local done, attempts = unpack(redis.call('HMGET', items, 'done', 'a:' .. id))
+local done, state, alone = unpack(redis.call('HMGET', items, 'done', 'a:' .. id, 'alone'))
 allow_oom()
 redis.call('HSET', items, 'done', (done or 0) + 1)
-if attempts then
+if state then
   redis.call('HDEL', items, 't:' .. token, 'h:' .. id, 'a:' .. id, 'p:' .. id)
 else
   redis.call('INCR', added)
   redis.call('RPUSH', ready, id)
   redis.call('HDEL', items, 't:' .. token, 'h:' .. id)
+  set_state(id, 0, NEW, clock())
 end
+if alone == token then redis.call('HDEL', items, 'alone') end
 redis.call('ZREM', claimed, token)
 return 1

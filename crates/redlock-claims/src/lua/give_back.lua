@@ -1,21 +1,26 @@
 local _, ready, later, claimed, failed, added = unpack(KEYS)
-local token, delay, counted, most = unpack(ARGV)
+local token, delay, attempt, most, reason = unpack(ARGV)
 local id = redis.call('HGET', items, 't:' .. token)
 if not id then return 0 end
-local attempts = tonumber(redis.call('HGET', items, 'a:' .. id)) or 0
-if counted == '0' then attempts = math.max(attempts - 1, 0) end
+local state, alone = unpack(redis.call('HMGET', items, 'a:' .. id, 'alone'))
+local attempts, now = read_state(state), clock()
+if attempt == 'unused' then attempts = math.max(attempts - 1, 0) end
 allow_oom()
 if attempts >= tonumber(most) then
-  redis.call('ZADD', failed, clock(), id)
+  -- If only this write remains, the claim that finds the mark sets the item aside.
+  set_state(id, attempts, FAILED, reason)
+  redis.call('ZADD', failed, now, id)
 else
   redis.call('INCR', added)
   if delay == '0' then
     redis.call('LPUSH', ready, id)
   else
-    redis.call('ZADD', later, clock() + delay, id)
+    redis.call('ZADD', later, now + delay, id)
   end
+  local has_crashed = attempt == 'dropped' or (attempt == 'unused' and alone == token)
+  set_state(id, attempts, has_crashed and CRASHED or BACK, now)
 end
-redis.call('HSET', items, 'a:' .. id, attempts)
 redis.call('HDEL', items, 't:' .. token, 'h:' .. id)
+if alone == token then redis.call('HDEL', items, 'alone') end
 redis.call('ZREM', claimed, token)
 return 1

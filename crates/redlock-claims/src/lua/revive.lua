@@ -4,6 +4,6 @@ if not redis.call('ZSCORE', failed, id) then return unchanged() end
 allow_oom()
 redis.call('INCR', added)
 redis.call('RPUSH', ready, id)
-redis.call('HDEL', items, 'a:' .. id)
+set_state(id, 0, NEW, clock())
 redis.call('ZREM', failed, id)
 return 1

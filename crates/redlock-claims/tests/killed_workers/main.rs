@@ -1,8 +1,9 @@
 //! 32 workers in 4 processes that are killed, stopped and continued at random, on a server that is killed and restarted
-//! with its data: each item is completed exactly once.
+//! with its data: each item is completed exactly once. `poison` has an item that kills its workers.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
+mod poison;
 mod worker;
 
 use std::sync::Arc;

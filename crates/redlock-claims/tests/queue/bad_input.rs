@@ -13,7 +13,7 @@ use crate::support::{Fixture, claim, ms, next, numbers, queue};
 async fn unusable_input_is_refused_before_anything_is_sent() {
     // No server listens there.
     let manager = Manager::single("redis://127.0.0.1:1", Config::default()).unwrap();
-    for name in ["", "{a}", "a}", "{"] {
+    for name in ["", "{}", "a}", "{", "}a{", "{}{a}"] {
         assert_eq!(Claims::new(&manager, name).unwrap_err(), Error::InvalidName { name: name.into() });
     }
     let queue = Claims::new(&manager, "a").unwrap();

@@ -43,7 +43,12 @@ fn item_goes_through_each_state() {
     assert_eq!((claim.id(), claim.payload(), claim.attempt()), ("a", &b"new"[..], 1));
     claim.extend(3 * HANG_LIMIT).unwrap();
     assert!(claim.is_valid() && claim.valid_for() > HANG_LIMIT && claim.fencing_token().is_some());
+    assert_eq!(queue.claimed_after(&queue.claimed(9).unwrap()[0], 9), Ok(Vec::new()));
+    assert!(claim.is_last_attempt());
     claim.retry_in(HANG_LIMIT).unwrap();
+    assert_eq!(queue.revive("a"), Ok(true));
+    queue.try_claim().unwrap().unwrap().set_aside("why").unwrap();
+    assert_eq!(queue.status().unwrap().unwrap().counts.failed, 1);
     assert_eq!(queue.failed_after(&queue.failed(9).unwrap()[0], 9), Ok(Vec::new()));
     assert_eq!((queue.revive("a"), queue.remove("a")), (Ok(true), Ok(true)));
 }

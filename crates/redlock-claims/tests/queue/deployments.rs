@@ -22,7 +22,7 @@ async fn queue_works_on_a_cluster() {
     let client = ClusterClientBuilder::new(cluster.urls()).retries(0).build().unwrap();
     let connection = AioConnection::from(client.get_async_connection().await.unwrap());
     // Each is on another shard, and none is told about new items.
-    for name in ["a", "b", "c", "d"] {
+    for name in ["a", "b", "c", "d", "shop:{jobs}", "}{a}{b}"] {
         let queue = queue(Node::cluster("shards", connection.clone()), name);
         let worker = queue.clone();
         let work = tokio::spawn(async move { next(&worker).await.complete().await });
@@ -56,23 +56,31 @@ async fn queue_follows_its_slot_to_another_shard() {
     assert_eq!(queue.counts().await.unwrap().completed, 2);
 }
 
-/// The rights in the README are enough for everything, and none of them is missing in the log of the server.
+/// The rights that the README of 3fb1bc4 names. Users have set them up, so no further one may be needed.
+const RIGHTS: &str = "+eval +evalsha +time +get +set +del +pttl +incr +hexists +hget +hmget +hset +hdel +rpush +lpush \
+    +llen +lindex +lrem +zadd +zrem +zrange +zcard +zscore";
+
 #[tokio::test]
 async fn documented_rights_are_enough() {
     if !may_own_servers() {
         return;
     }
-    let rights =
-        include_str!("../../README.md").lines().find(|line| line.starts_with("~{thumbnails}:*")).unwrap();
+    assert!(include_str!("../../README.md").contains(&format!("\n~{{thumbnails}}:* {RIGHTS}\n")));
+    use_all_calls("thumbnails", "~{thumbnails}:*").await;
+    use_all_calls("shop:{jobs}", "~shop:*").await;
+}
+
+/// Uses a queue with [`RIGHTS`] to these keys, and checks that the server has logged no refusal.
+async fn use_all_calls(name: &str, keys: &str) {
     let server = Server::start();
     let mut user = cmd("ACL");
     user.arg("SETUSER").arg("worker").arg("on").arg(">secret").arg("-@all").arg("+client|tracking");
-    for right in rights.split(' ') {
+    for right in RIGHTS.split(' ').chain([keys]) {
         user.arg(right);
     }
     user.exec(&mut server.connection()).unwrap();
 
-    let queue = queue(format!("redis://worker:secret@{}", server.address()), "thumbnails");
+    let queue = queue(format!("redis://worker:secret@{}", server.address()), name);
     let queue = queue.configure(|settings| settings.attempts(1)).unwrap();
     queue.add("a", "").await.unwrap();
     let claim = next(&queue).await;
@@ -88,6 +96,18 @@ async fn documented_rights_are_enough() {
     assert_eq!(queue.add_or_update("b", "").await, Ok(Added::Known));
     assert!(queue.remove("b").await.unwrap());
     assert_eq!(queue.counts().await.unwrap().completed, 1);
+
+    let queue = queue.configure(|settings| settings.attempts(2)).unwrap();
+    for id in ["c", "d"] {
+        queue.add(id, "").await.unwrap();
+    }
+    assert!(queue.status().await.unwrap().unwrap().oldest_age.is_some());
+    drop([next(&queue).await, next(&queue).await]);
+    let alone = next(&queue).await;
+    crate::support::eventually(&queue, [1, 0, 1, 0]).await;
+    assert!(queue.try_claim().await.unwrap().is_none());
+    assert_eq!(queue.claimed(9).await.unwrap().len(), 1);
+    alone.set_aside("a reason").await.unwrap();
     let refused: Vec<redis::Value> = cmd("ACL").arg("LOG").query(&mut server.connection()).unwrap();
     assert!(refused.is_empty(), "{refused:?}");
 }

@@ -90,7 +90,7 @@ async fn part_of_a_script_in_the_log_loses_no_item() {
     if !may_own_servers() {
         return;
     }
-    for script in ["add", "claim", "complete", "retry", "release", "update"] {
+    for script in ["add", "claim", "complete", "retry", "release", "update", "set aside"] {
         let server = Server::builder().appendonly(true).start();
         let queue = queue(&server.url(), "log", short);
         queue.add("a", "").await.unwrap();
@@ -104,6 +104,7 @@ async fn part_of_a_script_in_the_log_loses_no_item() {
                 queue.add_or_update("a", "").await.unwrap();
                 claim.complete().await.unwrap();
             }
+            "set aside" => next(&queue).await.set_aside("").await.unwrap(),
             "retry" => next(&queue).await.retry_in(ms(1)).await.unwrap(),
             _ => next(&queue).await.release().await.unwrap(),
         }
@@ -122,6 +123,14 @@ async fn part_of_a_script_in_the_log_loses_no_item() {
             while !["b", "next"].iter().all(|id| seen.contains(&id.to_string()))
                 || (script != "complete" && !seen.contains(&"a".to_owned()))
             {
+                if script == "set aside" {
+                    // The claim runs out, and the next look may set the item aside.
+                    tokio::time::sleep(ms(200)).await;
+                    if let Some(claim) = queue.try_claim().await.unwrap() {
+                        claim.release().await.unwrap();
+                    }
+                    queue.revive("a").await.unwrap();
+                }
                 let claim = queue.claim_within(HANG_LIMIT).await.unwrap();
                 let claim = claim.unwrap_or_else(|| panic!("{script}, cut at {cut}: only {seen:?} are left"));
                 assert!(

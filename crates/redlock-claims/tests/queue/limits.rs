@@ -86,6 +86,11 @@ async fn workers_alone_drain_a_full_server() {
     }
     assert_eq!(queue.failed(9).await.unwrap().len(), 1);
     assert_eq!(queue.revive("0").await, Ok(true));
+    let refused = claim(&queue).await;
+    let id = refused.id().to_owned();
+    refused.set_aside("a reason").await.unwrap();
+    assert_eq!(queue.status().await.unwrap().unwrap().counts.failed, 1);
+    assert_eq!(queue.revive(&id).await, Ok(true));
     let last = claim(&queue).await;
     claim(&queue).await.retry_in(ms(1)).await.unwrap();
     let work = async |_| {

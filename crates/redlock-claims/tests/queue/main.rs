@@ -9,6 +9,7 @@ mod connection;
 mod deployments;
 mod faults;
 mod idle_workers;
+mod inspect;
 mod items;
 mod limits;
 mod memory;

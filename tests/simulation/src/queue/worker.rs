@@ -52,7 +52,7 @@ impl Worker {
         for _ in 0..4 * self.world.scenario.clients[self.client].calls {
             let ids = self.ledger().ids;
             let recent = ids.saturating_sub(self.choices.within(0..=2)).to_string();
-            match self.choices.below(20) {
+            match self.choices.below(21) {
                 0..6 => self.add().await,
                 6..8 => self.update(recent).await,
                 8 => _ = self.call("revive", timeout, self.queue.revive(&recent)).await,
@@ -64,6 +64,7 @@ impl Worker {
                     let longest = self.choices.one_of(&[timeout / 10, 2 * timeout]);
                     _ = tokio::time::timeout(self.choices.span(0..=longest), self.work()).await;
                 }
+                20 => self.inspect().await,
                 _ => self.work().await,
             }
             if self.world.scenario.has(Feature::LongPauses) && self.choices.one_in(8) {
@@ -75,7 +76,10 @@ impl Worker {
     /// Completes all items, also those that were set aside. There must be no faults.
     pub(super) async fn drain(&self) {
         for _ in 0..2 {
+            // Until then, an item that was put off after a crash is not due.
+            pause(250).await;
             for item in self.queue.failed(u32::MAX).await.unwrap() {
+                assert!(item.reason.is_some() && item.failed_at.is_some(), "{item:?}");
                 assert_eq!(self.queue.revive(&item.id).await, Ok(true));
             }
             while let Some(claim) = self.queue.try_claim().await.unwrap() {
@@ -101,6 +105,13 @@ impl Worker {
         }
     }
 
+    async fn inspect(&self) {
+        let timeout = self.world.scenario.timeout;
+        self.call("status", timeout, self.queue.status()).await;
+        // One item takes one request, and so does an empty list.
+        self.call("claimed", timeout, self.queue.claimed(1)).await;
+    }
+
     async fn work(&mut self) {
         let (timeout, ttl) = (self.world.scenario.timeout, self.world.scenario.ttl);
         let patience = self.choices.one_of(&[0, timeout / 2, 6 * timeout]);
@@ -114,10 +125,11 @@ impl Worker {
         let longest = self.choices.one_of(&[0, 1, 1, 12]) * timeout;
         pause(self.choices.within(0..=longest)).await;
         self.check_exclusion(&claim);
-        match self.choices.below(8) {
+        match self.choices.below(9) {
             0 => drop(claim),
             1 => _ = claim.release().await,
             2 | 3 => _ = claim.retry_in(duration(self.choices.one_of(&[0, timeout]))).await,
+            4 => _ = claim.set_aside("refused").await,
             _ => self.complete(claim).await,
         }
     }

@@ -63,7 +63,7 @@ impl State {
         let call = QueueCall { script, arguments: arguments.iter().copied().map(Vec::from).collect() };
         let reply = server.memory.execute_on_queue(now, keys[0], &call);
         let has_written = match (script, &reply) {
-            (_, Reply::Error(_)) | (QueueScript::Backlog | QueueScript::Counts | QueueScript::Failed, _) => {
+            (_, Reply::Error(_)) | (QueueScript::Backlog | QueueScript::Counts | QueueScript::List, _) => {
                 false
             }
             (QueueScript::Claim, Reply::Array(fields)) => {

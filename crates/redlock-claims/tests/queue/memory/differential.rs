@@ -26,21 +26,24 @@ fn step() -> impl Strategy<Value = Step> {
     let (delay, ttl, most) =
         (|| words(&["0", "0", "1", "5"]), || words(&["2", "30"]), || words(&["1", "2", "3"]));
     let (flag, time) = (|| words(&["0", "1"]), (START..START + 40).prop_map(|time| time.to_string()).boxed());
-    let call = prop_oneof![
+    let (attempt, set) =
+        (words(&["unused", "failed", "dropped", "dropped"]), || words(&["claimed", "failed"]));
+    let calls = prop_oneof![
         5 => (Just(Add), vec![id(), payload(), delay(), flag()]),
         2 => (Just(Update), vec![id(), payload(), flag()]),
         8 => (Just(Claim), vec![token(), ttl(), most(), words(&["0", "0", "0", "1800000000000000"])]),
         1 => (Just(Prolong), vec![token(), ttl()]),
         3 => (Just(Complete), vec![token()]),
-        5 => (Just(GiveBack), vec![token(), delay(), flag(), most()]),
+        5 => (Just(GiveBack), vec![token(), delay(), attempt, most(), words(&["", "17", "\0\n"])]),
         1 => (Just(Backlog), Just(Vec::new())),
         2 => (Just(Counts), Just(Vec::new())),
-        1 => (Just(Failed), vec![most()]),
-        2 => (Just(Failed), vec![most(), time, id()]),
+        3 => (Just(Counts), vec![words(&["age"])]),
+        2 => (Just(List), vec![set(), most()]),
+        2 => (Just(List), vec![set(), most(), time, prop_oneof![id(), token()].boxed()]),
         1 => (Just(Revive), vec![id(), flag()]),
         1 => (Just(Remove), vec![id(), flag()]),
     ];
-    (select(&[0, 0, 0, 1, 2][..]), call).prop_map(|(pause, (script, arguments))| (pause, script, arguments))
+    (select(&[0, 0, 0, 1, 2][..]), calls).prop_map(|(pause, (script, arguments))| (pause, script, arguments))
 }
 
 /// Runs the steps on a new queue, and returns the replies, which are the same for both.
@@ -91,13 +94,15 @@ fn convert(value: Value) -> Reply {
     }
 }
 
+fn runner() -> TestRunner {
+    let cases = if std::env::var_os("REDLOCK_LONG").is_some() { 1_000 } else { 40 };
+    TestRunner::new(ProptestConfig { cases, failure_persistence: None, ..ProptestConfig::default() })
+}
+
 #[test]
 fn random_calls_have_the_same_replies() {
-    let cases = if std::env::var_os("REDLOCK_LONG").is_some() { 1_000 } else { 40 };
-    let mut runner =
-        TestRunner::new(ProptestConfig { cases, failure_persistence: None, ..ProptestConfig::default() });
     let effective = RefCell::new(BTreeSet::new());
-    let result = runner.run(&vec(step(), 1..200), |steps| {
+    let result = runner().run(&vec(step(), 1..200), |steps| {
         let done = steps
             .iter()
             .zip(compare(&steps))
@@ -109,16 +114,48 @@ fn random_calls_have_the_same_replies() {
     assert_eq!(effective.into_inner().len(), SCRIPTS.len(), "a script has never done anything");
 }
 
+fn call(pause: u64, script: QueueScript, words: &[&str]) -> Step {
+    (pause, script, words.iter().copied().map(str::to_owned).collect())
+}
+
+/// Random calls on a queue in which each item has crashed twice, which they alone would seldom bring about.
+#[test]
+fn items_that_go_alone_have_the_same_replies() {
+    let ids = ["a", "B", "ab", "c"];
+    let mut crashes = Vec::from(ids.map(|id| call(0, QueueScript::Add, &[id, "", "0", "0"])));
+    for round in ["first", "second"] {
+        crashes.extend(ids.map(|id| call(0, QueueScript::Claim, &[&format!("{round} {id}"), "1", "5", "0"])));
+        crashes.push(call(1, QueueScript::Counts, &[]));
+    }
+    let later = (select(&[1, 1, 1, 125][..]), step()).prop_map(|(factor, (pause, script, mut arguments))| {
+        if script == QueueScript::Claim {
+            arguments[1..3].clone_from_slice(&["400", "5"].map(str::to_owned));
+        }
+        (factor * pause, script, arguments)
+    });
+    runner().run(&vec(later, 1..100), |steps| Ok(drop(compare(&[crashes.clone(), steps].concat())))).unwrap();
+}
+
+#[test]
+fn claims_stop_at_the_same_item_that_is_put_off() {
+    let mut steps = Vec::new();
+    for id in (0..140).map(|id| id.to_string()) {
+        steps.push(call(0, QueueScript::Add, &[&id, "", "0", "0"]));
+        steps.push(call(0, QueueScript::Claim, &[&id, "1", "2", "0"]));
+    }
+    let claim = |pause, token| call(pause, QueueScript::Claim, &[token, "9000", "2", "0"]);
+    steps.extend([claim(1, "alone"), claim(0, "t"), claim(0, "t"), claim(7, "t"), claim(250, "t")]);
+    assert_eq!(compare(&steps)[281..], [0, 0, 243, 250].map(Reply::Int));
+}
+
 #[test]
 fn claims_and_pages_stop_at_the_same_item() {
-    let step =
-        |pause, script, words: &[&str]| (pause, script, words.iter().copied().map(str::to_owned).collect());
     let mut steps = Vec::new();
     for id in (0..70).map(|id| id.to_string()) {
-        steps.push(step(0, QueueScript::Add, &[&id, &"x".repeat(MAX_PAYLOAD / 8), "0", "0"]));
-        steps.push(step(0, QueueScript::Claim, &[&id, "1", "1", "0"]));
+        steps.push(call(0, QueueScript::Add, &[&id, &"x".repeat(MAX_PAYLOAD / 8), "0", "0"]));
+        steps.push(call(0, QueueScript::Claim, &[&id, "1", "1", "0"]));
     }
-    steps.push(step(1, QueueScript::Claim, &["last", "1", "1", "0"]));
-    steps.extend([step(0, QueueScript::Counts, &[]), step(0, QueueScript::Failed, &["256"])]);
+    steps.push(call(1, QueueScript::Claim, &["last", "1", "1", "0"]));
+    steps.extend([call(0, QueueScript::Counts, &[]), call(0, QueueScript::List, &["failed", "256"])]);
     assert!(matches!(&compare(&steps)[..], [.., Reply::Int(0), _, Reply::Array(page)] if page.len() == 32));
 }

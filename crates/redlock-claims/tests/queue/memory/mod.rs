@@ -1,5 +1,6 @@
 //! Queues on a `MemoryServer`, in paused time. `differential` shows that the scripts do the same.
 
+mod crashes;
 mod differential;
 
 use std::time::Duration;
@@ -104,7 +105,7 @@ async fn released_item_is_next_and_delayed_items_take_turns_with_ready_ones() {
 
 #[tokio::test(start_paused = true)]
 async fn update_of_a_claimed_item_is_worked_on_however_the_claim_ends() {
-    for end in ["complete", "retry", "release", "drop", "crash"] {
+    for end in ["complete", "retry", "set aside", "release", "drop", "crash"] {
         let queue = start().2.configure(|settings| short(settings).attempts(1)).unwrap();
         assert_eq!(queue.add_or_update("a", "old").await, Ok(Added::New));
         let old = claim(&queue).await;
@@ -113,6 +114,7 @@ async fn update_of_a_claimed_item_is_worked_on_however_the_claim_ends() {
         match end {
             "complete" => old.complete().await.unwrap(),
             "retry" => old.retry_in(ms(9)).await.unwrap(),
+            "set aside" => old.set_aside("old").await.unwrap(),
             "release" => old.release().await.unwrap(),
             "drop" => drop(old),
             _ => std::mem::forget(old),

@@ -22,6 +22,7 @@ async fn work(claim: Claim) {
     // The work is dropped at an await point if the claim is lost.
     let ended = match claim.run(resize(claim.payload())).await {
         Ok(Ok(())) => claim.complete().await,
+        Ok(Err(error)) if claim.is_last_attempt() => claim.set_aside(&error.to_string()).await,
         Ok(Err(_)) => claim.retry_in(Duration::from_secs(30)).await,
         Err(lost) => Err(lost.into()),
     };

@@ -1,5 +1,6 @@
 //! Models the scripts of `redlock-claims`, which describes them and has a test that compares both.
 
+mod inspect;
 mod items;
 
 use alloc::format;
@@ -25,7 +26,7 @@ pub enum QueueScript {
     GiveBack,
     Backlog,
     Counts,
-    Failed,
+    List,
     Revive,
     Remove,
 }
@@ -67,14 +68,15 @@ fn run(queue: &mut Queue, step: &mut Step, call: &QueueCall) -> Result<Reply, Se
         }
         (QueueScript::Prolong, [token, ttl]) => queue.prolong(step, token, number(ttl)?),
         (QueueScript::Complete, [token]) => queue.complete(step, token),
-        (QueueScript::GiveBack, [token, delay, counted, most]) => {
-            queue.give_back(step, token, number(delay)?, number(counted)? == 1, number(most)?)
+        (QueueScript::GiveBack, [token, delay, attempt, most, reason]) => {
+            queue.give_back(step, token, number(delay)?, attempt, number(most)?, reason)
         }
         (QueueScript::Backlog, []) => return Ok(queue.backlog(step.now)),
-        (QueueScript::Counts, []) => return Ok(queue.counts()),
-        (QueueScript::Failed, [most]) => return Ok(queue.failed(number(most)?, None)),
-        (QueueScript::Failed, [most, time, id]) => {
-            return Ok(queue.failed(number(most)?, Some((number(time)?, id.as_slice().into()))));
+        (QueueScript::Counts, []) => return Ok(Reply::Array(queue.counts())),
+        (QueueScript::Counts, [_]) => return Ok(queue.status(step.now)),
+        (QueueScript::List, [set, most]) => return Ok(queue.list(set, number(most)?, None)),
+        (QueueScript::List, [set, most, time, member]) => {
+            return Ok(queue.list(set, number(most)?, Some((number(time)?, member.as_slice().into()))));
         }
         (QueueScript::Revive, [id, ..]) => queue.revive(step, id),
         (QueueScript::Remove, [id, ..]) => queue.remove(step, id),

@@ -1,0 +1,154 @@
+//! Lists claimed and failed items, and revives and removes items.
+
+use std::time::{Duration, SystemTime};
+
+use redlock_driver::{Reply, Runtime};
+
+use crate::claims::Claims;
+use crate::error::Error;
+use crate::item::{Item, Position};
+use crate::keys::Keys;
+use crate::queue::unexpected;
+use crate::scripts;
+
+impl<R: Runtime> Claims<R> {
+    /// Returns items that were set aside, with the time and the reason, the oldest first. At most `most` of them;
+    /// [`failed_after`](Self::failed_after) returns the next ones.
+    ///
+    /// They are read in small pages, each within the operation timeout, so a long list delays no other command.
+    ///
+    /// # Errors
+    /// [`Error::Server`] if the server has not replied as expected.
+    pub async fn failed(&self, most: u32) -> Result<Vec<Item>, Error> {
+        self.list(List::Failed, None, most).await
+    }
+
+    /// Returns the next page of [`failed`](Self::failed): at most `most` items behind `last`. Items may be revived or
+    /// removed between two pages, `last` too.
+    ///
+    /// ```
+    /// # use redlock_tokio::claims::{Claims, Error};
+    /// # async fn example(images: Claims) -> Result<(), Error> {
+    /// let mut page = images.failed(100).await?;
+    /// while let Some(last) = page.last() {
+    ///     page.iter().for_each(|item| println!("{:?}", item.id));
+    ///     page = images.failed_after(last, 100).await?;
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As for [`failed`](Self::failed).
+    pub async fn failed_after(&self, last: &Item, most: u32) -> Result<Vec<Item>, Error> {
+        self.list(List::Failed, last.position.clone(), most).await
+    }
+
+    /// Returns items that a worker has, or had until its claim ran out, in the order in which their claims end. At most
+    /// `most` of them; [`claimed_after`](Self::claimed_after) returns the next ones.
+    ///
+    /// They are read in small pages. An item whose claim is renewed between two pages may be returned again.
+    ///
+    /// # Errors
+    /// As for [`failed`](Self::failed).
+    pub async fn claimed(&self, most: u32) -> Result<Vec<Item>, Error> {
+        self.list(List::Claimed, None, most).await
+    }
+
+    /// Returns the next page of [`claimed`](Self::claimed): at most `most` items behind `last`.
+    ///
+    /// # Errors
+    /// As for [`failed`](Self::failed).
+    pub async fn claimed_after(&self, last: &Item, most: u32) -> Result<Vec<Item>, Error> {
+        self.list(List::Claimed, last.position.clone(), most).await
+    }
+
+    async fn list(&self, list: List, mut after: Option<Position>, most: u32) -> Result<Vec<Item>, Error> {
+        let Keys { items, claimed, failed, .. } = &self.queue.keys;
+        let (mut found, most) = (Vec::new(), usize::try_from(most).unwrap_or(usize::MAX));
+        while found.len() < most {
+            let count = (most - found.len()).min(PAGE).to_string();
+            let mut arguments = vec![list.name(), count.as_bytes()];
+            arguments.extend(after.iter().flatten().map(|part| &**part));
+            let Reply::Array(page) = self.call(&scripts::LIST, &[items, claimed, failed], &arguments).await?
+            else {
+                return Err(Error::Server(unexpected()));
+            };
+            if page.is_empty() {
+                break;
+            }
+            for entry in page {
+                let (position, item) = list.read_entry(entry).ok_or(Error::Server(unexpected()))?;
+                after = Some(position);
+                found.extend(item.map(|item| Item { position: after.clone(), ..item }));
+            }
+        }
+        Ok(found)
+    }
+
+    /// Puts an item that was set aside at the end of the queue, with all of its attempts. Returns false if there is
+    /// none with this id.
+    ///
+    /// # Errors
+    /// As for [`failed`](Self::failed).
+    pub async fn revive(&self, id: &str) -> Result<bool, Error> {
+        let Keys { items, ready, failed, added, .. } = &self.queue.keys;
+        self.change(&scripts::REVIVE, &[items, ready, failed, added], &[id.as_bytes()]).await
+    }
+
+    /// Deletes an item, in whatever state it is. A worker that has it loses its claim, and learns that at its next
+    /// renewal. Returns false if there is none with this id.
+    ///
+    /// For an item that is ready, it looks through all of these, which delays other commands if there are very many.
+    ///
+    /// # Errors
+    /// As for [`failed`](Self::failed).
+    pub async fn remove(&self, id: &str) -> Result<bool, Error> {
+        let Keys { items, ready, later, claimed, failed, .. } = &self.queue.keys;
+        let keys = [&**items, ready, later, claimed, failed];
+        self.change(&scripts::REMOVE, &keys, &[id.as_bytes()]).await
+    }
+}
+
+/// The most items that one script returns.
+const PAGE: usize = 256;
+
+/// A sorted set whose items can be listed.
+#[derive(Clone, Copy)]
+enum List {
+    Claimed,
+    Failed,
+}
+
+impl List {
+    const fn name(self) -> &'static [u8] {
+        match self {
+            Self::Claimed => b"claimed",
+            Self::Failed => b"failed",
+        }
+    }
+
+    /// Reads an entry of a page. It has no item if the payload was deleted.
+    fn read_entry(self, entry: Reply) -> Option<(Position, Option<Item>)> {
+        let Reply::Array(fields) = entry else { return None };
+        let [Reply::Text(score), Reply::Text(member), ..] = fields.as_slice() else { return None };
+        let (position, time) = ([score.clone(), member.clone()], read_time(score));
+        let Ok([_, member, payload, attempt, extra]) = <[Reply; 5]>::try_from(fields) else {
+            return Some((position, None));
+        };
+        let item = match (self, extra) {
+            (Self::Claimed, id) => Item { claimed_until: time, ..Item::from_reply([id, payload, attempt])? },
+            (Self::Failed, Reply::Text(reason)) => {
+                let reason = (!reason.is_empty()).then(|| String::from_utf8_lossy(&reason).into());
+                Item { failed_at: time, reason, ..Item::from_reply([member, payload, attempt])? }
+            }
+            (Self::Failed, _) => return None,
+        };
+        Some((position, Some(item)))
+    }
+}
+
+fn read_time(score: &[u8]) -> Option<SystemTime> {
+    let millis = str::from_utf8(score).ok()?.parse().ok()?;
+    SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(millis))
+}
