@@ -15,7 +15,7 @@ impl Code {
     pub(crate) const OK: Self = Self(0);
     /// `check` found a problem that weakens the guarantees of a lease.
     pub(crate) const WARNINGS: Self = Self(1);
-    /// `release` or `fence` has changed nothing.
+    /// `release` or `fence` has changed nothing, or `queue` has not found its queue or item.
     pub(crate) const UNCHANGED: Self = Self(1);
     /// `check` found a problem that breaks them.
     pub(crate) const ERRORS: Self = Self(2);

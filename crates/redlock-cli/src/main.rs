@@ -12,6 +12,7 @@ mod fence;
 mod manual;
 mod nodes;
 mod output;
+mod queue;
 mod release;
 mod run;
 mod runtime;
@@ -55,6 +56,7 @@ fn main() -> ExitCode {
         Subcommand::Status(args) => status::run(args),
         Subcommand::Release(args) => release::run(args),
         Subcommand::Fence(args) => fence::run(args),
+        Subcommand::Queue(args) => queue::run(args),
         Subcommand::Bench(args) => bench::run(args),
         Subcommand::Completions { shell } => manual::print_completions(*shell),
         Subcommand::Man { subcommand } => manual::print_page(subcommand.as_deref()),

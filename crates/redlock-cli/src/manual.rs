@@ -28,7 +28,7 @@ pub(crate) fn print_page(subcommand: Option<&str>) -> Result<Code, Failure> {
             let found = program.find_subcommand(name).filter(|command| !command.is_hide_set());
             let Some(command) = found else {
                 return Err(Failure::usage(format!(
-                    "no subcommand {name}: write run, acquire, release, list, status, check, fence or bench"
+                    "no subcommand {name}: write run, acquire, release, list, status, check, fence, queue or bench"
                 )));
             };
             // `build` names it `redlock run`. A page name has no space.

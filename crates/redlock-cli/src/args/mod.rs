@@ -6,6 +6,7 @@ pub(crate) mod key_name;
 mod lease;
 mod nodes;
 pub(crate) mod pasted;
+mod queue;
 
 use clap::Parser;
 use clap_complete::Shell;
@@ -14,6 +15,7 @@ pub(crate) use duration::WaitLimit;
 pub(crate) use inspect::{BenchArgs, CheckArgs, FenceArgs, ListArgs, MAX_COUNTER, StatusArgs};
 pub(crate) use lease::{AcquireArgs, LeaseArgs, OnLost, ReleaseArgs, RunArgs};
 pub(crate) use nodes::NodeArgs;
+pub(crate) use queue::QueueArgs;
 
 /// Runs a command on one machine at a time, under a lease on Redis or etcd.
 #[derive(Debug, Parser)]
@@ -33,6 +35,7 @@ pub(crate) enum Subcommand {
     Status(StatusArgs),
     Check(CheckArgs),
     Fence(FenceArgs),
+    Queue(QueueArgs),
     Bench(BenchArgs),
     /// Print the completions for a shell
     #[command(hide = true)]

@@ -10,5 +10,6 @@ mod holders;
 mod manual;
 mod nodes;
 mod output;
+mod queue;
 mod run;
 mod signals;

@@ -34,7 +34,7 @@ fn generated() -> Vec<(PathBuf, Vec<&'static str>)> {
         ("share/powershell/redlock.ps1", "powershell"),
     ];
     let completions = completions.map(|(file, shell)| (PathBuf::from(file), vec!["completions", shell]));
-    let pages = ["run", "acquire", "release", "list", "status", "check", "fence", "bench"]
+    let pages = ["run", "acquire", "release", "list", "status", "check", "fence", "queue", "bench"]
         .map(|name| (PathBuf::from(format!("share/man/man1/redlock-{name}.1")), vec!["man", name]));
     let page = (PathBuf::from("share/man/man1/redlock.1"), vec!["man"]);
     completions.into_iter().chain([page]).chain(pages).collect()

@@ -20,7 +20,6 @@ fn program_is_as_documented() {
             "fencing_by_clock" => &["clock"],
             "Locks" => &["locks"],
             "take_over" => &["take"],
-            "queues" => &["queue", "claim"],
             _ => {
                 probe(&server, &feature, &cell);
                 continue;
@@ -86,6 +85,10 @@ fn probe(server: &Server, feature: &str, cell: &str) {
         }
         "restart_guard" => run(&[cell, "1h"], "true").assert(69, "restarted"),
         "verify, verify_with" => call(&urls, &[cell, "--key-prefix", "lock:"]).assert(1, "forgets"),
+        "queues" => {
+            server.set("{queues}:added", "1");
+            call(&urls, &[cell, "--name", feature]).assert(0, "no item waits");
+        }
         _ => panic!("the row `{feature}` has no probe"),
     }
 }

@@ -20,7 +20,7 @@ fn every_subcommand_has_a_manual_page() {
         "{}",
         page.stdout
     );
-    for subcommand in ["run", "acquire", "list", "check", "status", "release", "fence", "bench"] {
+    for subcommand in ["run", "acquire", "list", "check", "status", "release", "fence", "queue", "bench"] {
         let page = Finished::of(redlock().args(["man", subcommand]));
         assert_eq!(page.code, 0);
         assert!(page.stdout.contains(&format!(".TH redlock-{subcommand} 1")), "{}", page.stdout);

@@ -1,0 +1,45 @@
+//! The subcommand that looks into a queue.
+
+use clap::{ArgGroup, Args};
+
+use super::nodes::NodeArgs;
+
+/// Show a queue and its failed items, and revive or remove an item
+///
+/// For the queues of the library redlock-claims, on one Redis, Sentinel or Cluster. With --name alone, shows how many items
+/// are in each state, and the age of the oldest. Lists are read in small pages, so the server is not blocked.
+#[derive(Args, Debug)]
+#[command(after_help = AFTER_HELP, group = ArgGroup::new("action"))]
+pub(crate) struct QueueArgs {
+    /// Name of the queue, as its workers write it
+    #[arg(long, value_name = "NAME")]
+    pub(crate) name: String,
+    /// List the items that were set aside, the oldest first, each with the reason
+    #[arg(long, group = "action")]
+    pub(crate) failed: bool,
+    /// List the items that workers have
+    #[arg(long, group = "action")]
+    pub(crate) claimed: bool,
+    /// Put a failed item at the end of the queue, with all of its attempts
+    #[arg(long, value_name = "ID", group = "action", allow_hyphen_values = true)]
+    pub(crate) revive: Option<String>,
+    /// Delete an item, in any state. A worker that has it goes on until its next renewal
+    #[arg(long, value_name = "ID", group = "action", allow_hyphen_values = true)]
+    pub(crate) remove: Option<String>,
+    /// Print one JSON object; for a list one per line, with the whole payload
+    #[arg(long)]
+    pub(crate) json: bool,
+    #[command(flatten)]
+    pub(crate) nodes: NodeArgs,
+}
+
+const AFTER_HELP: &str = "\
+If an item has failed:
+  redlock queue --name NAME --failed       shows its id and the reason
+  redlock queue --name NAME --revive ID    lets the workers try it again
+
+Exit codes:
+  0   done; a list is complete
+  1   there is no such queue or item; nothing was changed
+  64  an option or an environment variable is wrong
+  69  Redis did not reply, or has refused";

@@ -1,0 +1,68 @@
+//! Prints the claimed or the failed items of a queue, page by page.
+
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher as _, RandomState};
+
+use redlock_tokio::claims::{Error, Item};
+
+use super::Queue;
+use super::render::{List, json_line};
+use crate::exit::Failure;
+use crate::output::stderr::note;
+use crate::output::table::table;
+
+/// Reads the next page only when the last one is written, so a list of any length needs the memory of one page.
+pub(super) async fn print(queue: &Queue<'_>, list: List, json: bool) -> Result<(), Failure> {
+    let mut page = read(queue, list, None).await.map_err(|error| queue.read_failure(error))?;
+    if page.is_empty() && !json {
+        note(&format!("the queue {:?} has no {} item", queue.name, list.name()));
+    }
+    let mut header = Some(list.header());
+    let (mut listed, hasher) = (BTreeSet::new(), RandomState::new());
+    while let Some(last) = page.last().cloned() {
+        let is_full = page.len() >= PAGE as usize;
+        // A claim that is renewed moves to the end of the list, and would be printed again.
+        page.retain(|item| list == List::Failed || listed.insert(hasher.hash_one(&item.id)));
+        for items in page.chunks(items_at_once(&page)) {
+            let text = if json {
+                items.iter().map(|item| json_line(&list.json(item))).collect()
+            } else {
+                table(
+                    &header
+                        .take()
+                        .into_iter()
+                        .chain(items.iter().map(|item| list.row(item)))
+                        .collect::<Vec<_>>(),
+                )
+            };
+            if !super::print(&text)? {
+                return Ok(());
+            }
+        }
+        if !is_full {
+            break;
+        }
+        page.clear();
+        let next = read(queue, list, Some(&last)).await;
+        page = next.map_err(|error| queue.failure("the list is not complete", error))?;
+    }
+    Ok(())
+}
+
+async fn read(queue: &Queue<'_>, list: List, last: Option<&Item>) -> Result<Vec<Item>, Error> {
+    match (list, last) {
+        (List::Claimed, None) => queue.claims.claimed(PAGE).await,
+        (List::Claimed, Some(last)) => queue.claims.claimed_after(last, PAGE).await,
+        (List::Failed, None) => queue.claims.failed(PAGE).await,
+        (List::Failed, Some(last)) => queue.claims.failed_after(last, PAGE).await,
+    }
+}
+
+/// Returns how many items are turned into text together. Escapes make a large item up to six times as large.
+fn items_at_once(page: &[Item]) -> usize {
+    let size: usize = page.iter().map(|item| item.id.len() + item.payload.len()).sum();
+    if size > 1 << 20 { 1 } else { PAGE as usize }
+}
+
+/// How many items are read at a time. One can take 192 KiB: its payload, and its id twice.
+const PAGE: u32 = 100;
