@@ -14,4 +14,5 @@ mod scenario;
 mod seeds;
 mod sentinel;
 mod several;
+mod steady;
 mod world;

@@ -24,7 +24,7 @@ pub(crate) fn simulate<F>(
     scenario: Scenario,
     mut choices: Choices,
     traces: bool,
-    phases: fn(World, Choices) -> F,
+    phases: impl FnOnce(World, Choices) -> F,
 ) -> Report
 where
     F: Future<Output = ()> + Send + 'static,
@@ -32,9 +32,9 @@ where
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(async {
+        let longest = duration(LONGEST_RUN + 3 * scenario.length);
         let world = World::start(scenario, choices.split(), traces);
-        let has_ended =
-            timeout(duration(LONGEST_RUN), world.spawn(phases(world.clone(), choices))).await.is_ok();
+        let has_ended = timeout(longest, world.spawn(phases(world.clone(), choices))).await.is_ok();
         let mut state = world.state();
         state.require("deadline", has_ended, format_args!("a call never ends"));
         std::mem::take(&mut state.report)
@@ -43,7 +43,7 @@ where
 
 const LONGEST_RUN: Millis = 3_600_000;
 
-async fn phases(world: World, mut choices: Choices) {
+pub(crate) async fn phases(world: World, mut choices: Choices) {
     let scenario = &world.scenario;
     scenario.features.iter().for_each(|feature| world.count(feature.name()));
     if scenario.clients.len() == 64 {
@@ -52,26 +52,35 @@ async fn phases(world: World, mut choices: Choices) {
     world.spawn(disturb_nodes(world.clone(), choices.split()));
     let clients = (0..scenario.clients.len()).map(|client| run_client(&world, client, choices.split()));
     let open: Vec<_> = join_all(clients).await.into_iter().flatten().collect();
+    check_after_faults(&world, open, choices).await;
+}
 
-    end_faults(&world).await;
+/// Ends the faults, and checks that these managers work again and leave nothing behind.
+pub(crate) async fn check_after_faults(
+    world: &World,
+    open: Vec<(usize, Manager<Simulated>)>,
+    mut choices: Choices,
+) {
+    let scenario = &world.scenario;
+    end_faults(world).await;
     world.state().check_no_key_is_left();
 
     pause(scenario.restart_guard.unwrap_or(0)).await;
     (0..scenario.nodes).for_each(|node| world.state().remove_locks(node));
     for (client, manager) in open.iter().take(4) {
-        acquire_free_resource(&world, *client, manager).await;
+        acquire_free_resource(world, *client, manager).await;
     }
     if let [(_, from), (client, to), ..] = &open[..] {
-        hand_over(&world, from, *client, to).await;
+        hand_over(world, from, *client, to).await;
     }
-    wait_in_line(&world, &open, &mut choices).await;
+    wait_in_line(world, &open, &mut choices).await;
 
     for (client, manager) in open {
         if choices.one_in(2) {
-            close(&world, client, &manager).await;
+            close(world, client, &manager).await;
         }
     }
-    check_no_leak(&world).await;
+    check_no_leak(world).await;
 }
 
 /// Checks that no task and no connection stays. All managers must be gone.

@@ -8,18 +8,25 @@ use std::fmt;
 use redlock_core::{Config, Renewal, quorum};
 
 use crate::choices::{Choices, Millis, duration};
+use crate::clients::steady::Habit;
 use crate::coverage::{changed_settings, listed};
 
-/// The key of the fencing counter, which all resources share.
-pub(crate) const COUNTER: &str = "counter";
+/// The key of the fencing counter, which all resources share. On a cluster they have its tag.
+pub(crate) const COUNTER: &str = "{a}counter";
 
 /// So many resources that the callers of `lock_any` share a search.
 pub(crate) const LARGE_POOL: &[&str] = &["a", "b", "c", "d", "e", "f", "g", "h", "i"];
 
 pub(crate) struct Scenario {
     pub(crate) nodes: usize,
+    /// The only node is a Redis Cluster.
+    pub(crate) is_cluster: bool,
     pub(crate) resources: &'static [&'static str],
     pub(crate) clients: Vec<Client>,
+    /// The steady users with their clients, in a run that has such users in place of random calls.
+    pub(crate) habits: Vec<(usize, Habit)>,
+    /// For how long steady users go on.
+    pub(crate) length: Millis,
     pub(crate) features: Vec<Feature>,
     /// Ten of the longest round trips: enough for any operation without a fault. No operation timeout is shorter.
     pub(crate) timeout: Millis,
@@ -56,7 +63,7 @@ pub(crate) enum Focus {
 pub(crate) struct Client {
     pub(crate) config: Config,
     pub(crate) connection: ConnectionKind,
-    /// How long bytes take to each node, or from it. They may take 1 ms more.
+    /// How long bytes take to each server, or from it. They may take 1 ms more.
     pub(crate) distances: Vec<Millis>,
     pub(crate) clock_ahead: Millis,
     /// Whether the runtime lets leases share one timer task.
@@ -179,7 +186,10 @@ impl Scenario {
         let mut scenario = Self {
             nodes,
             resources: &["a", "b", "c", "d", "e", "f", "g", "h"][..choices.one_of(&[1, 2, 3, 4, 8])],
+            is_cluster: false,
             clients: Vec::new(),
+            habits: Vec::new(),
+            length: 0,
             features,
             timeout,
             ttl,
@@ -235,7 +245,7 @@ impl Scenario {
         choices.within(1..=longest)
     }
 
-    fn client(&self, choices: &mut Choices, farthest: Millis, is_one_of_many: bool) -> Client {
+    pub(crate) fn client(&self, choices: &mut Choices, farthest: Millis, is_one_of_many: bool) -> Client {
         let connection = match choices.below(8) {
             0 | 1 if self.restart_guard.is_none() && !self.has_replicas => ConnectionKind::Own,
             2 => ConnectionKind::Multiplexed,
@@ -301,6 +311,6 @@ impl fmt::Display for Scenario {
                 changed_settings(config).map(|(name, value)| format!("{name} {value}")).collect();
             writeln!(f, "client {number}: {connection:?}, {distances:?} ms away, {}", settings.join(", "))?;
         }
-        Ok(())
+        self.habits.iter().try_for_each(|(client, habit)| writeln!(f, "client {client}: {habit:?}"))
     }
 }

@@ -7,3 +7,4 @@ mod holders;
 mod progress;
 mod safety;
 mod truth;
+pub(crate) mod waits;

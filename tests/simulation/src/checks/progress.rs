@@ -1,8 +1,8 @@
-//! Checks that each call ends by its documented bound, and that none waits for a resource that is not in use.
+//! Checks that each call ends by its documented bound, and that each node that works is used.
 
 use redlock_core::Token;
 
-use super::call::{Call, LockKind, Mode, overlap};
+use super::call::{Call, LockKind, Mode};
 use crate::choices::{Millis, millis};
 use crate::world::history::{Role, Short};
 use crate::world::state::State;
@@ -33,7 +33,6 @@ impl State {
         };
         let more = more + split_votes * 6 * attempt;
         self.check_duration(call.client, "acquire", call.begun, more + acquire_bound(call, attempt));
-        self.check_not_blocked(call);
     }
 
     /// Checks that the acquire of a lease has gone to each node that the client can reach. Call it before the release.
@@ -51,22 +50,6 @@ impl State {
         });
         let message = format_args!("node {unused:?} works, and has not got the acquire of {}", Short(token));
         self.require("unused-node", unused.is_none(), message);
-    }
-
-    fn check_not_blocked(&mut self, call: &Call) {
-        let (client, due) = (call.client, call.begun + millis(call.config.operation_timeout()));
-        if self.now <= due || call.ticket.is_some() || self.disturbed_nodes(client, call.begun) > 0 {
-            return;
-        }
-        let was_granted = self.history.commands.values().flatten().any(|command| {
-            command.role == Role::Acquire
-                && command.is_done
-                && command.at <= due
-                && overlap(&command.keys, &call.resources)
-        });
-        let message =
-            format_args!("client {client} waits since {} for unused {:?}", call.begun, call.resources);
-        self.require("blocked", was_granted, message);
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use redlock_core::{FencingToken, MemoryNode, Token};
 
-use super::call::{Call, overlap};
+use super::call::Call;
 use crate::choices::{Millis, millis};
 use crate::coverage::Situation;
 use crate::scenario::COUNTER;
@@ -21,15 +21,12 @@ impl State {
         fencing: Option<FencingToken>,
     ) {
         let name = Short(token);
-        let mut leases = self.history.leases.iter();
-        let holder =
-            leases.find(|(_, lease)| lease.ended_at.is_none() && overlap(&lease.resources, resources));
-        if let Some(other) = holder.map(|(token, _)| Short(*token)) {
-            self.require(
-                "exclusion",
-                false,
-                format_args!("{name} and {other} both hold one of {resources:?}"),
-            );
+        for resource in resources {
+            let last = self.history.holders.insert(Arc::clone(resource), token);
+            if let Some(other) = last.filter(|last| self.history.leases[last].ended_at.is_none()) {
+                let message = format_args!("{name} and {} both hold {resource}", Short(other));
+                self.require("exclusion", false, message);
+            }
         }
         self.require("fencing", fencing.is_some() == call.is_fenced, format_args!("{name} has {fencing:?}"));
         if let Some(number) = fencing.map(FencingToken::get) {
@@ -54,7 +51,7 @@ impl State {
             granted_at: granted_at.unwrap_or(self.now),
             received_at: self.now,
             ended_at: None,
-            is_offered: false,
+            is_kept: false,
             kept_until: 0,
         };
         self.history.leases.insert(token, lease);
@@ -105,8 +102,9 @@ impl State {
     /// Checks that all keys are gone that the clients could delete. Call it when they have had the time for that.
     pub(crate) fn check_no_key_is_left(&mut self) {
         for node in 0..self.scenario.nodes {
-            for resource in self.scenario.resources {
-                let Some((token, _)) = self.lock_at(node, resource) else { continue };
+            let keys = self.servers[node].memory.keys(self.instant()).filter(|key| *key != COUNTER);
+            for resource in keys.map(str::to_owned).collect::<Vec<_>>() {
+                let (token, _) = self.lock_at(node, &resource).unwrap();
                 let may_stay = self.history.replaced.contains_key(&token)
                     || self.end_of_span(token) > Some(self.now)
                     || self.history.tickets.iter().any(|(_, ticket)| ticket.token() == token)

@@ -134,7 +134,7 @@ impl State {
         let is_released = |token: &Token| {
             self.history.leases.get(token).is_some_and(|lease| {
                 lease.client == call.client
-                    && !lease.is_offered
+                    && !lease.is_kept
                     && lease.config.hold_at_least().is_none()
                     && lease.ended_at.is_some_and(|at| at < call.begun + u64::from(is_only_caller))
             })

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use redlock_driver::{AnyLock, Lock, Locks, Manager};
 use tokio::time::timeout;
 
-use super::holder::Holder;
+use super::holder::{Holder, Work};
 use crate::checks::call::{Call, LockKind, Mode};
 use crate::choices::{Choices, duration};
 use crate::coverage::counted;
@@ -22,7 +22,7 @@ pub(crate) struct Caller {
     pub(crate) choices: Choices,
 }
 
-enum Target {
+pub(super) enum Target {
     Lock(Box<Lock<Simulated>>),
     Any(AnyLock<Simulated>),
     Locks(Locks<Simulated>),
@@ -114,12 +114,14 @@ impl Caller {
     }
 
     async fn call(&mut self) {
-        let (target, call) = self.choose_call();
-        self.acquire(&target, call.clone()).await;
+        let (kind, resources) = self.choose_resources();
+        let (target, call) = self.make_call(kind, resources);
+        self.acquire(&target, call.clone(), None).await;
         let cases = if self.world.scenario.focus == Some(Focus::RejectedDeletes) { 1 } else { 10 };
         if self.choices.one_in(cases) {
             // The last release may still be on its way.
-            self.acquire(&target, Call { begun: self.world.now(), mode: Mode::TryAcquire, ..call }).await;
+            self.acquire(&target, Call { begun: self.world.now(), mode: Mode::TryAcquire, ..call }, None)
+                .await;
         }
         if self.world.scenario.has(Feature::HandOver) {
             self.take_over().await;
@@ -147,13 +149,13 @@ impl Caller {
             is_shared: is_fenced,
             ticket: Some(ticket.token()),
         };
-        let mut holder = Holder::new(self.world.clone(), call, self.number, self.choices.split());
+        let mut holder = Holder::new(self.world.clone(), call, self.number, self.choices.split(), None);
         holder.take(counted!(self.world, Lock::take_over(&lock, &ticket)).await).await;
     }
 
-    async fn acquire(&mut self, target: &Target, call: Call) {
+    pub(super) async fn acquire(&mut self, target: &Target, call: Call, work: Option<Work>) {
         let (world, mode) = (&self.world, call.mode);
-        let mut holder = Holder::new(world.clone(), call, self.number, self.choices.split());
+        let mut holder = Holder::new(world.clone(), call, self.number, self.choices.split(), work);
         match target {
             Target::Lock(lock) => acquire!(world, Lock, lock, mode, holder),
             Target::Any(lock) => acquire!(world, AnyLock, lock, mode, holder),
@@ -161,8 +163,8 @@ impl Caller {
         }
     }
 
-    fn choose_call(&mut self) -> (Target, Call) {
-        let (kind, resources) = self.choose_resources();
+    /// Makes a lock with random settings, and chooses how to acquire it.
+    pub(super) fn make_call(&mut self, kind: LockKind, resources: Vec<Arc<str>>) -> (Target, Call) {
         let is_fenced = self.uses(Feature::Fencing, 2);
         let is_shared = is_fenced && kind != LockKind::Locks && self.choices.one_in(2);
         let (target, config) = match kind {
@@ -217,7 +219,7 @@ impl Caller {
             .map_or(LockKind::Lock, |(_, kind)| kind);
         let mut left = self.world.scenario.resources.to_vec();
         // The other kinds take all of it too, or it would never be full.
-        if kind != LockKind::Lock && left == LARGE_POOL {
+        if kind != LockKind::Lock && left.len() == LARGE_POOL.len() {
             return (kind, left.into_iter().map(Arc::from).collect());
         }
         let count = if kind == LockKind::Lock { 1 } else { self.choices.one_of(&[2, 2, 3]).min(left.len()) };

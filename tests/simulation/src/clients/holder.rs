@@ -22,21 +22,31 @@ pub(super) struct Holder {
     call: Arc<Call>,
     caller: u64,
     choices: Choices,
+    /// Without it, the work is a few random steps.
+    work: Option<Work>,
     /// The token of each lease, and until when it is valid at least. Empty before the acquire has succeeded.
     parts: Vec<(Token, Millis)>,
     /// When the work ended, if the leases were valid until then.
     finished_at: Option<Millis>,
 }
 
+#[derive(Clone, Copy)]
+pub(super) struct Work {
+    pub(super) span: Millis,
+    /// The time from the end of the work to the release.
+    pub(super) stall: Millis,
+}
+
 impl Holder {
-    pub(super) fn new(world: World, call: Call, caller: u64, choices: Choices) -> Self {
+    pub(super) fn new(world: World, call: Call, caller: u64, choices: Choices, work: Option<Work>) -> Self {
         let holder =
-            Self { world, call: Arc::new(call), caller, choices, parts: Vec::new(), finished_at: None };
+            Self { world, call: Arc::new(call), caller, choices, work, parts: Vec::new(), finished_at: None };
         let Call { kind, resources, mode, config, .. } = &*holder.call;
         let (renewal, span) = (config.renewal(), config.hold_at_least());
         holder.note(format_args!(
             "calls {mode:?} on {kind:?} {resources:?}, renewal {renewal:?}, span {span:?}"
         ));
+        holder.world.state().begin_wait(&holder.call);
         holder
     }
 
@@ -59,6 +69,10 @@ impl Holder {
         self.stop();
         if let Err(failure) = worked {
             self.fail(&failure);
+        }
+        if let Some(Work { stall: stall @ 1.., .. }) = self.work {
+            world.state().history.leases.get_mut(&self.parts[0].0).unwrap().is_kept = true;
+            pause(stall).await;
         }
         let is_one = matches!(self.call.kind, LockKind::Lock | LockKind::LockAny);
         if world.scenario.has(Feature::HandOver)
@@ -110,6 +124,7 @@ impl Holder {
 
     fn begin(&mut self, held: &impl Held) {
         let call = Arc::clone(&self.call);
+        self.world.state().end_wait(&call);
         for lease in held.parts() {
             let (token, resources, fencing) = (lease.token(), lease.resources(), lease.fencing_token());
             self.note(format_args!("HOLDS {resources:?} as {} for {:?}", Short(token), lease.valid_for()));
@@ -138,8 +153,10 @@ impl Holder {
 
     async fn steps(&mut self, held: &impl Held) {
         let timeout = self.world.scenario.timeout;
-        for _ in 0..self.choices.within(0..=2) {
-            if self.world.scenario.has(Feature::Extend) && self.choices.one_in(2) {
+        for _ in 0..if self.work.is_some() { 1 } else { self.choices.within(0..=2) } {
+            if let Some(work) = self.work {
+                pause(work.span).await;
+            } else if self.world.scenario.has(Feature::Extend) && self.choices.one_in(2) {
                 self.extend(held).await;
             } else {
                 let longest = self.choices.one_of(&[timeout / 5, timeout, 3 * timeout, 10 * timeout]);
@@ -159,7 +176,7 @@ impl Holder {
     async fn hand_over(&mut self, lease: Lease<Simulated>) {
         let (world, begun) = (self.world.clone(), self.world.now());
         self.note(format_args!("hands over"));
-        world.state().history.leases.get_mut(&lease.token()).unwrap().is_offered = true;
+        world.state().history.leases.get_mut(&lease.token()).unwrap().is_kept = true;
         self.with_new_ttl(|span| async move {
             let ticket = counted!(world, Lease::hand_over(lease, duration(span))).await?;
             world.state().check_handed_over(ticket, begun + span);
@@ -222,6 +239,7 @@ impl Holder {
         self.note(format_args!("is told: {error}"));
         let mut state = self.world.state();
         if self.parts.is_empty() {
+            state.end_wait(&self.call);
             state.check_not_acquired(&self.call, error);
             state.check_acquire_duration(&self.call);
             state.check_contention(&self.call, Some(error));
@@ -242,6 +260,7 @@ impl Holder {
 
 impl Drop for Holder {
     fn drop(&mut self) {
+        self.world.state().end_wait(&self.call);
         self.stop();
     }
 }

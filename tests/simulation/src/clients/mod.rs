@@ -5,3 +5,4 @@ mod held;
 mod holder;
 mod observer;
 pub(crate) mod recovery;
+pub(crate) mod steady;

@@ -1,42 +1,45 @@
 //! Servers that go on replying although they do not have the keys any more, and never send `MOVED`.
 
-use redlock_driver::{Config, Lease, Manager};
-use tokio::time::{sleep, timeout};
+use redlock_driver::{Lease, Manager};
+use tokio::time::timeout;
 
-use super::model::Health;
-use super::runtime::Network;
-use super::{cycle, paused};
+use super::{HOUR, cycle, play};
 use crate::choices::{Millis, duration};
+use crate::world::cluster::MEMBERS;
+use crate::world::cluster::events::ClusterEvent::{self, Frozen, Gone, Killed};
+use crate::world::handle::{World, pause};
+use crate::world::runtime::{Simulated, manager_at};
 
 const RENEWAL: Millis = 1_000;
 
 /// The hosts of the URL are replicas, so they can fail without harm to a lease.
 const URL: &str = "redis+cluster://name:2,name:4";
 
-async fn holder(network: &Network) -> (Manager<Network>, Lease<Network>) {
-    let config = Config::builder().ttl(duration(3 * RENEWAL)).wake_on_release(false).build().unwrap();
-    let manager = Manager::single_on(network.clone(), URL, config).unwrap();
-    let lease = manager.lock("{a}").auto_renew(duration(RENEWAL)).acquire().await.unwrap();
-    (manager, lease)
+const FAILURES: [Option<ClusterEvent>; 4] = [None, Some(Killed), Some(Frozen), Some(Gone)];
+
+async fn holder(world: &World) -> (Manager<Simulated>, Lease<Simulated>) {
+    let manager = manager_at(world, 0, URL);
+    let lock = manager.lock("{a}").ttl(duration(3 * RENEWAL)).auto_renew(duration(RENEWAL));
+    (manager, lock.acquire().await.unwrap())
 }
 
 #[test]
 fn holder_learns_in_time_that_the_url_leads_to_another_cluster() {
     for seed in 0..12 {
-        paused(async {
-            let network = Network::new(seed);
-            let (manager, lease) = holder(&network).await;
-            sleep(duration(seed * 1_700)).await;
-            let health = [Health::Up, Health::Killed, Health::Frozen, Health::Gone][seed as usize % 4];
-            network.other().model().servers[1].health = health;
-            *network.moved.lock().unwrap() = vec![2, 4];
+        play(seed, &[500], async move |world| {
+            let (manager, lease) = holder(&world).await;
+            pause(seed * 1_700).await;
+            if let Some(failure) = FAILURES[seed as usize % 4] {
+                world.state().fail_member(MEMBERS + 1, failure, HOUR);
+            }
+            world.state().clusters[0].moved_ports = vec![2, 4];
             let lost = timeout(duration(30_000 + 2 * RENEWAL), lease.lost()).await;
-            assert!(lost.is_ok(), "seed {seed}: the lease is still held");
+            assert!(lost.is_ok(), "the lease is still held");
             for _ in 0..2 {
                 let lease = manager.lock("{b}").acquire().await.unwrap();
-                assert!(network.other().model().locks.contains_key("{b}"), "seed {seed}");
+                assert!(world.state().lock_at(MEMBERS, "{b}").is_some());
                 lease.release().await.unwrap();
-                sleep(duration(21_000)).await;
+                pause(21_000).await;
             }
         });
     }
@@ -44,25 +47,26 @@ fn holder_learns_in_time_that_the_url_leads_to_another_cluster() {
 
 #[test]
 fn cluster_that_works_is_kept_whatever_else_the_hosts_of_the_url_do() {
-    for (seed, health) in (0..).zip([Health::Killed, Health::Frozen, Health::Gone, Health::Up, Health::Up]) {
-        paused(async {
-            let network = Network::new(seed);
-            let (manager, lease) = holder(&network).await;
-            for host in [1, 3] {
-                network.model().servers[host].health = health;
+    for (seed, failure) in (0..).zip(FAILURES.into_iter().chain([None])) {
+        play(seed, &[500], async move |world| {
+            let (manager, lease) = holder(&world).await;
+            match failure {
+                Some(failure) => {
+                    [1, 3].into_iter().for_each(|it| world.state().fail_member(it, failure, HOUR))
+                }
+                // One host is given to another cluster, and the other one has an outdated map.
+                None => world.state().clusters[0].moved_ports = vec![2],
             }
-            // One host is given to another cluster, and the other one has an outdated map.
-            *network.moved.lock().unwrap() = if health == Health::Up { vec![2] } else { vec![] };
-            network.model().servers[3].view = [2, 0, 4, 4];
+            world.state().clusters[0].views[3] = [2, 0, 4, 0];
             for _ in 0..200 {
                 cycle(&manager.lock("{b}")).await.unwrap();
-                sleep(duration(500)).await;
+                pause(500).await;
             }
             lease.release().await.unwrap();
-            assert_eq!(network.other().model().keys().len(), 0);
+            assert!(world.state().history.commands.values().flatten().all(|command| command.node == 0));
             drop(manager);
-            sleep(duration(10_000)).await;
-            assert_eq!(network.model().tasks, 0, "{health:?}");
+            pause(10_000).await;
+            assert_eq!(world.state().tasks, 0, "{failure:?}");
         });
     }
 }
@@ -70,15 +74,14 @@ fn cluster_that_works_is_kept_whatever_else_the_hosts_of_the_url_do() {
 #[test]
 fn lease_goes_on_at_the_successor_of_a_primary_that_allows_only_reads() {
     for seed in 0..8 {
-        paused(async {
-            let network = Network::new(seed);
-            let (_manager, lease) = holder(&network).await;
+        play(seed, &[500], async |world| {
+            let (_manager, lease) = holder(&world).await;
             {
-                let mut model = network.model();
-                (model.cut_off, model.owners[0]) = (Some(0), 1);
-                model.servers[1..].iter_mut().for_each(|server| server.view[0] = 1);
+                let cluster = &mut world.state().clusters[0];
+                (cluster.cut_off, cluster.owners) = (Some(0), [1, 2, 4, 1]);
+                cluster.views[1..].fill(cluster.owners);
             }
-            assert!(timeout(duration(10 * RENEWAL), lease.lost()).await.is_err(), "seed {seed}");
+            assert!(timeout(duration(10 * RENEWAL), lease.lost()).await.is_err());
             lease.release().await.unwrap();
         });
     }

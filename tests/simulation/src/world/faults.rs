@@ -1,21 +1,36 @@
 //! Freezes, restarts and disturbs whole servers.
 
+use redlock_core::Token;
+
+use super::cluster::events::{ClusterEvent, DOWN_AFTER_PROMOTION, play};
 use super::handle::{World, pause};
 use super::state::State;
-use crate::choices::{Choices, Millis};
+use crate::choices::{Choices, Millis, duration};
 use crate::scenario::NodeFault;
 
 /// Begins a few faults, at random times.
 pub(crate) async fn disturb_nodes(world: World, mut choices: Choices) {
     let scenario = &world.scenario;
-    if scenario.faulty_nodes.is_empty() || scenario.node_faults.is_empty() {
-        return;
-    }
     for _ in 0..choices.within(1..=4) {
         pause(choices.within(0..=4 * scenario.timeout)).await;
         let longest = choices.one_of(&[1, 4, 25]) * scenario.timeout;
+        begin_any_fault(&world, choices.within(1..=longest), &mut choices).await;
+    }
+}
+
+/// Begins one of the faults of the scenario. On a cluster it returns when the next one may begin.
+pub(crate) async fn begin_any_fault(world: &World, span: Millis, choices: &mut Choices) {
+    let scenario = &world.scenario;
+    if scenario.is_cluster && world.state().has_faults {
+        // The resources have the first tag.
+        let (event, tag) = (choices.one_of(ClusterEvent::ALL), choices.one_of(&[0, 0, 0, 0, 1, 2]));
+        play(world, event, tag, span, choices).await;
+        if !matches!(event, ClusterEvent::Planned | ClusterEvent::SlotMoves) {
+            pause(DOWN_AFTER_PROMOTION).await;
+        }
+    } else if !scenario.faulty_nodes.is_empty() && !scenario.node_faults.is_empty() {
         let (fault, node) = (choices.one_of(&scenario.node_faults), choices.one_of(&scenario.faulty_nodes));
-        world.state().begin_fault(fault, node, choices.within(1..=longest));
+        world.state().begin_fault(fault, node, span);
     }
 }
 
@@ -60,6 +75,31 @@ impl State {
             self.invalidate(node, resource);
         }
         self.synchronize(node);
+        self.review_waits();
+    }
+
+    /// Puts a key that no client holds in the place of one that was just deleted, if the node is to have old keys.
+    pub(super) fn leave_old_key(&mut self, node: usize, resource: &str) {
+        let left = self.servers[node].has_old_keys_until.saturating_sub(self.now);
+        if left > 0 && self.expiry(node, resource).is_none() {
+            let (now, value) = (self.instant(), Token::from_bytes([1; Token::LEN]).to_hex());
+            self.servers[node].memory.set(now, resource, value.as_str(), Some(duration(left)));
+        }
+    }
+
+    /// Breaks the connections of one client to these nodes, and refuses its new ones.
+    pub(crate) fn partition(&mut self, client: usize, nodes: Vec<usize>, span: Millis) {
+        let end = self.now + span;
+        self.faults_end_at = self.faults_end_at.max(end);
+        for link in 0..self.links.len() {
+            if self.links[link].client == client && nodes.contains(&self.links[link].node) {
+                self.cut(link);
+            }
+        }
+        for node in nodes {
+            self.partitioned_until[client][node] = end;
+            self.disturb(client, node, end);
+        }
     }
 
     fn restart(&mut self, node: usize, at: Millis) {
@@ -73,15 +113,15 @@ impl State {
         self.disturb_node(node, at + self.scenario.restart_guard.map_or(0, |guard| guard + 1_000));
     }
 
-    pub(super) fn cut_all(&mut self, node: usize) {
+    pub(super) fn cut_all(&mut self, server: usize) {
         for link in 0..self.links.len() {
-            if self.links[link].node == node {
+            if self.links[link].server == server {
                 self.cut(link);
             }
         }
     }
 
-    fn disturb_node(&mut self, node: usize, until: Millis) {
+    pub(super) fn disturb_node(&mut self, node: usize, until: Millis) {
         (0..self.scenario.clients.len()).for_each(|client| self.disturb(client, node, until));
     }
 }

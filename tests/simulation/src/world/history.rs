@@ -16,6 +16,8 @@ pub(crate) struct History {
     /// For each token that a delayed release has stored, the token of its lease.
     pub(crate) replaced: BTreeMap<Token, Token>,
     pub(crate) leases: BTreeMap<Token, LeaseRecord>,
+    /// The last lease on each resource.
+    pub(crate) holders: BTreeMap<Arc<str>, Token>,
     /// The tickets of the leases that were handed over, with their resources.
     pub(crate) tickets: Vec<(Arc<str>, Ticket)>,
     /// The whole value that the first command with each token had.
@@ -74,8 +76,8 @@ pub(crate) struct LeaseRecord {
     pub(crate) received_at: Millis,
     /// When the work of its caller ended.
     pub(crate) ended_at: Option<Millis>,
-    /// Whether its caller has tried to hand it over.
-    pub(crate) is_offered: bool,
+    /// Whether its caller keeps the keys after its work: it hands the lease over, or stalls.
+    pub(crate) is_kept: bool,
     /// Until when the resources must stay locked after the release.
     pub(crate) kept_until: Millis,
 }

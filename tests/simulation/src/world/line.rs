@@ -28,6 +28,7 @@ impl State {
 
     /// Adds a ticket to each line, for a waiter that dies at once.
     pub(crate) fn add_dead_waiter(&mut self) {
+        self.on_dead_waiter();
         for node in 0..self.servers.len() {
             let before = self.servers[node].lines.clone();
             for line in before.keys(self.instant()).filter(|key| key.ends_with('}')) {

@@ -15,7 +15,9 @@ use crate::scenario::CommandFault;
 #[derive(Default)]
 pub(crate) struct Link {
     pub(crate) client: usize,
+    /// The server that stores the keys. Outside of a cluster it is `server`.
     pub(crate) node: usize,
+    pub(super) server: usize,
     pub(crate) closed_by_client: bool,
     pub(super) kind: LinkKind,
     /// The beginning of the next command.
@@ -38,6 +40,8 @@ pub(crate) struct Link {
     pub(super) is_cut: bool,
     /// The client was told.
     pub(super) is_reset: bool,
+    /// Whether its last command was `ASKING`.
+    pub(super) is_asking: bool,
     /// The keys whose next change is reported, if `CLIENT TRACKING` is on.
     pub(super) tracked: Option<BTreeSet<String>>,
 }

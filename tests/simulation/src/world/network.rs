@@ -13,13 +13,14 @@ use crate::scenario::{CommandFault, Focus};
 
 impl State {
     /// Opens a connection and returns its number.
-    pub(super) fn open(&mut self, client: usize, node: usize, kind: LinkKind) -> io::Result<usize> {
-        if self.now < self.servers[node].down_until {
-            self.note(format_args!("    client {client} node {node}: connection refused"));
+    pub(super) fn open(&mut self, client: usize, server: usize, kind: LinkKind) -> io::Result<usize> {
+        let node = self.node_of(server);
+        if self.now < self.servers[server].down_until.max(self.partitioned_until[client][node]) {
+            self.note(format_args!("    client {client} node {server}: connection refused"));
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
         let link = self.links.len();
-        self.links.push(Link { client, node, kind, ..Link::default() });
+        self.links.push(Link { client, node, server, kind, ..Link::default() });
         self.note_link(link, format_args!("connected"));
         Ok(link)
     }
@@ -121,8 +122,8 @@ impl State {
     }
 
     fn serve(&mut self, link: usize) {
-        let node = self.links[link].node;
-        let frozen_until = self.servers[node].frozen_until;
+        let server = self.links[link].server;
+        let frozen_until = self.servers[server].frozen_until;
         if self.now < frozen_until {
             // A server that goes on reads its connections in any order.
             let at = frozen_until + self.choices.within(0..=3);
@@ -135,7 +136,7 @@ impl State {
             let command = self.links[link].commands.pop_front().unwrap();
             match command.fault {
                 Some(CommandFault::CutBefore) => return self.cut(link),
-                Some(CommandFault::ScriptFlush) => self.servers[node].scripts.clear(),
+                Some(CommandFault::ScriptFlush) => self.servers[server].scripts.clear(),
                 Some(CommandFault::LateReply) => {
                     let at = self.now + self.delay(link);
                     self.links[link].last_reply_at = at.max(self.links[link].last_reply_at);
@@ -171,14 +172,16 @@ impl State {
     }
 
     fn next_reply_at(&mut self, link: usize) -> Millis {
-        let at = (self.now + self.distance(link)).max(self.links[link].last_reply_at);
+        // A frozen server sends its invalidations when it goes on.
+        let sent_at = self.now.max(self.servers[self.links[link].server].frozen_until);
+        let at = (sent_at + self.distance(link)).max(self.links[link].last_reply_at);
         self.links[link].last_reply_at = at;
         at
     }
 
     pub(super) fn distance(&mut self, link: usize) -> Millis {
-        let Link { client, node, .. } = self.links[link];
-        self.scenario.clients[client].distances[node] + Millis::from(self.choices.one_in(4))
+        let Link { client, server, .. } = self.links[link];
+        self.scenario.clients[client].distances[server] + Millis::from(self.choices.one_in(4))
     }
 
     /// Chooses how late a command or reply is.

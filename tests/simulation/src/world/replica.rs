@@ -99,6 +99,17 @@ impl State {
         server.scripts.clear();
         self.synchronize(node);
         self.cut_all(node);
+        self.review_waits();
+    }
+
+    /// Lets a `WAIT` at this server time out if it is for a write that the replica lacks.
+    pub(super) fn never_confirm(&mut self, server: usize) {
+        for link in 0..self.links.len() {
+            if self.links[link].server == server && self.confirms_at(link) > 0 {
+                let lost = Snapshot { writes: u64::MAX, at: Millis::MAX - 1, keys: MemoryNode::new() };
+                self.links[link].last_write = Some(Arc::new(lost));
+            }
+        }
     }
 
     /// Whether the next command of a link is a `WAIT` that cannot return yet. In some runs it times out, and the write

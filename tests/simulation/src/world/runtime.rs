@@ -23,6 +23,9 @@ pub(crate) struct Simulated {
 
 /// Makes the manager of a client.
 pub(crate) fn manager(world: &World, client: usize) -> Manager<Simulated> {
+    if world.scenario.is_cluster {
+        return manager_at(world, client, "redis+cluster://member:1,member:3");
+    }
     let runtime = Simulated { world: world.clone(), client };
     let config = runtime.plan().config.clone();
     let manager = if world.scenario.nodes == 1 {
@@ -35,7 +38,8 @@ pub(crate) fn manager(world: &World, client: usize) -> Manager<Simulated> {
     manager.expect("the nodes of a scenario are valid")
 }
 
-/// Makes the manager of a client whose node has this URL. Its hosts are `node0`, `node1` and so on.
+/// Makes the manager of a client whose node has this URL. Its hosts are `node0`, `node1` and so on, or those of a
+/// cluster.
 pub(crate) fn manager_at(world: &World, client: usize, url: &str) -> Manager<Simulated> {
     let runtime = Simulated { world: world.clone(), client };
     Manager::single_on(runtime.clone(), url, runtime.plan().config.clone()).unwrap()
@@ -125,13 +129,15 @@ impl Simulated {
     }
 
     async fn dial(&self, client: &Client, kind: LinkKind) -> RedisResult<Socket> {
-        let ConnectionAddr::Tcp(host, _) = client.get_connection_info().addr() else { panic!("not a node") };
-        let node: usize = host.trim_start_matches("node").parse().unwrap();
-        if self.world.now() < self.world.state().servers[node].drops_connects_until {
+        let ConnectionAddr::Tcp(host, port) = client.get_connection_info().addr() else {
+            panic!("not a node")
+        };
+        let server = self.world.state().resolve(host, *port);
+        if self.world.now() < self.world.state().servers[server].drops_connects_until {
             std::future::pending::<()>().await;
         }
-        pause(2 * self.plan().distances[node]).await;
-        Ok(Socket::open(&self.world, self.client, node, kind)?)
+        pause(2 * self.plan().distances[server]).await;
+        Ok(Socket::open(&self.world, self.client, server, kind)?)
     }
 
     async fn multiplex(

@@ -29,10 +29,13 @@ impl State {
     pub(super) fn execute(&mut self, link: usize, command: &SentCommand) -> String {
         let (node, source) = (self.links[link].node, Source { link, written_at: command.written_at });
         let words: Vec<_> = command.words.iter().map(String::as_str).collect();
-        if let Some(reply) = self.execute_at_sentinel(link, &words) {
+        if let Some(reply) =
+            self.execute_at_sentinel(link, &words).or_else(|| self.execute_at_member(link, &words))
+        {
             return reply;
         }
-        let server = &mut self.servers[node];
+        let number = self.links[link].server;
+        let server = &mut self.servers[number];
         server.memory.set_read_only(self.now < server.read_only_until);
         let has_scripts = self.scenario.has_scripts;
         match words[..] {
@@ -40,10 +43,15 @@ impl State {
             ["INFO", "server"] => {
                 // Redis subtracts two readings of a clock of whole seconds.
                 let uptime = server.started_at.map_or(1_000_000, |at| self.now / 1_000 - at / 1_000);
-                bulk(&format!("run_id:{node}-{}\r\nuptime_in_seconds:{uptime}\r\n", server.memory.restarts()))
+                bulk(&format!(
+                    "run_id:{number}-{}\r\nuptime_in_seconds:{uptime}\r\n",
+                    server.memory.restarts()
+                ))
             }
             ["CLIENT", "TRACKING", "ON"] => {
-                server.tracking.push(link);
+                let tracking = &mut self.servers[node].tracking;
+                tracking.retain(|link| !self.links[*link].closed_by_client);
+                tracking.push(link);
                 self.links[link].tracked = Some(BTreeSet::new());
                 encode(&Reply::Ok)
             }
@@ -110,7 +118,9 @@ impl State {
     pub(super) fn invalidate(&mut self, node: usize, key: &str) {
         for place in 0..self.servers[node].tracking.len() {
             let link = self.servers[node].tracking[place];
-            if self.links[link].tracked.as_mut().is_some_and(|keys| keys.remove(key)) {
+            if self.sees(self.links[link].server, key)
+                && self.links[link].tracked.as_mut().is_some_and(|keys| keys.remove(key))
+            {
                 self.note_link(link, format_args!("invalidate {key}"));
                 self.reply(link, format!(">2\r\n{}*1\r\n{}", bulk("invalidate"), bulk(key)).into_bytes());
             }
@@ -176,13 +186,6 @@ impl State {
         let (Link { client, node, .. }, now) = (&self.links[source.link], self.instant());
         let (client, node) = (*client, *node);
         let before: Vec<_> = keys.iter().map(|key| self.lock_at(node, key)).collect();
-        let counter = |state: &Self| match &intent {
-            Intent::FencedAcquire { fence, .. } => {
-                state.servers[node].memory.get(now, fence).map(str::to_owned)
-            }
-            _ => None,
-        };
-        let counter_before = counter(self);
         self.check_value(token, arguments[0]);
         let holder = HolderInfo::parse(arguments[0].as_bytes()).map(|(holder, _)| Arc::new(holder));
         let reply = self.servers[node].memory.with_holder(holder, |memory| {
@@ -191,8 +194,8 @@ impl State {
                 self.history.replaced.insert(replacement, token);
                 let release = DelayedRelease::new(replacement, now.saturating_add(ttl().as_duration()));
                 let key = Arc::clone(&keys[0]);
-                let (id, intent) = (CommandId::new(0), intent.clone());
-                let command = Command { id, node: NodeId::new(0), deadline: now, key, intent };
+                let command =
+                    Command { id: CommandId::new(0), node: NodeId::new(0), deadline: now, key, intent };
                 memory.execute_delayed_release(now, &command, &extras, release)
             } else if let Some(overridden) = script.overridden(arguments) {
                 if let Override::TakeOver(ticket) = overridden {
@@ -208,13 +211,20 @@ impl State {
             return reply;
         }
         let is_done = matches!(reply, Reply::Ok | Reply::Int(1) | Reply::Text(_));
-        self.links[source.link].has_written |=
-            counter(self) != counter_before || (role == Role::Extend && is_done);
+        self.links[source.link].has_written |= is_done && matches!(role, Role::Extend | Role::RaiseCounter);
         for (key, before) in keys.iter().zip(&before) {
             if self.lock_at(node, key) != *before {
                 self.links[source.link].has_written = true;
+                self.leave_old_key(node, key);
                 self.invalidate(node, key);
             }
+        }
+        self.on_locks_changed(&keys);
+        if role == Role::Acquire
+            && is_done
+            && self.history.grants(token).count() + 1 == self.scenario.quorum()
+        {
+            self.on_granted(&keys);
         }
         let executed = Executed {
             at: self.now,

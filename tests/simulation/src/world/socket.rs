@@ -20,8 +20,8 @@ struct Open {
 }
 
 impl Socket {
-    pub(super) fn open(world: &World, client: usize, node: usize, kind: LinkKind) -> io::Result<Self> {
-        let link = world.state().open(client, node, kind)?;
+    pub(super) fn open(world: &World, client: usize, server: usize, kind: LinkKind) -> io::Result<Self> {
+        let link = world.state().open(client, server, kind)?;
         Ok(Self(Arc::new(Open { world: world.clone(), link })))
     }
 

@@ -7,12 +7,14 @@ use std::task::Waker;
 
 use redlock_core::{Instant, MemoryNode, Pttl, Token};
 
+use super::cluster::{Cluster, MEMBERS};
 use super::history::History;
 use super::link::{Event, Link};
 use super::protocol::{Script, parse_token};
 use super::queue::QueueState;
 use super::replica::Replica;
 use super::sentinel::Sentinel;
+use crate::checks::waits::Waits;
 use crate::choices::{Choices, Millis, duration, millis};
 use crate::coverage::Coverage;
 use crate::scenario::Scenario;
@@ -27,7 +29,10 @@ pub(crate) struct State {
     pub(crate) now: Millis,
     pub(crate) scenario: Arc<Scenario>,
     pub(crate) servers: Vec<Server>,
+    /// Empty, unless the servers form clusters.
+    pub(crate) clusters: Vec<Cluster>,
     pub(crate) links: Vec<Link>,
+    pub(crate) waits: Waits,
     pub(crate) history: History,
     pub(crate) report: Report,
     /// When each client began to close its manager.
@@ -39,7 +44,9 @@ pub(crate) struct State {
     /// When the faults that have begun are over.
     pub(crate) faults_end_at: Millis,
     /// For each client and node, until when a failure can be the effect of a fault.
-    disturbed_until: Vec<Vec<Millis>>,
+    pub(crate) disturbed_until: Vec<Vec<Millis>>,
+    /// For each client and node, until when its connections are refused.
+    pub(super) partitioned_until: Vec<Vec<Millis>>,
     pub(super) choices: Choices,
     /// By their time, and then in the order in which they were added.
     pub(super) events: BTreeMap<(Millis, u64), Event>,
@@ -57,6 +64,8 @@ pub(crate) struct Server {
     pub(crate) started_at: Option<Millis>,
     /// When it has last lost its locks.
     pub(crate) emptied_at: Option<Millis>,
+    /// Until then, a key that no client holds takes the place of each lock that is deleted.
+    pub(crate) has_old_keys_until: Millis,
     pub(crate) queue: QueueState,
     pub(crate) replica: Replica,
     /// Set if it is a sentinel.
@@ -83,9 +92,13 @@ pub(crate) struct Report {
 
 impl State {
     pub(super) fn new(scenario: Arc<Scenario>, choices: Choices, traces: bool) -> Self {
+        let (clusters, servers) = if scenario.is_cluster { (2, 2 * MEMBERS) } else { (0, scenario.nodes) };
         Self {
             now: 0,
-            servers: (0..scenario.nodes).map(|_| Server::default()).collect(),
+            servers: (0..servers).map(|_| Server::default()).collect(),
+            clusters: (0..clusters).map(|_| Cluster::default()).collect(),
+            waits: Waits::default(),
+            partitioned_until: vec![vec![0; servers]; scenario.clients.len()],
             links: Vec::new(),
             history: History::default(),
             report: Report { trace: traces.then(|| scenario.to_string()), ..Report::default() },
@@ -93,7 +106,7 @@ impl State {
             tasks: 0,
             has_faults: true,
             faults_end_at: 0,
-            disturbed_until: vec![vec![0; scenario.nodes]; scenario.clients.len()],
+            disturbed_until: vec![vec![0; servers]; scenario.clients.len()],
             choices,
             events: BTreeMap::new(),
             events_added: 0,
@@ -115,8 +128,8 @@ impl State {
     }
 
     pub(super) fn note_link(&mut self, link: usize, line: fmt::Arguments<'_>) {
-        let Link { client, node, .. } = self.links[link];
-        self.note(format_args!("    client {client} node {node} #{link}: {line}"));
+        let Link { client, server, .. } = self.links[link];
+        self.note(format_args!("    client {client} node {server} #{link}: {line}"));
     }
 
     pub(crate) fn count(&mut self, name: &'static str) {
@@ -136,6 +149,14 @@ impl State {
     /// Returns the token that a node has for a resource, and when it expires.
     pub(crate) fn lock_at(&self, node: usize, resource: &str) -> Option<(Token, Millis)> {
         self.lock_in(&self.servers[node].memory, resource)
+    }
+
+    /// Returns when the lock of a resource expires at a node.
+    pub(crate) fn expiry(&self, node: usize, resource: &str) -> Option<Millis> {
+        let Pttl::Expires(left) = self.servers[node].memory.pttl(self.instant(), resource) else {
+            return None;
+        };
+        Some(self.now + millis(left))
     }
 
     /// Returns the keys of a node, and with `replicas` those that it would have after a failover.
@@ -167,6 +188,13 @@ impl State {
     pub(super) fn disturb(&mut self, client: usize, node: usize, until: Millis) {
         let known = &mut self.disturbed_until[client][node];
         *known = (until + RECOVERY + self.scenario.timeout).max(*known);
+        self.trouble(until + BACKGROUND_PAUSE);
+        self.review_waits();
+    }
+
+    /// Notes that lines and watches may fail until this time, and need some more to work again.
+    pub(super) fn trouble(&mut self, until: Millis) {
+        self.waits.troubled_until = self.waits.troubled_until.max(until + RECOVERY);
     }
 
     pub(super) fn schedule(&mut self, at: Millis, event: Event) {

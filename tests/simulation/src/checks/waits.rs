@@ -1,0 +1,205 @@
+//! Knows at each instant which callers could have their resources, and checks that these are not left unused.
+
+use std::sync::Arc;
+
+use super::call::{Call, LockKind, overlap};
+use crate::choices::{Millis, millis};
+use crate::scenario::ConnectionKind;
+use crate::world::state::State;
+
+/// How long a place in a line outlives its owner, and how long waiters need to leave a node that has failed.
+const LINE_TIMEOUT: Millis = 1_600;
+
+/// The longest random pause of a caller that has lost a race.
+const LONGEST_BACKOFF: Millis = 1_600;
+
+#[derive(Default)]
+pub(crate) struct Waits {
+    open: Vec<Wait>,
+    /// The calls that have stopped waiting, in the order of that time.
+    ended: Vec<(Arc<Call>, Millis)>,
+    /// Until when a fault at any client or node can have an effect on lines and watches.
+    pub(crate) troubled_until: Millis,
+    /// Until when a line can have the place of a dead waiter.
+    dead_until: Millis,
+}
+
+/// A call that waits for all of these resources. A `lock_any` has one for each of its resources.
+struct Wait {
+    call: Arc<Call>,
+    resources: Vec<Arc<str>>,
+    /// From when on a majority is free and within reach of the caller, unless something changes.
+    free_from: Millis,
+    /// For how long that has been so in total, since a majority last granted one of the resources to any caller. So
+    /// attempts that only split the vote do not count as a use.
+    unused: Millis,
+    /// When the first part of `unused` began.
+    unused_since: Millis,
+    /// How many leases other callers have got since the call began, or since the last effect of a fault.
+    overtaken: u64,
+}
+
+impl State {
+    pub(crate) fn begin_wait(&mut self, call: &Arc<Call>) {
+        let size = if call.kind == LockKind::LockAny { 1 } else { call.resources.len() };
+        for resources in call.resources.chunks(size).filter(|_| call.ticket.is_none()) {
+            self.waits.open.push(Wait {
+                call: Arc::clone(call),
+                resources: resources.to_vec(),
+                free_from: self.free_from(call.client, resources),
+                unused: 0,
+                unused_since: self.now,
+                overtaken: 0,
+            });
+        }
+    }
+
+    /// Notes that a call has its result, or was dropped.
+    pub(crate) fn end_wait(&mut self, call: &Arc<Call>) {
+        if self.waits.open.iter().any(|wait| Arc::ptr_eq(&wait.call, call)) {
+            self.review(|wait| Arc::ptr_eq(&wait.call, call));
+            self.waits.open.retain(|wait| !Arc::ptr_eq(&wait.call, call));
+            self.waits.ended.push((Arc::clone(call), self.now));
+        }
+    }
+
+    /// Notes that a node has changed the locks of these resources.
+    pub(crate) fn on_locks_changed(&mut self, resources: &[Arc<str>]) {
+        self.review(|wait| overlap(&wait.resources, resources));
+    }
+
+    /// Notes that a fault has changed any locks, or which nodes a client reaches.
+    pub(crate) fn review_waits(&mut self) {
+        self.review(|_| true);
+    }
+
+    /// Notes that a majority has granted these resources.
+    pub(crate) fn on_granted(&mut self, resources: &[Arc<str>]) {
+        let is_calm = self.now >= self.waits.troubled_until.max(self.waits.dead_until);
+        for place in 0..self.waits.open.len() {
+            let wait = &mut self.waits.open[place];
+            if overlap(&wait.resources, resources) {
+                (wait.unused, wait.overtaken) = (0, if is_calm { wait.overtaken + 1 } else { 0 });
+                self.check_order(place);
+            }
+        }
+    }
+
+    pub(crate) fn on_dead_waiter(&mut self) {
+        self.waits.dead_until = self.now + LINE_TIMEOUT;
+    }
+
+    /// Adds the time since the last change to each wait that `is_affected`, and looks at the nodes again.
+    fn review(&mut self, is_affected: impl Fn(&Wait) -> bool) {
+        for place in 0..self.waits.open.len() {
+            let wait = &self.waits.open[place];
+            if !is_affected(wait) {
+                continue;
+            }
+            let next = self.free_from(wait.call.client, &wait.resources);
+            let wait = &mut self.waits.open[place];
+            let free_from = std::mem::replace(&mut wait.free_from, next);
+            if free_from < self.now {
+                if wait.unused == 0 {
+                    wait.unused_since = free_from;
+                }
+                wait.unused += self.now - free_from;
+                self.check_not_blocked(place);
+            }
+        }
+    }
+
+    fn free_from(&self, client: usize, resources: &[Arc<str>]) -> Millis {
+        let at_node = |node| {
+            let ends = resources.iter().filter_map(|resource| self.expiry(node, resource));
+            ends.fold(self.now.max(self.disturbed_until[client][node]), Millis::max)
+        };
+        let mut times: Vec<_> = (0..self.scenario.nodes).map(at_node).collect();
+        times.sort_unstable();
+        times[self.scenario.quorum() - 1]
+    }
+
+    fn check_not_blocked(&mut self, place: usize) {
+        let wait @ Wait { call, resources, unused, unused_since, .. } = &self.waits.open[place];
+        // Ten round trips are enough to connect, to get through a line, to be woken and to acquire.
+        if *unused <= self.scenario.timeout {
+            return;
+        }
+        let delays = self.delays(wait);
+        let bound = self.scenario.timeout + delays.iter().map(|(_, delay)| delay).sum::<Millis>();
+        if *unused > bound {
+            let message = format!(
+                "from {unused_since} on, {resources:?} was free for {unused} ms while client {} waited with {:?} \
+                 since {}. The bound is {bound} ms, with {delays:?}",
+                call.client, call.kind, call.begun
+            );
+            self.require("blocked", false, format_args!("{message}"));
+        }
+    }
+
+    /// Returns each documented reason for which this caller may leave a free resource unused, and for how long.
+    fn delays(&self, wait: &Wait) -> Vec<(&'static str, Millis)> {
+        let (call, since) = (&wait.call, wait.unused_since);
+        let retry_delay = |call: &Call| millis(call.config.retry_delay());
+        let rivals = || self.rivals(call, since.saturating_sub(LONGEST_BACKOFF));
+        let is_troubled = since < self.waits.troubled_until;
+        let mut delays = Vec::new();
+        if is_troubled {
+            delays.push(("line at a failed node", LINE_TIMEOUT));
+        }
+        // The first in the line needs two attempts to find that it cannot reach a majority.
+        let spare = self.scenario.nodes - self.scenario.quorum();
+        let attempt = |call: &Call| millis(call.config.operation_timeout()) + retry_delay(call) * 3 / 2;
+        let cut_off = rivals().filter(|rival| self.disturbed_nodes(rival.client, since) > spare);
+        delays.extend(cut_off.map(attempt).max().map(|attempt| ("first is cut off", 2 * attempt)));
+        if since < self.waits.dead_until {
+            delays.push(("dead waiter", LINE_TIMEOUT));
+        }
+        if is_troubled || !self.is_woken(call) {
+            delays.push(("polling", retry_delay(call) * 3 / 2));
+        }
+        if (is_troubled || !self.has_line(call)) && rivals().next().is_some() {
+            delays.push(("lost race", (8 * retry_delay(call)).min(LONGEST_BACKOFF)));
+        }
+        let has_several = |call: &&Call| call.resources.len() > 1 && call.kind != LockKind::LockAny;
+        if let Some(delay) = rivals().filter(has_several).map(retry_delay).max() {
+            delays.push(("kept for several", delay.max(1_000)));
+        }
+        delays
+    }
+
+    /// Checks that a caller of one resource is served in its turn, if all that ask for it wait in its line.
+    fn check_order(&mut self, place: usize) {
+        let Wait { call, overtaken, .. } = &self.waits.open[place];
+        // Managers take turns, and so do the callers within each.
+        let clients = &self.scenario.clients;
+        let bound = 2 * clients.len() as u64 * (clients[call.client].callers + 1);
+        if call.kind == LockKind::Lock
+            && *overtaken > bound
+            && self.has_line(call)
+            && self.rivals(call, call.begun).all(|rival| self.has_line(rival))
+        {
+            let message = format!(
+                "client {} waits for {:?} since {}, and others have got it {overtaken} times",
+                call.client, call.resources, call.begun
+            );
+            self.require("starved", false, format_args!("{message}"));
+        }
+    }
+
+    /// Returns the other calls that have waited for a resource of this one, at some time from `since` on.
+    fn rivals<'a>(&'a self, call: &'a Call, since: Millis) -> impl Iterator<Item = &'a Call> {
+        let ended = self.waits.ended.iter().rev().take_while(move |(_, at)| *at >= since);
+        let all = self.waits.open.iter().map(|wait| &*wait.call).chain(ended.map(|(call, _)| &**call));
+        all.filter(move |other| !std::ptr::eq(*other, call) && overlap(&other.resources, &call.resources))
+    }
+
+    fn is_woken(&self, call: &Call) -> bool {
+        call.config.wake_on_release() && self.scenario.clients[call.client].connection != ConnectionKind::Own
+    }
+
+    fn has_line(&self, call: &Call) -> bool {
+        let shares_search = call.kind == LockKind::LockAny && call.resources.len() > 8;
+        self.is_woken(call) && self.scenario.has_scripts && !shares_search
+    }
+}

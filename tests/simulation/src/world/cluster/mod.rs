@@ -1,0 +1,155 @@
+//! Lets eight servers reply as a Redis Cluster of four shards.
+//!
+//! A cluster is one node. Its members have their own connections, scripts and faults, and keep their keys in the
+//! first one. A key is at the primary of its slot, or during a move at one of two.
+
+pub(crate) mod events;
+
+use std::collections::BTreeSet;
+
+use redlock_tests::harness::bulk;
+
+use super::state::State;
+use crate::coverage::listed;
+
+/// The tags that keys begin with, and their slots.
+pub(crate) const TAGS: [(&str, u16); 4] = [("{a}", 15_495), ("{b}", 3_300), ("{c}", 7_365), ("{d}", 11_298)];
+
+/// The servers `2n` and `2n + 1` form shard `n`. The last shard begins without a slot. The servers from this number on
+/// form a second cluster.
+pub(crate) const MEMBERS: usize = 8;
+
+pub(crate) struct Cluster {
+    /// The primary of each tag.
+    pub(crate) owners: [usize; 4],
+    /// The same, as far as each member has heard.
+    pub(crate) views: [[usize; 4]; MEMBERS],
+    /// A primary that has lost the other servers, and runs with `cluster-allow-reads-when-down yes`.
+    pub(crate) cut_off: Option<usize>,
+    /// The ports at which the host `name` leads to the second cluster, and not to this one.
+    pub(crate) moved_ports: Vec<u16>,
+    /// How often it has got `CLUSTER SLOTS`.
+    pub(crate) queries: usize,
+    migration: Option<Migration>,
+}
+
+/// A slot on its way to another primary.
+struct Migration {
+    tag: usize,
+    to: usize,
+    /// The keys that are still at the old primary.
+    left: BTreeSet<String>,
+}
+
+listed! {
+    /// How a member refuses a command whose keys it does not have.
+    Redirect {
+        Moved,
+        Ask,
+        TryAgain,
+    }
+}
+
+impl Default for Cluster {
+    fn default() -> Self {
+        // Clients stay connected to the first shard when the slot of the first tag has left it.
+        let owners = [0, 2, 4, 0];
+        Self {
+            owners,
+            views: [owners; MEMBERS],
+            cut_off: None,
+            moved_ports: Vec::new(),
+            queries: 0,
+            migration: None,
+        }
+    }
+}
+
+impl State {
+    /// Returns the server that has this address.
+    pub(super) fn resolve(&self, host: &str, port: u16) -> usize {
+        let is_other = host == "other" || (host == "name" && self.clusters[0].moved_ports.contains(&port));
+        match host.strip_prefix("node") {
+            Some(number) => number.parse().unwrap(),
+            None => usize::from(is_other) * MEMBERS + usize::from(port) - 1,
+        }
+    }
+
+    /// Returns the server that stores the keys of this one.
+    pub(super) fn node_of(&self, server: usize) -> usize {
+        if self.scenario.is_cluster { server / MEMBERS * MEMBERS } else { server }
+    }
+
+    /// Whether a server sees the changes of a key: it is the primary that has the key, or a replica of that. So the old
+    /// primary of a slot reports nothing about a key that is set after the move.
+    pub(super) fn sees(&self, server: usize, key: &str) -> bool {
+        let Some(cluster) = self.clusters.get(server / MEMBERS) else { return true };
+        let tag = tag_of(key);
+        let moved = cluster.migration.as_ref().filter(|it| it.tag == tag && !it.left.contains(key));
+        moved.map_or(cluster.owners[tag], |migration| migration.to) / 2 == server % MEMBERS / 2
+    }
+
+    /// Replies to a command as a member. Returns `None` if the server is to execute it as any other does.
+    pub(super) fn execute_at_member(&mut self, link: usize, words: &[&str]) -> Option<String> {
+        let server = self.links[link].server;
+        let cluster = self.clusters.get_mut(server / MEMBERS)?;
+        let is_asking = std::mem::replace(&mut self.links[link].is_asking, words == ["ASKING"]);
+        let (host, member) = (if server < MEMBERS { "member" } else { "other" }, server % MEMBERS);
+        let keys = match words {
+            ["ASKING"] => return Some("+OK\r\n".to_owned()),
+            ["CLUSTER", "SLOTS"] => {
+                cluster.queries += 1;
+                let address = |at: usize| format!("*2\r\n{}:{}\r\n", bulk(host), at + 1);
+                let range = |((_, slot), at)| {
+                    format!("*4\r\n:{slot}\r\n:{slot}\r\n{}{}", address(at), address(at ^ 1))
+                };
+                let ranges: String = TAGS.into_iter().zip(cluster.views[member]).map(range).collect();
+                return Some(format!("*{}\r\n{ranges}", TAGS.len()));
+            }
+            ["GET" | "PTTL" | "SET", ..] => &words[1..2],
+            ["EVAL" | "EVALSHA", _, count, rest @ ..] => &rest[..count.parse().unwrap()],
+            _ => return None,
+        };
+        let tag = tag_of(keys.first()?);
+        assert!(keys.iter().all(|key| tag_of(key) == tag), "the keys are in several slots: {keys:?}");
+        if cluster.cut_off == Some(member) {
+            let error = match words[0] {
+                "SET" => "CLUSTERDOWN The cluster is down and only accepts read commands",
+                "GET" | "PTTL" => return None,
+                _ => "ERR Script attempted to execute a write command while the cluster is down and readonly",
+            };
+            return Some(format!("-{error}\r\n"));
+        }
+        let (redirect, to) = self.redirect(server, keys, is_asking)?;
+        self.count(redirect.name());
+        Some(match redirect {
+            Redirect::Moved => format!("-MOVED {} {host}:{}\r\n", TAGS[tag].1, to + 1),
+            Redirect::Ask => format!("-ASK {} {host}:{}\r\n", TAGS[tag].1, to + 1),
+            Redirect::TryAgain => "-TRYAGAIN Multiple keys request during rehashing of slot\r\n".to_owned(),
+        })
+    }
+
+    /// Returns why a server does not execute a command on these keys, and the member that it names.
+    fn redirect(&mut self, server: usize, keys: &[&str], is_asking: bool) -> Option<(Redirect, usize)> {
+        let (now, data) = (self.instant(), &self.servers[self.node_of(server)]);
+        let exists = |key: &str| data.memory.get(now, key).or_else(|| data.lines.get(now, key)).is_some();
+        let (cluster, member, tag) =
+            (&mut self.clusters[server / MEMBERS], server % MEMBERS, tag_of(keys[0]));
+        let is_owner = cluster.owners[tag] == member;
+        if let Some(Migration { to, left, .. }) = cluster.migration.as_mut().filter(|it| it.tag == tag) {
+            left.retain(|key| exists(key));
+            let here = keys.iter().filter(|key| exists(key) && left.contains(**key) == is_owner).count();
+            if is_owner && here == 0 {
+                return Some((Redirect::Ask, *to));
+            }
+            if is_owner || (member == *to && is_asking) {
+                return (keys.len() > 1 && here < keys.len()).then_some((Redirect::TryAgain, member));
+            }
+        }
+        (!is_owner).then_some((Redirect::Moved, cluster.views[member][tag]))
+    }
+}
+
+fn tag_of(key: &str) -> usize {
+    TAGS.iter().position(|(tag, _)| key.starts_with(tag)).unwrap_or_else(|| panic!("{key} has no tag"))
+}
