@@ -125,8 +125,12 @@ impl Cause {
         if self.kind == CauseKind::NoScripts {
             return Some(SCRIPTS_REMEDY);
         }
-        let code = self.code()?;
         let contains = |words| self.detail().is_some_and(|detail| detail.contains(words));
+        // The server sends this and closes the connection, so it comes with several kinds.
+        if contains("ERR max number of clients") {
+            return Some("the server takes no more connections: raise maxclients, or close some");
+        }
+        let code = self.code()?;
         Some(match code {
             "READONLY" => "name the primary instead of this replica",
             "LOADING" => "wait until the server has read its data",

@@ -10,6 +10,7 @@ use thiserror::Error;
 pub use holder::HolderUnknown;
 pub use quorum::{NodeReport, Obstacle, Operation, Outcome, QuorumError};
 
+use self::quorum::Wording;
 use crate::config::ConfigError;
 
 /// An error of an operation on a lease.
@@ -31,7 +32,9 @@ pub enum Error {
     LockLost(#[from] LockLost),
     /// An extension did not reach a quorum, but the lease is not lost. It keeps its old end. If the extension was to a
     /// shorter ttl, the lease ends with that ttl, because some node may have set it.
-    #[error("not extended, but not lost either: {0}")]
+    ///
+    /// From `hand_over`, the operation of the report is [`Operation::Release`], because that releases the lease then.
+    #[error("{}", NotExtendedText(.0))]
     NotExtended(QuorumError),
     /// Another extension of this lease is unfinished.
     #[error("an extension of this lease is already under way")]
@@ -60,6 +63,19 @@ pub enum Error {
     HolderUnknown(#[from] HolderUnknown),
 }
 
+/// The message of [`Error::NotExtended`].
+struct NotExtendedText<'a>(&'a QuorumError);
+
+impl fmt::Display for NotExtendedText<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.0.operation != Operation::Release {
+            return write!(f, "not extended, but not lost either: {}", self.0);
+        }
+        f.write_str("not handed over, so the lease is released: ")?;
+        self.0.write_as(Wording::of(Operation::Extend), f)
+    }
+}
+
 /// The lease was not acquired.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[expect(clippy::exhaustive_structs, reason = "released without `non_exhaustive`")]
@@ -67,7 +83,7 @@ pub struct NotAcquired {
     /// Why.
     pub reason: NotAcquiredReason,
     /// The replies of the nodes to the last attempt. If the end of a wait cut that one short, these may be earlier
-    /// replies.
+    /// replies. From `take_over` the operation is [`Operation::Extend`]: a node refuses if it does not have the ticket.
     pub quorum: QuorumError,
 }
 
@@ -108,6 +124,15 @@ impl core::error::Error for NotAcquired {}
 impl fmt::Display for NotAcquired {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { reason, quorum } = self;
+        if quorum.operation == Operation::Extend {
+            f.write_str("not taken over: ")?;
+            return match reason {
+                NotAcquiredReason::Taken | NotAcquiredReason::Unreachable | NotAcquiredReason::Mixed => {
+                    quorum.write_as(Wording::TAKE_OVER, f)
+                }
+                _ => write!(f, "{reason}"),
+            };
+        }
         if quorum.nodes.len() > 1 {
             return write!(f, "not acquired, {reason}: {quorum}");
         }

@@ -8,7 +8,7 @@ use core::time::Duration;
 
 use thiserror::Error;
 
-use crate::command::{CauseKind, Fault};
+use crate::command::{Cause, CauseKind, Fault};
 use crate::id::NodeId;
 use crate::text::{printable, server_at, with_address};
 
@@ -114,22 +114,37 @@ impl QuorumError {
     }
 }
 
-impl QuorumError {
-    /// Whether a node with this outcome counts as a success.
-    fn is_done(&self, outcome: &Outcome) -> bool {
-        match self.operation {
+/// The words of a report that depend on the operation.
+#[derive(Clone, Copy)]
+pub(super) struct Wording {
+    done: &'static str,
+    /// What a refusal means. `None` if it counts as a success.
+    refused: Option<&'static str>,
+}
+
+impl Wording {
+    pub(super) const TAKE_OVER: Self = Self { done: "taken over", refused: Some("does not have the ticket") };
+
+    pub(super) const fn of(operation: Operation) -> Self {
+        match operation {
+            Operation::Acquire => Self { done: "acquired", refused: Some("locked by another client") },
+            Operation::Extend => Self { done: "extended", refused: Some(KEY_IS_GONE) },
+            Operation::Renew => Self { done: "renewed", refused: Some(KEY_IS_GONE) },
             // A node that does not have our token is as free as one that has deleted it.
-            Operation::Release => matches!(outcome, Outcome::Yes | Outcome::No),
-            Operation::Acquire | Operation::Extend | Operation::Renew => *outcome == Outcome::Yes,
+            Operation::Release => Self { done: "released", refused: None },
         }
     }
 
+    /// Whether a node with this outcome counts as a success.
+    fn is_done(self, outcome: &Outcome) -> bool {
+        *outcome == Outcome::Yes || (*outcome == Outcome::No && self.refused.is_none())
+    }
+
     /// Writes the reply of one node.
-    fn write_outcome(&self, report: &NodeReport, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn write_outcome(self, report: &NodeReport, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &report.outcome {
             Outcome::Yes => f.write_str("done"),
-            Outcome::No if self.operation == Operation::Acquire => f.write_str("locked by another client"),
-            Outcome::No => f.write_str("the key is gone, or another client's"),
+            Outcome::No => f.write_str(self.refused.unwrap_or(KEY_IS_GONE)),
             Outcome::Fault(fault) => {
                 f.write_str(&with_address(&fault.to_string(), &report.name))?;
                 match fault.cause().remedy() {
@@ -143,34 +158,45 @@ impl QuorumError {
     }
 }
 
-impl fmt::Display for QuorumError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+const KEY_IS_GONE: &str = "the key is gone, or another client's";
+
+impl QuorumError {
+    pub(super) fn write_as(&self, wording: Wording, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let [only] = self.nodes.as_slice() {
             return match &only.outcome {
-                Outcome::No => self.write_outcome(only, f),
-                Outcome::Fault(fault) if fault.cause().kind() == CauseKind::Unreachable => {
+                Outcome::No => wording.write_outcome(only, f),
+                Outcome::Fault(fault) if is_silent_server(&only.name, fault.cause()) => {
                     write!(f, "{} does not answer", server_at(&only.name))?;
                     fault.cause().detail().map_or(Ok(()), |detail| write!(f, ": {detail}"))
                 }
                 _ => {
                     write!(f, "{}: ", server_at(&only.name))?;
-                    self.write_outcome(only, f)
+                    wording.write_outcome(only, f)
                 }
             };
         }
-        let done = match self.operation {
-            Operation::Acquire => "acquired",
-            Operation::Extend => "extended",
-            Operation::Renew => "renewed",
-            Operation::Release => "released",
-        };
         let Self { succeeded, required, nodes, .. } = self;
-        write!(f, "{done} at {succeeded} of {} nodes, {required} are needed", nodes.len())?;
-        for report in nodes.iter().filter(|report| !self.is_done(&report.outcome)) {
+        write!(f, "{} at {succeeded} of {} nodes, {required} are needed", wording.done, nodes.len())?;
+        for report in nodes.iter().filter(|report| !wording.is_done(&report.outcome)) {
             write!(f, "; {}: ", printable(&report.name))?;
-            self.write_outcome(report, f)?;
+            wording.write_outcome(report, f)?;
         }
         Ok(())
+    }
+}
+
+/// Whether the server in the name of the node is the one that is unreachable. A name with `@` lists sentinels or members of a
+/// cluster, and these may have replied. Without credentials or a runtime, no server was asked.
+fn is_silent_server(name: &str, cause: &Cause) -> bool {
+    let begins = |start| cause.detail().is_some_and(|detail| detail.starts_with(start));
+    cause.kind() == CauseKind::Unreachable
+        && cause.remedy().is_none()
+        && !(name.contains('@') || begins("no credentials") || begins("no async runtime"))
+}
+
+impl fmt::Display for QuorumError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write_as(Wording::of(self.operation), f)
     }
 }
 
@@ -201,7 +227,6 @@ impl fmt::Display for Millis {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::{Cause, CauseKind};
     use crate::error::{NotAcquired, NotAcquiredReason};
     use alloc::string::ToString;
     use alloc::vec;

@@ -202,9 +202,13 @@ impl LeaseMachine {
     }
 
     fn not_extended(&mut self) {
-        let cause = self.round.failure(&self.spec, &self.nodes, self.now);
+        let mut cause = self.round.failure(&self.spec, &self.nodes, self.now);
         if self.round.operation == Operation::Renew {
             return self.renewal_failed(cause);
+        }
+        if self.needs_whole_ttl() {
+            // After a hand-over that has failed, the driver releases the lease.
+            cause.operation = Operation::Release;
         }
         self.outbox.push_event(Event::ExtendFailed(ExtendError::NotExtended(cause)));
         // A shorter ttl may have brought the end of the lease nearer. The next renewal must come before it.

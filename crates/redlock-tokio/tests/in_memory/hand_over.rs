@@ -145,6 +145,29 @@ async fn span_that_a_late_renewal_could_shorten_is_not_promised() {
     assert!(is_free(&servers));
 }
 
+#[tokio::test(start_paused = true)]
+async fn failed_hand_over_says_that_the_lease_is_released() {
+    let servers = servers(3);
+    let lease = manager(&servers).lock("a").acquire().await.unwrap();
+    servers[1..].iter().for_each(|server| server.refuse(true));
+    let kept = lease.extend(SPAN).await.unwrap_err().to_string();
+    assert!(kept.starts_with("not extended, but not lost either: "), "{kept}");
+    let error = lease.hand_over(SPAN).await.unwrap_err();
+    let start = "not handed over, so the lease is released: extended at ";
+    assert!(matches!(error, Error::NotExtended(_)) && error.to_string().starts_with(start), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_without_the_ticket_is_not_called_locked() {
+    let servers = servers(3);
+    let ticket = ticket(&servers[..1]).await;
+    servers[2].refuse(true);
+    let error = manager(&servers).lock("a").take_over(&ticket).await.unwrap_err();
+    let text = error.to_string();
+    assert!(matches!(error, Error::NotAcquired(_)) && text.starts_with("not taken over: "), "{text}");
+    assert!(text.contains("does not have the ticket") && !text.contains("locked"), "{text}");
+}
+
 struct Unused;
 
 impl Transport for Unused {

@@ -323,7 +323,12 @@ impl LeaseMachine {
             Phase::Acquiring(acquiring) => acquiring.failure,
             _ => AttemptFailure::NoQuorum,
         };
-        AttemptReport { failure, quorum: self.round.failure(&self.spec, &self.nodes, self.now) }
+        let mut quorum = self.round.failure(&self.spec, &self.nodes, self.now);
+        if self.is_taking_over() {
+            // A refusal says that the key does not have the token of the ticket, and not that another client has it.
+            quorum.operation = Operation::Extend;
+        }
+        AttemptReport { failure, quorum }
     }
 
     /// Returns the report of the acquire, if it ends with the last attempt.
