@@ -81,6 +81,11 @@ impl<R: Runtime> Acquirer<R> {
         self.always_fences
     }
 
+    /// Sets the first bytes of all tokens, unless one was made already.
+    pub(crate) fn set_id(&self, id: [u8; MANAGER_LEN]) {
+        self.id.get_or_init(|| id);
+    }
+
     /// Cancels all callers in the queue.
     pub(crate) fn close(&self) {
         self.queue.close();

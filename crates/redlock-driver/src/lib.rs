@@ -44,6 +44,7 @@ mod locks;
 mod manager;
 mod method_tables;
 mod node;
+mod program;
 mod redis;
 mod renamed;
 mod runtime;

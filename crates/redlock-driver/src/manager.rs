@@ -339,6 +339,10 @@ impl<R: Runtime> Manager<R> {
         &self.inner.context.lines
     }
 
+    pub(crate) fn acquirer(&self) -> &Acquirer<R> {
+        &self.inner.acquirer
+    }
+
     pub(crate) fn nodes(&self) -> &Arc<[Node]> {
         &self.inner.context.nodes
     }

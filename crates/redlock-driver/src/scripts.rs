@@ -157,6 +157,7 @@ impl<R: Runtime> ScriptRunner<R> {
             if is_closed {
                 return Err(Fault::NotExecuted(Cause::new(CauseKind::Closed)));
             }
+            let explain = |cause| node.explain_timeout(Some(&request.key), cause);
             loop {
                 let mut reply = pin!(node.send_and_wait(&request));
                 let reply = timeout::timeout_at(&runtime, deadline, &mut reply).await.or_else(|| {
@@ -171,8 +172,9 @@ impl<R: Runtime> ScriptRunner<R> {
                     {
                         timeout::sleep_until(&runtime, next).await;
                     }
+                    Some(Err(Fault::NotExecuted(cause))) => return Err(Fault::NotExecuted(explain(cause))),
                     Some(reply) => return error_as_fault(reply),
-                    None => return Err(Fault::Unknown(Cause::new(CauseKind::Timeout))),
+                    None => return Err(Fault::Unknown(explain(Cause::new(CauseKind::Timeout)))),
                 }
             }
         }

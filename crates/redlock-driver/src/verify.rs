@@ -86,7 +86,8 @@ async fn query<R: Runtime>(runtime: &R, node: &Node, deadline: Instant) -> NodeF
         let queries = primaries.into_iter().map(|(name, connection)| async {
             let clock = runtime.clone();
             let query = async { topology::query(Arc::new(move || clock.now()), connection.await?).await };
-            let mut server = within(runtime, deadline, query).await;
+            let mut server =
+                within(runtime, deadline, query).await.map_err(|it| node.explain_timeout(None, it));
             if let Ok(server) = &mut server {
                 // The reply came from one shard, but the node reaches all of them.
                 server.shard &= !node.is_cluster();
@@ -177,7 +178,10 @@ impl<R: Runtime> TrialLeases<R> {
         let tried = match lease {
             Some(Ok(lease)) => self.extend_and_release(runtime, deadline, lease).await,
             Some(Err(tried)) => tried,
-            None => Tried::Failed(Operation::Acquire, Cause::new(CauseKind::Timeout)),
+            None => Tried::Failed(
+                Operation::Acquire,
+                node.explain_timeout(Some(&key), Cause::new(CauseKind::Timeout)),
+            ),
         };
         if let Some(delete) = self.fence(&key).and_then(|fence| node.call(&key, cmd("DEL").arg(&*fence))) {
             // If this fails, the counter expires with its ttl.

@@ -8,7 +8,7 @@ use super::in_flight::{InFlight, Traced};
 use super::inner::{KeyWatcher, LeaseInner, State};
 use super::{key_watcher, trace};
 use crate::contention::{Permit, Votes};
-use crate::node::Node;
+use crate::node::{Node, explain_timeouts};
 use crate::runtime::{Runtime, TimerKey, TimerTarget, fork};
 use crate::transport::{ReplySink, Request, RequestId, Role, SendOptions};
 
@@ -56,7 +56,10 @@ impl<R: Runtime> LeaseInner<R> {
             loop {
                 match state.machine.poll_output() {
                     Output::Send(command) => state = self.send(state, command, &mut more_follows),
-                    Output::Event(event) => state = self.dispatch_event(state, &event, &mut woke),
+                    Output::Event(mut event) => {
+                        explain_timeouts(&self.context.nodes, self.spec.resource(), &mut event);
+                        state = self.dispatch_event(state, &event, &mut woke);
+                    }
                     Output::Wait(_) => break,
                 }
             }

@@ -66,7 +66,11 @@ impl<R: Runtime> HolderReader<R> {
             match reply {
                 Ok(Some(value)) => readings[index] = KeyReading::Held { value, expires_in: None },
                 Ok(None) => readings[index] = KeyReading::Free,
-                Err(cause) => causes[index] = Some((Arc::clone(nodes[index].name()), cause)),
+                Err(cause) => {
+                    let node = &nodes[index];
+                    causes[index] =
+                        Some((Arc::clone(node.name()), node.explain_timeout(Some(&self.key), cause)));
+                }
             }
             match Verdict::of(&readings) {
                 Verdict::Held { value, .. } => return Ok(Some(value.clone())),

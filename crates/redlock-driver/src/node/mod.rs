@@ -9,6 +9,7 @@ mod per_runtime;
 mod queries;
 mod sentinel;
 mod task;
+mod timeouts;
 mod user_transport;
 
 use std::fmt;
@@ -30,6 +31,7 @@ pub use self::memory::MemoryServer;
 use self::per_runtime::PerRuntime;
 pub use self::sentinel::SentinelNode;
 use self::task::TaskNode;
+pub(crate) use self::timeouts::explain_timeouts;
 use self::user_transport::UserTransport;
 
 use crate::redis::{
@@ -50,6 +52,10 @@ pub struct Node {
     name: Arc<str>,
     connection: ProcessLocal<Arc<dyn NodeConnection>>,
     kind: Kind,
+    /// Set if the node has an address.
+    endpoint: Option<Endpoint>,
+    /// How many replicas must confirm its writes.
+    replicas: u32,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -106,7 +112,13 @@ impl Node {
         let name = printable(&name.into()).into();
         // The connection is open already, so it belongs to this process.
         let connection = Arc::new(TaskNode::new(UnmanagedConnection::new(connection, None)));
-        Self { name, connection: ProcessLocal::new(connection), kind: Kind::Other }
+        Self {
+            name,
+            connection: ProcessLocal::new(connection),
+            kind: Kind::Other,
+            endpoint: None,
+            replicas: 0,
+        }
     }
 
     /// Makes a node that calls `connect` for each connection: at first use, when one breaks or falls silent, and every
@@ -153,15 +165,18 @@ impl Node {
             Target::Server(server) => (node_name(server.client()), server.into()),
             Target::Sentinel(sentinels) => (sentinels.name(), Endpoint::Sentinel(sentinels)),
             Target::Cluster(members) => {
-                let node = Self::per_runtime(
-                    members.name(),
-                    runtime.clone(),
-                    ClusterConnection::new(runtime, members),
-                );
-                return Self { kind: Kind::Cluster, ..node };
+                let members = Arc::new(members);
+                let connection = ClusterConnection::new(runtime.clone(), Arc::clone(&members));
+                let node = Self::per_runtime(members.name(), runtime, connection);
+                return Self {
+                    kind: Kind::Cluster,
+                    endpoint: Some(Endpoint::Cluster(members, None)),
+                    ..node
+                };
             }
         };
-        Self::per_runtime(Arc::clone(&name), runtime.clone(), ManagedConnection::new(runtime, endpoint, name))
+        let connection = ManagedConnection::new(runtime.clone(), endpoint.clone(), Arc::clone(&name));
+        Self { endpoint: Some(endpoint), ..Self::per_runtime(name, runtime, connection) }
     }
 
     fn per_runtime(name: Arc<str>, runtime: impl Runtime, connection: impl NodeConnection + 'static) -> Self {
@@ -169,7 +184,8 @@ impl Node {
     }
 
     fn new(name: Arc<str>, connection: impl NodeConnection + 'static) -> Self {
-        Self { name, connection: ProcessLocal::unused(Arc::new(connection)), kind: Kind::Other }
+        let connection = ProcessLocal::unused(Arc::new(connection) as _);
+        Self { name, connection, kind: Kind::Other, endpoint: None, replicas: 0 }
     }
 
     /// The name of the node, without credentials.
@@ -207,7 +223,7 @@ impl Node {
         if self.kind == Kind::Function {
             return Err(unsupported());
         }
-        Ok(self.with(Some(connection.replicated(replicas).ok_or_else(unsupported)?)))
+        Ok(Self { replicas, ..self.with(Some(connection.replicated(replicas).ok_or_else(unsupported)?)) })
     }
 
     /// Returns this node for a manager on this runtime.
@@ -227,7 +243,7 @@ impl Node {
 
     fn with(&self, connection: Option<Arc<dyn NodeConnection>>) -> Self {
         let connection = connection.map_or_else(|| self.connection.clone(), |it| self.connection.with(it));
-        Self { name: Arc::clone(&self.name), connection, kind: self.kind }
+        Self { name: Arc::clone(&self.name), connection, endpoint: self.endpoint.clone(), ..*self }
     }
 
     /// Sends a request, whose reply goes to `sink`. Returns the request if the node has to start a task and there is no

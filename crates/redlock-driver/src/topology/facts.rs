@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_core::Cause;
+use redlock_core::{Cause, CauseKind};
 
 use crate::redis::command::{InfoFields, RUN_ID, UPTIME};
 
@@ -43,6 +43,9 @@ impl NodeFacts {
         let named = |(shard, facts): ServerReport| {
             facts.map_err(|cause| match cause.detail() {
                 None if shard != name => Cause::with_detail(cause.kind(), format!("shard {shard}")),
+                Some(detail) if shard != name && cause.kind() == CauseKind::Disconnected => {
+                    Cause::with_detail(cause.kind(), format!("shard {shard}: {detail}"))
+                }
                 _ => cause,
             })
         };

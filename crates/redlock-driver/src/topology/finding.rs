@@ -7,7 +7,7 @@ use std::time::Duration;
 use redlock_core::{Cause, CauseKind, Operation, printable, with_address};
 
 use super::trial::KEY;
-use crate::redis::command::NO_CREDENTIALS;
+use crate::redis::command::{NAMED_PRIMARY, NO_CREDENTIALS, SHARD};
 
 /// A problem or risk. `Display` shows what it is, which nodes have it, and what to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -251,16 +251,27 @@ pub fn remedy(cause: &Cause) -> &'static str {
     if let Some(remedy) = cause.remedy() {
         return remedy;
     }
+    let detail = cause.detail().unwrap_or_default();
+    let (has, begins) = (|words| detail.contains(words), |words| detail.starts_with(words));
     match cause.kind() {
-        CauseKind::Rejected if cause.detail().is_some_and(|detail| detail.contains(": write redis")) => {
-            "correct the URL"
-        }
+        CauseKind::Rejected if has(": write redis") => "correct the URL",
         CauseKind::Rejected => "check user, password and TLS settings for this server",
-        CauseKind::Unreachable if cause.detail().is_some_and(|detail| detail.starts_with(NO_CREDENTIALS)) => {
-            "check where the password comes from"
-        }
-        CauseKind::Unreachable if cause.detail().is_some_and(|detail| detail.contains("knows no host")) => {
+        CauseKind::Unreachable if begins(NO_CREDENTIALS) => "check where the password comes from",
+        CauseKind::Unreachable if has("knows no host") => {
             "set cluster-announce-hostname on that member, or cluster-preferred-endpoint-type ip on all"
+        }
+        CauseKind::Unreachable | CauseKind::Timeout if has("waiting for its replicas") => {
+            "check that the primary has enough replicas (INFO replication)"
+        }
+        CauseKind::Timeout if has("waiting for the provider") => {
+            "check where the password and the certificates come from"
+        }
+        CauseKind::Unreachable if has("is not a primary") => "wait until the sentinels name a primary",
+        CauseKind::Unreachable | CauseKind::Timeout if begins(NAMED_PRIMARY) => {
+            "the sentinels reply: check that their primary runs, and that this client can reach the address that they name"
+        }
+        CauseKind::Unreachable | CauseKind::Timeout if begins(SHARD) => {
+            "check that this shard runs, and that this client can reach the address that the cluster names"
         }
         CauseKind::Server | CauseKind::UnexpectedReply => "check that this is a Redis or Valkey server",
         CauseKind::NotReplicated => {

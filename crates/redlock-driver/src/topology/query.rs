@@ -104,7 +104,7 @@ fn cause(error: &RedisError) -> Cause {
             Cause::with_detail(CauseKind::Server, format!("{code} {}", error.detail().unwrap_or("")))
         }
         None if error.is_timeout() => Cause::new(CauseKind::Timeout),
-        None => Cause::new(CauseKind::Disconnected),
+        None => command::disconnected(error),
     }
 }
 

@@ -38,6 +38,8 @@ pub(crate) enum Syntax {
     SetIfEq = 1 << 5,
     /// `GET key`.
     Get = 1 << 6,
+    /// `PTTL key`.
+    Pttl = 1 << 7,
 }
 
 impl Description {
@@ -88,6 +90,7 @@ pub(super) static DELETE_ALL: Description = Description::with(script::COMPARE_AN
 pub(super) static DELAYED_RELEASE: Description = Description::with(script::DELAYED_RELEASE, SCRIPT_OR_SET);
 pub(super) static DELAYED_RELEASE_ALL: Description = Description::with(script::DELAYED_RELEASE, TEXT);
 pub(super) static READ: Description = Description::with("", &[Syntax::Get]);
+pub(super) static TIME_LEFT: Description = Description::with("", &[Syntax::Pttl]);
 pub(super) static NOTHING: Description = Description::with("return 0", TEXT);
 
 const TEXT: &[Syntax] = &[Syntax::Eval];

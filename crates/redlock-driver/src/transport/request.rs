@@ -137,6 +137,11 @@ impl Request {
         Self { role: Role::Other, description: &description::READ, token: None, ..command.into() }
     }
 
+    /// Makes a request whose reply is that of `PTTL`, for a node that is a Redis server.
+    pub(crate) fn time_left(key: Arc<str>, deadline: Instant) -> Self {
+        Self { description: &description::TIME_LEFT, ..Self::read(key, deadline) }
+    }
+
     pub(crate) fn is_read(&self) -> bool {
         *self.description == description::READ
     }
@@ -196,7 +201,7 @@ impl Request {
 
     /// Returns a request that changes nothing, and needs no right that the caller of this one does not need.
     pub(crate) fn to_probe(&self) -> Self {
-        if self.is_read() {
+        if self.is_read() || *self.description == description::TIME_LEFT {
             return self.clone();
         }
         let description = if self.is_script() { &description::NOTHING } else { &description::DELETE };

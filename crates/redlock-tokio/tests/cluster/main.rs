@@ -5,6 +5,7 @@
 mod runtimes;
 mod sentinels;
 mod settings;
+mod timeouts;
 mod urls;
 
 use std::future::Future;

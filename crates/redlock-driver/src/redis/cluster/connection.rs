@@ -47,8 +47,7 @@ pub(super) struct Shard<R: Connect> {
 
 impl<R: Connect> ClusterConnection<R> {
     /// Makes a node without I/O.
-    pub(crate) fn new(runtime: R, members: Members) -> Arc<Self> {
-        let members = Arc::new(members);
+    pub(crate) fn new(runtime: R, members: Arc<Members>) -> Arc<Self> {
         let template =
             ManagedConnection::new(runtime, Endpoint::Cluster(Arc::clone(&members), None), members.name());
         Self::of(members, template)

@@ -19,6 +19,7 @@ pub(crate) fn encode(request: &Request, syntax: Syntax, out: &mut PackedPipeline
         (Syntax::DelIfEq, Some(token), _) => out.push([b"DELIFEQ", key, token], 0),
         (Syntax::DelEx, Some(token), _) => out.push([b"DELEX", key, b"IFEQ", token], 0),
         (Syntax::Get, ..) => out.push([b"GET", key], 0),
+        (Syntax::Pttl, ..) => out.push([b"PTTL", key], 0),
         (_, token, ttl) => {
             let (keys, details) = (request.keys(), request.details.as_deref());
             let fence = details.and_then(|details| details.fence.as_ref());

@@ -39,6 +39,21 @@ pub(crate) fn error_reply(error: &RedisError) -> Result<Reply, Fault> {
 /// The beginning of the detail of [`CauseKind::Unreachable`] if there are no credentials to connect with.
 pub(crate) const NO_CREDENTIALS: &str = "no credentials";
 
+/// The words before the address of a server that the sentinels have named, in the detail of its failure.
+pub(crate) const NAMED_PRIMARY: &str = "the sentinels name the primary";
+
+/// The same for a primary of a cluster.
+pub(crate) const SHARD: &str = "shard";
+
+/// The detail of a request that had no connection by its deadline.
+pub(crate) const STILL_CONNECTING: &str = "still connecting";
+
+/// The detail of a node that is down because its connections stay without a reply.
+pub(crate) const NO_REPLY: &str = "accepts connections but does not answer";
+
+/// The beginning of the error that a server at its `maxclients` sends, before it closes the connection.
+pub(crate) const MAX_CLIENTS: &str = "max number of clients";
+
 /// Converts the error of an attempt to connect. No command was sent, so this is the cause of a
 /// [`Fault::NotExecuted`]. The text never has the `password`.
 pub(crate) fn connect_cause(error: &RedisError, password: Option<&str>) -> Cause {
@@ -76,7 +91,7 @@ pub(crate) fn breaks_connection(error: &RedisError) -> bool {
 }
 
 /// The cause for a command that was in flight when its connection broke.
-fn disconnected(error: &RedisError) -> Cause {
+pub(crate) fn disconnected(error: &RedisError) -> Cause {
     match io_error(error) {
         // The server's error before it closed the connection: see `unexpected_message`.
         Some(io) if io.kind() == io::ErrorKind::ConnectionAborted => {

@@ -11,9 +11,9 @@ mod role;
 mod syntax;
 
 pub(super) use encode::begin_script;
-pub(crate) use error::NO_CREDENTIALS;
 #[cfg(feature = "aio")]
-pub(super) use error::unexpected_message;
+pub(super) use error::{MAX_CLIENTS, unexpected_message};
+pub(crate) use error::{NAMED_PRIMARY, NO_CREDENTIALS, NO_REPLY, SHARD, STILL_CONNECTING, disconnected};
 pub(super) use error::{breaks_connection, connect_cause, error_reply, io_error};
 pub(super) use fallback::{NOT_EXECUTED, Next, SyntaxFallback};
 pub(crate) use info::{InfoFields, RUN_ID, UPTIME, uptime};

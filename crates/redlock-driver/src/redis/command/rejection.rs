@@ -2,6 +2,7 @@
 
 use redlock_core::{ErrorClass, Fault, Reply, ServerError};
 
+use super::error::MAX_CLIENTS;
 use crate::transport::Role;
 
 /// Why the same command may be sent in another syntax. Later variants say more about what the user has to do.
@@ -33,6 +34,8 @@ impl Rejection {
             ErrorClass::Forbidden => Some(Self::Forbidden),
             ErrorClass::NoScript => Some(Self::Unknown),
             ErrorClass::Other if says("unknown command") || says("syntax error") => Some(Self::Unknown),
+            // The server closes the connection, so another syntax would only fail without this reason.
+            ErrorClass::Other if says(MAX_CLIENTS) => None,
             ErrorClass::Other if !is_from_proxy(error) => unclear,
             _ => None,
         }
@@ -49,6 +52,7 @@ pub(crate) fn is_about_key(message: &str) -> bool {
 pub(crate) fn is_passing(error: &ServerError) -> bool {
     matches!(error.class(), ErrorClass::Passing | ErrorClass::Replica | ErrorClass::NoLogin)
         || is_from_proxy(error)
+        || begins(error.message(), MAX_CLIENTS)
 }
 
 /// Whether a proxy says that it has lost the server behind it, or has none. The command may have been executed.

@@ -62,7 +62,9 @@ impl Capabilities {
 
     /// Whether the server has accepted any syntax that releases a lease.
     pub(crate) const fn can_release(&self) -> bool {
-        self.accepted & !(Syntax::SetNx as u8 | Syntax::SetIfEq as u8 | Syntax::Get as u8) != 0
+        self.accepted
+            & !(Syntax::SetNx as u8 | Syntax::SetIfEq as u8 | Syntax::Get as u8 | Syntax::Pttl as u8)
+            != 0
     }
 
     /// Whether the server has `DELIFEQ`, so that [`Syntax::SetIfEq`] may be sent; `None` if that is not known.

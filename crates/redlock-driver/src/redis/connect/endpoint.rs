@@ -8,7 +8,9 @@ use redlock_core::{Cause, Instant};
 use super::cluster::Members;
 use super::sentinel::Sentinels;
 use super::server::Server;
+use crate::redis::command::{NAMED_PRIMARY, SHARD};
 use crate::redis::io::{Connect, PushSender};
+use crate::transport::hash_slot;
 
 /// The server to which a node opens its connections.
 #[derive(Clone, Debug)]
@@ -36,6 +38,27 @@ impl Endpoint {
             Self::Cluster(members, primary) => {
                 members.connect(runtime, primary.as_deref(), deadline, pushes).await
             }
+        }
+    }
+
+    /// Names the server that gets the requests for `key`, if the address of the node has only led to it. A failed attempt
+    /// to connect to that server begins with the same words.
+    pub(crate) fn found_server(&self, key: Option<&str>) -> Option<String> {
+        match self {
+            Self::Server(_) => None,
+            Self::Sentinel(sentinels) => Some(format!("{NAMED_PRIMARY} {}", sentinels.last_named()?)),
+            Self::Cluster(members, _) => {
+                Some(format!("{SHARD} {}", members.map().owner(hash_slot(key?.as_bytes()))?))
+            }
+        }
+    }
+
+    /// Whether an attempt to connect waits for the provider of credentials or certificates.
+    pub(crate) fn waits_for_provider(&self) -> bool {
+        match self {
+            Self::Server(server) => server.waits_for_provider(),
+            Self::Sentinel(sentinels) => sentinels.settings().waits_for_provider(),
+            Self::Cluster(members, _) => members.settings.waits_for_provider(),
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use redis::{Client, ConnectionAddr, RedisError, RedisResult, StreamingCredentialsProvider};
@@ -15,6 +16,7 @@ use super::tls::{OtherNames, is_for_another_name};
 use super::url::{client_at, is_tls, node_name};
 use crate::redis::command;
 use crate::redis::io::{Connect, PushSender};
+use crate::runtime::OnDrop;
 
 /// One server: its address, and perhaps providers of credentials and certificates. Clones share their state.
 #[derive(Clone)]
@@ -24,6 +26,8 @@ pub(crate) struct Server {
     #[cfg(feature = "certificates")]
     certificates: Option<Arc<Certificates>>,
     other_names: OtherNames,
+    /// How many attempts to connect wait for a provider.
+    at_provider: Arc<AtomicUsize>,
 }
 
 impl Server {
@@ -46,6 +50,7 @@ impl Server {
             #[cfg(feature = "certificates")]
             certificates: self.certificates.clone(),
             other_names: self.other_names.for_host("", []),
+            at_provider: Arc::clone(&self.at_provider),
         }
     }
 
@@ -66,6 +71,10 @@ impl Server {
         &self.client
     }
 
+    pub(super) fn waits_for_provider(&self) -> bool {
+        self.at_provider.load(Ordering::Relaxed) > 0
+    }
+
     /// Opens one connection. With `pushes`, it passes on the server's push messages.
     pub(super) async fn connect<R: Connect>(
         &self,
@@ -73,6 +82,8 @@ impl Server {
         deadline: Instant,
         pushes: Option<&PushSender>,
     ) -> Result<R::Connection, Cause> {
+        self.at_provider.fetch_add(1, Ordering::Relaxed);
+        let at_provider = OnDrop::new(|| _ = self.at_provider.fetch_sub(1, Ordering::Relaxed));
         let client = match &self.login {
             None => Cow::Borrowed(&self.client),
             Some(login) => Cow::Owned(login.client(runtime, deadline, &self.client).await?),
@@ -82,6 +93,7 @@ impl Server {
             None => client,
             Some(certificates) => Cow::Owned(certificates.client(runtime, deadline, &client).await?),
         };
+        drop(at_provider);
         self.open(runtime, &client, pushes).await
     }
 
@@ -126,6 +138,7 @@ impl From<Client> for Server {
             #[cfg(feature = "certificates")]
             certificates: None,
             other_names: OtherNames::default(),
+            at_provider: Arc::default(),
         }
     }
 }

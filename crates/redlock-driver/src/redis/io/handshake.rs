@@ -2,6 +2,7 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -10,12 +11,13 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use redis::aio::MultiplexedConnection;
 use redis::io::tcp::{TcpSettings, socket2::SockRef};
-use redis::{Client, RedisResult};
+use redis::{Client, RedisError, RedisResult};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::dial::{dial_settings, without_names};
 use super::push::PushSender;
 use super::stream::StreamConnection;
+use crate::redis::command::MAX_CLIENTS;
 use crate::runtime::{Runtime, fork, timeout};
 
 /// Does the handshake for `client` on `stream`, and returns the connection.
@@ -36,10 +38,11 @@ where
     R: AsyncRead + Send + Unpin + 'static,
     W: AsyncWrite + Send + Unpin + 'static,
 {
-    let lent = Lent(Arc::new(Mutex::new(Some(stream))));
+    let lent = Lent(Arc::new(Mutex::new(Some(stream))), Arc::default());
     let settings = without_names(client.get_connection_info().redis_settings());
     // Dropping the `redis` crate's connection also drops its clones of the stream.
-    drop(MultiplexedConnection::new_with_config(&settings, lent.clone(), dial_settings()).await?);
+    let opened = MultiplexedConnection::new_with_config(&settings, lent.clone(), dial_settings()).await;
+    drop(opened.map_err(|error| lent.max_clients_error().unwrap_or(error))?);
     let (source, sink) = split(lent.take_back()?);
     Ok(StreamConnection::new(source, sink))
 }
@@ -115,12 +118,13 @@ where
     Ok(())
 }
 
-/// A stream that the `redis` crate uses during the handshake, and that is then taken back.
-struct Lent<S>(Arc<Mutex<Option<S>>>);
+/// A stream that the `redis` crate uses during the handshake, and that is then taken back. The flag is set if the server is
+/// at its `maxclients`.
+struct Lent<S>(Arc<Mutex<Option<S>>>, Arc<AtomicBool>);
 
 impl<S> Clone for Lent<S> {
     fn clone(&self) -> Self {
-        Self(Arc::clone(&self.0))
+        Self(Arc::clone(&self.0), Arc::clone(&self.1))
     }
 }
 
@@ -128,6 +132,12 @@ impl<S: Unpin> Lent<S> {
     fn take_back(&self) -> io::Result<S> {
         let mut stream = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         stream.take().ok_or_else(not_connected)
+    }
+
+    /// The `redis` crate reports each error that follows `AUTH` as a wrong password, and drops its text.
+    fn max_clients_error(&self) -> Option<RedisError> {
+        let error = || io::Error::other(format!("ERR {MAX_CLIENTS} reached")).into();
+        self.1.load(Ordering::Relaxed).then(error)
     }
 
     fn with<T>(&self, poll: impl FnOnce(Pin<&mut S>) -> Poll<io::Result<T>>) -> Poll<io::Result<T>> {
@@ -144,7 +154,11 @@ fn not_connected() -> io::Error {
 
 impl<S: AsyncRead + Unpin> AsyncRead for Lent<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, room: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        self.with(|stream| stream.poll_read(cx, room))
+        let read = self.with(|stream| stream.poll_read(cx, room));
+        let error = room.filled().strip_prefix(b"-ERR ");
+        self.1
+            .fetch_or(error.is_some_and(|text| text.starts_with(MAX_CLIENTS.as_bytes())), Ordering::Relaxed);
+        read
     }
 }
 

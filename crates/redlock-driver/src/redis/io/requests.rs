@@ -6,7 +6,7 @@ use std::task::Waker;
 use redis::{RedisError, RedisResult, Value};
 
 use super::decoder::ReplyDecoder;
-use crate::redis::command::unexpected_message;
+use crate::redis::command::{MAX_CLIENTS, unexpected_message};
 
 /// The requests on a connection, of one or more commands each. A request stays until its caller takes the replies or
 /// is dropped.
@@ -60,7 +60,10 @@ impl Requests {
             if matches!(value, Value::Push { .. }) {
                 continue;
             }
-            let Some(request) = self.all.get_mut(self.answered) else {
+            // This error is no reply: the server sends it at once, and closes the connection.
+            let is_refusal = matches!(&value, Value::ServerError(error)
+                if error.details().is_some_and(|text| text.starts_with(MAX_CLIENTS)));
+            let Some(request) = self.all.get_mut(self.answered).filter(|_| !is_refusal) else {
                 return Err(unexpected_message(&value).into());
             };
             if request.wanted {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use redlock_core::{Cause, CauseKind, ErrorClass, Fault, Instant, Reply};
 
 use super::node::{Dial, NodeMachine, Output, Phase, Reason};
+use crate::redis::command::NO_REPLY;
 use crate::redis::connect::{Uptime, Verdict, backoff};
 use crate::redis::pipeline::{Liveness, Mode, Pipeline};
 use crate::transport::Request;
@@ -191,7 +192,7 @@ impl<S> NodeMachine<S> {
             self.is_up() && self.current.as_ref().is_some_and(|connection| !connection.has_replied);
         let detail = match &reason {
             Reason::Broken(cause) => cause.to_string(),
-            Reason::Stalled | Reason::Replaced => "accepts connections but does not answer".to_owned(),
+            Reason::Stalled | Reason::Replaced => NO_REPLY.to_owned(),
         };
         self.phase = Phase::Connecting;
         self.leave(now, reason);

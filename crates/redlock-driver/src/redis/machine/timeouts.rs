@@ -6,6 +6,7 @@ use redlock_core::{Cause, CauseKind, Fault, Instant};
 
 use super::node::{Dial, NodeMachine, Phase, Reason};
 use super::requests::RELEASE_PATIENCE;
+use crate::redis::command::STILL_CONNECTING;
 use crate::redis::connect::{backoff, failover_cause};
 use crate::redis::io::{MAX_UNANSWERED, MOST_UNANSWERED};
 use crate::redis::pipeline::{Entry, Pipeline};
@@ -49,7 +50,7 @@ impl<S> NodeMachine<S> {
         let is_failover = self.phase == Phase::Failover;
         let cause = || match is_failover {
             true => failover_cause(CauseKind::Unreachable),
-            false => Cause::with_detail(CauseKind::Timeout, "still connecting"),
+            false => Cause::with_detail(CauseKind::Timeout, STILL_CONNECTING),
         };
         self.fail_waiting(now, |request| (now >= request.deadline).then(|| Fault::NotExecuted(cause())));
     }

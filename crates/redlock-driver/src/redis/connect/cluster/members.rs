@@ -10,6 +10,7 @@ use redlock_core::{Cause, CauseKind, Instant};
 use tracing::warn;
 
 use super::map::{SlotMap, UNKNOWN, host_and_port};
+use crate::redis::command::SHARD;
 use crate::redis::connect::attempts::{detail, summary};
 use crate::redis::connect::server::{Server, no_connection};
 use crate::redis::connect::url::node_name;
@@ -81,7 +82,7 @@ impl Members {
                 Err(cause) => cause,
             };
         }
-        Err(Cause::with_detail(cause.kind(), format!("shard {primary}: {}", detail(&cause))))
+        Err(Cause::with_detail(cause.kind(), format!("{SHARD} {primary}: {}", detail(&cause))))
     }
 
     /// Takes the map of the first member that replies.

@@ -9,7 +9,7 @@ mod machine;
 mod machine_tests;
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -25,8 +25,9 @@ pub(crate) use self::machine::{Report, Stage};
 use super::attempts::{detail, summary};
 use super::server::{Server, no_connection};
 use super::url::{is_tls, node_name};
+use crate::redis::command::NAMED_PRIMARY;
 use crate::redis::io::{Connect, Connection as _, PushSender};
-use crate::runtime::timeout;
+use crate::runtime::{lock, timeout};
 
 /// The addresses and settings of the sentinels of one primary.
 #[derive(Clone)]
@@ -40,6 +41,8 @@ struct Inner {
     primary: Server,
     /// A sentinel that wants a login, and has none of its own, gets that of the primary.
     shares_login: bool,
+    /// The address of the last attempt to connect to the primary, for the message of a timeout.
+    last_named: Mutex<Option<Arc<str>>>,
 }
 
 impl Sentinels {
@@ -69,7 +72,8 @@ impl Sentinels {
                 ));
             }
         }
-        Ok(Self(Arc::new(Inner { service: service.into(), sentinels, primary, shares_login })))
+        let last_named = Mutex::default();
+        Ok(Self(Arc::new(Inner { service: service.into(), sentinels, primary, shares_login, last_named })))
     }
 
     /// The name for logs: `service@host:port,host:port`. It does not depend on the order of the sentinels.
@@ -86,6 +90,16 @@ impl Sentinels {
         self.0.sentinels.len()
     }
 
+    /// Returns the settings and credentials for the primary.
+    pub(super) fn settings(&self) -> &Server {
+        &self.0.primary
+    }
+
+    /// Returns the address of the primary, unless the sentinels have yet to name it.
+    pub(super) fn last_named(&self) -> Option<Arc<str>> {
+        lock(&self.0.last_named).clone()
+    }
+
     /// Asks the sentinels once, and connects to the primary. With `pushes`, the connection passes on the primary's push
     /// messages. Without, it may be used for writes, so this fails during a failover.
     pub(super) async fn connect<R: Connect>(
@@ -94,6 +108,10 @@ impl Sentinels {
         deadline: Instant,
         pushes: Option<&PushSender>,
     ) -> Result<R::Connection, Cause> {
+        if pushes.is_none() {
+            // If the sentinels are silent this time, the timeout is not that of the primary.
+            *lock(&self.0.last_named) = None;
+        }
         let (mut machine, _) = self.ask_all(runtime, deadline, None).await;
         let Verdict::Primary(primary) = machine.decide(runtime.now()) else {
             return Err(self.explain(&machine));
@@ -128,6 +146,8 @@ impl Sentinels {
             _ => None,
         });
         let server = settings.announced(&primary.host, primary.port, hosts)?;
+        let name = node_name(server.client());
+        *lock(&self.0.last_named) = Some(Arc::clone(&name));
         let connect = async {
             let connection = server.connect(runtime, deadline, pushes).await?;
             match checked(connection.call(cmd("ROLE")).await, &server)? {
@@ -143,13 +163,10 @@ impl Sentinels {
             let may_need_tls = sentinels.iter().any(|sentinel| is_tls(sentinel.client()))
                 && !is_tls(server.client())
                 && cause.kind() != CauseKind::Server;
-            let (name, advice) = (node_name(server.client()), if may_need_tls { NO_TLS } else { "" });
+            let advice = if may_need_tls { NO_TLS } else { "" };
             let kind =
                 if cause.kind() == CauseKind::Rejected { cause.kind() } else { CauseKind::Unreachable };
-            Cause::with_detail(
-                kind,
-                format!("the sentinels name the primary {name}: {}{advice}", detail(&cause)),
-            )
+            Cause::with_detail(kind, format!("{NAMED_PRIMARY} {name}: {}{advice}", detail(&cause)))
         })
     }
 
