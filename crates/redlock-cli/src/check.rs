@@ -88,12 +88,10 @@ fn to_json(report: &TopologyReport, advice: Advice) -> Value {
 
 /// Returns what to do about a finding, in terms of the options of this program.
 fn remedy(finding: &Finding, advice: Advice) -> String {
-    if let FindingKind::Unreachable { cause } | FindingKind::NoLease { cause, .. } = &finding.kind
-        && let Some(advice) = advice.for_options(cause)
-    {
-        return advice.to_owned();
-    }
     match &finding.kind {
+        FindingKind::Unreachable { cause } | FindingKind::NoLease { cause, .. } => {
+            advice.remedy(cause).unwrap_or("docs/errors.md lists what can cause this").to_owned()
+        }
         kind @ (FindingKind::ForgetsOnRestart { .. } | FindingKind::ForgetsOnCrash { .. }) => {
             kind.remedy() + " (--restart-guard)"
         }

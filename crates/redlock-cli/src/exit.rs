@@ -27,7 +27,7 @@ impl Code {
     pub(crate) const INTERNAL: Self = Self(70);
     /// Another client holds the resource. The command was not run.
     pub(crate) const TAKEN: Self = Self(75);
-    /// The lease was lost before the command had ended.
+    /// The lease was lost before the command had ended, or that of a ticket has ended.
     pub(crate) const LOST: Self = Self(76);
     /// The command was found, but cannot be executed.
     pub(crate) const NOT_EXECUTABLE: Self = Self(126);
@@ -154,6 +154,7 @@ fn option_name(field: &str) -> &str {
         "auto_renew" => "--renew",
         "hold_at_least" => "--at-least",
         "operation_timeout" => "--timeout",
+        "retry_delay" => "--retry-delay",
         "max_hold" => "--max-hold",
         "restart_guard" => "--restart-guard",
         "resource" => "--resource",

@@ -18,6 +18,7 @@ mod run;
 mod runtime;
 mod status;
 mod store;
+mod ticket;
 
 use std::env;
 use std::ffi::OsStr;

@@ -39,13 +39,18 @@ pub(crate) struct CheckArgs {
 #[derive(Args, Debug)]
 #[command(after_help = STATUS_EXIT_CODES)]
 pub(crate) struct StatusArgs {
-    /// Name of the lock: a key in Redis
-    #[arg(long, value_name = "NAME")]
-    pub(crate) resource: String,
+    /// Name of the lock: a key in Redis. May be given several times
+    #[arg(long = "resource", value_name = "NAME", required = true)]
+    pub(crate) resources: Vec<String>,
+    /// Ask whether the lease of this ticket still holds. Without a value: the ticket in REDLOCK_TICKET, which is not in
+    /// the process list
+    #[arg(long, value_name = "TICKET", conflicts_with = "watch")]
+    #[allow(clippy::option_option, reason = "clap's type for an option whose value may be left out")]
+    pub(crate) ticket: Option<Option<String>>,
     /// Show full tokens. Be careful: any client that knows the token of a lease can release it
     #[arg(long)]
     pub(crate) full: bool,
-    /// Print one JSON object; with --watch, one per line
+    /// Print one JSON object; with --watch or several resources, one per line
     #[arg(long)]
     pub(crate) json: bool,
     /// Repeat until interrupted
@@ -61,7 +66,7 @@ pub(crate) struct StatusArgs {
 /// List all locks, with host, process and age of their holders
 ///
 /// Host, process and age are known for leases with a label (run --label). The state "ended" means that the holder has
-/// ended, and --at-least keeps the resource locked. Keys of applications and locks of other libraries are left out. The
+/// ended, and --at-least keeps the resource locked. The state "ticket" is a lease of acquire. Neither has a process. Keys of applications and locks of other libraries are left out. The
 /// keys are read in small steps, so the servers are not blocked.
 #[derive(Args, Debug)]
 #[command(after_help = LIST_EXIT_CODES)]
@@ -133,9 +138,10 @@ Exit codes:
 
 const STATUS_EXIT_CODES: &str = "\
 Exit codes:
-  0   the result is known: held, free or split
+  0   the result is known: held, free or split; with --ticket: its lease holds
   64  an option or an environment variable is wrong
-  69  Redis did not reply, or too few of several nodes did";
+  69  Redis did not reply, or too few of several nodes did
+  76  with --ticket: its lease has ended";
 
 const LIST_EXIT_CODES: &str = "\
 Exit codes:

@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use redlock_tokio::ConfigBuilder;
 
 use super::duration::{WaitLimit, duration, wait_limit};
 use super::nodes::{DurabilityArgs, NodeArgs};
@@ -38,10 +39,13 @@ pub(crate) struct RunArgs {
     #[command(flatten)]
     pub(crate) lease: LeaseArgs,
     /// Keep the resource locked for this long from the start, also if the command ends before. For jobs that run on one
-    /// of several machines whose clocks differ. If redlock is killed, the resource is free after --ttl
+    /// of several machines: make it longer than their clocks differ, and well below the interval of the job. If it is as
+    /// long as the interval, some rounds run nowhere. A holder with a --label that is older than this and still works is
+    /// reported. If redlock is killed, the resource is free after --ttl
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) at_least: Option<Duration>,
-    /// End the lease this long after it was acquired, and treat the command as --on-lost says. For a job that may hang
+    /// End the lease this long after it was acquired, and treat the command as --on-lost says. For a job that may hang:
+    /// without it, such a job keeps all later runs from starting
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) max_hold: Option<Duration>,
     /// Time between two renewals of the lease [default: a third of the ttl]
@@ -87,6 +91,9 @@ pub(crate) struct LeaseArgs {
     /// How long to wait for the lease: a duration, 0 to try once, or forever
     #[arg(long, value_name = "DURATION", value_parser = wait_limit, default_value = "0")]
     pub(crate) wait: WaitLimit,
+    /// With --wait: the pause after a failed attempt. A release that the nodes report ends it early [default: 200ms]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    retry_delay: Option<Duration>,
     /// Store this text with the lease, and with it host, process and time, for list and status [default: the text in
     /// REDLOCK_LABEL, if set]
     #[arg(long, value_name = "TEXT")]
@@ -96,10 +103,17 @@ pub(crate) struct LeaseArgs {
     pub(crate) verbose: bool,
 }
 
+impl LeaseArgs {
+    /// Adds these options to the settings of the library.
+    pub(crate) fn configure(&self, builder: ConfigBuilder) -> ConfigBuilder {
+        self.retry_delay.into_iter().fold(builder, ConfigBuilder::retry_delay)
+    }
+}
+
 /// Acquire a lease for several steps of a pipeline, and print its ticket
 ///
 /// The resource stays locked until release gets the ticket, or for the ttl. Nothing renews the lease, and no step is
-/// stopped when it ends. Use run wherever one command can do the work.
+/// stopped when it ends: a step can ask with status --ticket. Use run wherever one command can do the work.
 #[derive(Args, Debug)]
 #[command(after_help = ACQUIRE_EXIT_CODES)]
 pub(crate) struct AcquireArgs {
@@ -129,8 +143,14 @@ pub(crate) struct ReleaseArgs {
     #[arg(long, value_name = "NAME")]
     pub(crate) resource: String,
     /// The ticket that acquire has printed [default: the ticket in REDLOCK_TICKET, which is not in the process list]
-    #[arg(long, value_name = "TICKET", conflicts_with_all = ["force", "foreign"])]
-    pub(crate) token: Option<String>,
+    #[arg(long, visible_alias = "token", value_name = "TICKET", conflicts_with_all = ["force", "foreign"])]
+    pub(crate) ticket: Option<String>,
+    /// How long to go on trying while too few nodes reply: a duration, 0 to try once, or forever
+    #[arg(long, value_name = "DURATION", value_parser = wait_limit, default_value = "0")]
+    pub(crate) wait: WaitLimit,
+    /// With --wait: the pause after a failed attempt
+    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "200ms")]
+    pub(crate) retry_delay: Duration,
     /// Take the lease away from any holder. This can break what the lock protects
     #[arg(long)]
     pub(crate) force: bool,
@@ -142,6 +162,10 @@ pub(crate) struct ReleaseArgs {
 }
 
 const RUN_EXIT_CODES: &str = "\
+Example, for the crontab of each machine:
+  0 3 * * *  redlock run --resource report --label cron --at-least 30s --max-hold 2h -- report
+  redlock --help says how to find out why such a job did not run.
+
 Exit codes:
   0-255  the exit code of the command; 128 + N if signal N killed it
   64     an option or an environment variable is wrong; the command was not run
@@ -157,7 +181,9 @@ const ACQUIRE_EXIT_CODES: &str = "\
 Example:
   ticket=$(redlock acquire --resource deploy --ttl 30m --wait 10m) || exit
   ...
-  redlock release --resource deploy --token \"$ticket\"
+  redlock status --resource deploy --ticket \"$ticket\" || exit
+  ...
+  redlock release --resource deploy --ticket \"$ticket\" --wait 1m
 
 Exit codes:
   0      the lease is acquired, and its ticket is printed
@@ -173,5 +199,5 @@ Exit codes:
   1   with --force: not released. The answer was no, the holder has changed, no client has a
       majority, or the key is no lock of redlock
   64  an option or an environment variable is wrong
-  69  too few nodes replied
+  69  too few nodes replied, until --wait was over
   76  with a ticket: its lease had ended before";

@@ -56,12 +56,23 @@ Environment:
   REDLOCK_NODES     the nodes, separated by commas, instead of --node; may contain passwords
   REDLOCK_PASSWORD  the password for the nodes, instead of --password-file
   REDLOCK_LABEL     the label for run and acquire, instead of --label
-  REDLOCK_TICKET    the ticket for release, instead of --token
+  REDLOCK_TICKET    the ticket for release and status --ticket
+
+Why did a scheduled job not run?
+  redlock keeps no history. Look at the exit code and the standard error of redlock run, which cron
+  sends by mail, and at redlock status --resource NAME:
+  75 and \"overruns\"    an earlier run still works or hangs: see below, and give it --max-hold
+  75 and no message    another machine ran it. If none did, status shows \"ended\" for an --at-least
+                       that is too long for the interval, or an earlier run without --label
+  69                   the nodes did not reply: redlock check says why. Use --wait to outlast that
+  76                   it began and was stopped: the lease was lost, or --max-hold was over
+  64, 126, 127         an option is wrong, or the command cannot be started
 
 If a job is stuck:
   redlock list                               all locks; with a label also host, process and age
   kill PID                                   on that host: stops the job, and releases its lease
-  redlock release --force --resource NAME    if that is not possible";
+  redlock release --force --resource NAME    if that is not possible. A lease of acquire (state
+                                             \"ticket\") has no process to kill";
 
 #[cfg(test)]
 mod tests {
@@ -101,7 +112,9 @@ mod tests {
             ("run --resource r", "<COMMAND>"),
             ("run -- true", "--resource <NAME>"),
             ("acquire --resource r", "--ttl <DURATION>"),
+            ("release --resource r --force --ticket t", "cannot be used with"),
             ("release --resource r --force --token t", "cannot be used with"),
+            ("status --resource r --watch --ticket", "cannot be used with"),
             ("release --resource r --foreign", "--force"),
             ("list --tls-cert c", "--tls-key <FILE>"),
             ("fence --key k --to 7", "--raise"),

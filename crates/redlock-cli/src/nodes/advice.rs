@@ -1,4 +1,6 @@
 //! Says what to do about a node that fails, in terms of the options of this program.
+//!
+//! Advice is given only if the cause is known. Silence, and a connection that is closed without a word, have many causes.
 
 use redlock_tokio::topology::remedy;
 use redlock_tokio::{Cause, CauseKind};
@@ -11,8 +13,6 @@ use super::urls;
 pub(crate) struct Advice {
     /// What may be wrong with a password.
     suspicion: Option<&'static str>,
-    has_tls: bool,
-    is_etcd: bool,
 }
 
 impl Advice {
@@ -20,33 +20,18 @@ impl Advice {
         let common = password.map(|password| password.initial.as_str());
         let mut passwords =
             urls.iter().filter_map(|url| urls::credentials(url).and_then(|(_, own)| own).or(common));
-        Self {
-            suspicion: passwords.find_map(password::suspicion),
-            has_tls: urls.iter().any(|url| urls::has_tls(url)),
-            is_etcd: urls.iter().any(|url| urls::is_etcd(url)),
-        }
+        Self { suspicion: passwords.find_map(password::suspicion) }
     }
 
-    /// Returns what to do about this cause.
+    /// Returns what to do about this cause, if that is known.
     pub(crate) fn remedy(self, cause: &Cause) -> Option<&'static str> {
-        // An error of a server speaks for itself. The library would advise to check that the server is a Redis.
-        let is_unknown_error = cause.kind() == CauseKind::Server && cause.remedy().is_none();
-        self.for_options(cause).or_else(|| (!is_unknown_error).then(|| remedy(cause)))
-    }
-
-    /// Returns the advice that the library cannot give, because it concerns an option.
-    pub(crate) fn for_options(self, cause: &Cause) -> Option<&'static str> {
         let detail = cause.detail().unwrap_or_default();
         let has = |words: &[&str]| words.iter().any(|word| detail.contains(word));
-        if has(&[FAILOVER]) {
-            return None;
-        }
         if let Some((_, advice)) = BY_TEXT.iter().find(|(words, _)| has(words)) {
             return Some(advice);
         }
-        let is_silent = cause.kind() == CauseKind::Timeout || has(&["no connection in time"]);
-        let is_cut = cause.kind() == CauseKind::Disconnected
-            || has(&["connection reset", "broken pipe", "end of file", "eof"]);
+        // Without a detail, the library lists all that can lead to this kind.
+        let (advice, for_the_kind) = (remedy(cause), remedy(&Cause::new(cause.kind())));
         Some(match cause.kind() {
             CauseKind::Quarantined if !has(&["not known"]) => {
                 "a server that has just started gives no lease until --restart-guard is over"
@@ -57,20 +42,8 @@ impl Advice {
             CauseKind::Server if has(&["unknown command"]) && has(&["GET", "PTTL"]) => {
                 "if this is a sentinel, write redis+sentinel://HOST:PORT/NAME"
             }
-            CauseKind::Rejected | CauseKind::Server | CauseKind::NotReplicated => return None,
-            _ if is_silent && self.has_tls => {
-                "check that the server runs, that this port has TLS, and that the firewall lets this client through. \
-                 A distant server needs a longer --timeout"
-            }
-            _ if is_silent => {
-                "check that the server runs, and that the firewall lets this client through. A distant server needs a \
-                 longer --timeout"
-            }
-            _ if is_cut && self.has_tls => {
-                "check that this port has TLS, and whether the server wants --tls-cert and --tls-key"
-            }
-            _ if is_cut && self.is_etcd => "if this port has TLS, write etcds://",
-            _ if is_cut => "if this port has TLS, begin the URL with rediss in place of redis",
+            CauseKind::NotReplicated | CauseKind::UnexpectedReply | CauseKind::NoScripts => advice,
+            _ if advice != for_the_kind || has(&["connection refused", "Connection refused"]) => advice,
             _ => return None,
         })
     }
@@ -117,6 +90,7 @@ const BY_TEXT: &[(&[&str], &str)] = &[
     (&["knows no primary called"], "end the URL with a name that SENTINEL MASTERS lists"),
     (&["name the port of a sentinel", "DB index is out of range"], "correct the URL"),
     (&["No such file or directory"], "check that the server runs, and the path of its socket"),
+    (&["failed to lookup address"], "check the name of the host, and that this machine can resolve it"),
     (&["InvalidContentType"], "this port has no TLS: name the one that has"),
     (&["NOAUTH"], "put the password into REDLOCK_PASSWORD, or into a file for --password-file"),
     (

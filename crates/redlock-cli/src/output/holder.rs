@@ -5,14 +5,27 @@ use std::time::{Duration, SystemTime};
 use redlock_tokio::{Holder, printable};
 
 use crate::store::{Expiry, Key, Value};
+use crate::ticket;
 
 /// Describes who has a key and for how long: `3f2a9c1b…, process 4711 on web-3 (acquired 5 min ago, for 28 s more)`.
 pub(crate) fn describe(key: &Key) -> String {
     format!("{} ({})", name(&key.value, false), times(key))
 }
 
-/// Names a holder by its [`id`], and by process, host and label if the value has them.
+/// Names a holder by its [`id`], and by process, host and label if the value has them. A ticket has no process.
 pub(crate) fn name(value: &Value, full: bool) -> String {
+    if ticket::is_marked(value) {
+        let holder = details(value);
+        let host = holder.as_ref().and_then(Holder::host).map(|host| format!(" from {}", printable(host)));
+        let label = holder.as_ref().and_then(Holder::label).filter(|label| !label.is_empty());
+        let label = label.map(|label| format!(" ({})", printable(label)));
+        return format!(
+            "{}, a ticket{}{}",
+            id(value, full),
+            host.unwrap_or_default(),
+            label.unwrap_or_default()
+        );
+    }
     match details(value) {
         Some(holder) => format!("{}, {holder}", id(value, full)),
         None => id(value, full),
@@ -54,7 +67,7 @@ pub(crate) fn times(key: &Key) -> String {
 /// Returns the time since the lease was acquired: zero if the clock of the holder is ahead of ours.
 #[allow(
     clippy::disallowed_methods,
-    reason = "the holder has stored its wall clock, and the result is only shown"
+    reason = "the holder has stored its wall clock, and the result is only used for messages"
 )]
 pub(crate) fn age(holder: &Holder) -> Option<Duration> {
     Some(SystemTime::now().duration_since(holder.since()?).unwrap_or_default())

@@ -81,7 +81,8 @@ impl Subscriber for EventPrinter {
         }
         // For the same reason: the previous certificates will expire.
         let is_urgent = text.message.starts_with("using the previous certificates");
-        if !(is_urgent || self.reporter.is_verbose()) || PRINTED_ELSEWHERE.contains(&text.message.as_str()) {
+        let subject = text.message.split(':').next().unwrap_or_default();
+        if !(is_urgent || self.reporter.is_verbose()) || PRINTED_ELSEWHERE.contains(&subject) {
             return;
         }
         if text.message == "attempt failed" {

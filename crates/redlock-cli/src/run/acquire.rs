@@ -1,6 +1,8 @@
 //! `redlock acquire`: acquires a lease that outlives the program, and prints its ticket.
 
+use std::future::ready;
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use redlock_tokio::Error;
 
@@ -8,33 +10,37 @@ use super::acquisition::Acquisition;
 use super::process::signals::Signals;
 use super::wait;
 use super::wanted::Wanted;
-use crate::args::AcquireArgs;
+use crate::args::{AcquireArgs, WaitLimit};
 use crate::exit::{Code, Failure};
 use crate::nodes::Target;
 use crate::output::log_events::EventPrinter;
 use crate::output::stderr::Reporter;
 use crate::output::stdout::print;
-use crate::release;
+use crate::release::{self, Retry};
 use crate::runtime::block_on;
 use crate::store::Store;
+use crate::ticket;
 
 pub(crate) fn run(args: &AcquireArgs) -> Result<Code, Failure> {
     let target = Target::from_args(&args.nodes)?;
-    let manager = target.manager(args.durability.config(args.ttl, args.nodes.timeout).build()?)?;
+    let manager = target
+        .manager(args.lease.configure(args.durability.config(args.ttl, args.nodes.timeout)).build()?)?;
+    manager.mark_tokens(ticket::MARK)?;
     let wanted = Wanted::for_acquire(&manager, args)?;
     let store = Store::new(&target, manager.config().operation_timeout())?;
     let reporter = Reporter::new(args.lease.verbose);
     EventPrinter::install(reporter.clone());
     let acquisition = Acquisition {
+        manager: &manager,
         wanted: &wanted,
         wait: args.lease.wait,
-        timeout: args.nodes.timeout,
+        at_least: None,
         always_reports: true,
         store,
         reporter: &reporter,
     };
-    let result =
-        block_on(wait::close_after(&manager, async |signals| print_ticket(args, acquisition, signals).await));
+    let work = async |signals: &mut Signals| print_ticket(args, acquisition, signals).await;
+    let result = block_on(wait::close_after(&manager, work, ready(())));
     reporter.flush();
     result
 }
@@ -64,7 +70,8 @@ async fn print_ticket(
     if print(&format!("{ticket}\n")) {
         return Ok(Code::OK);
     }
-    release::with_ticket(&mut store, &args.resource, &ticket).await?;
+    let mut once = Retry::new(WaitLimit::Once, Duration::ZERO);
+    release::with_ticket(&mut store, &mut once, &args.resource, &ticket).await?;
     Err(Failure::new(
         Code::INTERNAL,
         "the ticket cannot be written to standard output, so the lease is released",

@@ -4,7 +4,7 @@ use std::future::pending;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use redlock_tokio::{Error, Lease, NotAcquired, NotAcquiredReason};
+use redlock_tokio::{Error, Lease, Manager, NotAcquired, NotAcquiredReason};
 use tokio::time::{Instant, sleep};
 
 use super::not_acquired;
@@ -18,10 +18,11 @@ use crate::output::{holder, names};
 use crate::store::{Status, Store, Verdict};
 
 pub(super) struct Acquisition<'a> {
+    pub(super) manager: &'a Manager,
     pub(super) wanted: &'a Wanted,
     pub(super) wait: WaitLimit,
-    /// The value of `--timeout`.
-    pub(super) timeout: Option<Duration>,
+    /// The value of `--at-least`.
+    pub(super) at_least: Option<Duration>,
     /// Whether a taken resource is reported also without a terminal and `--verbose`.
     pub(super) always_reports: bool,
     pub(super) store: Store,
@@ -32,7 +33,8 @@ impl Acquisition<'_> {
     /// Returns the lease, or prints why there is none and returns the exit code.
     pub(super) async fn run(mut self, signals: &mut Signals) -> Result<ControlFlow<Code, Lease>, Failure> {
         let Self { wanted, wait, reporter, .. } = self;
-        let result = wait::wait_for_lease(wanted, wait, signals, self.report_progress()).await;
+        let started = Instant::now();
+        let result = wait::wait_for_lease(wanted, wait, signals, self.report_progress(started)).await;
         reporter.clear_progress();
         Ok(match result {
             WaitResult::Acquired(lease) => {
@@ -40,7 +42,7 @@ impl Acquisition<'_> {
                 ControlFlow::Continue(lease)
             }
             WaitResult::Failed(Error::NotAcquired(failure)) => {
-                ControlFlow::Break(self.report_not_acquired(&failure).await)
+                ControlFlow::Break(self.report_not_acquired(&failure, started).await)
             }
             WaitResult::Failed(error) => return Err(error.into()),
             WaitResult::Interrupted(signal) => {
@@ -52,18 +54,18 @@ impl Acquisition<'_> {
     }
 
     /// Prints why the lease was not acquired, and returns the exit code for that.
-    async fn report_not_acquired(&mut self, failure: &NotAcquired) -> Code {
+    async fn report_not_acquired(&mut self, failure: &NotAcquired, started: Instant) -> Code {
         let (reporter, code) = (self.reporter, exit::not_acquired_code(failure));
         if code != Code::TAKEN {
             reporter.print(not_acquired::unreachable(&self.wanted.names(), failure, self.store.advice));
             return code;
         }
-        let Some(status) = self.find_taken(self.timeout.unwrap_or(HOLDER_QUERY_LIMIT)).await else {
+        let Some(status) = self.find_taken().await else {
             return code;
         };
         let others = if self.wanted.has_choice() { "; the other resources are locked too" } else { "" };
         let taken = not_acquired::taken(failure, &status) + others;
-        match not_acquired::never_free(&status) {
+        match self.warning(&status, started) {
             Some(reason) => reporter.print(reason),
             // After a split vote the job may run nowhere.
             None if self.always_reports || failure.reason == NotAcquiredReason::SplitVote => {
@@ -75,12 +77,18 @@ impl Acquisition<'_> {
         code
     }
 
+    /// Returns what is printed in every mode: that the resource may never become free, or that its holder overruns.
+    fn warning(&self, status: &Status, started: Instant) -> Option<String> {
+        not_acquired::never_free(status)
+            .or_else(|| not_acquired::overrun(status, self.at_least?, started.elapsed()))
+    }
+
     /// Returns the status of the first resource that is not free, or else of the last. If one resource is enough, those
-    /// that will never be free are passed over. Waits for at most `limit` for each.
-    async fn find_taken(&mut self, limit: Duration) -> Option<Status> {
+    /// that will never be free are passed over.
+    async fn find_taken(&mut self) -> Option<Status> {
         let mut found = None;
         for resource in self.wanted.resources() {
-            let status = found.insert(self.store.status_within(limit, resource).await);
+            let status = found.insert(self.store.status_through(self.manager, resource).await);
             let is_awaited = if self.wanted.has_choice() {
                 not_acquired::never_free(status).is_none()
             } else {
@@ -96,17 +104,17 @@ impl Acquisition<'_> {
     /// Reports who holds the resource while the program waits. Never returns.
     ///
     /// On a terminal this is a progress line. With `--verbose` it is a line for each new holder. Otherwise it prints
-    /// only that the resource will never become free, or that the nodes do not reply.
-    async fn report_progress(&mut self) {
+    /// only a [warning](Self::warning), or that the nodes do not reply.
+    async fn report_progress(&mut self, started: Instant) {
         let reporter = self.reporter;
         let is_watched = reporter.is_verbose() || reporter.is_terminal();
-        let started = Instant::now();
+        let mut interval = INTERVAL;
         let (mut last_state, mut warned, mut failed_queries) = (None, false, 0_u64);
         sleep(FIRST_REPORT).await;
         while self.wait != WaitLimit::Once
-            && let Some(status) = self.find_taken(Duration::MAX).await
+            && let Some(status) = self.find_taken().await
         {
-            if !warned && let Some(reason) = not_acquired::never_free(&status) {
+            if !warned && let Some(reason) = self.warning(&status, started) {
                 warned = true;
                 reporter.print(reason);
             }
@@ -129,13 +137,19 @@ impl Acquisition<'_> {
                 Verdict::Split => ("no client has a majority of the nodes".to_owned(), String::new()),
                 Verdict::Unknown => (outage.unwrap_or_default(), String::new()),
             };
-            if reporter.is_verbose() && last_state.as_ref() != Some(&state) {
+            let is_new = last_state.as_ref() != Some(&state);
+            if reporter.is_verbose() && is_new {
                 reporter.print(format!("waiting for {resource}: {state}{times}"));
             }
             let seconds = started.elapsed().as_secs();
             reporter.show_progress(format!("waiting for {resource} since {seconds}s: {state}{times}"));
             last_state = Some(state);
-            sleep(INTERVAL).await;
+            interval = if is_new || reporter.is_terminal() {
+                INTERVAL
+            } else {
+                UNWATCHED_INTERVAL.min(2 * interval)
+            };
+            sleep(interval).await;
         }
         pending::<()>().await;
     }
@@ -148,13 +162,10 @@ fn acquired(lease: &Lease) -> String {
     format!("acquired {resources}, valid for {:.1?}, as holder {id}{fence}", lease.valid_for())
 }
 
-/// How long the program may take at its end to find out who holds the resource, unless `--timeout` is given.
-const HOLDER_QUERY_LIMIT: Duration = Duration::from_millis(500);
-
 /// Nothing is reported if the lease is acquired within this time.
 const FIRST_REPORT: Duration = Duration::from_millis(300);
 
-/// Time between two queries on a terminal or with `--verbose`.
+/// Time between two queries on a terminal. With `--verbose` alone it doubles while nothing changes.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time between two queries otherwise. Longer, because a standby may wait for days.

@@ -7,6 +7,7 @@ mod parent_leases;
 mod process;
 mod session;
 mod supervise;
+mod unconfirmed;
 mod wait;
 mod wanted;
 
@@ -17,8 +18,10 @@ use redlock_tokio::{Config, Renewal};
 use acquisition::Acquisition;
 use process::child::remove_zombies;
 pub(crate) use process::exec;
+use process::signals::Signals;
 use process::terminal::Terminal;
 use session::Session;
+use unconfirmed::UnconfirmedRelease;
 use wanted::Wanted;
 
 use crate::args::RunArgs;
@@ -43,15 +46,17 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
     let events = EventPrinter::install(reporter.clone());
 
     let acquisition = Acquisition {
+        manager: &manager,
         wanted: &wanted,
         wait: args.lease.wait,
-        timeout: args.nodes.timeout,
+        at_least: args.at_least,
         always_reports: false,
-        store,
+        store: store.clone(),
         reporter: &reporter,
     };
-    let session = Session { args, reporter: &reporter, events: &events };
-    let result = block_on(wait::close_after(&manager, async |signals| {
+    let unconfirmed = UnconfirmedRelease::default();
+    let session = Session { args, reporter: &reporter, events: &events, unconfirmed: &unconfirmed };
+    let work = async |signals: &mut Signals| {
         let acquired = tokio::select! {
             acquired = acquisition.run(signals) => acquired?,
             never = remove_zombies() => match never {},
@@ -60,7 +65,9 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
             ControlFlow::Continue(lease) => session.run(lease, terminal, signals).await,
             ControlFlow::Break(code) => Ok(code),
         }
-    }));
+    };
+    let result = block_on(wait::close_after(&manager, work, unconfirmed.check(store, manager.config())));
+    unconfirmed.report(&reporter);
     let code = result.unwrap_or_else(|failure| {
         reporter.print(format!("{}: {}", wanted.names(), failure.message));
         failure.code
@@ -72,6 +79,7 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
 fn config(args: &RunArgs, target: &Target) -> Result<Config, Failure> {
     let renewal = args.renew.map_or(Renewal::ThirdOfTtl, Renewal::Every);
     let mut builder = args.durability.config(args.ttl, args.nodes.timeout).auto_renew(renewal);
+    builder = args.lease.configure(builder);
     // Without repairs, a node that has lost the key never gets it again, and maintenance of the next node ends the lease.
     builder = builder.repair(target.has_several_nodes());
     if let Some(span) = args.at_least {

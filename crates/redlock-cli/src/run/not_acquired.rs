@@ -1,5 +1,7 @@
 //! Builds the message for a lease that was not acquired: who holds the resource, or which node does not reply.
 
+use std::time::Duration;
+
 use redlock_driver::server_at;
 use redlock_tokio::{Cause, CauseKind, NotAcquired, NotAcquiredReason, Outcome};
 
@@ -7,6 +9,7 @@ use super::parent_leases;
 use crate::nodes::Advice;
 use crate::output::holder;
 use crate::store::{Expiry, Status, Value, Verdict, reason};
+use crate::ticket;
 
 /// Explains why the resource may never become free, if that is so. `None` otherwise.
 ///
@@ -18,6 +21,13 @@ pub(super) fn never_free(status: &Status) -> Option<String> {
             return Some(format!(
                 "{resource} is locked by the job that has started this one, and so is not free before that has \
                  ended: give this one another --resource, or run its command without redlock"
+            ));
+        }
+        if matches!(ticket::read(None), Ok(Some(own)) if ticket::owns(&own, &key.value)) {
+            return Some(format!(
+                "{resource} is locked by the ticket in {}, which is that of this pipeline: run the command without \
+                 redlock, give it another --resource, or release the ticket first",
+                ticket::VARIABLE
             ));
         }
         if key.expiry == Expiry::Unknown && !key.is_lease() {
@@ -40,6 +50,17 @@ pub(super) fn never_free(status: &Status) -> Option<String> {
     ))
 }
 
+/// Names the holder if it still works, and had done so for longer than `at_least` when this program began, `waited` ago.
+///
+/// A younger holder belongs to the same round of a scheduled job. An older one may hang, and keep all later rounds from running.
+pub(super) fn overrun(status: &Status, at_least: Duration, waited: Duration) -> Option<String> {
+    let key = status.likely_holder()?;
+    let holder = holder::details(&key.value).filter(|holder| !holder.is_released())?;
+    (holder::age(&holder)?.saturating_sub(waited) > at_least).then(|| {
+        format!("{} is locked by an earlier run that overruns: {}", status.resource, holder::describe(&key))
+    })
+}
+
 /// Says who holds the resource. `status` is from after the failed attempt, so it may show less.
 pub(super) fn taken(failure: &NotAcquired, status: &Status) -> String {
     let resource = &status.resource;
@@ -48,7 +69,7 @@ pub(super) fn taken(failure: &NotAcquired, status: &Status) -> String {
         _ => "",
     };
     match status.likely_holder() {
-        Some(key) if holder::details(&key.value).is_some() => {
+        Some(key) if holder::details(&key.value).is_some() || ticket::is_marked(&key.value) => {
             format!("{waited}{resource} is locked by {}", holder::describe(&key))
         }
         Some(key) => format!("{waited}{resource} is locked by another client ({})", holder::times(&key)),
@@ -69,9 +90,13 @@ pub(super) fn outage(status: &Status, advice: Advice) -> Option<String> {
     }
     let failed = || status.nodes.iter().filter_map(|node| Some((&node.node, node.reply.as_ref().err()?)));
     let describe = |(node, cause): (&String, &Cause)| {
-        let has_replied = matches!(cause.kind(), CauseKind::Server | CauseKind::Rejected);
-        let verb = if has_replied { "refuses" } else { "does not answer" };
-        format!("{} {verb}: {}", server_at(node), reason(cause))
+        let verb = match cause.kind() {
+            CauseKind::Server | CauseKind::Rejected => " refuses",
+            // The name lists sentinels or members of a cluster, which may have replied.
+            _ if node.contains('@') || cause.remedy().is_some() => "",
+            _ => " does not answer",
+        };
+        format!("{}{verb}: {}", server_at(node), reason(cause))
     };
     let remedy = failed().find_map(|(_, cause)| advice.remedy(cause)).map(str::to_owned);
     Some(failed().map(describe).chain(remedy).collect::<Vec<_>>().join("; "))
@@ -79,15 +104,13 @@ pub(super) fn outage(status: &Status, advice: Advice) -> Option<String> {
 
 /// Says why the nodes did not grant the lease, and what to do about it.
 pub(super) fn unreachable(resource: &str, failure: &NotAcquired, advice: Advice) -> String {
-    let timeout = Cause::new(CauseKind::Timeout);
-    let cause = failure.quorum.nodes.iter().find_map(|report| match &report.outcome {
-        Outcome::Fault(fault) => Some(fault.cause()),
-        Outcome::Silent { .. } => Some(&timeout),
+    let remedy = failure.quorum.nodes.iter().find_map(|report| match &report.outcome {
+        Outcome::Fault(fault) => advice.remedy(fault.cause()),
         _ => None,
     });
     let message =
         format!("{resource} was {}", failure.to_string().replace("shared_fencing", "--shared-fence"));
-    match cause.and_then(|cause| advice.remedy(cause)) {
+    match remedy {
         Some(remedy) if !message.contains(remedy) => format!("{message}; {remedy}"),
         _ => message,
     }

@@ -1,7 +1,6 @@
 //! The time for which `redlock run` has its lease: starts the command, supervises it, and releases the lease.
 
 use std::io;
-use std::time::Duration;
 
 use redlock_tokio::{Error, Lease};
 use rustix::process::getpid;
@@ -14,6 +13,7 @@ use super::process::signals::Signals;
 use super::process::start_report::StartReport;
 use super::process::terminal::{self, Terminal};
 use super::supervise::{End, Supervisor};
+use super::unconfirmed::{Release, UnconfirmedRelease};
 use crate::args::{OnLost, RunArgs};
 use crate::exit::{Code, Failure};
 use crate::nodes;
@@ -27,6 +27,7 @@ pub(super) struct Session<'a> {
     pub(super) args: &'a RunArgs,
     pub(super) reporter: &'a Reporter,
     pub(super) events: &'a EventPrinter,
+    pub(super) unconfirmed: &'a UnconfirmedRelease,
 }
 
 impl Session<'_> {
@@ -55,7 +56,7 @@ impl Session<'_> {
             lease.discard();
             return Ok(end.code);
         }
-        let released_in_time = self.release(lease, started.elapsed()).await;
+        let released_in_time = self.release(lease, started).await;
         result.map(|end| match (end.lease_lost || !released_in_time, self.args.on_lost) {
             (true, OnLost::Term | OnLost::Kill) => Code::LOST,
             _ => end.code,
@@ -122,9 +123,11 @@ impl Session<'_> {
     }
 
     /// Releases the lease. Returns false if only the release shows that the lease was lost before.
-    async fn release(self, lease: Lease, held_for: Duration) -> bool {
+    async fn release(self, lease: Lease, started: Instant) -> bool {
         let (resource, reporter) = (names::join(lease.resources()), self.reporter);
-        let was_invalid = !lease.is_valid();
+        let (was_invalid, held_for) = (!lease.is_valid(), started.elapsed());
+        let resources = lease.resources().iter().map(ToString::to_string).collect();
+        let token = lease.token().to_hex().as_str().to_owned();
         match lease.release().await {
             Ok(()) => reporter.print_verbose(|| {
                 match self.args.at_least.and_then(|span| span.checked_sub(held_for)) {
@@ -140,12 +143,10 @@ impl Session<'_> {
                 reporter.print(format!("{resource} was lost before the command had ended: {}", lost.reason));
                 return false;
             }
-            Err(error) if self.args.at_least.is_some() => reporter.print(format!(
-                "{resource}: {error}; keys that are left expire with their ttl, so it may be free before \
-                 --at-least is over"
-            )),
             Err(error) => {
-                reporter.print(format!("{resource}: {error}; keys that are left expire with their ttl"));
+                let span = self.args.at_least.map_or("", |_| ", so it may be free before --at-least is over");
+                let failure = format!("{resource}: {error}; keys that are left expire with their ttl{span}");
+                self.unconfirmed.set(Release { resources, token, started, failure });
             }
         }
         true

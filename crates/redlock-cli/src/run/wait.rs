@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use redlock_tokio::{Error, Lease, Manager};
 use tokio::time::Instant;
 
@@ -62,17 +63,18 @@ async fn next_late_termination(signals: &mut Signals) {
     }
 }
 
-/// Listens for signals, does the work, and closes the manager.
+/// Listens for signals, does the work, closes the manager, and then awaits `closed`.
 pub(super) async fn close_after(
     manager: &Manager,
     work: impl AsyncFnOnce(&mut Signals) -> Result<Code, Failure>,
+    closed: impl Future<Output = ()>,
 ) -> Result<Code, Failure> {
     let mut signals =
         Signals::listen().map_err(|error| Failure::internal("cannot listen for signals", error))?;
     let result = work(&mut signals).await;
     // `close` waits for replies to deletes. A further signal ends that wait, and the remaining keys expire.
     tokio::select! {
-        () = manager.close() => {}
+        () = manager.close().then(|()| closed) => {}
         () = next_late_termination(&mut signals) => {}
     }
     result

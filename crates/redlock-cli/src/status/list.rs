@@ -16,6 +16,7 @@ use crate::output::stdout::{escape_json, write};
 use crate::output::table::table;
 use crate::runtime::block_on;
 use crate::store::{Key, NodeReply, Status, Store, Verdict, count_replies};
+use crate::ticket;
 
 /// Scans a majority of the nodes, because each held lease is at one of these, and prints what it finds.
 pub(crate) fn run(args: &ListArgs) -> Result<Code, Failure> {
@@ -141,8 +142,11 @@ fn row(status: &Status) -> [String; 8] {
     let key = status.likely_holder();
     let details = key.as_ref().and_then(|key| holder::details(&key.value));
     let (key, details) = (key.as_ref(), details.as_ref());
+    let is_ticket = key.is_some_and(|key| ticket::is_marked(&key.value));
+    let has_ended = details.is_some_and(Holder::is_released);
     let state = match status.verdict() {
-        Verdict::Held { .. } if details.is_some_and(Holder::is_released) => "ended",
+        Verdict::Held { .. } if is_ticket => "ticket",
+        Verdict::Held { .. } if has_ended => "ended",
         verdict => verdict.name(),
     };
     let cells = [
@@ -150,7 +154,8 @@ fn row(status: &Status) -> [String; 8] {
         Some(state.to_owned()),
         key.map(|key| holder::id(&key.value, false)),
         details.and_then(Holder::host).map(str::to_owned),
-        details.and_then(Holder::pid).map(|pid| pid.to_string()),
+        // The number of a process that has ended may belong to another one.
+        details.and_then(Holder::pid).filter(|_| !is_ticket && !has_ended).map(|pid| pid.to_string()),
         details.and_then(holder::age).map(holder::duration),
         key.and_then(|key| key.expiry.left()).map(holder::duration),
         details.and_then(Holder::label).map(str::to_owned),

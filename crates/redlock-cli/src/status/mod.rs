@@ -2,6 +2,7 @@
 
 pub(crate) mod list;
 mod render;
+mod ticket;
 
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
@@ -14,36 +15,51 @@ use crate::nodes::Target;
 use crate::output::stderr::note;
 use crate::output::stdout::{escape_json, print};
 use crate::runtime::block_on;
-use crate::store::{Store, Verdict};
+use crate::store::{Status, Store, Verdict};
 
-/// Prints the status once. With `--watch`, repeats that until the reader of the output has gone.
+/// Prints the status of each resource once. With `--watch`, repeats that until the reader of the output has gone.
 pub(crate) fn run(args: &StatusArgs) -> Result<Code, Failure> {
     let mut store = Store::new(&Target::from_args(&args.nodes)?, args.nodes.query_timeout())?;
-    key_name::check("--resource", &args.resource)?;
+    args.resources.iter().try_for_each(|resource| key_name::check("--resource", resource))?;
+    if let Some(ticket) = &args.ticket {
+        return ticket::run(&mut store, args, ticket.as_deref());
+    }
     block_on(async move {
         loop {
-            let status = store.status(&args.resource).await;
-            let report = Report { status: &status, full_tokens: args.full };
-            let text = match (args.json, args.watch) {
-                (true, true) => escape_json(&format!("{}\n", report.json())),
-                (true, false) => escape_json(&format!("{:#}\n", report.json())),
-                (false, true) if io::stdout().is_terminal() => overwrite_screen(&report.text()),
-                (false, true) => format!("{}\n", report.text()),
-                (false, false) => report.text(),
-            };
-            if print(&text) && args.watch {
+            let mut statuses = Vec::new();
+            for resource in &args.resources {
+                statuses.push(store.status(resource).await);
+            }
+            if print(&format(args, &statuses)) && args.watch {
                 tokio::time::sleep(args.interval.max(MIN_INTERVAL)).await;
                 continue;
             }
-            let (code, advice) = match status.verdict() {
-                Verdict::Unknown => (Code::UNREACHABLE, store.remedy(&status.nodes)),
-                Verdict::Free => (Code::OK, key_name::no_pattern(&args.resource)),
-                _ => (Code::OK, None),
-            };
-            advice.into_iter().for_each(note);
-            return Ok(code);
+            let with = |verdict: Verdict| statuses.iter().filter(move |status| status.verdict() == verdict);
+            with(Verdict::Free)
+                .find_map(|status| key_name::no_pattern(&status.resource))
+                .inspect(|it| note(it));
+            let Some(unknown) = with(Verdict::Unknown).next() else { return Ok(Code::OK) };
+            store.remedy(&unknown.nodes).into_iter().for_each(note);
+            return Ok(Code::UNREACHABLE);
         }
     })
+}
+
+fn format(args: &StatusArgs, statuses: &[Status]) -> String {
+    let one = |status| {
+        let report = Report { status, full_tokens: args.full };
+        match (args.json, args.watch || statuses.len() > 1) {
+            (true, true) => escape_json(&format!("{}\n", report.json())),
+            (true, false) => escape_json(&format!("{:#}\n", report.json())),
+            (false, _) => report.text(),
+        }
+    };
+    let text: String = statuses.iter().map(one).collect();
+    match args.watch && !args.json {
+        true if io::stdout().is_terminal() => overwrite_screen(&text),
+        true => text + "\n",
+        false => text,
+    }
 }
 
 /// Returns a text that is drawn from the upper left corner of the terminal and erases the previous one.

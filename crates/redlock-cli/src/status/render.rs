@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use crate::output::holder;
 use crate::output::table::table;
 use crate::store::{Key, NodeReply, Status, Verdict, reason};
+use crate::ticket;
 
 /// The status of one resource, ready to be formatted.
 pub(crate) struct Report<'a> {
@@ -46,9 +47,13 @@ impl Report<'_> {
     fn with_key(&self, mut object: Value, key: &Key) -> Value {
         object["holder"] = json!(holder::id(&key.value, self.full_tokens));
         object["left_ms"] = json!(key.expiry.left().map(millis));
+        let is_ticket = ticket::is_marked(&key.value);
+        if is_ticket {
+            object["ticket"] = json!(true);
+        }
         if let Some(holder) = holder::details(&key.value) {
             object["host"] = json!(holder.host());
-            object["pid"] = json!(holder.pid());
+            object["pid"] = json!(holder.pid().filter(|_| !is_ticket));
             object["label"] = json!(holder.label());
             object["since_ms"] =
                 json!(holder.since().and_then(|since| since.duration_since(UNIX_EPOCH).ok()).map(millis));

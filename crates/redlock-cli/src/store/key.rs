@@ -47,6 +47,14 @@ impl Value {
 }
 
 impl Expiry {
+    /// Converts the reply to `PTTL`. Returns `None` if there is no such key.
+    pub(super) fn from_pttl(reply: i64) -> Option<Self> {
+        match reply {
+            -1 => Some(Self::Never),
+            millis => u64::try_from(millis).ok().map(|millis| Self::In(Duration::from_millis(millis))),
+        }
+    }
+
     pub(crate) const fn left(self) -> Option<Duration> {
         match self {
             Self::In(left) => Some(left),

@@ -5,13 +5,14 @@ mod etcd;
 mod key;
 mod node;
 mod redis;
+mod replies;
 mod status;
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use redlock_driver::server_at;
-use redlock_tokio::{Cause, CauseKind};
+use redlock_tokio::{Cause, CauseKind, Manager};
 
 pub(crate) use self::key::{Expiry, Key, Value};
 pub(crate) use self::node::NodeStore;
@@ -42,14 +43,22 @@ impl Store {
 
     /// Reads the key of a resource at all nodes.
     pub(crate) async fn status(&mut self, resource: &str) -> Status {
-        self.status_within(self.timeout, resource).await
-    }
-
-    /// Does the same, and waits for at most `limit`.
-    pub(crate) async fn status_within(&mut self, limit: Duration, resource: &str) -> Status {
-        let limit = limit.min(self.timeout);
+        let limit = self.timeout;
         let nodes = self.each(async |node| Ok(node.read(&[resource], limit).await?.pop().flatten())).await;
         Status { resource: resource.to_owned(), nodes }
+    }
+
+    /// Does the same on the connections that `manager` has to the same Redis nodes, so that a standby needs no further one.
+    pub(crate) async fn status_through(&mut self, manager: &Manager, resource: &str) -> Status {
+        if self.nodes.iter().any(|node| node.redis().is_err()) {
+            return self.status(resource).await;
+        }
+        let replies = self.nodes.iter().zip(manager.read_key(resource).await);
+        let nodes = replies.map(|(node, (value, ttl))| NodeReply {
+            node: node.name().to_owned(),
+            reply: replies::key(value, ttl),
+        });
+        Status { resource: resource.to_owned(), nodes: nodes.collect() }
     }
 
     /// Deletes the key of a resource where it has this value. Each reply says whether it had.
@@ -74,14 +83,13 @@ impl Store {
         self.nodes.len() / 2 + 1
     }
 
-    /// Returns what to do about the first node that has failed.
+    /// Returns what to do about the nodes that have failed.
     pub(crate) fn remedy<T>(&self, replies: &[NodeReply<T>]) -> Option<&'static str> {
-        match replies.iter().find_map(|node| node.reply.as_ref().err())? {
-            cause if cause.code() == Some("NOPERM") => {
-                Some("give the user the rights that docs/cli.md lists")
-            }
-            cause => self.advice.remedy(cause),
+        let mut causes = replies.iter().filter_map(|node| node.reply.as_ref().err());
+        if causes.clone().any(|cause| cause.code() == Some("NOPERM")) {
+            return Some("give the user the rights that docs/cli.md lists");
         }
+        causes.find_map(|cause| self.advice.remedy(cause))
     }
 
     /// Creates the error for too few replies: the `outcome`, the nodes that have failed, and what to do.

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use futures_util::TryFutureExt as _;
-use futures_util::future::try_join;
 use redis::{Cmd, FromRedisValue, RedisError, RedisResult, cmd};
 use redlock_core::script::COMPARE_AND_DELETE;
 use redlock_driver::AnyConnection;
@@ -37,11 +36,46 @@ impl RedisStore {
         command: &Cmd,
         limit: Duration,
     ) -> Result<(T, AnyConnection), Cause> {
-        across_failover(limit, || async {
-            let connection = self.node.connect_for(key).await?;
+        let call = async |connection: AnyConnection| {
             Ok((connection.query(command).await.map_err(cause)?, connection))
-        })
-        .await
+        };
+        self.on_connection(key, limit, None, call).await
+    }
+
+    /// Does something on `kept`, or if that fails, on a new connection to the server that has `key`.
+    ///
+    /// Gives each attempt `limit`, and makes further ones for five seconds while sentinels replace the primary. The node opens no
+    /// connection meanwhile, because a delete at the old primary would be lost.
+    async fn on_connection<T>(
+        &self,
+        key: &str,
+        limit: Duration,
+        mut kept: Option<AnyConnection>,
+        action: impl AsyncFn(AnyConnection) -> Result<T, Cause>,
+    ) -> Result<T, Cause> {
+        let mut pauses = 0..50;
+        loop {
+            let mut missing = "answer";
+            let attempt = async {
+                // The server may have closed it since.
+                if let Some(kept) = kept.take()
+                    && let Ok(done) = action(kept).await
+                {
+                    return Ok(done);
+                }
+                missing = "connection";
+                let connection = self.node.connect_for(key).await?;
+                missing = "answer";
+                action(connection).await
+            };
+            let result = timeout(limit, attempt).await;
+            match result.unwrap_or_else(|_| Err(self.node.explain_timeout(Some(key), late(missing, limit)))) {
+                Err(cause) if cause.detail() == Some(FAILOVER) && pauses.next().is_some() => {
+                    sleep(Duration::from_millis(100)).await;
+                }
+                result => return result,
+            }
+        }
     }
 
     pub(super) async fn read(
@@ -64,29 +98,15 @@ impl RedisStore {
             let keys = read_keys(&connection, resources).await;
             keys.map(|keys| (keys, connection)).map_err(cause)
         };
-        let (node, mut kept) = (&self.node, self.connection.take());
-        let (keys, connection) = across_failover(limit, || {
-            let kept = kept.take();
-            async move {
-                // The server may have closed it since.
-                if let Some(kept) = kept
-                    && let Ok(read) = read_all(kept).await
-                {
-                    return Ok(read);
-                }
-                read_all(node.connect_for(first).await?).await
-            }
-        })
-        .await?;
+        let kept = self.connection.take();
+        let (keys, connection) = self.on_connection(first, limit, kept, read_all).await?;
         self.connection = Some(connection);
         Ok(keys)
     }
 
     pub(super) async fn delete(&self, resource: &str, value: &[u8], limit: Duration) -> Result<bool, Cause> {
-        across_failover(limit, || async {
-            compare_and_delete(&self.node.connect_for(resource).await?, resource, value).await
-        })
-        .await
+        let delete = async |connection| compare_and_delete(&connection, resource, value).await;
+        self.on_connection(resource, limit, None, delete).await
     }
 
     /// Scans all primaries. One that fails does not keep the leases of the others from being found.
@@ -97,13 +117,15 @@ impl RedisStore {
         mut found: impl AsyncFnMut(Vec<(String, Key)>) -> bool,
     ) -> Result<(), Cause> {
         let mut result = Ok(());
-        for (name, connection) in within(limit, self.node.connect_to_primaries()).await? {
+        let explain = |cause| self.node.explain_timeout(None, cause);
+        let primaries = timeout(limit, self.node.connect_to_primaries()).await;
+        for (name, connection) in primaries.map_err(|_| explain(late("connection", limit)))?? {
             match async { self.scan_primary(&connection?, prefix, limit, &mut found).await }.await {
                 Err(cause) if self.node.is_cluster() => {
                     let detail = format!("{} (shard {name})", super::reason(&cause));
                     result = Err(Cause::with_detail(cause.kind(), detail));
                 }
-                scanned => scanned?,
+                scanned => scanned.map_err(explain)?,
             }
         }
         result
@@ -165,13 +187,14 @@ fn says(cause: &Cause, words: &str) -> bool {
 }
 
 async fn read_keys(connection: &AnyConnection, names: &[&str]) -> RedisResult<Vec<Option<Key>>> {
-    let (values, ttls) =
-        try_join(connection.query_each("GET", names, &[]), connection.query_each("PTTL", names, &[])).await?;
+    // One after the other: if the server has refused the connection, a second write would fail before its reason is read.
+    let values = connection.query_each("GET", names, &[]).await?;
+    let ttls = connection.query_each("PTTL", names, &[]).await?;
     let key = |(reply, ttl): (_, RedisResult<i64>)| {
         let Some(value) = value(reply)? else { return Ok(None) };
         match ttl {
             Err(error) if error.code() == Some("NOPERM") => Ok(Some(Key { value, expiry: Expiry::Unknown })),
-            ttl => Ok(expiry(ttl?).map(|expiry| Key { value, expiry })),
+            ttl => Ok(Expiry::from_pttl(ttl?).map(|expiry| Key { value, expiry })),
         }
     };
     values.into_iter().zip(ttls).map(key).collect()
@@ -191,7 +214,10 @@ async fn read_leases(
         within(limit, connection.query_each("GETRANGE", &names, &LEASE_RANGE).map_err(cause)).await?;
     let mut leases = Vec::new();
     for ((name, ttl), reply) in names.into_iter().zip(ttls).zip(values) {
-        let key = value(reply).map_err(cause)?.zip(expiry(ttl)).map(|(value, expiry)| Key { value, expiry });
+        let key = value(reply)
+            .map_err(cause)?
+            .zip(Expiry::from_pttl(ttl))
+            .map(|(value, expiry)| Key { value, expiry });
         leases.extend(key.filter(Key::is_lease).map(|key| (name.to_owned(), key)));
     }
     Ok(leases)
@@ -202,14 +228,6 @@ fn value(reply: RedisResult<Option<Vec<u8>>>) -> RedisResult<Option<Value>> {
     match reply {
         Err(error) if error.code() == Some("WRONGTYPE") => Ok(Some(Value::OtherType)),
         value => Ok(value?.map(Value::Bytes)),
-    }
-}
-
-/// Converts the reply to `PTTL`. Returns `None` if there is no such key.
-fn expiry(reply: i64) -> Option<Expiry> {
-    match reply {
-        -1 => Some(Expiry::Never),
-        millis => u64::try_from(millis).ok().map(|millis| Expiry::In(Duration::from_millis(millis))),
     }
 }
 
@@ -234,23 +252,11 @@ fn pattern(prefix: &str) -> String {
 }
 
 async fn within<T>(limit: Duration, reply: impl Future<Output = Result<T, Cause>>) -> Result<T, Cause> {
-    let late = |_| Err(Cause::with_detail(CauseKind::Timeout, format!("no answer in {limit:?}")));
-    timeout(limit, reply).await.unwrap_or_else(late)
+    timeout(limit, reply).await.unwrap_or_else(|_| Err(late("answer", limit)))
 }
 
-/// Gives each attempt `limit`, and makes further ones for five seconds while sentinels replace the primary. The node opens no
-/// connection meanwhile, because a delete at the old primary would be lost.
-async fn across_failover<T, F: Future<Output = Result<T, Cause>>>(
-    limit: Duration,
-    mut attempt: impl FnMut() -> F,
-) -> Result<T, Cause> {
-    for _ in 0..50 {
-        match within(limit, attempt()).await {
-            Err(cause) if cause.detail() == Some(FAILOVER) => sleep(Duration::from_millis(100)).await,
-            result => return result,
-        }
-    }
-    within(limit, attempt()).await
+fn late(missing: &str, limit: Duration) -> Cause {
+    Cause::with_detail(CauseKind::Timeout, format!("no {missing} in {limit:?}"))
 }
 
 /// Converts the error of a command.

@@ -2,7 +2,9 @@
 
 use redlock_tests::harness::{own_servers, unique, unused_address, wait_until};
 
-use crate::support::{Files, Finished, Running, SLACK, ms, node_options, redlock, shared, unhurried, urls};
+use crate::support::{
+    Files, Finished, Running, SLACK, call, ms, node_options, redlock, shared, unhurried, urls,
+};
 
 const OURS: &str = "0123456789abcdef0123456789abcdef01234567";
 
@@ -159,4 +161,21 @@ fn bench_without_a_quorum_exits_with_69() {
     assert_eq!(finished.code, 69, "{finished:?}");
     assert!(finished.stderr.contains("1 of 3 nodes can be reached; 2 are needed: Redis at "), "{finished:?}");
     assert!(finished.stderr.contains("connection refused; check"), "{finished:?}");
+}
+
+#[test]
+fn several_resources_are_shown_one_after_the_other() {
+    let ((nodes, urls), held, free) = (shared(1), unique("cli:one"), unique("cli:two"));
+    nodes[0].set_px(&held, "another client", ms(600_000));
+    let words = ["status", "--resource", &held, "--resource", &free];
+    let text = call(&urls, &words).succeeded();
+    assert!(
+        text.starts_with(&format!("{held} is locked")) && text.ends_with(&format!("\n{free} is free\n")),
+        "{text}"
+    );
+    let json = call(&urls, &[&words[..], &["--json"]].concat()).succeeded();
+    let verdict = |line| serde_json::from_str::<serde_json::Value>(line).unwrap()["verdict"].clone();
+    assert_eq!(json.lines().map(verdict).collect::<Vec<_>>(), ["held", "free"]);
+    call(&[format!("redis://{}", unused_address())], &words).assert(69, &free);
+    nodes[0].del(&held);
 }

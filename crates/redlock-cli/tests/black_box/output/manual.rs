@@ -29,3 +29,17 @@ fn every_subcommand_has_a_manual_page() {
         assert_eq!(Finished::of(redlock().args(["man", none])).code, 64);
     }
 }
+
+#[test]
+fn help_says_why_a_scheduled_job_did_not_run() {
+    let help = |words: &[&str]| {
+        Finished::of(redlock().args(words)).succeeded().split_whitespace().collect::<Vec<_>>().join(" ")
+    };
+    let (program, run) = (help(&["--help"]), help(&["run", "--help"]));
+    for words in
+        ["Why did a scheduled job not run?", "overruns", "redlock status", "--max-hold", "redlock check"]
+    {
+        assert!(program.contains(words), "{words}: {program}");
+    }
+    assert!(run.contains("well below the interval") && run.contains("--max-hold 2h"), "{run}");
+}

@@ -1,5 +1,6 @@
 //! Tests of messages, manual pages and completions.
 
+mod causes;
 mod manual;
 mod messages;
 mod pasted;

@@ -2,10 +2,11 @@
 
 use std::fs;
 use std::process::Command;
+use std::time::UNIX_EPOCH;
 
-use redlock_tests::harness::{Relay, unique};
+use redlock_tests::harness::{HANG_LIMIT, Relay, unique, wait_until};
 
-use crate::support::{Files, Finished, Running, is_anywhere, run, run_script, shared};
+use crate::support::{Files, Finished, Running, is_anywhere, ms, run, run_script, shared};
 
 const SPAN: &[&str] = &["--at-least", "10m"];
 
@@ -62,5 +63,46 @@ fn span_that_is_not_confirmed_is_reported() {
     let finished = running.finish();
     assert_eq!(finished.code, 0, "{finished:?}");
     assert!(finished.stderr.contains("may be free before --at-least is over"), "{finished:?}");
+    nodes[0].del(&resource);
+}
+
+/// Returns the value of a lease with a label, whose holder has had it for this many seconds.
+fn acquired_ago(state: &str, seconds: u64) -> String {
+    let since = UNIX_EPOCH.elapsed().unwrap().as_millis() - u128::from(seconds) * 1_000;
+    format!("{} {state} {since} 4711 web-3 cron", "ab".repeat(20))
+}
+
+#[test]
+fn only_a_holder_of_an_earlier_round_that_still_works_is_reported() {
+    for count in [1, 3] {
+        let ((nodes, urls), resource) = (shared(count), unique("cli:overrun"));
+        let stderr = |value: String, options: &[&str]| {
+            nodes.iter().for_each(|node| node.set_px(&resource, &value, ms(600_000)));
+            let finished = Finished::of(run(&urls, &resource, options).arg("true"));
+            assert_eq!(finished.code, 75, "{finished:?}");
+            finished.stderr
+        };
+        let report = "is locked by an earlier run that overruns: abababab…, process 4711 on web-3 (cron) (acquired 24 h ago";
+        for options in [SPAN, &[SPAN, &["--wait", "500ms"]].concat()] {
+            let printed = stderr(acquired_ago("v1", 86_400), options);
+            assert!(printed.contains(report), "{printed}");
+        }
+        assert_eq!(stderr(acquired_ago("v1", 5), SPAN), "");
+        assert_eq!(stderr(acquired_ago("v1-released", 86_400), SPAN), "");
+        assert_eq!(stderr(acquired_ago("v1", 86_400), &[]), "");
+        nodes.iter().for_each(|node| assert!(node.del(&resource)));
+    }
+}
+
+#[test]
+fn a_holder_that_gets_old_during_the_wait_is_not_reported() {
+    let ((nodes, urls), resource, files) = (shared(1), unique("cli:same-round"), Files::new());
+    nodes[0].set_px(&resource, "another client", ms(600_000));
+    let mut command = run(&urls, &resource, &["--at-least", "100ms", "--wait", "2s", "-v"]);
+    let mut late = Running::start(command.arg("true").stderr(fs::File::create(files.path("log")).unwrap()));
+    wait_until("it waits", HANG_LIMIT, || files.read("log").contains("attempt failed"));
+    nodes[0].set_px(&resource, &acquired_ago("v1", 0), ms(600_000));
+    assert_eq!(late.finish().code, 75);
+    assert!(!files.read("log").contains("overruns"), "{}", files.read("log"));
     nodes[0].del(&resource);
 }

@@ -1,11 +1,13 @@
 //! `redlock release`: ends the lease of a ticket, or with `--force` takes a lease away from its holder.
 
-use std::env;
+mod retry;
+
 use std::io::{self, BufRead as _, IsTerminal as _};
 
 use redlock_tokio::{Ticket, printable};
 
-use crate::args::{ReleaseArgs, key_name, pasted};
+pub(crate) use self::retry::Retry;
+use crate::args::{ReleaseArgs, key_name};
 use crate::exit::{Code, Failure};
 use crate::nodes::Target;
 use crate::output::holder;
@@ -13,61 +15,54 @@ use crate::output::stderr::note;
 use crate::output::stdout::print;
 use crate::runtime::block_on;
 use crate::status::Report;
-use crate::store::{NodeReply, Status, Store, Value, Verdict, count_replies};
+use crate::store::{Status, Store, Value, Verdict, count_replies};
+use crate::ticket;
 
 /// Reads the key, and deletes it where it still has the value that was read.
 pub(crate) fn run(args: &ReleaseArgs) -> Result<Code, Failure> {
-    let ticket = if args.force { None } else { Some(ticket(args)?) };
+    let ticket = if args.force { None } else { Some(require_ticket(args)?) };
     let mut store = Store::new(&Target::from_args(&args.nodes)?, args.nodes.query_timeout())?;
     key_name::check("--resource", &args.resource)?;
     block_on(async {
+        let retry = &mut Retry::new(args.wait, args.retry_delay);
         match ticket {
             Some(ticket) => {
-                with_ticket(&mut store, &args.resource, &ticket).await?;
+                with_ticket(&mut store, retry, &args.resource, &ticket).await?;
                 print(&format!("{} is released\n", printable(&args.resource)));
                 Ok(Code::OK)
             }
-            None => by_force(&mut store, args).await,
+            None => by_force(&mut store, retry, args).await,
         }
     })
 }
 
-/// Returns the ticket of `--token`, or that of the environment.
-fn ticket(args: &ReleaseArgs) -> Result<Ticket, Failure> {
-    let (place, text) = match (&args.token, env::var_os(TICKET)) {
-        (Some(text), _) => ("--token", text.clone()),
-        (None, Some(text)) => (TICKET, text.to_string_lossy().into_owned()),
-        (None, None) => {
-            return Err(Failure::usage(format!(
-                "give the ticket of redlock acquire with --token or in {TICKET}, or --force to take the lease away \
-                 from any holder"
-            )));
-        }
-    };
-    pasted::trim_stored(&text).parse().map_err(|error| {
-        Failure::usage(if pasted::is_quoted(&text) {
-            format!("{place} has quotation marks around the ticket: leave them out")
-        } else if pasted::is_placeholder(&text) {
-            format!("{place} has a variable that was not replaced")
-        } else {
-            format!("{place}: {error}; give what redlock acquire has printed")
-        })
+fn require_ticket(args: &ReleaseArgs) -> Result<Ticket, Failure> {
+    ticket::read(args.ticket.as_deref())?.ok_or_else(|| {
+        Failure::usage(format!(
+            "give the ticket of redlock acquire with --ticket or in {}, or --force to take the lease away from any \
+             holder",
+            ticket::VARIABLE
+        ))
     })
 }
 
 /// Ends the lease of a ticket. Fails if it had ended before.
-pub(crate) async fn with_ticket(store: &mut Store, resource: &str, ticket: &Ticket) -> Result<(), Failure> {
-    let (status, token) = (store.status(resource).await, ticket.token().to_hex());
+pub(crate) async fn with_ticket(
+    store: &mut Store,
+    retry: &mut Retry,
+    resource: &str,
+    ticket: &Ticket,
+) -> Result<(), Failure> {
+    let status = read(store, retry, resource).await;
     if let Err(failure) = require_majority(store, &status) {
         // A user without scripts needs no `GET` to acquire. Without a label, the value of its key is the token.
-        let is_denied =
-            |node: &NodeReply<_>| node.reply.as_ref().is_err_and(|cause| cause.code() == Some("NOPERM"));
-        let is_released = status.nodes.iter().any(is_denied)
-            && matches!(delete(store, resource, &Value::Bytes(token.as_str().into())).await, Ok(Some(_)));
+        let token = Value::Bytes(ticket.token().to_hex().as_bytes().into());
+        let is_released = status.nodes.iter().any(retry::is_denied)
+            && matches!(delete(store, retry, &status, &token).await, Ok(Some(_)));
         return if is_released { Ok(()) } else { Err(failure) };
     }
-    if let Some(key) = status.keys().find(|key| key.value.token() == Some(token.as_str()))
-        && delete(store, resource, &key.value).await?.is_some()
+    if let Some(key) = status.keys().find(|key| ticket::owns(ticket, &key.value))
+        && delete(store, retry, &status, &key.value).await?.is_some()
     {
         return Ok(());
     }
@@ -78,8 +73,8 @@ pub(crate) async fn with_ticket(store: &mut Store, resource: &str, ticket: &Tick
     ))
 }
 
-async fn by_force(store: &mut Store, args: &ReleaseArgs) -> Result<Code, Failure> {
-    let (status, resource) = (store.status(&args.resource).await, printable(&args.resource));
+async fn by_force(store: &mut Store, retry: &mut Retry, args: &ReleaseArgs) -> Result<Code, Failure> {
+    let (status, resource) = (read(store, retry, &args.resource).await, printable(&args.resource));
     require_majority(store, &status)?;
     let Some(key) = status.likely_holder() else { return without_release(store, &status) };
     let refusal = match key.value {
@@ -100,8 +95,8 @@ async fn by_force(store: &mut Store, args: &ReleaseArgs) -> Result<Code, Failure
         print("nothing was changed\n");
         return Ok(Code::UNCHANGED);
     }
-    let deleted = delete(store, &args.resource, &key.value).await?;
-    let after = store.status(&args.resource).await;
+    let deleted = delete(store, retry, &status, &key.value).await?;
+    let after = read(store, retry, &args.resource).await;
     // A holder that repairs its keys can have set them again.
     let is_back = after.likely_holder().is_some_and(|holder| holder.value == key.value);
     let Some(deleted) = deleted.filter(|_| !is_back) else { return without_release(store, &after) };
@@ -141,11 +136,36 @@ fn require_majority(store: &Store, status: &Status) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Deletes the key where it has this value, and returns at how many nodes. Returns `None` if the replies show that no
-/// majority had it. Fails unless a majority is free of it.
-async fn delete(store: &mut Store, resource: &str, value: &Value) -> Result<Option<usize>, Failure> {
-    let Some(value) = value.bytes() else { return Ok(None) };
-    let replies = store.delete(resource, value).await;
+/// Reads the key, again and again while `retry` allows that and too few nodes reply.
+async fn read(store: &mut Store, retry: &mut Retry, resource: &str) -> Status {
+    loop {
+        let status = store.status(resource).await;
+        if !retry.pause(store, resource, &status.nodes).await {
+            return status;
+        }
+    }
+}
+
+/// Deletes the key of `status` where it has this value, and returns at how many nodes. Returns `None` if the replies show that
+/// no majority had it. Fails unless a majority is free of it.
+async fn delete(
+    store: &mut Store,
+    retry: &mut Retry,
+    status: &Status,
+    value: &Value,
+) -> Result<Option<usize>, Failure> {
+    let (Some(bytes), resource) = (value.bytes(), &status.resource) else { return Ok(None) };
+    let mut replies = store.delete(resource, bytes).await;
+    while retry.pause(store, resource, &replies).await {
+        let again = store.delete(resource, bytes).await;
+        for ((node, again), read) in replies.iter_mut().zip(again).zip(&status.nodes) {
+            // A delete without a reply may have been executed. So "not there" is no loss at a node that had the key.
+            let had_it = matches!(&read.reply, Ok(Some(key)) if key.value == *value);
+            if node.reply.is_err() {
+                node.reply = again.reply.map(|deleted| deleted || had_it);
+            }
+        }
+    }
     if count_replies(&replies) < store.majority() {
         return Err(store.failure(&format!("{resource} is not known to be released"), &replies));
     }
@@ -172,6 +192,3 @@ fn confirm(state: &str) -> bool {
     let read = io::stdin().lock().read_line(&mut answer);
     read.is_ok() && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
 }
-
-/// The environment variable with the ticket.
-const TICKET: &str = "REDLOCK_TICKET";

@@ -1,0 +1,51 @@
+//! Decides whether `release --wait` asks the nodes again.
+
+use std::mem;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use crate::args::WaitLimit;
+use crate::output::stderr::note;
+use crate::store::{NodeReply, Store, count_replies};
+
+pub(crate) struct Retry {
+    started: Instant,
+    limit: Duration,
+    delay: Duration,
+    has_reported: bool,
+}
+
+impl Retry {
+    /// Starts the time of `--wait`.
+    pub(crate) fn new(wait: WaitLimit, delay: Duration) -> Self {
+        let limit = match wait {
+            WaitLimit::Once => Duration::ZERO,
+            WaitLimit::For(limit) => limit,
+            WaitLimit::Forever => Duration::MAX,
+        };
+        Self { started: Instant::now(), limit, delay: delay.max(SHORTEST_DELAY), has_reported: false }
+    }
+
+    /// Pauses and returns true if too few nodes have replied, and there is time for another attempt.
+    pub(super) async fn pause<T>(&mut self, store: &Store, resource: &str, replies: &[NodeReply<T>]) -> bool {
+        let left = self.limit.saturating_sub(self.started.elapsed());
+        // A right that is missing does not come by waiting.
+        let possible = replies.iter().filter(|node| !is_denied(node)).count();
+        if count_replies(replies) >= store.majority() || possible < store.majority() || left.is_zero() {
+            return false;
+        }
+        if !mem::replace(&mut self.has_reported, true) {
+            note(&store.failure(&format!("waiting to release {resource}"), replies).message);
+        }
+        sleep(self.delay.min(left)).await;
+        true
+    }
+}
+
+pub(super) fn is_denied<T>(node: &NodeReply<T>) -> bool {
+    node.reply.as_ref().is_err_and(|cause| cause.code() == Some("NOPERM"))
+}
+
+/// The same as for `retry_delay` of the library.
+const SHORTEST_DELAY: Duration = Duration::from_millis(1);

@@ -1,0 +1,31 @@
+//! Converts the replies to `GET` and `PTTL` that come through a manager.
+
+use redlock_tokio::custom::Reply;
+use redlock_tokio::{Cause, CauseKind};
+
+use super::key::{Expiry, Key, Value};
+
+/// Returns the key that these replies describe, if there is one.
+pub(super) fn key(value: Result<Reply, Cause>, ttl: Result<Reply, Cause>) -> Result<Option<Key>, Cause> {
+    let value = match value? {
+        Reply::Nil => return Ok(None),
+        Reply::Text(bytes) => Value::Bytes(bytes.into()),
+        Reply::Error(error) if error.code() == "WRONGTYPE" => Value::OtherType,
+        other => return Err(cause(other)),
+    };
+    let expiry = match ttl? {
+        Reply::Int(millis) => Expiry::from_pttl(millis),
+        Reply::Error(error) if error.code() == "NOPERM" => Some(Expiry::Unknown),
+        other => return Err(cause(other)),
+    };
+    Ok(expiry.map(|expiry| Key { value, expiry }))
+}
+
+fn cause(reply: Reply) -> Cause {
+    match reply {
+        Reply::Error(error) => {
+            Cause::with_detail(CauseKind::Server, format!("{} {}", error.code(), error.message()))
+        }
+        _ => Cause::new(CauseKind::UnexpectedReply),
+    }
+}
