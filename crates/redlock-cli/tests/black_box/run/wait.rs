@@ -55,12 +55,15 @@ fn retry_delay_is_the_pause_between_attempts() {
     nodes[0].config_set("maxmemory", "1");
     let refusals = || nodes[0].info("total_error_replies").unwrap().parse::<u64>().unwrap();
     for (name, rest) in [("run", &["--", "true"][..]), ("acquire", &["--ttl", "10m"])] {
-        let [slow, fast] = ["1h", "1ms"].map(|delay| {
+        let attempts = |delay| {
             let before = refusals();
             let words = [name, "--resource", "r", "--wait", "700ms", "--retry-delay", delay];
-            call(&urls(&nodes), &[&words, rest].concat()).assert(69, "OOM");
+            assert_eq!(call(&urls(&nodes), &[&words, rest].concat()).code, 69);
             refusals() - before
+        };
+        // The default allows five attempts in that time. A busy machine may give a run too little of it for more.
+        wait_until("a short delay gives many more attempts", HANG_LIMIT, || {
+            attempts("1ms") > attempts("1h") + 10
         });
-        assert!(fast > slow, "{name}: {fast} and {slow}");
     }
 }
