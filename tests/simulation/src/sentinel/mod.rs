@@ -10,6 +10,7 @@ use redlock_driver::Manager;
 
 use self::operations::{Deployment, Operation, SENTINELS};
 use crate::choices::{Choices, Millis, duration};
+use crate::clients::recovery::hand_over;
 use crate::run::{check_no_leak, simulate};
 use crate::scenario::{ConnectionKind, Scenario};
 use crate::seeds::run_seeds;
@@ -46,6 +47,7 @@ fn run(seed: u64, traces: bool) -> Report {
     scenario.faulty_nodes.clear();
     scenario.clients.truncate(4);
     let farthest = choices.one_of(&[1, 30]);
+    scenario.timeout = 20 * (farthest + 1);
     for client in &mut scenario.clients {
         let settings = Config::builder().ttl(duration(TTL)).replicas(scenario.has_replicas.into());
         client.config = settings.build().unwrap();
@@ -62,6 +64,9 @@ async fn phases(world: World, mut choices: Choices) {
     let holder = manager(&world, 0);
     let lock = holder.lock("held").ttl(duration(12_000)).auto_renew(Renewal::ThirdOfTtl);
     let held = lock.acquire_within(duration(5_000)).await.unwrap();
+    let other = manager(&world, 1);
+    let standby = other.lock("held").configure(|settings| settings.retry_delay(duration(2_000)));
+    let standby = world.spawn(async move { drop(standby.acquire_within(duration(10 * TTL)).await.unwrap()) });
     let contenders = (0..world.scenario.clients.len())
         .map(|it| world.spawn(contend(world.clone(), it, Arc::clone(&shared))));
     let mut tasks: Vec<_> = contenders.collect();
@@ -78,14 +83,20 @@ async fn phases(world: World, mut choices: Choices) {
         let has_gone_on = shared.lock().unwrap().leases > before;
         world.state().require("recovery", has_gone_on, format_args!("no lease after {operation:?}"));
         deployment.tidy_up().await;
+        hand_over(&world, &holder, 1, &other).await;
     }
 
     world.state().require("lost", held.is_valid(), format_args!("the renewing holder has lost its lease"));
     shared.lock().unwrap().is_over = true;
     join_all(tasks).await;
     drop((held, lock));
-    holder.close().await;
-    drop(holder);
+    let released_at = world.now();
+    standby.await.unwrap();
+    let took = world.now() - released_at;
+    world.state().require("wake", took <= world.scenario.timeout, format_args!("the standby took {took} ms"));
+    for manager in [holder, other] {
+        manager.close().await;
+    }
     // A process that has ended cannot repeat a release that a frozen primary has not passed on.
     let job = (!shared.lock().unwrap().has_outage).then_some("job");
     for resource in ["held", "contended"].into_iter().chain(job) {

@@ -20,6 +20,9 @@ pub(crate) struct Link {
     pub(super) server: usize,
     pub(crate) closed_by_client: bool,
     pub(super) kind: LinkKind,
+    pub(super) opened_at: Millis,
+    /// When it first carried a command after its lifetime.
+    pub(super) too_old_at: Option<Millis>,
     /// The beginning of the next command.
     pub(super) written: Vec<u8>,
     pub(super) commands: VecDeque<SentCommand>,

@@ -9,6 +9,7 @@ mod link;
 mod network;
 pub(crate) mod protocol;
 pub(crate) mod queue;
+mod reconnects;
 mod replica;
 pub(crate) mod runtime;
 pub(crate) mod sentinel;

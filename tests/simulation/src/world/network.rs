@@ -17,10 +17,13 @@ impl State {
         let node = self.node_of(server);
         if self.now < self.servers[server].down_until.max(self.partitioned_until[client][node]) {
             self.note(format_args!("    client {client} node {server}: connection refused"));
+            if kind != LinkKind::Own {
+                self.check_pause_between_dials(client, server);
+            }
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
         let link = self.links.len();
-        self.links.push(Link { client, node, server, kind, ..Link::default() });
+        self.links.push(Link { client, node, server, kind, opened_at: self.now, ..Link::default() });
         self.note_link(link, format_args!("connected"));
         Ok(link)
     }
@@ -76,6 +79,7 @@ impl State {
     }
 
     fn send(&mut self, link: usize, words: Vec<String>) {
+        self.check_age(link);
         let fault = self.choose_fault(link, &words);
         if let Some(fault) = fault {
             self.count(fault.name());

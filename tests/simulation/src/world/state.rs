@@ -47,6 +47,8 @@ pub(crate) struct State {
     pub(crate) disturbed_until: Vec<Vec<Millis>>,
     /// For each client and node, until when its connections are refused.
     pub(super) partitioned_until: Vec<Vec<Millis>>,
+    /// For each client and server, a second and how many connections were refused in it.
+    pub(super) refused: BTreeMap<(usize, usize), (u64, u64)>,
     pub(super) choices: Choices,
     /// By their time, and then in the order in which they were added.
     pub(super) events: BTreeMap<(Millis, u64), Event>,
@@ -107,6 +109,7 @@ impl State {
             has_faults: true,
             faults_end_at: 0,
             disturbed_until: vec![vec![0; servers]; scenario.clients.len()],
+            refused: BTreeMap::new(),
             choices,
             events: BTreeMap::new(),
             events_added: 0,
