@@ -49,6 +49,9 @@ pub(crate) async fn phases(world: World, mut choices: Choices) {
     if scenario.clients.len() == 64 {
         world.count(Situation::SixtyFourClients.name());
     }
+    if scenario.has_replicas {
+        world.state().spread_counters();
+    }
     world.spawn(disturb_nodes(world.clone(), choices.split()));
     let clients = (0..scenario.clients.len()).map(|client| run_client(&world, client, choices.split()));
     let open: Vec<_> = join_all(clients).await.into_iter().flatten().collect();

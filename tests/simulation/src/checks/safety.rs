@@ -38,7 +38,7 @@ impl State {
                 keys.get(self.instant(), COUNTER)
                     .is_some_and(|counter| counter.parse::<u64>().unwrap() >= number)
             };
-            let nodes = self.count_nodes(|node| self.copies(node).all(has_counted));
+            let nodes = self.count_nodes(|node| self.copies(node, COUNTER).all(has_counted));
             let message = format_args!("only {nodes} nodes keep a counter of {number}, for {name}");
             self.require("fencing", nodes >= self.scenario.quorum(), message);
         }
@@ -192,7 +192,7 @@ impl State {
     /// that has lost them in a restart counts, because the restart guard keeps it from voting.
     fn require_majority(&mut self, check: &'static str, token: Token, until: Millis) {
         let keeps = |node, resource: &str| {
-            self.copies(node).all(|keys| {
+            self.copies(node, resource).all(|keys| {
                 let lock = self.lock_in(keys, resource);
                 lock.is_some_and(|(value, end)| self.history.origin(value) == token && end >= until)
             })

@@ -67,10 +67,10 @@ impl Run {
     async fn events(&self, occasional: &Manager<Simulated>, mut choices: Choices) {
         let world = &self.world;
         for round in 0..4 {
-            pause(choices.within(1..=500)).await;
             let (event, tag) = (choices.one_of(ClusterEvent::ALL), choices.below(4));
             let key = |name| format!("{}{name}{round}", TAGS[tag].0);
             cycle(&occasional.lock(key("before"))).await.unwrap();
+            pause(choices.within(1..=1_000)).await;
             let owners = world.state().clusters[0].owners;
             let has_outage = !matches!(event, ClusterEvent::Planned | ClusterEvent::SlotMoves);
             for (is_out, owner) in self.is_out.iter().zip(owners) {

@@ -6,7 +6,7 @@ use super::cluster::events::{ClusterEvent, DOWN_AFTER_PROMOTION, play};
 use super::handle::{World, pause};
 use super::state::State;
 use crate::choices::{Choices, Millis, duration};
-use crate::scenario::NodeFault;
+use crate::scenario::{COUNTER, NodeFault};
 
 /// Begins a few faults, at random times.
 pub(crate) async fn disturb_nodes(world: World, mut choices: Choices) {
@@ -74,8 +74,19 @@ impl State {
             self.servers[node].memory.remove(now, resource);
             self.invalidate(node, resource);
         }
-        self.synchronize(node);
+        self.synchronize(self.shard_with(node, self.scenario.resources[0]));
         self.review_waits();
+    }
+
+    /// Gives each node another fencing counter, so that `shared_fencing` needs its second step.
+    pub(crate) fn spread_counters(&mut self) {
+        let now = self.instant();
+        for node in 0..self.scenario.nodes {
+            // Clients propose the microseconds of their clocks, which are less.
+            let counter = 1_900_000_000_000_000 + 100 * node;
+            self.servers[node].memory.set(now, COUNTER, &counter.to_string(), None);
+            self.synchronize(node);
+        }
     }
 
     /// Puts a key that no client holds in the place of one that was just deleted, if the node is to have old keys.

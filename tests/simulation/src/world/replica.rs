@@ -6,7 +6,8 @@ use std::sync::Arc;
 use redlock_core::{MemoryNode, Token};
 
 use super::link::{Event, SentCommand};
-use super::protocol::Script;
+use super::protocol::{Readable, Script};
+use super::queue::find_script;
 use super::state::State;
 use crate::choices::Millis;
 use crate::scenario::NodeFault;
@@ -59,32 +60,40 @@ impl State {
         }
     }
 
-    /// Notes that a command has changed keys. In some runs, a write without a `WAIT` behind it is lost as soon as its
-    /// reply has arrived.
-    pub(super) fn on_write(&mut self, link: usize, command: &SentCommand) {
-        let node = self.links[link].node;
-        self.links[link].last_write = Some(self.snapshot(node));
-        let is_delete = command.words[0] == "DELIFEQ"
-            || matches!(
-                Script::of(&command.words),
-                Some(Script::Delete | Script::DeleteAll | Script::JoinedDeletes)
-            );
-        if !is_delete && !self.links[link].commands.iter().any(|next| next.words[0] == "WAIT") {
-            self.may_promote(link, 0, 2);
+    /// Notes that a command has changed keys. A `WAIT` must follow, unless it is a release, which may have no caller.
+    /// In some runs such a write is lost as soon as its reply has arrived.
+    pub(super) fn on_write(&mut self, number: usize, command: &SentCommand) {
+        self.links[number].last_write = Some(self.snapshot(self.links[number].server));
+        let (link, words) = (&self.links[number], &command.words);
+        if link.is_silent || link.closed_by_client || link.commands.iter().any(|next| next.words[0] == "WAIT")
+        {
+            return;
         }
+        let is_release = match Script::of(words) {
+            Some(Script::Delete | Script::DeleteAll | Script::JoinedDeletes) => return,
+            Some(Script::Queue) => matches!(&*find_script(&words[1]).unwrap().name, "Complete" | "GiveBack"),
+            Some(script) => script == Script::DelayedRelease,
+            None if words[0] == "DELIFEQ" => return,
+            // Without scripts, a delayed release is a `SET` of another value with `IFEQ`.
+            None => words[3] == "IFEQ" && words[2] != words[4],
+        };
+        self.require("unconfirmed", is_release, format_args!("no WAIT follows {}", Readable(words)));
+        self.may_promote(number, 0, 2);
     }
 
-    /// Gives the replica all that the primary has.
-    pub(super) fn synchronize(&mut self, node: usize) {
-        self.servers[node].replica.confirmed = self.snapshot(node);
+    /// Gives the replica of a server all that the primary has.
+    pub(crate) fn synchronize(&mut self, server: usize) {
+        let shard = self.shard_of(server);
+        self.servers[shard].replica.confirmed = self.snapshot(server);
     }
 
     /// Returns the keys of a replica that is promoted, and notes what they lack.
-    pub(crate) fn promote(&mut self, node: usize) -> MemoryNode {
-        let replica = &mut self.servers[node].replica;
-        replica.lost.push(replica.confirmed.at..=self.now);
-        replica.is_promoted = false;
-        replica.keys().clone()
+    pub(crate) fn promote(&mut self, server: usize) -> MemoryNode {
+        let (node, shard) = (self.node_of(server), self.shard_of(server));
+        let confirmed = Arc::clone(&self.servers[shard].replica.confirmed);
+        self.servers[shard].replica.is_promoted = false;
+        self.servers[node].replica.lost.push(confirmed.at..=self.now);
+        confirmed.keys.clone()
     }
 
     pub(super) fn fail_over(&mut self, node: usize) {
@@ -122,7 +131,7 @@ impl State {
         let limit: Millis = words[2].parse().unwrap();
         assert!(limit > 0, "a WAIT without a limit");
         if self.links[number].waits_until.is_none() && self.confirms_at(number) > 0 {
-            self.may_promote(number, limit, 12);
+            self.may_promote(number, limit, 6);
         }
         let confirms_at = self.confirms_at(number);
         let link = &mut self.links[number];
@@ -137,8 +146,8 @@ impl State {
     /// Ends a `WAIT`. Returns whether the replica has all that this connection has written.
     pub(super) fn confirm(&mut self, number: usize) -> bool {
         let is_confirmed = self.confirms_at(number) <= self.now;
-        let link = &mut self.links[number];
-        let replica = &mut self.servers[link.node].replica;
+        let shard = self.shard_of(self.links[number].server);
+        let (link, replica) = (&mut self.links[number], &mut self.servers[shard].replica);
         if let Some(write) = link.last_write.take_if(|_| is_confirmed)
             && write.writes > replica.confirmed.writes
         {
@@ -155,13 +164,14 @@ impl State {
 
     fn confirms_at(&self, link: usize) -> Millis {
         let link = &self.links[link];
-        self.servers[link.node].replica.confirms_at(link.last_write.as_deref())
+        self.servers[self.shard_of(link.server)].replica.confirms_at(link.last_write.as_deref())
     }
 
-    fn snapshot(&mut self, node: usize) -> Arc<Snapshot> {
-        let server = &mut self.servers[node];
-        server.replica.writes += 1;
-        Arc::new(Snapshot { writes: server.replica.writes, at: self.now, keys: server.memory.clone() })
+    fn snapshot(&mut self, server: usize) -> Arc<Snapshot> {
+        let (keys, shard) = (self.servers[self.node_of(server)].memory.clone(), self.shard_of(server));
+        let replica = &mut self.servers[shard].replica;
+        replica.writes += 1;
+        Arc::new(Snapshot { writes: replica.writes, at: self.now, keys })
     }
 
     /// In one of so many `cases`, promotes the replica when a reply has arrived that is sent after `delay`.

@@ -114,11 +114,12 @@ impl State {
         }
     }
 
-    /// Reports the change of a key to the clients that have read it since its last change.
+    /// Reports the change of a key to the clients that have read it since its last change. In a cluster only the
+    /// shard of the key does so, and not one that had its slot before.
     pub(super) fn invalidate(&mut self, node: usize, key: &str) {
         for place in 0..self.servers[node].tracking.len() {
             let link = self.servers[node].tracking[place];
-            if self.sees(self.links[link].server, key)
+            if self.shard_of(self.links[link].server) == self.shard_with(node, key)
                 && self.links[link].tracked.as_mut().is_some_and(|keys| keys.remove(key))
             {
                 self.note_link(link, format_args!("invalidate {key}"));

@@ -162,10 +162,11 @@ impl State {
         Some(self.now + millis(left))
     }
 
-    /// Returns the keys of a node, and with `replicas` those that it would have after a failover.
-    pub(crate) fn copies(&self, node: usize) -> impl Iterator<Item = &MemoryNode> {
-        let server = &self.servers[node];
-        [&server.memory].into_iter().chain(self.scenario.has_replicas.then(|| server.replica.keys()))
+    /// Returns where a node has this key: in its primary, and with `replicas` in the replica of that.
+    pub(crate) fn copies(&self, node: usize, key: &str) -> impl Iterator<Item = &MemoryNode> {
+        let replica =
+            self.scenario.has_replicas.then(|| self.servers[self.shard_with(node, key)].replica.keys());
+        [&self.servers[node].memory].into_iter().chain(replica)
     }
 
     pub(crate) fn lock_in(&self, memory: &MemoryNode, resource: &str) -> Option<(Token, Millis)> {

@@ -72,7 +72,7 @@ pub(crate) async fn play(
     let owners = {
         let mut state = world.state();
         // A replica that is promoted has all that it will get, and `replicas` does not cover the move of a key.
-        state.synchronize(0);
+        state.synchronize(to);
         let cluster = &mut state.clusters[0];
         tags.iter().for_each(|tag| cluster.owners[*tag] = to);
         (cluster.migration, cluster.views[from], cluster.views[to]) = (None, cluster.owners, cluster.owners);
@@ -99,6 +99,7 @@ async fn move_keys(world: &World, tag: usize, to: usize, span: Millis) {
         let mut state = world.state();
         state.invalidate(0, key);
         state.clusters[0].migration.as_mut().unwrap().left.remove(key);
+        state.synchronize(to);
     }
     pause(step).await;
 }
@@ -122,7 +123,7 @@ impl State {
 
     /// Gives the slots of a primary the keys of its replica.
     fn lose_unconfirmed_writes(&mut self, primary: usize) {
-        let (replica, now, owners) = (self.promote(0), self.instant(), self.clusters[0].owners);
+        let (replica, now, owners) = (self.promote(primary), self.instant(), self.clusters[0].owners);
         let memory = &mut self.servers[0].memory;
         let keys: Vec<_> = memory.keys(now).chain(replica.keys(now)).map(str::to_owned).collect();
         for key in keys.iter().filter(|key| owners[tag_of(key)] == primary) {
@@ -133,7 +134,7 @@ impl State {
             }
         }
         self.never_confirm(primary);
-        self.synchronize(0);
+        self.synchronize(primary);
         self.review_waits();
     }
 }

@@ -80,13 +80,17 @@ impl State {
         if self.scenario.is_cluster { server / MEMBERS * MEMBERS } else { server }
     }
 
-    /// Whether a server sees the changes of a key: it is the primary that has the key, or a replica of that. So the old
-    /// primary of a slot reports nothing about a key that is set after the move.
-    pub(super) fn sees(&self, server: usize, key: &str) -> bool {
-        let Some(cluster) = self.clusters.get(server / MEMBERS) else { return true };
+    /// Returns the first server of the shard of this one. Outside of a cluster, each server is a shard.
+    pub(super) fn shard_of(&self, server: usize) -> usize {
+        if self.scenario.is_cluster { server / 2 * 2 } else { server }
+    }
+
+    /// Returns the first server of the shard that has a key, or would get it.
+    pub(super) fn shard_with(&self, node: usize, key: &str) -> usize {
+        let Some(cluster) = self.clusters.get(node / MEMBERS) else { return node };
         let tag = tag_of(key);
         let moved = cluster.migration.as_ref().filter(|it| it.tag == tag && !it.left.contains(key));
-        moved.map_or(cluster.owners[tag], |migration| migration.to) / 2 == server % MEMBERS / 2
+        self.shard_of(node + moved.map_or(cluster.owners[tag], |migration| migration.to))
     }
 
     /// Replies to a command as a member. Returns `None` if the server is to execute it as any other does.
