@@ -57,6 +57,17 @@ fn dropped_manager_stops_asking_about_a_dead_shard() {
     });
 }
 
+#[test]
+fn cluster_that_works_is_asked_twice_in_twenty_seconds() {
+    play(0, &[500], async |world| {
+        let lock = manager(&world, 0).lock("{a}").auto_renew(duration(10_000));
+        let _lease = lock.acquire().await.unwrap();
+        pause(200_000).await;
+        let asked = world.state().clusters[0].queries;
+        assert!(asked <= 1 + 2 * 10, "{asked} times");
+    });
+}
+
 const HOUR: Millis = 3_600_000;
 
 /// Puts the clients of a scenario on a cluster.

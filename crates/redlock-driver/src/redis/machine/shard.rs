@@ -146,7 +146,10 @@ impl<S> NodeMachine<S> {
     /// Looks whether the server replies. If it does not and `is_replaced`, its connections are closed, so that callers
     /// go on at its successor without waiting for their deadlines.
     pub(crate) fn check_shard(&mut self, now: Instant, is_replaced: bool) -> ShardHealth {
-        let works = self.is_up() && self.current.as_ref().is_some_and(|connection| connection.has_replied);
+        // A connection that has replaced a working one because of its age has no reply until its first request, which
+        // may come seconds later. Only after a failure, or while a retired connection lacks replies, is that a silence.
+        let has_no_doubt = self.failures == 0 && self.retired.is_empty();
+        let works = self.is_up() && self.current.as_ref().is_some_and(|it| it.has_replied || has_no_doubt);
         let is_waiting = (!works && self.phase != Phase::Idle) || self.unanswered() > 0;
         let Some(shard) = &mut self.shard else { return ShardHealth::default() };
         shard.silent_since = (is_waiting || is_replaced).then(|| shard.silent_since.unwrap_or(now));
