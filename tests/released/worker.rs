@@ -8,9 +8,12 @@
 //!
 //! add ID PAYLOAD MILLISECONDS     adds an item with this delay: the variant of `Added`
 //! claim                           waits for an item: ID PAYLOAD ATTEMPT FENCING-TOKEN
+//! try                             the same for at most 5 ms, or: none
 //! complete, retry, expire         ends the claim in this way: done
 //! counts                          READY LATER CLAIMED FAILED COMPLETED
-//! revive ID                       true or false
+//! failed                          the first item that was set aside: ID ATTEMPT
+//! revive ID, remove ID            true or false
+//! update ID PAYLOAD               the variant of `Added`; not with 2bf268d
 //! ```
 
 use std::error::Error;
@@ -22,6 +25,16 @@ use redlock_tokio::{Config, Manager, Renewal};
 
 /// Long enough for a busy machine.
 const LIMIT: Duration = Duration::from_secs(60);
+
+/// Lets this program compile with 2bf268d, which lacks the method. A method of `Claims` itself takes precedence.
+#[allow(dead_code)]
+trait WithoutUpdate {
+    async fn add_or_update(&self, _id: &str, _payload: &str) -> Result<(), &'static str> {
+        Err("this version cannot update an item")
+    }
+}
+
+impl<R> WithoutUpdate for Claims<R> {}
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -38,8 +51,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
             ["add", id, payload, delay] => {
                 println!("{:?}", queue.add_in(Duration::from_millis(delay.parse()?), id, payload).await?);
             }
-            ["claim"] => {
-                let claim = held.insert(queue.claim_within(LIMIT).await?.ok_or("no item")?);
+            ["update", id, payload] => println!("{:?}", queue.add_or_update(id, payload).await?),
+            [command @ ("claim" | "try")] => {
+                let patience = if command == "try" { Duration::from_millis(5) } else { LIMIT };
+                let Some(claim) = queue.claim_within(patience).await? else {
+                    println!("none");
+                    continue;
+                };
+                let claim = held.insert(claim);
                 let token = claim.fencing_token().ok_or("no fencing token")?;
                 println!("{} {} {} {token}", claim.id(), str::from_utf8(claim.payload())?, claim.attempt());
             }
@@ -57,6 +76,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
                 let Counts { ready, later, claimed, failed, completed, .. } = queue.counts().await?;
                 println!("{ready} {later} {claimed} {failed} {completed}");
             }
+            ["failed"] => {
+                let item = queue.failed(1).await?.pop().ok_or("no failed item")?;
+                println!("{} {}", item.id, item.attempt);
+            }
+            ["remove", id] => println!("{}", queue.remove(id).await?),
             ["revive", id] => println!("{}", queue.revive(id).await?),
             _ => return Err(format!("no such command: {line}").into()),
         }

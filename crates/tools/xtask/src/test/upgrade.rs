@@ -38,12 +38,12 @@ pub(crate) fn run(prefix: &str, server: Option<&Path>) -> Result<(), String> {
             job.name += ", without queues";
             job.command.args(["--skip", "queue"]);
         }
-        // The first state with tickets is also the first with waiting lines.
+        // The first state with tickets is also the first with waiting lines, and with updates of items.
         if checkout.join("crates/redlock-core/src/ticket.rs").exists() {
             job.command.env("REDLOCK_RELEASED_TICKETS", build(&checkout, "tickets", "")?);
         } else {
-            job.name += ", without tickets and waiting lines";
-            job.command.args(["--skip", "tickets", "--skip", "waiting_line"]);
+            job.name += ", without tickets, waiting lines and updates";
+            job.command.args(["--skip", "tickets", "--skip", "waiting_line", "--skip", "updates"]);
         }
         jobs.push(job);
     }
