@@ -30,7 +30,7 @@ fn only_the_poison_item_is_set_aside_with_32_tasks() {
 fn repeat(tasks: usize) {
     let runs = if env::var_os("REDLOCK_LONG").is_some() { 20 } else { 1 };
     let mut took: Vec<_> = thread::scope(|scope| {
-        let runs: Vec<_> = (0..runs).map(|number| scope.spawn(move || run(tasks, number))).collect();
+        let runs = Vec::from_iter((0..runs).map(|number| scope.spawn(move || run(tasks, number))));
         runs.into_iter().map(|run| run.join().unwrap()).collect()
     });
     took.sort();

@@ -50,3 +50,18 @@ async fn released_queue_opens_unchanged() {
     let left: BTreeMap<String, u64> = fixture.ask(cmd("HGETALL").arg(fixture.key("items")));
     assert_eq!(left, [("done".into(), 11), ("fence".into(), 44)].into());
 }
+
+#[tokio::test]
+async fn token_that_an_older_worker_has_left_delays_no_item_and_is_deleted() {
+    let fixture = Fixture::new();
+    let (queue, items) = (&fixture.queue, fixture.key("items"));
+    let leave = || fixture.ask::<()>(cmd("HSET").arg(&items).arg(&["alone", "ended"]));
+    queue.add("a", "").await.unwrap();
+    fixture.ask::<()>(cmd("HSET").arg(&items).arg(&["a:a", "2\0c1000"]));
+    leave();
+    claim(queue).await.complete().await.unwrap();
+    assert!(!fixture.ask::<bool>(cmd("HEXISTS").arg(&items).arg("alone")));
+    leave();
+    assert!(queue.try_claim().await.unwrap().is_none());
+    assert!(!fixture.ask::<bool>(cmd("HEXISTS").arg(&items).arg("alone")));
+}

@@ -107,6 +107,14 @@ impl<'a> Queue<'a> {
 
     fn failure(&self, outcome: &str, error: Error) -> Failure {
         match (error, self.store.nodes.first()) {
+            // The usual advice for this error speaks of locks. Old servers wrap it in an error of their own.
+            (Error::Server(fault), _)
+                if fault.cause().detail().is_some_and(|text| text.contains("WRONGTYPE")) =>
+            {
+                let message =
+                    format!("{outcome}: one of its keys holds something else (WRONGTYPE); check --name");
+                Failure::new(Code::UNREACHABLE, message)
+            }
             (Error::Server(fault), Some(node)) => {
                 let reply =
                     NodeReply::<()> { node: node.name().to_owned(), reply: Err(fault.cause().clone()) };

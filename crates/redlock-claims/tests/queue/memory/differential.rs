@@ -133,7 +133,11 @@ fn items_that_go_alone_have_the_same_replies() {
         }
         (factor * pause, script, arguments)
     });
-    runner().run(&vec(later, 1..100), |steps| Ok(drop(compare(&[crashes.clone(), steps].concat())))).unwrap();
+    let result = runner().run(&vec(later, 1..100), |steps| {
+        compare(&[crashes.clone(), steps].concat());
+        Ok(())
+    });
+    result.unwrap();
 }
 
 #[test]

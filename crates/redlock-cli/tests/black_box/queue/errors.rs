@@ -32,6 +32,9 @@ async fn unknown_queue_or_id_is_an_error_and_changes_nothing() {
     }
     assert_eq!(changes(), before);
     assert_eq!(servers[0].keys_matching("*job}*"), [""; 0]);
+
+    servers[0].set("{other}:items", "data of an application");
+    call(&urls, &["queue", "--name", "other"]).assert(69, "one of its keys holds something else");
 }
 
 #[test]
