@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use redlock_core::{ConfigError, Error, Instant, LeaseMachine, LeaseSpec, Ticket, Token};
 
-use crate::contention::{AcquireMode, Pools, WaitQueue};
+use crate::contention::{AcquireMode, Permit, Pools, Turn, WaitQueue};
 use crate::drive::{Context, LeaseInner, Operation, Stopwatch};
 use crate::holder::settle_split_vote;
 use crate::lease::Lease;
@@ -130,7 +130,7 @@ impl<R: Runtime> Acquirer<R> {
         let (token, jitter_seed) =
             self.token(self.random.next(runtime.now(), |bytes| runtime.fill_with_random(bytes))?)?;
         let machine = LeaseMachine::new(spec, token, jitter_seed);
-        let lease = LeaseInner::new(Arc::clone(&self.context), machine, None, None);
+        let lease = LeaseInner::new(Arc::clone(&self.context), machine, Turn::default(), None);
         lease.register()?;
         let handle = Lease::new(Arc::clone(&lease));
         lease.take_over(ticket).await?;
@@ -162,19 +162,20 @@ impl<R: Runtime> Acquirer<R> {
         let begun = runtime.now();
         let config = spec.config();
         let stopwatch = Stopwatch::start(begun, part_of);
-        let (permit, waited, turn) = (self.queue.acquire_permit(runtime, spec, mode).await)
+        let (turn, waited) = (self.queue.acquire_permit(runtime, spec, mode).await)
             .inspect_err(|error| self.context.on_queue_error(spec, stopwatch, error))?;
         on_queue_left();
         let now = begun.saturating_add(waited);
         let (token, jitter_seed) =
             self.token(self.random.next(now, |bytes| runtime.fill_with_random(bytes))?)?;
         // A caller without a permit, or with one attempt, has no time to let others go first.
-        let may_wait = permit.is_some() && waited < mode.max_queue_time(config);
+        let may_wait = turn.permit.is_some() && waited < mode.max_queue_time(config);
         let start = || self.context.recent.start(spec.resource(), now, config.retry_delay());
         let start = may_wait.then(start).flatten();
         let pauses = start.is_some();
         let machine = LeaseMachine::new(spec.clone(), token, jitter_seed);
-        let lease = LeaseInner::new(Arc::clone(&self.context), machine, permit, start);
+        let several = turn.permit.as_ref().filter(|_| spec.resources().len() > 1).map(Permit::number);
+        let lease = LeaseInner::new(Arc::clone(&self.context), machine, turn, start);
         lease.register()?;
         // From here on, dropping this future drops the lease, which deletes its keys.
         let handle = Lease::new(Arc::clone(&lease));
@@ -182,7 +183,12 @@ impl<R: Runtime> Acquirer<R> {
         let now = if waited.is_zero() { begun } else { runtime.now() };
         lease.acquire(now, mode.remaining_patience(config, begun, waited), pauses, stopwatch)?;
         let acquired = async { lease.result_of(Operation::Acquire).await.unwrap_or(Err(Error::NoRuntime)) };
-        turn.run(runtime, acquired).await?;
+        if let Some(number) = several {
+            let on_change = |has_turn| lease.on_permits_changed(has_turn);
+            Box::pin(self.queue.acquire_several(runtime, number, config, acquired, on_change)).await?;
+        } else {
+            acquired.await?;
+        }
         lease.notify_watcher();
         Ok(handle)
     }

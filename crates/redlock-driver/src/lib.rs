@@ -78,7 +78,7 @@ pub use redlock_core::{HolderInfo, KeyReading, StoredValue, Verdict, server_at};
 pub use renamed::*;
 pub use runtime::{NotRunning, Runtime, SuspendAwareClock, catch_panic};
 #[doc(hidden)]
-pub use scripts::{KeyChanges, LuaScript, ScriptRunner};
+pub use scripts::{IdleWaiter, LuaScript, ScriptRunner};
 pub use shared_api::*;
 pub use transport::Transport;
 

@@ -3,23 +3,21 @@
 //! The scripts go through a second node with the same address, so that large arguments do not delay leases. On a node
 //! with a connection of the user's, they share that.
 
-use std::fmt;
-use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Poll, ready};
 use std::time::Duration;
 
-use futures_util::{FutureExt as _, Stream, StreamExt as _};
+use futures_util::FutureExt as _;
 use redlock_core::{
     Cause, CauseKind, Command, Config, ConfigError, Error, Fault, Instant, QueueScript, Reply,
 };
 
-use crate::contention::wake_line;
+pub use crate::contention::IdleWaiter;
+use crate::contention::{Trigger, Waiter, wake_line};
 use crate::manager::Manager;
 use crate::node::Node;
 use crate::runtime::{Runtime, fork, timeout};
-use crate::transport::{Description, KeyState, KeyWatch, Request, SendOptions, Transport};
+use crate::transport::{Description, Request, SendOptions, Transport};
 
 impl<R: Runtime> Manager<R> {
     /// Returns a way to run scripts. `None` if the manager has several nodes, or a node with a [`Transport`].
@@ -180,22 +178,16 @@ impl<R: Runtime> ScriptRunner<R> {
         }
     }
 
-    /// Joins the line of the managers that wait for a key. The stream says whether this one is the first, and may repeat
-    /// that. It ends if there is no line. Dropping it leaves the line, and closing the manager waits for that.
-    pub fn join_line(&self, key: &Arc<str>) -> impl Stream<Item = bool> + Send + Unpin + 'static + use<R> {
-        let ticket = self.parent.lines().join(self.runtime(), key, self.parent.config().operation_timeout());
-        ticket.map(|place| place.is_first)
+    /// Prepares an idle worker to wait for a change of this key. Closing the manager waits until it has left the line.
+    #[must_use]
+    pub fn idle_waiter(&self, key: &Arc<str>, config: &Config) -> IdleWaiter<R> {
+        let (nodes, lines) = (self.parent.nodes(), self.parent.lines());
+        IdleWaiter::new(Waiter::new(self.runtime(), nodes, lines, key, config, Trigger::Change, true), config)
     }
 
     /// Tells up to `count` managers behind the first in a line that they are the first too.
     pub async fn wake_line(&self, key: &str, count: u64) {
         wake_line(self.runtime(), &self.node, key, count, self.parent.config().operation_timeout()).await;
-    }
-
-    /// Watches a key, if the node can report its changes.
-    #[must_use]
-    pub fn watch(&self, key: &Arc<str>) -> Option<KeyChanges> {
-        Some(KeyChanges { watch: self.parent.nodes().first()?.watch(key)?, last: None })
     }
 }
 
@@ -206,37 +198,5 @@ fn error_as_fault(reply: Result<Reply, Fault>) -> Result<Reply, Fault> {
     match reply? {
         Reply::Error(error) => Err(error.into_script_fault()),
         reply => Ok(reply),
-    }
-}
-
-/// Reports the changes of a key until it is dropped.
-pub struct KeyChanges {
-    watch: Box<dyn KeyWatch>,
-    last: Option<KeyState>,
-}
-
-impl KeyChanges {
-    /// Resolves to true when the value differs from that of the last call. The first call resolves as soon as the value
-    /// is known. False means that the node reports nothing more.
-    ///
-    /// Must be polled within a task of the runtime. Dropping the future loses no change.
-    pub async fn next(&mut self) -> bool {
-        poll_fn(|cx| {
-            loop {
-                match ready!(self.watch.poll_state(cx)) {
-                    KeyState::Changed => {}
-                    KeyState::Ended => return Poll::Ready(false),
-                    state if self.last.replace(state) == Some(state) => {}
-                    _ => return Poll::Ready(true),
-                }
-            }
-        })
-        .await
-    }
-}
-
-impl fmt::Debug for KeyChanges {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("KeyChanges").finish_non_exhaustive()
     }
 }

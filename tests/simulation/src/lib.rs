@@ -15,4 +15,5 @@ mod seeds;
 mod sentinel;
 mod several;
 mod steady;
+mod waiting;
 mod world;

@@ -17,7 +17,7 @@ fn managers() -> usize {
     if std::env::var_os("REDLOCK_LONG").is_some() { 200 } else { 64 }
 }
 
-fn wait_for_tickets(server: &Server, count: usize) {
+fn wait_for_places(server: &Server, count: usize) {
     wait_until("all are in line", HANG_LIMIT, || {
         server.keys_matching("*:redlock-line:*[0-9]").len() >= count
     });
@@ -30,7 +30,7 @@ fn idle_workers(server: &Server, url: &str, count: usize) -> JoinSet<Claim> {
         async move { queue.claim_within(10 * HANG_LIMIT).await.unwrap().unwrap() }
     };
     let workers = (0..count).map(worker).collect();
-    wait_for_tickets(server, count);
+    wait_for_places(server, count);
     workers
 }
 
@@ -91,7 +91,7 @@ async fn item_passes_a_first_worker_that_is_cut_off() {
     let (server, relay) = (&servers[0], Relay::start(servers[0].address()));
     let _first = idle_workers(server, &relay.url(), 1);
     let mut second = idle_workers(server, &server.url(), 1);
-    wait_for_tickets(server, 2);
+    wait_for_places(server, 2);
     relay.hold_requests(true);
     queue(&server.url(), NAME, |settings| settings).add("a", "").await.unwrap();
     assert_eq!(served(&mut second).await.id(), "a");
@@ -124,7 +124,7 @@ async fn close_ends_the_wait_and_leaves_the_line() {
         let queue = Claims::new(&manager, NAME).unwrap();
         let worker = queue.clone();
         let waiting = tokio::spawn(async move { worker.claim_within(2 * HANG_LIMIT).await });
-        wait_for_tickets(&servers[0], 1);
+        wait_for_places(&servers[0], 1);
         let watch = Stopwatch::start();
         if closes_manager {
             manager.close().await;
@@ -135,4 +135,21 @@ async fn close_ends_the_wait_and_leaves_the_line() {
         assert!(watch.elapsed() < HANG_LIMIT / 2);
         wait_until("the line is gone", HANG_LIMIT, || servers[0].keys_matching("*redlock-line*").is_empty());
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn worker_without_wake_on_release_polls_and_has_no_place_or_watch() {
+    let Some(servers) = own_servers(1) else { return };
+    let server = &servers[0];
+    let queue = queue(&server.url(), NAME, |settings| settings.wake_on_release(false).retry_delay(ms(20)));
+    let worker = queue.clone();
+    let worker = tokio::spawn(async move { worker.claim_within(10 * HANG_LIMIT).await });
+    // Only the script of a claim calls LINDEX.
+    wait_until("the worker polls", HANG_LIMIT, || server.command_calls("lindex") >= 10);
+    assert_eq!(
+        (server.keys_matching("*redlock-line*").len(), server.command_calls("client|tracking")),
+        (0, 0)
+    );
+    queue.add("1", "").await.unwrap();
+    worker.await.unwrap().unwrap().unwrap().complete().await.unwrap();
 }

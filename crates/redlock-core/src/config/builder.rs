@@ -164,8 +164,8 @@ impl ConfigBuilder {
 
     /// Lets waiting managers form a line, and wakes the first when the key is released or expires. On by default.
     ///
-    /// The first also retries after each `retry_delay`, because a server with very many expiring keys may report an
-    /// expiry late. Without this setting, or if the nodes cannot report changes, all waiting managers do that.
+    /// Idle workers of a queue are woken by a new item. Without this setting, or if the nodes cannot report changes, all
+    /// waiting managers ask after each `retry_delay`.
     ///
     /// While a caller waits, this costs one more connection and about one script a second.
     pub const fn wake_on_release(mut self, wake: bool) -> Self {

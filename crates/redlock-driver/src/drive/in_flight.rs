@@ -1,6 +1,6 @@
 //! The commands of one lease that have no reply yet.
 
-use redlock_core::{CommandId, Instant, NodeId};
+use redlock_core::{CommandId, Instant, NodeId, Token};
 
 use crate::transport::RequestId;
 
@@ -11,6 +11,8 @@ pub(super) struct InFlight {
     pub(super) node: NodeId,
     /// `None` until the node has taken the command.
     pub(super) request: Option<RequestId>,
+    /// The token, if this is a plain acquire and no later command went to its node.
+    pub(super) acquires: Option<Token>,
     pub(super) traced: Option<Box<Traced>>,
 }
 

@@ -10,7 +10,9 @@ use futures_channel::oneshot;
 use futures_util::FutureExt as _;
 use futures_util::future::Shared;
 use futures_util::task::AtomicWaker;
-use redlock_core::{Error, FencingToken, Instant, LeaseMachine, LeaseSpec, LeaseState, LossReason, Patience};
+use redlock_core::{
+    Error, FencingToken, Instant, LeaseMachine, LeaseSpec, LeaseState, LossReason, NodeId, Patience, Token,
+};
 
 use super::in_flight::InFlight;
 use super::labels::Labels;
@@ -18,7 +20,8 @@ use super::registry::Context;
 use super::times::Stopwatch;
 use super::trace;
 use super::waiters::{Notification, Operation, Waiters};
-use crate::contention::{Permit, Start, Votes};
+use super::waiting::Waiting;
+use crate::contention::{Start, Turn};
 use crate::runtime::{Runtime, TimerDriver, TimerKey, lock};
 use crate::transport::Request;
 
@@ -34,7 +37,7 @@ pub(crate) struct LeaseInner<R> {
     pub(super) timer_key: OnceLock<TimerKey>,
     pub(super) spec: LeaseSpec,
     pub(super) state: Mutex<State>,
-    /// Whether the lease has changed since the key watcher last looked. Set before `watcher` is woken.
+    /// Whether the lease has changed since the task that waits for it last looked. Set before `watcher` is woken.
     changed: AtomicBool,
     watcher: AtomicWaker,
 }
@@ -47,24 +50,14 @@ pub(super) struct State {
     pub(super) in_flight: Vec<InFlight>,
     /// Commands that can be sent only within a task of the runtime, because the node has to start a task of its own.
     pub(super) unsent: Vec<Request>,
-    /// Which of the resources prevented the last attempt.
-    pub(super) taken: usize,
+    /// The nodes whose last command was an acquire that they have refused, each with its token.
+    pub(super) refused: Vec<(NodeId, Token)>,
     /// The last reading of the clock.
     pub(super) now: Instant,
     /// When the timer calls at the latest.
     pub(super) deadline: Option<Instant>,
-    /// Passed on when the lease has ended.
-    pub(super) permit: Option<Permit>,
-    /// What the key watcher does before the first attempt.
-    pub(super) start: Option<Start>,
-    /// The lease was acquired, and the manager has not noted its end.
-    pub(super) was_held: bool,
+    pub(super) waiting: Waiting,
     lost: Option<Shared<oneshot::Receiver<LossReason>>>,
-    /// A failed attempt that the key watcher does not know of.
-    pub(super) failed: Option<Votes>,
-    /// How many nodes the key watcher watches.
-    pub(super) watched: usize,
-    pub(super) watcher: KeyWatcher,
     /// The timer was asked to call [`on_runtime`](crate::runtime::TimerTarget::on_runtime), and that has not ended.
     pub(super) needs_runtime: bool,
     /// A thread is carrying out the outputs of the machine. It looks again before it stops.
@@ -75,15 +68,6 @@ pub(super) struct State {
     pub(super) settled: bool,
 }
 
-/// The task that watches the key while the lease has to wait.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum KeyWatcher {
-    Stopped,
-    /// It is to be started within a task of the runtime.
-    Requested,
-    Running,
-}
-
 impl State {
     fn abandon(&mut self, now: Instant) {
         if !self.in_use {
@@ -92,22 +76,13 @@ impl State {
         self.machine.abandon(now);
         self.waiters.abandoned = true;
     }
-
-    /// Whether there is something new for the key watcher: a pause, a node whose refusal came during the pause, or the end
-    /// of the lease. That it is held comes from the caller, so that leaving the line does not delay the caller.
-    pub(super) fn notifies_watcher(&self) -> bool {
-        self.watcher == KeyWatcher::Running
-            && (self.failed.is_some()
-                || !matches!(self.machine.state(), LeaseState::Acquiring | LeaseState::Held)
-                || self.machine.watched().count() > self.watched)
-    }
 }
 
 impl<R: Runtime> LeaseInner<R> {
     pub(crate) fn new(
         context: Arc<Context<R>>,
         machine: LeaseMachine,
-        permit: Option<Permit>,
+        turn: Turn,
         start: Option<Start>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -122,16 +97,11 @@ impl<R: Runtime> LeaseInner<R> {
                 // With room for some earlier commands, whose replies a quorum did not need.
                 in_flight: Vec::with_capacity(context.nodes.len() * 3 / 2),
                 unsent: Vec::new(),
-                taken: 0,
+                refused: Vec::new(),
                 now: Instant::EPOCH,
                 deadline: None,
-                permit,
-                start,
-                was_held: false,
+                waiting: Waiting::new(turn, start),
                 lost: None,
-                failed: None,
-                watched: 0,
-                watcher: KeyWatcher::Stopped,
                 needs_runtime: false,
                 driving: false,
                 in_use: false,
@@ -234,8 +204,8 @@ impl<R: Runtime> LeaseInner<R> {
             if self.spec.fencing_key().is_some() {
                 state.machine.set_wall_clock(now, self.runtime().wall_clock_micros());
             }
-            if let Some(Start::InLine(key)) = &state.start {
-                state.taken = self.spec.resources().iter().position(|it| it == key).unwrap_or(0);
+            if let Some(Start::InLine(key)) = &state.waiting.start {
+                state.waiting.taken = self.spec.resources().iter().position(|it| it == key).unwrap_or(0);
             }
             request(&mut state.machine, now)?;
             state.waiters.start(Operation::Acquire);
@@ -332,13 +302,13 @@ impl<R: Runtime> LeaseInner<R> {
         let stats = state.machine.stats();
         self.context.counters.add(stats);
         let in_flight = std::mem::take(&mut state.in_flight);
-        let permit = state.permit.take();
+        let turn = std::mem::take(&mut state.waiting.turn);
         let notifications = state.waiters.cancel_all();
         state.lost = None;
         drop(state);
         // Outside the lock, because this runs wakers.
         notifications.into_iter().flatten().for_each(Notification::send);
-        drop(permit);
+        drop(turn);
         self.notify_watcher();
         for InFlight { node, request, .. } in in_flight {
             if let (Some(node), Some(request)) = (self.context.nodes.get(node.index()), request) {
@@ -357,7 +327,7 @@ impl<R: Runtime> LeaseInner<R> {
     }
 }
 
-/// For the key watcher.
+/// For the task that waits.
 impl<R: Runtime> LeaseInner<R> {
     pub(crate) fn notify_watcher(&self) {
         self.changed.store(true, Ordering::Release);

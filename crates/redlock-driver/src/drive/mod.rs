@@ -3,7 +3,6 @@
 mod hand_over;
 mod in_flight;
 mod inner;
-mod key_watcher;
 mod labels;
 mod outputs;
 mod registry;
@@ -11,6 +10,7 @@ mod stats;
 mod times;
 mod trace;
 mod waiters;
+mod waiting;
 
 pub(crate) use self::inner::LeaseInner;
 pub(crate) use self::registry::{Context, LeaseRegistry};

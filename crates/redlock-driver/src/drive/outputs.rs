@@ -2,11 +2,15 @@
 
 use std::sync::{Arc, MutexGuard};
 
-use redlock_core::{Cause, CauseKind, Command, CommandId, Event, Fault, Instant, LeaseState, Output, Reply};
+use redlock_core::{
+    Cause, CauseKind, Command, CommandId, Event, Fault, Instant, Intent, LeaseState, NodeId,
+    NotAcquiredReason, Output, Reply,
+};
 
 use super::in_flight::{InFlight, Traced};
-use super::inner::{KeyWatcher, LeaseInner, State};
-use super::{key_watcher, trace};
+use super::inner::{LeaseInner, State};
+use super::trace;
+use super::waiting::{self, Task};
 use crate::contention::{Permit, Votes};
 use crate::node::{Node, explain_timeouts};
 use crate::runtime::{Runtime, TimerKey, TimerTarget, fork};
@@ -81,9 +85,12 @@ impl<R: Runtime> LeaseInner<R> {
     ) -> MutexGuard<'a, State> {
         let now = state.now;
         let Command { id, node, .. } = command;
+        if state.is_needless(&command) {
+            state.machine.handle_reply(now, id, Ok(Reply::Int(0)));
+            return state;
+        }
         let traced = trace::logs_replies()
             .then(|| Box::new(Traced { node, intent: command.intent.name(), sent: now }));
-        state.in_flight.push(InFlight { id, node, request: None, traced });
         let (extras, delayed) = (state.machine.extras(&command), state.machine.delayed_release(&command));
         let overridden = state.machine.override_of(&command);
         let mut request = Request::new(command, extras, delayed);
@@ -93,6 +100,10 @@ impl<R: Runtime> LeaseInner<R> {
         request.is_repair = self.spec.config().repair()
             && request.role == Role::Acquire
             && state.machine.state() != LeaseState::Acquiring;
+        let is_plain = overridden.is_none() && state.machine.state() == LeaseState::Acquiring;
+        let acquires = request.token_of(Role::Acquire).filter(|_| is_plain);
+        state.in_flight.iter_mut().filter(|it| it.node == node).for_each(|it| it.acquires = None);
+        state.in_flight.push(InFlight { id, node, request: None, acquires, traced });
         if let State { labels: Some(labels), machine, in_flight, .. } = &mut *state {
             labels.apply(self.runtime(), &mut request);
             if !machine.has_output() {
@@ -105,7 +116,8 @@ impl<R: Runtime> LeaseInner<R> {
             return state;
         }
         let more_follows = state.has_ended()
-            && *more_follows.get_or_insert_with(|| state.permit.as_ref().is_some_and(Permit::has_waiters));
+            && *more_follows
+                .get_or_insert_with(|| state.waiting.turn.permit.as_ref().is_some_and(Permit::has_waiters));
         let urgent = state.waiters.abandoned && !self.context.leases.is_closed();
         drop(state);
         let patience = self.spec.config().operation_timeout();
@@ -116,6 +128,15 @@ impl<R: Runtime> LeaseInner<R> {
             Err(request) => state.unsent.push(*request),
         }
         state
+    }
+
+    /// Whether this reply to an acquire shows that the node has not stored its token. A connection of the user's may have
+    /// repeated the acquire, whose second reply is a refusal.
+    fn is_clean_refusal(&self, node: NodeId, reply: &Result<Reply, Fault>) -> bool {
+        reply
+            .as_ref()
+            .is_ok_and(|reply| matches!(reply, Reply::Nil | Reply::Int(0)) || reply.taken_key().is_some())
+            && self.context.nodes.get(node.index()).is_some_and(|node| node.features().is_managed)
     }
 
     /// Gives a request to its node. Returns it if the node can take it only within a task of the runtime.
@@ -135,9 +156,21 @@ impl<R: Runtime> LeaseInner<R> {
         event: &Event,
         woke: &mut bool,
     ) -> MutexGuard<'a, State> {
+        let mut last_attempt = None;
         match event {
-            Event::AttemptFailed { cause, .. } => state.failed = Some(Votes::of(&cause.quorum)),
-            Event::Acquired { .. } => state.was_held = true,
+            Event::AttemptFailed { cause, .. } => state.waiting.failed = Some(Votes::of(&cause.quorum)),
+            Event::Acquired { .. } => {
+                (last_attempt, state.waiting.was_held) = (state.waiting.turn.last_attempt.take(), true);
+                state.refused.clear();
+            }
+            Event::AcquireFailed(failure) => {
+                last_attempt = state.waiting.turn.last_attempt.take();
+                if let Some(attempt) =
+                    last_attempt.as_mut().filter(|_| failure.reason != NotAcquiredReason::Cancelled)
+                {
+                    attempt.failure = Some(failure.clone());
+                }
+            }
             _ => {}
         }
         self.context.counters.count(event);
@@ -145,10 +178,11 @@ impl<R: Runtime> LeaseInner<R> {
         let time = state.stopwatch.on_event(now, event, &self.context.counters.times);
         let notification = state.waiters.on_event(event);
         let is_logged = trace::is_enabled();
-        if notification.is_none() && !is_logged {
+        if notification.is_none() && last_attempt.is_none() && !is_logged {
             return state;
         }
         drop(state);
+        drop(last_attempt);
         if is_logged {
             trace::event(&self.spec, self.runtime().now(), event, time);
         }
@@ -159,23 +193,17 @@ impl<R: Runtime> LeaseInner<R> {
         self.lock()
     }
 
-    /// Sets the next deadline, starts the key watcher if the lease has to wait, and passes the permit on if it has ended.
+    /// Sets the next deadline, starts the task that waits if the lease has to wait, and passes the permit on if it has ended.
     fn after_outputs(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
         let (lease_state, now) = (state.machine.state(), state.now);
-        if lease_state != LeaseState::Held && std::mem::take(&mut state.was_held) {
+        if lease_state != LeaseState::Held && std::mem::take(&mut state.waiting.was_held) {
             self.context.recent.on_end(self.spec.resource(), now);
         }
         if state.settled || state.machine.is_settled() {
             return self.settle(state);
         }
-        let is_acquiring = lease_state == LeaseState::Acquiring;
-        let notifies_watcher = state.notifies_watcher();
-        if state.watcher == KeyWatcher::Stopped
-            && is_acquiring
-            && (state.failed.is_some() || state.start.is_some())
-        {
-            state.watcher = KeyWatcher::Requested;
-        }
+        let State { waiting, machine, .. } = &mut *state;
+        let notifies_watcher = waiting.on_outputs(machine);
         let needs_runtime = state.needs_runtime();
         let asks_timer = needs_runtime && !std::mem::replace(&mut state.needs_runtime, needs_runtime);
         let deadline = state.next_deadline();
@@ -234,9 +262,16 @@ impl State {
         }
     }
 
+    /// Whether this command deletes a token that its node has refused. Forgets the refusal in any case.
+    fn is_needless(&mut self, command: &Command) -> bool {
+        let Some(at) = self.refused.iter().position(|(node, _)| *node == command.node) else { return false };
+        let (_, token) = self.refused.swap_remove(at);
+        command.intent == Intent::CompareAndDelete { token }
+    }
+
     /// Whether there is something that only a task of the runtime can do.
     fn needs_runtime(&self) -> bool {
-        self.watcher == KeyWatcher::Requested || !self.unsent.is_empty()
+        self.waiting.task == Task::Requested || !self.unsent.is_empty()
     }
 
     /// When the timer has to call, if that is before the deadline that it knows.
@@ -252,7 +287,7 @@ impl State {
     /// The permit, once the lease has ended and its deletes are sent, so that the commands of the next caller come behind
     /// them.
     fn permit_to_pass_on(&mut self) -> Option<Permit> {
-        if self.has_ended() && self.unsent.is_empty() { self.permit.take() } else { None }
+        if self.has_ended() && self.unsent.is_empty() { self.waiting.turn.permit.take() } else { None }
     }
 
     fn has_ended(&self) -> bool {
@@ -275,13 +310,17 @@ impl<R: Runtime> ReplySink for LeaseInner<R> {
         }
         let (_next_callers, woke) = self.input_locked(self.lock(), now, |state, now| {
             if let Some(at) = state.in_flight.iter().position(|command| command.id == id) {
-                state.in_flight.swap_remove(at);
+                let InFlight { node, acquires, .. } = state.in_flight.swap_remove(at);
+                let acquires = acquires.filter(|_| state.machine.state() == LeaseState::Acquiring);
+                state
+                    .refused
+                    .extend(acquires.filter(|_| self.is_clean_refusal(node, &reply)).map(|it| (node, it)));
             }
             let taken = reply.as_ref().ok().and_then(Reply::taken_key);
-            state.taken = taken.unwrap_or(state.taken);
+            state.waiting.taken = taken.unwrap_or(state.waiting.taken);
             state.machine.handle_reply(now, id, reply);
             let taken = taken.filter(|_| state.machine.state() == LeaseState::Acquiring)?;
-            Some(state.permit.as_ref()?.on_refused(taken))
+            Some(state.waiting.turn.permit.as_ref()?.on_refused(taken))
         });
         if woke { self.context.nodes.len() } else { 0 }
     }
@@ -312,11 +351,11 @@ impl<R: Runtime> TimerTarget for LeaseInner<R> {
     fn on_runtime(self: Arc<Self>) {
         loop {
             let mut state = self.lock();
-            if state.watcher == KeyWatcher::Requested {
-                state.watcher = KeyWatcher::Running;
+            if state.waiting.task == Task::Requested {
+                state.waiting.task = Task::Running;
                 drop(state);
                 // If this fails there is no runtime, and the lease ends.
-                let _ = fork::spawn(self.runtime(), key_watcher::run(Arc::clone(&self)));
+                let _ = fork::spawn(self.runtime(), waiting::run(Arc::clone(&self)));
             } else if let Some(command) = state.unsent.first().cloned() {
                 let now = state.now;
                 drop(state);

@@ -11,6 +11,7 @@ use futures_util::stream::FuturesUnordered;
 use redlock_core::{CauseKind, Error, LeaseSpec, NotAcquired, NotAcquiredReason, Outcome};
 
 use super::reader::{HolderReader, HolderResult};
+use crate::contention::{MOMENT, random_pause};
 use crate::drive::Context;
 use crate::runtime::{Runtime, timeout};
 
@@ -50,12 +51,12 @@ pub(crate) async fn settle_split_vote<R: Runtime, T, F: Future<Output = Result<T
             break;
         }
         // Attempts split the vote again if they begin within a round trip of each other.
-        let round_trip = now.saturating_since(asked).max(Duration::from_millis(1));
+        let round_trip = now.saturating_since(asked).max(MOMENT);
         let longest = round_trip
             .saturating_mul(4 << repetition)
             .min(timeout.min(LONGEST_PAUSE))
             .min(end.saturating_since(now));
-        let pause = longest / 1_024 * (runtime.random_seed()? % 1_024) as u32;
+        let pause = random_pause(runtime.random_seed()?, now, longest);
         timeout::sleep_in_task(runtime, now.saturating_add(pause)).await.map_err(|_| Error::NoRuntime)?;
         match attempt().await {
             Err(Error::NotAcquired(next)) => failure = next,

@@ -7,9 +7,9 @@ use std::task::Poll;
 use std::time::Duration;
 
 use foldhash::quality::FixedState;
-use futures_util::StreamExt as _;
 use futures_util::future::{Either, maybe_done, select};
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use redlock_core::{Config, ConfigError, Error, Instant, NotAcquired, NotAcquiredReason};
 
 use crate::contention::{AcquireMode, Member, PoolKey};
@@ -83,10 +83,10 @@ impl<R: Runtime> Choice<'_, R> {
             Err(earlier @ (None | Some(Error::NotAcquired(_)))) => earlier,
             Err(Some(error)) => return Err(error),
         };
-        // Otherwise the cost would be callers times resources. Those at the back search when their time is nearly over.
+        // If each caller waited in the line of each resource, the cost would be callers times resources. So only the
+        // callers at the front do, and the others search when their time is nearly over.
         let member = self.join();
-        let end = self.begun.saturating_add(AcquireMode::Within(self.patience()).max_queue_time(self.config));
-        let timeout = timeout::sleep_in_task(self.runtime, end);
+        let timeout = timeout::sleep_in_task(self.runtime, self.end_of_queue_time());
         if matches!(select(pin!(member.reach_front()), pin!(timeout)).await, Either::Right(_)) {
             return self.search(member).await;
         }
@@ -121,9 +121,13 @@ impl<R: Runtime> Choice<'_, R> {
         let mut attempts = FuturesUnordered::new();
         let end = timeout::sleep_in_task(self.runtime, self.begun.saturating_add(self.patience()));
         let (mut end, mut limit) = (pin!(maybe_done(end)), pin!(maybe_done(self.limit())));
+        // A search that watches its resources seldom asks, and the failure of this caller must not be old news.
+        let last_look = timeout::sleep_in_task(self.runtime, self.end_of_queue_time());
+        let mut last_look = pin!(last_look.map(|_| member.try_one_more()).fuse());
         // How many attempts have failed since the caller last had to wait for one.
         let mut failed = 0_usize;
         poll_fn(|cx| {
+            let _ = last_look.as_mut().poll(cx);
             loop {
                 while let Poll::Ready(Some(acquired)) = attempts.poll_next_unpin(cx) {
                     match acquired {
@@ -181,6 +185,11 @@ impl<R: Runtime> Choice<'_, R> {
             AcquireMode::Within(patience) => patience,
             mode => mode.max_queue_time(self.config),
         }
+    }
+
+    /// Returns the last instant at which an attempt has time for its replies.
+    fn end_of_queue_time(&self) -> Instant {
+        self.begun.saturating_add(AcquireMode::Within(self.patience()).max_queue_time(self.config))
     }
 
     /// Resolves when a call with a time limit must end, also if it has not tried each resource.

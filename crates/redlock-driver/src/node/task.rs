@@ -23,7 +23,7 @@ pub(super) trait FutureNode: Send + Sync + 'static {
     fn send(&self, command: &Request) -> BoxFuture<'static, Result<Reply, Fault>>;
 
     fn features(&self) -> NodeFeatures {
-        NodeFeatures::REDIS
+        NodeFeatures { is_managed: false, ..NodeFeatures::REDIS }
     }
 
     /// Whether commands arrive in the order in which their futures are first polled. Otherwise they arrive in the order

@@ -42,6 +42,7 @@ impl<T: Transport> FutureNode for UserTransport<T> {
             supports_extras: self.0.supports_extras(),
             supports_several_resources: self.0.supports_several_resources(),
             supports_overrides: false,
+            is_managed: false,
             supports_holders: self.0.supports_holders(),
             always_fences: self.0.always_fences(),
             refuses_fencing_by_clock: self.0.refuses_fencing_by_clock(),

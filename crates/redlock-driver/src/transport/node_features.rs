@@ -12,6 +12,8 @@ pub(crate) struct NodeFeatures {
     /// Whether the node can take over a lease and raise a counter. A `Transport` cannot.
     pub(crate) supports_overrides: bool,
     pub(crate) supports_holders: bool,
+    /// Whether the connections are the driver's own, which never repeat an acquire that may have been executed.
+    pub(crate) is_managed: bool,
     pub(crate) always_fences: bool,
     pub(crate) refuses_fencing_by_clock: bool,
     pub(crate) min_ttl: Duration,
@@ -24,6 +26,7 @@ impl NodeFeatures {
         supports_several_resources: true,
         supports_holders: true,
         supports_overrides: true,
+        is_managed: true,
         always_fences: false,
         refuses_fencing_by_clock: false,
         min_ttl: Duration::ZERO,

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use redlock_tests::harness::{HANG_LIMIT, Relay, Server, may_own_servers, wait_until};
-use redlock_tokio::{Config, Lock, Manager};
+use redlock_tokio::{AioConnection, Config, Lock, Manager, Node};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -40,7 +40,7 @@ async fn serve(urls: &[String], clients: usize, all_wait: impl Fn() -> bool) {
     waiters.join_all().await;
 }
 
-fn tickets(server: &Server) -> usize {
+fn places(server: &Server) -> usize {
     server.keys_matching("*:redlock-line:*[0-9]").len()
 }
 
@@ -52,7 +52,7 @@ async fn sixty_four_clients_are_served_with_a_password_and_a_node_down() {
     let servers = [(); 3].map(|()| Server::builder().direct().password("secret").start());
     let urls = servers.each_ref().map(|server| format!("redis://:secret@{}", server.address()));
     servers[0].kill();
-    serve(&urls, 64, || servers[1..].iter().map(tickets).sum::<usize>() >= 64).await;
+    serve(&urls, 64, || servers[1..].iter().map(places).sum::<usize>() >= 64).await;
     wait_until("no key is left", HANG_LIMIT, || servers[1..].iter().all(|server| server.keys().is_empty()));
 }
 
@@ -66,7 +66,7 @@ async fn clients_are_served_whatever_right_is_missing() {
         let was_denied = || {
             let log: Vec<redis::Value> =
                 redis::cmd("ACL").arg("LOG").query(&mut server.connection()).unwrap();
-            !log.is_empty() && (tickets(&server) >= 4 || !rights.ends_with("-pttl"))
+            !log.is_empty() && (places(&server) >= 4 || !rights.ends_with("-pttl"))
         };
         serve(&[format!("redis://locker:secret@{}", server.address())], 4, was_denied).await;
         wait_until("no key is left", HANG_LIMIT, || server.keys().is_empty());
@@ -85,13 +85,60 @@ async fn other_data_with_the_name_of_the_line_is_left_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn billions_of_tickets_that_are_gone_do_not_block_the_server() {
+async fn billions_of_places_that_are_gone_do_not_block_the_server() {
     if !may_own_servers() {
         return;
     }
     let server = Server::builder().direct().start();
     server.set(LINE, "1 2000000000");
-    serve(&[server.url()], 4, || tickets(&server) >= 4).await;
+    serve(&[server.url()], 4, || places(&server) >= 4).await;
+}
+
+/// The first waiter would not ask again during the test.
+#[tokio::test(flavor = "multi_thread")]
+async fn client_that_cannot_be_woken_holds_up_no_other() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = Server::builder().direct().config("user plain on >secret ~* +@all -client\n").start();
+    let client = redis::Client::open(server.url()).unwrap();
+    let connect = move || {
+        let client = client.clone();
+        async move { Ok(AioConnection::from(client.get_multiplexed_async_connection().await?)) }
+    };
+    let config =
+        || Config::builder().retry_delay(10 * HANG_LIMIT).operation_timeout(HANG_LIMIT).build().unwrap();
+    let without_right = Manager::single(format!("redis://plain:secret@{}", server.address()), config());
+    for first in [without_right, Manager::single(Node::from_fn("own", connect), config())] {
+        server.set(KEY, "another client");
+        let (first, before) = (first.unwrap(), server.command_calls("del"));
+        let waiting = tokio::spawn(async move { first.lock(KEY).acquire_within(20 * HANG_LIMIT).await });
+        // Only the script of the line deletes keys here.
+        let has_left = || server.command_calls("del") > before && places(&server) == 0;
+        wait_until("the first has left the line", HANG_LIMIT, has_left);
+        server.del(KEY);
+        serve(&[server.url()], 3, || places(&server) == 3).await;
+        waiting.abort();
+    }
+}
+
+/// Among keys that expire later, a server finds an expired key only if a command touches it.
+#[tokio::test(flavor = "multi_thread")]
+async fn expiry_is_noticed_although_the_server_does_not_look_for_it() {
+    if !may_own_servers() {
+        return;
+    }
+    for rights in ["+@all", "+@all -pttl"] {
+        let server =
+            Server::builder().direct().config(&format!("user locker on >secret ~* {rights}\n")).start();
+        let fill = "for n = 1, 100000 do redis.call('SET', n, 1, 'EX', 3600) end";
+        redis::cmd("EVAL").arg(fill).arg(0).exec(&mut server.connection()).unwrap();
+        server.set_px(KEY, "a crashed holder", Duration::from_secs(1));
+        let lock = lock(&[format!("redis://locker:secret@{}", server.address())]);
+        let lock = lock.configure(|settings| settings.retry_delay(10 * HANG_LIMIT));
+        let acquired = tokio::time::timeout(HANG_LIMIT, lock.acquire_within(20 * HANG_LIMIT)).await;
+        acquired.expect("the caller is woken").unwrap().release().await.unwrap();
+    }
 }
 
 /// The distant client loses each race, and so never refuses the near one.

@@ -60,17 +60,20 @@ fn caller_is_not_starved_by_callers_of_single_resources() {
 }
 
 #[test]
-fn holder_gets_a_reserved_resource_after_one_retry_delay() {
+fn holder_gets_a_reserved_resource_when_the_reservation_ends() {
     simulate(1, 1, 1, async |world, managers| {
         let [a, b, both] =
             [&["a"][..], &["b"], &["a", "b"]].map(|names| managers[0].lock_all(names.to_vec()));
-        let first = a.acquire().await.unwrap();
+        let first = b.acquire().await.unwrap();
         let waiting = world.spawn(async move { drop(both.acquire_within(HOUR).await.unwrap()) });
         pause(10).await;
-        let outer = b.acquire().await.unwrap();
+        let second = a.acquire().await.unwrap();
         drop(first);
+        let outer = b.acquire().await.unwrap();
+        pause(50).await;
+        drop(second);
         let (took, inner) = timed(world, a.acquire_within(HOUR)).await;
-        assert!((200..215).contains(&took), "{took} ms");
+        assert!((200..230).contains(&took), "four times the wait of 50 ms, and not {took} ms");
         drop((inner.unwrap(), outer));
         assert!(timed(world, waiting).await.0 < 15);
     });

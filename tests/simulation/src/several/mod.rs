@@ -3,5 +3,5 @@
 mod lock_all;
 mod lock_any;
 mod locks;
-mod setup;
+pub(crate) mod setup;
 mod waiters;

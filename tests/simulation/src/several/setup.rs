@@ -11,10 +11,10 @@ use crate::world::handle::{World, pause};
 use crate::world::history::Role;
 use crate::world::runtime::{Simulated, manager};
 
-pub(super) const HOUR: Duration = Duration::from_secs(3_600);
+pub(crate) const HOUR: Duration = Duration::from_secs(3_600);
 
 /// Runs a scenario with managers that have the default settings, and are `distance` from each node.
-pub(super) fn simulate<T>(
+pub(crate) fn simulate<T>(
     nodes: usize,
     clients: usize,
     distance: Millis,
@@ -49,12 +49,12 @@ pub(super) fn simulate<T>(
     })
 }
 
-pub(super) fn names(count: usize) -> Vec<String> {
+pub(crate) fn names(count: usize) -> Vec<String> {
     (0..count).map(|number| format!("slot:{number}")).collect()
 }
 
 /// Acquires these resources for an hour.
-pub(super) async fn hold(manager: &Manager<Simulated>, names: &[String]) -> Vec<Lease<Simulated>> {
+pub(crate) async fn hold(manager: &Manager<Simulated>, names: &[String]) -> Vec<Lease<Simulated>> {
     let mut leases = Vec::new();
     for names in names.chunks(1_000) {
         let acquire = async |name: &String| manager.lock(&**name).ttl(HOUR).try_acquire().await.unwrap();
@@ -64,13 +64,13 @@ pub(super) async fn hold(manager: &Manager<Simulated>, names: &[String]) -> Vec<
 }
 
 /// Acquires a lease that is renewed all the time, and is lost if one renewal fails.
-pub(super) async fn hold_renewed(manager: &Manager<Simulated>) -> Lease<Simulated> {
+pub(crate) async fn hold_renewed(manager: &Manager<Simulated>) -> Lease<Simulated> {
     let lock = manager.lock("renewed").ttl(duration(2_000)).auto_renew(Renewal::from(duration(1)));
     lock.configure(|settings| settings.renew_attempts(1)).acquire().await.unwrap()
 }
 
 /// Starts a caller that holds a lock for this long, again and again.
-pub(super) fn keep_busy(world: &World, lock: Lock<Simulated>, span: Millis) {
+pub(crate) fn keep_busy(world: &World, lock: Lock<Simulated>, span: Millis) {
     world.spawn(async move {
         loop {
             let lease = lock.acquire_within(HOUR).await.unwrap();
@@ -81,19 +81,19 @@ pub(super) fn keep_busy(world: &World, lock: Lock<Simulated>, span: Millis) {
 }
 
 /// Returns how long a call takes, and its output.
-pub(super) async fn timed<T>(world: &World, call: impl Future<Output = T>) -> (Millis, T) {
+pub(crate) async fn timed<T>(world: &World, call: impl Future<Output = T>) -> (Millis, T) {
     let begun = world.now();
     let output = call.await;
     (world.now() - begun, output)
 }
 
 /// Returns how many acquires the first node has executed.
-pub(super) fn attempts(world: &World) -> usize {
+pub(crate) fn attempts(world: &World) -> usize {
     let state = world.state();
     state.history.commands.values().flatten().filter(|it| it.node == 0 && it.role == Role::Acquire).count()
 }
 
 #[track_caller]
-pub(super) fn assert_taken(result: &Result<Lease<Simulated>, Error>) {
+pub(crate) fn assert_taken(result: &Result<Lease<Simulated>, Error>) {
     assert!(matches!(result, Err(Error::NotAcquired(failure)) if failure.is_taken()), "{result:?}");
 }

@@ -59,17 +59,20 @@ fn callers_whose_attempts_end_together_are_told_taken_by_three_nodes() {
 
 #[test]
 fn thousands_of_callers_ask_less_often_and_are_still_woken() {
-    simulate(1, 2, 1, async |world, managers| {
-        let mut held = hold(&managers[1], &names(2_000)).await;
-        for lock in names(2_000).into_iter().map(|name| managers[0].lock(name)) {
-            world.spawn(async move { drop(lock.acquire_within(HOUR).await) });
-        }
-        pause(500).await;
-        let before = attempts(world);
-        pause(1_000).await;
-        assert!(attempts(world) - before < 3_000, "{} attempts in a second", attempts(world) - before);
-        held.truncate(1_900);
-        pause(15).await;
-        assert_eq!(managers[0].stats().acquired, 100);
-    });
+    for wakes in [true, false] {
+        simulate(1, 2, 1, async |world, managers| {
+            let mut held = hold(&managers[1], &names(2_000)).await;
+            for lock in names(2_000).into_iter().map(|name| managers[0].lock(name)) {
+                let lock = lock.configure(|settings| settings.wake_on_release(wakes));
+                world.spawn(async move { drop(lock.acquire_within(HOUR).await) });
+            }
+            pause(500).await;
+            let before = attempts(world);
+            pause(1_000).await;
+            assert!(attempts(world) - before < 3_000, "{} attempts in a second", attempts(world) - before);
+            held.truncate(1_900);
+            pause(if wakes { 15 } else { 1_300 }).await;
+            assert_eq!(managers[0].stats().acquired, 100);
+        });
+    }
 }

@@ -7,7 +7,7 @@ use super::state::State;
 use crate::choices::{Millis, duration, millis};
 
 pub(super) const SCRIPT: &str =
-    include_str!("../../../../crates/redlock-driver/src/contention/line/ticket.lua");
+    include_str!("../../../../crates/redlock-driver/src/contention/line/place.lua");
 
 pub(super) fn is_line_key(key: &str) -> bool {
     key.contains(":redlock-line:")
@@ -26,7 +26,7 @@ impl State {
         encode(&Reply::Array(reply.map(|number| Reply::Int(number as i64)).into()))
     }
 
-    /// Adds a ticket to each line, for a waiter that dies at once.
+    /// Adds a place to each line, for a waiter that dies at once.
     pub(crate) fn add_dead_waiter(&mut self) {
         self.on_dead_waiter();
         for node in 0..self.servers.len() {
@@ -59,8 +59,8 @@ fn run(
         keys.remove(now, &format!("{line}:{number}"));
         keys.remove(now, &format!("{line}:{number}:first"));
     }
-    let alive = (before..=last).find_map(|ticket| match keys.pttl(now, &format!("{line}:{ticket}")) {
-        Pttl::Expires(left) => Some((ticket, millis(left))),
+    let alive = (before..=last).find_map(|place| match keys.pttl(now, &format!("{line}:{place}")) {
+        Pttl::Expires(left) => Some((place, millis(left))),
         _ => None,
     });
     let Some((first, left)) = alive else {

@@ -19,6 +19,8 @@ pub(crate) struct Link {
     pub(crate) node: usize,
     pub(super) server: usize,
     pub(crate) closed_by_client: bool,
+    /// How many of its commands the server has executed.
+    pub(crate) executed: u64,
     pub(super) kind: LinkKind,
     pub(super) opened_at: Millis,
     /// When it first carried a command after its lifetime.

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use redlock_core::{
-    Command, CommandExtras, CommandId, DelayedRelease, HolderInfo, Intent, NodeId, Override, Reply, Ttl,
+    Command, CommandExtras, CommandId, DelayedRelease, HolderInfo, Instant, Intent, NodeId, Override, Pttl,
+    Reply, Ttl,
 };
 use redlock_driver::Holder;
 use redlock_tests::harness::bulk;
@@ -14,7 +15,7 @@ use super::line::is_line_key;
 use super::link::{Event, Link, SentCommand};
 use super::protocol::{Script, encode, parse_token};
 use super::state::State;
-use crate::choices::Millis;
+use crate::choices::{Millis, duration};
 use crate::coverage::Situation;
 
 /// Where a command comes from.
@@ -29,6 +30,7 @@ impl State {
     pub(super) fn execute(&mut self, link: usize, command: &SentCommand) -> String {
         let (node, source) = (self.links[link].node, Source { link, written_at: command.written_at });
         let words: Vec<_> = command.words.iter().map(String::as_str).collect();
+        self.links[link].executed += 1;
         if let Some(reply) =
             self.execute_at_sentinel(link, &words).or_else(|| self.execute_at_member(link, &words))
         {
@@ -74,6 +76,10 @@ impl State {
             }
             ["PING"] => "+PONG\r\n".to_owned(),
             ["GET", key] => self.get(link, key),
+            ["PTTL", key] => match server.memory.pttl(Instant::from_epoch(duration(self.now)), key) {
+                Pttl::Expires(left) => format!(":{}\r\n", left.as_millis()),
+                _ => ":-1\r\n".to_owned(),
+            },
             ["SET", key, token, "NX", "PX", ttl] => {
                 encode(&self.apply(source, Script::Set, &[key], &[token, ttl]))
             }

@@ -150,10 +150,9 @@ pub async fn renewal_wakes_no_caller<R: Adapter>() {
         (after.0 - before.0, after.1 - before.1, after.2 - before.2)
     };
     let ((), (renewals, attempts, reads)) = join(wait, observe).await;
-    // A waiter that loses its place on a busy machine watches anew, and takes one more renewal for a release.
-    assert!(attempts < renewals / 2, "{attempts} attempts at {renewals} renewals");
+    assert_eq!(attempts, 0, "renewals cause no attempts");
     // Reads after the renewal before may still arrive, and those after the next one before its reply is counted.
-    assert!(reads <= 3 * (renewals + attempts + 2), "{reads} reads at {renewals} renewals");
+    assert!(reads <= 3 * (renewals + 2), "{reads} reads at {renewals} renewals");
 }
 
 pub async fn tracking_starts_only_for_waiting_callers<R: Adapter>() {

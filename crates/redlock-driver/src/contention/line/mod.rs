@@ -1,7 +1,7 @@
 //! Puts a manager into the line of those that wait for a resource. One node keeps the line.
 
+mod place;
 mod script;
-mod ticket;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,27 +12,27 @@ use futures_util::StreamExt as _;
 use redlock_core::{Cause, CauseKind, Instant, NodeId};
 use tracing::debug;
 
-use self::script::ScriptTicket;
+use self::place::PositionSender;
+pub(crate) use self::place::{Place, Position};
+use self::script::ScriptPlace;
 pub(crate) use self::script::wake_line;
-use self::ticket::PlaceSender;
-pub(crate) use self::ticket::{LineTicket, Place};
-use super::pace::Pace;
 use crate::node::Node;
 use crate::runtime::{OnDrop, Runtime, fork, lock, timeout};
 use crate::transport::hash_slot;
 
-/// Chooses the node for each ticket of a manager, and runs a task for it.
+/// Chooses the node for each place of a manager, and runs a task for it.
 pub(crate) struct Lines {
     /// Sorted by name, so that all managers choose the same node, whatever the order of their lists.
     nodes: Vec<LineNode>,
-    tickets: AtomicUsize,
-    pub(super) pace: Pace,
+    places: AtomicUsize,
+    /// Counts the callers that wait at the nodes: each has a clone.
+    pub(super) waiters: Arc<()>,
 }
 
 struct LineNode {
     id: NodeId,
     node: Node,
-    /// After a failure, the node gets no new ticket before this instant: for the keys of one slot, or with `None` for all.
+    /// After a failure, the node gets no new place before this instant: for the keys of one slot, or with `None` for all.
     avoid_until: Mutex<BTreeMap<Option<u16>, Instant>>,
 }
 
@@ -45,22 +45,22 @@ impl Lines {
         };
         let mut nodes: Vec<_> = (0..=u8::MAX).zip(nodes).map(new).collect();
         nodes.sort_by(|one, other| one.node.name().cmp(other.node.name()));
-        Arc::new(Self { nodes, tickets: AtomicUsize::new(0), pace: Pace::default() })
+        Arc::new(Self { nodes, places: AtomicUsize::new(0), waiters: Arc::default() })
     }
 
-    /// Joins the line for a key. If its node fails, the ticket moves to the end of the line at the next node.
+    /// Joins the line for a key. If its node fails, the place moves to the end of the line at the next node.
     /// `operation_timeout` is that of the leases on the same connections.
     pub(crate) fn join<R: Runtime>(
         self: &Arc<Self>,
         runtime: &R,
         key: &Arc<str>,
         operation_timeout: Duration,
-    ) -> LineTicket {
-        let (mut places, ticket) = ticket::channel();
-        let (lines, others) = (Arc::clone(self), self.tickets.fetch_add(1, Ordering::AcqRel));
-        let counted = OnDrop::new(move || _ = lines.tickets.fetch_sub(1, Ordering::AcqRel));
-        if others >= MAX_TICKETS {
-            return ticket;
+    ) -> Place {
+        let (mut positions, place) = place::channel();
+        let (lines, others) = (Arc::clone(self), self.places.fetch_add(1, Ordering::AcqRel));
+        let counted = OnDrop::new(move || _ = lines.places.fetch_sub(1, Ordering::AcqRel));
+        if others >= MAX_PLACES {
+            return place;
         }
         let (lines, clock, key) = (Arc::clone(self), runtime.clone(), Arc::clone(key));
         let task = async move {
@@ -68,24 +68,24 @@ impl Lines {
             let (last, first) =
                 lines.nodes.split_at(usize::from(hash_slot(key.as_bytes())) % lines.nodes.len().max(1));
             for node in first.iter().chain(last) {
-                if places.is_dropped() || node.is_avoided(clock.now(), &key) {
+                if positions.is_dropped() || node.is_avoided(clock.now(), &key) {
                     continue;
                 }
-                places.node = node.id;
-                if let Err(cause) = node.keep_ticket(&clock, &key, operation_timeout, &mut places).await {
+                positions.node = node.id;
+                if let Err(cause) = node.keep_place(&clock, &key, operation_timeout, &mut positions).await {
                     debug!(node = %node.node.name(), %cause, "waiting line unavailable");
                     node.avoid(clock.now(), &key, &cause);
                 }
             }
         };
-        // Without a runtime the task is dropped, which ends the ticket.
+        // Without a runtime the task is dropped, which ends the place.
         let _ = fork::spawn(runtime, task);
-        ticket
+        place
     }
 
     /// Resolves when the manager has left all lines.
     pub(crate) async fn left(&self, runtime: &impl Runtime) {
-        timeout::poll_until(runtime, || self.tickets.load(Ordering::Acquire) == 0).await;
+        timeout::poll_until(runtime, || self.places.load(Ordering::Acquire) == 0).await;
     }
 }
 
@@ -104,30 +104,30 @@ impl LineNode {
         lock(&self.avoid_until).insert(slot, now.saturating_add(pause_after(cause)));
     }
 
-    /// Keeps a ticket until it is dropped. Returns at once if the node has no lines.
-    async fn keep_ticket<R: Runtime>(
+    /// Keeps a place until it is dropped. Returns at once if the node has no lines.
+    async fn keep_place<R: Runtime>(
         &self,
         runtime: &R,
         key: &Arc<str>,
         operation_timeout: Duration,
-        places: &mut PlaceSender,
+        positions: &mut PositionSender,
     ) -> Result<(), Cause> {
         if let Some(mut line) = self.node.join_line(key) {
-            while let Some(is_first) = places.unless_dropped(line.next()).await {
-                places.send(is_first.ok_or_else(|| Cause::new(CauseKind::Disconnected))?);
+            while let Some(is_first) = positions.unless_dropped(line.next()).await {
+                positions.send(is_first.ok_or_else(|| Cause::new(CauseKind::Disconnected))?);
             }
         } else if self.node.is_redis() && self.node.watch(key).is_some() {
-            ScriptTicket::new(runtime, &self.node, key, operation_timeout).run(places).await?;
+            ScriptPlace::new(runtime, &self.node, key, operation_timeout).run(positions).await?;
         }
         Ok(())
     }
 }
 
-/// Returns how long a node gets no ticket after a failure.
+/// Returns how long a node gets no place after a failure.
 fn pause_after(cause: &Cause) -> Duration {
     let is_refused = matches!(cause.code(), Some("ERR" | "NOPERM"));
     Duration::from_secs(if is_refused { 10 } else { 1 })
 }
 
 /// The most lines in which a manager waits at a time. Each costs a command a second.
-const MAX_TICKETS: usize = 1_024;
+const MAX_PLACES: usize = 1_024;

@@ -1,13 +1,13 @@
-//! Keeps a ticket in the line at a Redis server.
+//! Keeps a place in the line at a Redis server.
 //!
 //! | key | value |
 //! | --- | --- |
-//! | the line | the numbers of the first and of the last ticket |
-//! | the line and `:7` | exists while the owner of ticket 7 renews it |
-//! | the line and `:7:first` | is set when ticket 7 becomes the first, which wakes its owner |
+//! | the line | the numbers of the first and of the last place |
+//! | the line and `:7` | exists while the owner of place 7 renews it |
+//! | the line and `:7:first` | is set when place 7 becomes the first, which wakes its owner |
 //!
 //! All are strings, so the line needs no command that a lease does not need. Each call of the script passes over the
-//! tickets at the front that have expired.
+//! places at the front that have expired.
 
 use std::future::{pending, poll_fn};
 use std::task::{Poll, ready};
@@ -15,30 +15,31 @@ use std::time::Duration;
 
 use redlock_core::{Cause, CauseKind, Reply};
 
-use super::ticket::PlaceSender;
+use super::place::PositionSender;
+use crate::contention::times::{RENEWAL, place_ttl, reply_timeout};
 use crate::node::Node;
 use crate::runtime::{Runtime, timeout};
 use crate::transport::{Description, KeyState, KeyWatch, Request, SendOptions};
 
-/// A ticket at one server.
-pub(super) struct ScriptTicket<'a, R> {
+/// A place at one server.
+pub(super) struct ScriptPlace<'a, R> {
     runtime: &'a R,
     node: &'a Node,
     line: String,
-    /// How long a reply may take before the connection counts as stalled.
-    patience: Duration,
+    /// That of the leases on the same connection.
+    operation_timeout: Duration,
     /// 0 before the first reply.
     number: i64,
 }
 
-impl<'a, R: Runtime> ScriptTicket<'a, R> {
-    pub(super) fn new(runtime: &'a R, node: &'a Node, resource: &str, patience: Duration) -> Self {
-        Self { runtime, node, line: line_key(resource), patience, number: 0 }
+impl<'a, R: Runtime> ScriptPlace<'a, R> {
+    pub(super) fn new(runtime: &'a R, node: &'a Node, resource: &str, operation_timeout: Duration) -> Self {
+        Self { runtime, node, line: line_key(resource, node.is_cluster()), operation_timeout, number: 0 }
     }
 
-    /// Joins the line, reports each place until the receiver is dropped, and leaves. After an error the ticket is left
+    /// Joins the line, reports each position until the receiver is dropped, and leaves. After an error the place is left
     /// to expire.
-    pub(super) async fn run(mut self, places: &mut PlaceSender) -> Result<(), Cause> {
+    pub(super) async fn run(mut self, positions: &mut PositionSender) -> Result<(), Cause> {
         let (mut watch, mut known) = (None, None);
         loop {
             let sent = self.runtime.now();
@@ -51,19 +52,19 @@ impl<'a, R: Runtime> ScriptTicket<'a, R> {
             }
             self.number = number;
             if known.replace((number, first)) != Some((number, first)) {
-                places.send(number == first);
+                positions.send(number == first);
             }
-            // If the owner of the first ticket is dead, the next call must come right after its expiry.
+            // If the owner of the first place is dead, the next call must come right after its expiry.
             let expires_in = Duration::from_millis(left.unsigned_abs().saturating_add(10));
             let next = sent.saturating_add(RENEWAL).min(self.runtime.now().saturating_add(expires_in));
             let mut may_watch_again = true;
             loop {
                 let woken = timeout::timeout_at(self.runtime, next, becomes_first(&mut watch));
-                match places.unless_dropped(woken).await {
+                match positions.unless_dropped(woken).await {
                     Some(None) => break,
                     Some(Some(true)) => {
                         (watch, known) = (None, Some((number, number)));
-                        places.send(true);
+                        positions.send(true);
                     }
                     // The tracking connection may have been replaced.
                     Some(Some(false)) if may_watch_again => {
@@ -83,12 +84,13 @@ impl<'a, R: Runtime> ScriptTicket<'a, R> {
         self.node.watch(&format!("{}:{number}:first", self.line).into())
     }
 
-    /// Returns the number of this ticket, that of the first one, and the milliseconds until that one expires.
+    /// Returns the number of this place, that of the first one, and the milliseconds until that one expires.
     async fn call(&self, action: &str) -> Result<[i64; 3], Cause> {
-        let deadline = self.runtime.now().saturating_add(REPLY_TIMEOUT);
-        let (ttl, number) = (TTL.as_millis().to_string(), self.number.to_string());
+        let deadline = self.runtime.now().saturating_add(reply_timeout(self.operation_timeout));
+        let (ttl, number) =
+            (place_ttl(self.operation_timeout).as_millis().to_string(), self.number.to_string());
         let arguments = [&*ttl, &number, action].map(str::as_bytes);
-        let options = SendOptions { patience: self.patience, ..SendOptions::default() };
+        let options = SendOptions { patience: self.operation_timeout, ..SendOptions::default() };
         let request = Request::script(&SCRIPT, &[&self.line], &arguments, deadline, options);
         let reply = timeout::timeout_at(self.runtime, deadline, self.node.send_and_wait(&request)).await;
         match reply.ok_or_else(|| Cause::new(CauseKind::Timeout))?.map_err(|fault| fault.cause().clone())? {
@@ -102,27 +104,32 @@ impl<'a, R: Runtime> ScriptTicket<'a, R> {
     }
 }
 
-/// Lets the `count` tickets behind the first one take themselves for the first too, for up to two renewals.
+/// Lets the `count` places behind the first one take themselves for the first too, for up to two renewals.
 pub(crate) async fn wake_line(
     runtime: &impl Runtime,
     node: &Node,
     resource: &str,
     count: u64,
-    patience: Duration,
+    operation_timeout: Duration,
 ) {
     static WAKE: Description = Description::new(include_str!("wake.lua"));
-    let arguments = [TTL.as_millis().to_string(), count.min(MOST_WOKEN).to_string()];
+    let arguments = [place_ttl(operation_timeout).as_millis().to_string(), count.min(MOST_WOKEN).to_string()];
     let (arguments, deadline) =
-        (arguments.each_ref().map(String::as_bytes), runtime.now().saturating_add(patience));
-    let request =
-        Request::script(&WAKE, &[&line_key(resource)], &arguments, deadline, SendOptions::default());
-    // After a failure, the tickets become the first one by one.
+        (arguments.each_ref().map(String::as_bytes), runtime.now().saturating_add(operation_timeout));
+    let request = Request::script(
+        &WAKE,
+        &[&line_key(resource, node.is_cluster())],
+        &arguments,
+        deadline,
+        SendOptions::default(),
+    );
+    // After a failure, the places become the first one by one.
     let _ = timeout::timeout_at(runtime, deadline, node.send_and_wait(&request)).await;
 }
 
 /// Resolves to true when the watched key is set, and to false if the node reports nothing more.
 async fn becomes_first(watch: &mut Option<Option<Box<dyn KeyWatch>>>) -> bool {
-    // The ticket is the first already.
+    // The place is the first already.
     let Some(watch) = watch else { return pending().await };
     let Some(watch) = watch else { return false };
     poll_fn(|cx| {
@@ -139,24 +146,19 @@ async fn becomes_first(watch: &mut Option<Option<Box<dyn KeyWatch>>>) -> bool {
 
 /// Returns the name of the line. It begins with the resource, so the same access rules cover it. On a Cluster its tag
 /// puts all keys of the line into one slot, which is that of the resource unless that has unusual braces.
-fn line_key(resource: &str) -> String {
+fn line_key(resource: &str, is_cluster: bool) -> String {
+    if is_cluster && resource.split_once('{').is_some_and(|(_, rest)| rest.starts_with('}')) {
+        // If the first braces of a key are empty, a Cluster ignores all later tags. So a tag goes before them.
+        return line_key(&resource.replacen('{', "{line}{", 1), true);
+    }
     let tag = if resource.contains(['{', '}']) { "line" } else { resource };
     format!("{resource}:redlock-line:{{{tag}}}")
 }
 
-static SCRIPT: Description = Description::new(include_str!("ticket.lua"));
+static SCRIPT: Description = Description::new(include_str!("place.lua"));
 
 /// Bounds the time for which one call blocks the server.
 const MOST_WOKEN: u64 = 256;
-
-/// How long a dead waiter can delay the others.
-const TTL: Duration = Duration::from_millis(1_600);
-
-/// Less than a second, after which a connection counts as idle and is tested.
-const RENEWAL: Duration = Duration::from_millis(900);
-
-/// With [`RENEWAL`], how long a silent node can delay the waiters.
-const REPLY_TIMEOUT: Duration = Duration::from_millis(700);
 
 #[cfg(test)]
 mod tests {
@@ -168,8 +170,15 @@ mod tests {
 
     #[test]
     fn keys_of_a_line_have_one_slot() {
-        for (resource, is_usual) in [("a", true), ("{user}:7", true), ("a{b", false), ("a}b", false)] {
-            let line = line_key(resource);
+        for (resource, is_usual) in [
+            ("a", true),
+            ("{user}:7", true),
+            ("a{b", false),
+            ("a}b", false),
+            ("a:{}", false),
+            ("{}{b}", false),
+        ] {
+            let line = line_key(resource, true);
             assert_eq!(hash_slot(&line), hash_slot(&format!("{line}:7:first")), "{line}");
             assert_eq!(hash_slot(&line) == hash_slot(resource), is_usual, "{line}");
         }

@@ -12,6 +12,7 @@ use redlock_core::{Config, Error, NotAcquired};
 
 use super::search::{AttemptResult, Candidate, Search};
 use super::task::{Pool, State};
+use crate::contention::times::retry_delay;
 use crate::node::Node;
 use crate::runtime::{Runtime, fork, lock};
 
@@ -50,12 +51,13 @@ impl Pools {
     /// Adds a caller to the search in a pool, which must not be empty.
     pub(crate) fn join(&self, key: &PoolKey, config: &Config, seed: u64) -> Member<'_> {
         let (size, wake_on_release) = (key.resources.len(), config.wake_on_release());
-        let retry_delay = config.retry_delay().max(Duration::from_millis(1));
+        let retry_delay = retry_delay(config);
         let id = (key.hash, size, retry_delay, wake_on_release);
         let mut pools = lock(&self.pools);
         let (pool, callers) = pools.entry(id).or_insert_with(|| {
             let (resources, nodes) = (Arc::clone(&key.resources), Arc::clone(&self.nodes));
-            let state = Mutex::new(State { search: Search::new(size, seed), ..State::default() });
+            let state =
+                Mutex::new(State { search: Search::new(size, seed, retry_delay), ..State::default() });
             (Arc::new(Pool { resources, nodes, retry_delay, wake_on_release, seed, state }), 0)
         });
         *callers += 1;
@@ -125,6 +127,11 @@ impl Member<'_> {
             fork::spawn(runtime, self.pool.task(runtime.clone())).map_err(|_| Error::NoRuntime)?;
         }
         Ok(candidate.map(|candidate| self.attempt(candidate)))
+    }
+
+    /// Lets a scan that has paused try one resource.
+    pub(crate) fn try_one_more(&self) {
+        self.pool.change(|state, _| state.search.budget = state.search.budget.max(1));
     }
 
     /// Returns one more attempt for a caller that has some.

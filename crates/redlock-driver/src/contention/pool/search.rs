@@ -1,6 +1,7 @@
 //! Decides which resource of a pool is tried next, and by which caller. No clock and no I/O.
 //!
-//! One *scan* goes round the pool for all callers. It pauses after one round, and goes on a little at each `retry_delay`.
+//! One *scan* goes round the pool for all callers. It pauses after one round, and goes on at each `retry_delay`, or rarely
+//! if all resources are watched.
 //! A resource that is reported as free is tried at once. Each attempt goes to the earliest caller that has none, so the
 //! number of commands does not grow with the number of callers that wait.
 
@@ -10,6 +11,7 @@ use std::time::Duration;
 
 use redlock_core::NotAcquired;
 
+use crate::contention::times::MOMENT;
 use crate::runtime::WakeOnDrop;
 
 #[derive(Debug, Default)]
@@ -20,7 +22,7 @@ pub(super) struct Search {
     /// Has no divisor in common with `size`, so that a round reaches each resource.
     stride: usize,
     /// How many more resources the scan tries before it pauses.
-    budget: usize,
+    pub(super) budget: usize,
     /// Resources whose attempt was cancelled or had a fault. The scan tries them first.
     again: BTreeSet<usize>,
     /// Resources that are reported as free.
@@ -38,6 +40,7 @@ pub(super) struct Search {
     /// The longest random delay before a free resource is reported. All waiting processes see the same release, and
     /// would split the votes. So it grows while others are faster.
     pub(super) backoff: Duration,
+    retry_delay: Duration,
     /// The callers that have no attempt.
     pub(super) idle: BTreeMap<u64, Waker>,
     /// The callers whose time is over, and which wait for the end of a round.
@@ -62,10 +65,10 @@ pub(super) enum AttemptResult {
 
 impl Search {
     /// Starts a search among `size` resources, at least one. The seed makes managers scan in different orders.
-    pub(super) fn new(size: usize, seed: u64) -> Self {
+    pub(super) fn new(size: usize, seed: u64, retry_delay: Duration) -> Self {
         let [position, least] = [seed, seed >> 32].map(|random| random as usize % size);
         let stride = (least..size).find(|stride| gcd(*stride, size) == 1).unwrap_or(1);
-        Self { size, position, stride, budget: size, ..Self::default() }
+        Self { size, position, stride, budget: size, retry_delay, ..Self::default() }
     }
 
     /// Adds a caller, and returns its number.
@@ -112,7 +115,7 @@ impl Search {
             AttemptResult::Acquired => self.add_budget(SCAN_AFTER_SUCCESS),
             AttemptResult::Failed(failure) | AttemptResult::Unreachable(failure) => {
                 if is_reported {
-                    self.backoff = (self.backoff * 2).clamp(MIN_BACKOFF, MAX_BACKOFF);
+                    self.backoff = self.backoff.max(MOMENT).saturating_mul(2).min(self.retry_delay);
                 }
                 if failure.is_taken() {
                     self.refusal = Some(failure);
@@ -135,12 +138,13 @@ impl Search {
         }
     }
 
-    /// Lets the scan go on. If all releases are reported, it only makes up for reports that are lost.
-    pub(super) fn on_tick(&mut self, is_watched: bool) {
+    /// Lets resources with a fault be tried again, and the scan go on if it `scans`.
+    pub(super) fn on_tick(&mut self, scans: bool) {
         self.is_unreachable = false;
         self.again.extend(self.fault.as_ref().map(|(index, _)| *index));
-        self.budget =
-            self.budget.max(if is_watched { SCAN_WHILE_WATCHED } else { MAX_IN_FLIGHT }).min(self.size);
+        if scans {
+            self.budget = self.budget.max(MAX_IN_FLIGHT).min(self.size);
+        }
     }
 
     /// Whether a caller that joined after this many results has seen enough of the pool to give up.
@@ -177,6 +181,3 @@ const fn gcd(one: usize, other: usize) -> usize {
 const MAX_IN_FLIGHT: usize = 256;
 /// The scan does not pause while it finds one free resource in this many.
 const SCAN_AFTER_SUCCESS: usize = 8;
-const SCAN_WHILE_WATCHED: usize = 8;
-const MIN_BACKOFF: Duration = Duration::from_millis(2);
-const MAX_BACKOFF: Duration = Duration::from_millis(256);

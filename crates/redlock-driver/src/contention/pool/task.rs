@@ -2,19 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::hash::BuildHasher as _;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use foldhash::quality::FixedState;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use redlock_core::quorum;
 
 use super::search::Search;
+use crate::contention::times::{MOMENT, QUIET, random_pause};
 use crate::node::Node;
 use crate::runtime::{OnDrop, Runtime, WakeOnDrop, lock, timeout};
 use crate::transport::KeyState;
@@ -79,17 +78,16 @@ impl Pool {
         let watchable = if self.wake_on_release { size.min(MAX_WATCHED) } else { 0 };
         let (mut to_watch, mut ended): (Vec<_>, _) = ((0..watchable).collect(), Vec::new());
         let (mut watches, mut leases) = (FuturesUnordered::new(), FuturesUnordered::new());
-        let pause = || {
-            timeout::sleep(
-                runtime,
-                self.retry_delay.saturating_add(self.part_of(self.retry_delay / 2, runtime)),
-            )
-        };
-        let mut tick = pin!(pause());
+        let jitter = || random_pause(self.seed, runtime.now(), self.retry_delay / 2);
+        let pause = || timeout::sleep(runtime, self.retry_delay.saturating_add(jitter()));
+        let (mut tick, mut scanned) = (pin!(pause()), runtime.now());
         poll_fn(|cx| {
             while tick.as_mut().poll(cx).is_ready() {
                 tick.set(pause());
-                self.change(|state, _| state.search.on_tick(watches.len() == size));
+                // If all releases are reported, the scan only makes up for reports that are lost.
+                let scans = watches.len() < size || runtime.now().saturating_since(scanned) >= QUIET;
+                scanned = if scans { runtime.now() } else { scanned };
+                self.change(|state, _| state.search.on_tick(scans));
                 to_watch.append(&mut ended);
             }
             let mut state = lock(&self.state);
@@ -145,20 +143,14 @@ impl Pool {
 
     /// Reports a free resource, and again from time to time, because an attempt may fail without changing the key.
     async fn report(&self, runtime: &impl Runtime, index: usize) {
-        let backoff = lock(&self.state).search.backoff.min(self.retry_delay);
-        if backoff > Duration::from_millis(1) {
-            timeout::sleep(runtime, self.part_of(backoff, runtime)).await;
+        let backoff = lock(&self.state).search.backoff;
+        if backoff > MOMENT {
+            timeout::sleep(runtime, random_pause(self.seed, runtime.now(), backoff)).await;
         }
         loop {
             self.change(|state, _| state.search.set_free(index, true));
             timeout::sleep(runtime, self.retry_delay).await;
         }
-    }
-
-    /// Returns a random part of a span.
-    fn part_of(&self, span: Duration, runtime: &impl Runtime) -> Duration {
-        let [random, ..] = FixedState::with_seed(self.seed).hash_one(runtime.now()).to_le_bytes();
-        span / 256 * u32::from(random)
     }
 }
 

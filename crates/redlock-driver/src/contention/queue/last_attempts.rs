@@ -29,12 +29,13 @@ struct State {
 /// The lease, and whether the caller has a time limit: all that its error depends on.
 type Wanted = (LeaseSpec, bool);
 
-/// Allows a caller to ask without a permit.
-pub(super) struct LastAttempt {
+/// Allows a caller to ask without a permit. The lease keeps it, so that other callers get the result even if the future of
+/// this caller is not polled.
+pub(crate) struct LastAttempt {
     state: Arc<Mutex<State>>,
     shared: Option<(Wanted, oneshot::Sender<NotAcquired>)>,
     /// Goes to the other callers when this is dropped. Without one, the next of them asks.
-    pub(super) failure: Option<NotAcquired>,
+    pub(crate) failure: Option<NotAcquired>,
 }
 
 impl LastAttempts {

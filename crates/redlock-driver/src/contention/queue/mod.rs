@@ -2,6 +2,7 @@
 
 mod last_attempts;
 mod permits;
+mod reservation;
 mod wait_queue;
 
-pub(crate) use self::wait_queue::{AcquireMode, Permit, WaitQueue};
+pub(crate) use self::wait_queue::{AcquireMode, Permit, Turn, WaitQueue};

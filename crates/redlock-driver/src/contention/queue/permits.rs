@@ -3,9 +3,7 @@
 //! Callers are numbered as they come. A caller gets all permits that it wants in one step. Until then it has none, and
 //! waits at one resource that is in use, ahead of all later callers. So it blocks no free resource.
 //!
-//! Later callers could starve a caller of several resources by using these in turns. So if its turn comes at one
-//! resource while a later caller has another, it *reserves* those that it has had to wait for. A reservation holds up
-//! only later callers, so reservations never form a circle.
+//! A [`Reservation`] holds up only later callers, so the reservations of one manager never form a circle.
 
 #![expect(clippy::disallowed_types, reason = "each lease uses the map twice, and nothing iterates over it")]
 
@@ -16,6 +14,7 @@ use std::task::Waker;
 
 use foldhash::fast::RandomState;
 
+use super::reservation::Reservation;
 use crate::runtime::WakeOnDrop;
 
 #[derive(Debug, Default)]
@@ -39,13 +38,13 @@ pub(super) struct Caller {
     resources: Arc<[Arc<str>]>,
     /// The permits that it needs: all, or that of the resource which the nodes have refused.
     wanted: Range<usize>,
-    /// The resources that it has had to wait for.
-    awaited: BTreeSet<usize>,
     /// `None` if it has the permits that it needs.
     pub(super) waits_at: Option<usize>,
-    pub(super) reserves: bool,
-    /// How many of its reservations have ended without a lease.
-    pub(super) ended_reservations: u32,
+    pub(super) reservation: Reservation,
+    /// It has moved to another resource or got its permits, and its future has not seen that yet.
+    pub(super) has_changed: bool,
+    /// It has got its permits after a wait, and its future has not seen that yet.
+    pub(super) has_turn: bool,
     pub(super) waker: Option<Waker>,
 }
 
@@ -99,8 +98,8 @@ impl Permits {
         if std::mem::replace(&mut caller.wanted, taken..taken + 1) == caller.wanted {
             return woken;
         }
-        caller.awaited.insert(taken);
         let names = Arc::clone(&caller.resources);
+        self.wait_for(number, taken);
         self.change(&names, |index, resource| {
             resource.waiting.remove(&number);
             resource.owner.take_if(|owner| *owner == number && index != taken);
@@ -123,8 +122,7 @@ impl Permits {
 
     pub(super) fn end_reservation(&mut self, number: u64) -> WakeOnDrop {
         let Some(caller) = self.find(number) else { return WakeOnDrop::default() };
-        caller.reserves = false;
-        caller.ended_reservations = caller.ended_reservations.saturating_add(1);
+        caller.reservation.clear();
         let names = Arc::clone(&caller.resources);
         self.change(&names, |_, resource| _ = resource.reserved_by.remove(&number));
         self.serve(&names, WakeOnDrop::default())
@@ -187,23 +185,38 @@ impl Permits {
         let (names, resources) = (&caller.resources, &mut self.resources);
         let is_in_use =
             |index: &usize| resources.get(&names[*index]).is_some_and(|it| !it.is_free_for(number));
-        caller.waits_at = caller.wanted.clone().find(is_in_use);
-        if let Some(index) = caller.waits_at {
-            let resource = resources.entry(Arc::clone(&names[index])).or_default();
-            resource.waiting.insert(number);
-            caller.awaited.insert(index);
-            caller.reserves |= resource.owner > Some(number);
-        } else {
+        let waited = std::mem::replace(&mut caller.waits_at, caller.wanted.clone().find(is_in_use)).is_some();
+        (caller.has_changed, caller.has_turn) = (true, waited && caller.waits_at.is_none());
+        woken.extend(caller.waker.take());
+        let Some(index) = caller.waits_at else {
             for name in &names[caller.wanted.clone()] {
                 resources.entry(Arc::clone(name)).or_default().owner = Some(number);
             }
+            return;
+        };
+        resources.entry(Arc::clone(&names[index])).or_default().waiting.insert(number);
+        let names = Arc::clone(names);
+        if self.wait_for(number, index) {
+            *woken = self.serve(&names, std::mem::take(woken));
         }
-        if caller.reserves {
-            for index in &caller.awaited {
-                resources.entry(Arc::clone(&names[*index])).or_default().reserved_by.insert(number);
-            }
+    }
+
+    /// Notes that a caller has to wait for this resource, and marks those that it reserves. Returns whether a
+    /// reservation has ended.
+    fn wait_for(&mut self, number: u64, index: usize) -> bool {
+        let Some(caller) = self.callers.get_mut(&number).filter(|it| it.resources.len() > 1) else {
+            return false;
+        };
+        let (names, ends) = (Arc::clone(&caller.resources), caller.reservation.is_reserved(index));
+        caller.reservation.wait_for(index);
+        for (_, name) in names.iter().enumerate().filter(|(index, _)| caller.reservation.is_reserved(*index))
+        {
+            self.resources.entry(Arc::clone(name)).or_default().reserved_by.insert(number);
         }
-        woken.extend(caller.waker.take());
+        if ends {
+            self.change(&names, |_, resource| _ = resource.reserved_by.remove(&number));
+        }
+        ends
     }
 }
 
@@ -224,18 +237,20 @@ mod tests {
     }
 
     #[test]
-    fn overtaken_caller_reserves_until_its_reservation_ends() {
+    fn caller_that_has_missed_a_turn_reserves_until_its_reservation_ends() {
         let mut permits = Permits::default();
         let entered = ["a", "abc", "b", "a"].map(|letters| permits.enter(&names(letters)));
         assert_eq!(entered, [(1, true), (2, false), (3, true), (4, false)]);
         drop(permits.leave(1, &names("a")));
-        assert_eq!(owners(&permits), [None, Some(3)]);
-        assert!(!permits.is_used("c"), "it never had to wait for this one");
-        drop(permits.end_reservation(2));
         assert_eq!(owners(&permits), [Some(4), Some(3)]);
         drop(permits.leave(3, &names("b")));
         assert_eq!(permits.enter(&names("b")), (5, false));
+        assert!(!permits.is_used("c"), "it never had to wait for this one");
+        drop(permits.end_reservation(2));
+        assert_eq!(owners(&permits), [Some(4), Some(5)]);
         drop(permits.leave(4, &names("a")));
+        assert_eq!(permits.enter(&names("a")), (6, false));
+        drop(permits.leave(5, &names("b")));
         assert_eq!(owners(&permits), [Some(2), Some(2)]);
     }
 

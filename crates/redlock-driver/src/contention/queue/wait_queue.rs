@@ -1,6 +1,7 @@
 //! Callers of one manager queue for a resource, first in, first out.
 
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
+use std::mem;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
@@ -11,6 +12,7 @@ use redlock_core::{Config, Error, Instant, LeaseSpec, Patience};
 
 use super::last_attempts::{LastAttempt, LastAttempts};
 use super::permits::{Caller, Permits};
+use crate::contention::times::retry_delay;
 use crate::runtime::{Runtime, WakeOnDrop, lock, timeout};
 
 /// Gives a [`Permit`] to one caller for each resource. Only that caller asks the nodes; the others wait without asking.
@@ -60,11 +62,6 @@ impl AcquireMode {
     }
 }
 
-/// The pause between two attempts, without its jitter.
-fn retry_delay(config: &Config) -> Duration {
-    config.retry_delay().max(Duration::from_millis(1))
-}
-
 /// Allows its owner to ask the nodes for its resources. When dropped, it goes to the next callers in the queue.
 #[derive(Debug)]
 pub(crate) struct Permit {
@@ -73,15 +70,12 @@ pub(crate) struct Permit {
     spec: LeaseSpec,
 }
 
-/// What the queue has to do while a caller asks the nodes.
-pub(crate) struct Turn<'a>(Duty<'a>);
-
-enum Duty<'a> {
-    None,
-    /// The caller with this number has several resources, and may reserve them.
-    Reserve(&'a WaitQueue, u64, &'a Config),
-    /// The caller has no permit, and others may wait for its result.
-    Share(Box<LastAttempt>),
+/// The end of a caller's wait in the queue.
+#[derive(Default)]
+pub(crate) struct Turn {
+    pub(crate) permit: Option<Permit>,
+    /// Set if the caller has no permit after its wait. Other callers may wait for its result.
+    pub(crate) last_attempt: Option<Box<LastAttempt>>,
 }
 
 impl WaitQueue {
@@ -89,42 +83,43 @@ impl WaitQueue {
     /// time is kept by the runtime, whatever polls this future.
     ///
     /// It fails with [`Error::NotAcquired`] if another caller has made the last attempt for this one.
-    pub(crate) async fn acquire_permit<'a>(
-        self: &'a Arc<Self>,
+    pub(crate) async fn acquire_permit(
+        self: &Arc<Self>,
         runtime: &impl Runtime,
-        spec: &'a LeaseSpec,
+        spec: &LeaseSpec,
         mode: AcquireMode,
-    ) -> Result<(Option<Permit>, Duration, Turn<'a>), Error> {
+    ) -> Result<(Turn, Duration), Error> {
         let (number, is_granted) = lock(&self.permits).enter(spec.resources());
         // Until it is granted, it is the place in the queue.
         let (permit, config) =
             (Permit { queue: Arc::clone(self), number, spec: spec.clone() }, spec.config());
-        let duty = if spec.resources().len() > 1 { Duty::Reserve(self, number, config) } else { Duty::None };
         if is_granted {
-            return Ok((Some(permit), Duration::ZERO, Turn(duty)));
+            return Ok((Turn { permit: Some(permit), last_attempt: None }, Duration::ZERO));
         }
         let max_queue_time = mode.max_queue_time(config);
         if max_queue_time.is_zero() {
-            return Ok((None, Duration::ZERO, Turn(Duty::None)));
+            return Ok((Turn::default(), Duration::ZERO));
         }
         // Boxed, so that the future of each acquire stays small.
         Box::pin(async move {
             let begun = runtime.now();
             let granted = async {
-                let granted = self.wait_until(number, |caller| caller.waits_at.is_none().then_some(()));
+                let granted = self
+                    .wait_until(number, |caller| caller.waits_at.is_none().then(|| caller.has_turn = false));
                 let timeout = timeout::sleep_in_task(runtime, begun.saturating_add(max_queue_time));
                 match select(pin!(granted), pin!(timeout)).await {
                     Either::Left((granted, _)) => granted.map(|()| true).ok_or(Error::Closed),
                     Either::Right((slept, _)) => slept.map(|()| false).map_err(|_| Error::NoRuntime),
                 }
             };
-            if self.limit_reservations(runtime, number, config, granted).await? {
-                return Ok((Some(permit), runtime.now().saturating_since(begun), Turn(duty)));
-            }
-            drop(permit);
-            let attempt =
-                self.last_attempts.enter((spec.clone(), matches!(mode, AcquireMode::Within(_)))).await?;
-            Ok((None, runtime.now().saturating_since(begun), Turn(Duty::Share(Box::new(attempt)))))
+            let turn = if self.limit_reservations(runtime, number, config, granted, |_| ()).await? {
+                Turn { permit: Some(permit), last_attempt: None }
+            } else {
+                drop(permit);
+                let wanted = (spec.clone(), matches!(mode, AcquireMode::Within(_)));
+                Turn { permit: None, last_attempt: Some(Box::new(self.last_attempts.enter(wanted).await?)) }
+            };
+            Ok((turn, runtime.now().saturating_since(begun)))
         })
         .await
     }
@@ -139,24 +134,55 @@ impl WaitQueue {
         let _woken = lock(&self.permits).close();
     }
 
+    /// Waits for the result of an acquire of several resources, whose caller has the permit with this number.
+    /// `on_change` is called when its reservations may have changed, with whether it has got a permit that it waited for.
+    pub(crate) async fn acquire_several(
+        &self,
+        runtime: &impl Runtime,
+        number: u64,
+        config: &Config,
+        acquire: impl Future<Output = Result<(), Error>>,
+        on_change: impl Fn(bool),
+    ) -> Result<(), Error> {
+        self.limit_reservations(runtime, number, config, acquire, on_change).await?;
+        let _woken = lock(&self.permits).on_acquired(number);
+        Ok(())
+    }
+
     /// Runs `wait`, and meanwhile ends each reservation of a caller in time.
-    ///
-    /// The holder of one resource may want a reserved one too, so a reservation must end. The first lasts a
-    /// `retry_delay`. Each lasts twice as long as the one before, so that one outlasts the leases of the other callers.
     async fn limit_reservations<T>(
         &self,
         runtime: &impl Runtime,
         number: u64,
         config: &Config,
         wait: impl Future<Output = T>,
+        on_change: impl Fn(bool),
     ) -> T {
         let limit = async {
-            let reserves = |caller: &Caller| caller.reserves.then_some(caller.ended_reservations);
-            while let Some(ended) = self.wait_until(number, reserves).await {
-                let span = retry_delay(config).saturating_mul(2_u32.saturating_pow(ended));
-                // Without a runtime, it ends at once.
-                let _ = timeout::sleep_in_task(runtime, runtime.now().saturating_add(span)).await;
-                let _woken = lock(&self.permits).end_reservation(number);
+            let mut end = None;
+            loop {
+                let changed = self.wait_until(number, |caller| {
+                    let (now, ttl) = (runtime.now(), config.ttl().as_duration());
+                    mem::take(&mut caller.has_changed)
+                        .then(|| (caller.reservation.end(now, ttl), mem::take(&mut caller.has_turn)))
+                });
+                let ended = async move {
+                    let Some(end) = end else { return pending().await };
+                    // Without a runtime, the reservation ends at once.
+                    let _ = timeout::sleep_in_task(runtime, end).await;
+                };
+                match select(pin!(changed), pin!(ended)).await {
+                    Either::Left((Some((next, has_turn)), _)) => {
+                        end = next;
+                        on_change(has_turn);
+                    }
+                    Either::Left((None, _)) => return,
+                    Either::Right(_) => {
+                        let _woken = lock(&self.permits).end_reservation(number);
+                        end = None;
+                        on_change(false);
+                    }
+                }
             }
         };
         match select(pin!(wait), pin!(limit)).await {
@@ -166,7 +192,7 @@ impl WaitQueue {
     }
 
     /// Waits until `look` returns something. Returns `None` if the queue is closed, or the caller has left it.
-    async fn wait_until<T>(&self, number: u64, look: impl Fn(&Caller) -> Option<T>) -> Option<T> {
+    async fn wait_until<T>(&self, number: u64, look: impl Fn(&mut Caller) -> Option<T>) -> Option<T> {
         poll_fn(|cx| {
             let mut permits = lock(&self.permits);
             let is_open = !permits.is_closed;
@@ -180,30 +206,18 @@ impl WaitQueue {
     }
 }
 
-impl Turn<'_> {
-    /// Waits for the result of the acquire.
-    pub(crate) async fn run(
-        self,
-        runtime: &impl Runtime,
-        acquire: impl Future<Output = Result<(), Error>>,
-    ) -> Result<(), Error> {
-        match self.0 {
-            Duty::None => acquire.await,
-            Duty::Reserve(queue, number, config) => {
-                Box::pin(queue.limit_reservations(runtime, number, config, acquire)).await?;
-                let _woken = lock(&queue.permits).on_acquired(number);
-                Ok(())
-            }
-            Duty::Share(mut attempt) => acquire.await.inspect_err(|error| {
-                if let Error::NotAcquired(failure) = error {
-                    attempt.failure = Some(failure.clone());
-                }
-            }),
-        }
-    }
-}
-
 impl Permit {
+    pub(crate) const fn number(&self) -> u64 {
+        self.number
+    }
+
+    /// Whether the caller reserves this one of its resources.
+    pub(crate) fn reserves(&self, index: usize) -> bool {
+        lock(&self.queue.permits)
+            .find(self.number)
+            .is_some_and(|caller| caller.reservation.is_reserved(index))
+    }
+
     /// Whether another caller waits for it.
     pub(crate) fn has_waiters(&self) -> bool {
         let permits = lock(&self.queue.permits);

@@ -1,20 +1,39 @@
-//! The rules for a caller that waits: when it is in the line, what it watches, and when it asks. No I/O.
+//! Decides why a caller that waits does not ask now, and what it watches meanwhile. No I/O.
+//!
+//! Without a reason, a caller asks after each `retry_delay`. [`WaitMachine::skip_until`] has all reasons:
+//!
+//! | the caller | asks |
+//! | --- | --- |
+//! | waits for its place in the line | when it has the place |
+//! | is behind others in the line | when it is the first, and the key is released |
+//! | is told of a release by the nodes | when the key is released or expires |
+//! | lets others go first, or has lost a race outside of a line | after its backoff |
+//! | is one of thousands in its manager | after its share of a second, or when it is woken |
 
-use std::hash::BuildHasher as _;
 use std::mem;
 use std::time::Duration;
 
-use foldhash::quality::FixedState;
-use redlock_core::{CauseKind, Instant, NodeId, Outcome, QuorumError};
+use redlock_core::{Config, Instant, NodeId};
 
-use crate::contention::line::Place;
+use super::votes::Votes;
+use crate::contention::line::Position;
+use crate::contention::recent::Start;
+use crate::contention::times::{
+    LONGEST_BACKOFF, MOMENT, OVERLOAD_BACKOFF, QUIET, QUIET_BEHIND, SHORTEST_REPLY, random_pause, retry_delay,
+};
 
 /// Follows one caller from its first pause until it has the lease or gives up.
 #[derive(Debug)]
 pub(super) struct WaitMachine {
     stage: Stage,
+    /// When the stage began, or the last attempt in it failed.
+    since: Instant,
     may_join: bool,
-    skip_until: Instant,
+    /// The caller has let others go first, and asks as soon as it may.
+    owes_attempt: bool,
+    backoff_until: Instant,
+    paced_until: Instant,
+    watches: Watches,
     /// The last attempt was caused by a release.
     was_woken: bool,
     /// The last set of nodes that granted a failed attempt.
@@ -23,69 +42,70 @@ pub(super) struct WaitMachine {
     lost_races: u32,
     /// Failed attempts in a row that no other client has caused.
     troubles: u32,
-    /// A node has refused the caller, or it was in a line.
+    /// A node has refused the caller, or it was behind others in a line.
     has_met_others: bool,
-    /// When the caller last asked for a ticket after a refusal, until it has a place.
-    joining_since: Option<Instant>,
     longest_backoff: Duration,
     seed: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// There is no ticket. The caller watches the key at the nodes that refused it, unless it backs off.
+    /// The caller has no place in a line.
     Outside,
-    /// The ticket has no place yet.
+    /// The node has not confirmed the place yet.
     Joining,
-    /// Another manager is before this one. The caller neither watches the key nor asks.
-    Behind,
-    /// The manager before this one has left the line, as a rule with the lease. The caller watches the key at the node
-    /// of the line, to which it has a tracking connection already.
+    /// Another manager is before this one in the line at this node.
+    Behind(NodeId),
+    /// The manager before this one has left the line at this node, as a rule with the lease.
     Next(NodeId),
-    /// The caller watches the key at the nodes that refused it.
+    /// The caller is the first in line.
     First,
 }
 
-/// What a failed attempt has shown.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Votes {
-    /// Another client has the key, and without it the attempt could have succeeded.
-    is_refused: bool,
-    /// A node has not replied in time.
-    is_late: bool,
-    /// A bit for each node that said yes.
-    granted: u64,
+/// What the watches at the nodes that refused the last attempt can tell.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Watches {
+    /// The key may be free at a majority.
+    Open,
+    /// The key is taken at so many nodes that no attempt can succeed, and these nodes report a change.
+    Taken,
+    /// So many nodes report nothing that no release can wake the caller.
+    Unavailable,
 }
 
-impl Votes {
-    pub(crate) fn of(attempt: &QuorumError) -> Self {
-        let outcomes = || attempt.nodes.iter().map(|node| &node.outcome);
-        let usable =
-            outcomes().filter(|it| !matches!(it, Outcome::Fault(_) | Outcome::Silent { .. })).count();
-        Self {
-            is_refused: usable >= attempt.required && outcomes().any(|it| *it == Outcome::No),
-            is_late: outcomes().any(|it| match it {
-                Outcome::Fault(fault) => fault.cause().kind() == CauseKind::Timeout,
-                other => matches!(other, Outcome::Silent { .. }),
-            }),
-            granted: outcomes().fold(0, |bits, it| bits.rotate_left(1) | u64::from(*it == Outcome::Yes)),
-        }
-    }
+/// What a caller does until its next attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    /// It waits for its position in the line.
+    Wait,
+    /// It reads the key at the node of the line once, to recognise a key that stays there.
+    Remember(NodeId),
+    /// It watches nothing until this instant.
+    Sleep(Instant),
+    /// It watches the key at the node of the line, to which it has a tracking connection already.
+    WatchLine(NodeId),
+    /// It watches the key at the nodes that refused it.
+    WatchRefusals,
+    /// It asks.
+    Ask,
 }
 
 impl WaitMachine {
-    pub(super) fn new(may_join: bool, retry_delay: Duration, seed: u64) -> Self {
+    pub(super) fn new(may_join: bool, config: &Config, seed: u64) -> Self {
         Self {
             stage: Stage::Outside,
+            since: Instant::EPOCH,
             may_join,
-            skip_until: Instant::EPOCH,
+            owes_attempt: false,
+            backoff_until: Instant::EPOCH,
+            paced_until: Instant::EPOCH,
+            watches: Watches::Open,
             was_woken: false,
             granted: 0,
             lost_races: 0,
             troubles: 0,
             has_met_others: false,
-            joining_since: None,
-            longest_backoff: retry_delay.saturating_mul(8).min(LONGEST_BACKOFF),
+            longest_backoff: retry_delay(config).saturating_mul(8).min(LONGEST_BACKOFF),
             seed,
         }
     }
@@ -94,53 +114,103 @@ impl WaitMachine {
         self.stage
     }
 
-    /// Returns the instant before which attempts are left out.
-    pub(super) fn skip_until(&self) -> Instant {
-        self.joining_since.map_or(self.skip_until, |since| since.saturating_add(LONGEST_SILENCE))
-    }
-
     pub(super) const fn has_met_others(&self) -> bool {
         self.has_met_others
     }
 
-    pub(super) fn join(&mut self) {
-        if self.may_join && self.stage == Stage::Outside {
-            self.stage = Stage::Joining;
+    /// Returns the instant before which the attempts after each `retry_delay` are left out.
+    pub(super) fn skip_until(&self) -> Instant {
+        let quiet = match self.stage {
+            Stage::Joining if !self.owes_attempt => LONGEST_BACKOFF,
+            Stage::Behind(_) => QUIET_BEHIND,
+            Stage::Outside | Stage::First if self.watches == Watches::Taken => QUIET,
+            _ => return self.backoff_until.max(self.paced_until),
+        };
+        self.since.saturating_add(quiet).max(self.paced_until)
+    }
+
+    pub(super) fn step(&self, now: Instant) -> Step {
+        match self.stage {
+            Stage::Joining => Step::Wait,
+            Stage::Behind(node) => Step::Remember(node),
+            Stage::Next(node) => Step::WatchLine(node),
+            _ if now < self.backoff_until => Step::Sleep(self.backoff_until),
+            _ if self.owes_attempt => Step::Ask,
+            Stage::Outside | Stage::First => Step::WatchRefusals,
+        }
+    }
+
+    /// Lets others go first, before the first attempt.
+    pub(super) fn start(&mut self, now: Instant, start: &Start) {
+        (self.since, self.owes_attempt) = (now, *start != Start::AfterPause);
+        match start {
+            Start::InLine(_) => self.join(),
+            Start::AfterMoment { .. } => self.backoff_until = now.saturating_add(MOMENT),
+            Start::AfterPause => {}
         }
     }
 
     /// Notes that the key may have been released, so that the caller asks.
-    pub(super) const fn on_woken(&mut self) {
-        self.was_woken = true;
+    pub(super) const fn on_woken(&mut self, is_race: bool) {
+        (self.was_woken, self.owes_attempt) = (is_race, false);
+        (self.watches, self.paced_until) = (Watches::Open, Instant::EPOCH);
         if let Stage::Next(_) = self.stage {
             self.stage = Stage::First;
         }
     }
 
-    /// Takes the next item of the ticket.
-    pub(super) fn on_place(&mut self, now: Instant, place: Option<Place>) {
-        let was_slow =
-            self.joining_since.take().is_some_and(|since| now.saturating_since(since) >= SLOW_JOIN);
-        self.has_met_others |= place.is_some_and(|place| !place.is_first);
-        (self.stage, self.skip_until) = match (place, self.stage) {
-            (None, Stage::Joining) if was_slow => (Stage::Outside, self.within(now, OVERLOAD_BACKOFF)),
-            // All that were in the line come here at the same time.
-            (None, Stage::Behind) => (Stage::Outside, self.within(now, self.longest_backoff)),
-            (None, Stage::Joining) => (Stage::Outside, self.skip_until),
-            (None, _) => (Stage::Outside, Instant::EPOCH),
-            (Some(Place { is_first: false, .. }), _) => (Stage::Behind, now.saturating_add(LONGEST_SILENCE)),
-            (Some(Place { node, .. }), Stage::Behind) => (Stage::Next(node), Instant::EPOCH),
-            (Some(_), _) => (Stage::First, Instant::EPOCH),
+    /// Notes that the permit has come from another caller of the same manager. The callers behind this one wait, so it
+    /// asks at once, unless a line tells it when.
+    pub(super) fn on_turn(&mut self) {
+        self.owes_attempt |= self.stage == Stage::Outside;
+    }
+
+    pub(super) fn on_watches(&mut self, watches: Watches) {
+        self.watches = watches;
+        // A first in line that no release wakes would leave a free resource unused for all behind it.
+        if watches == Watches::Unavailable && self.stage == Stage::First {
+            self.stage = Stage::Outside;
+        }
+    }
+
+    /// Takes the position of the caller's place, or `None` if the place has ended.
+    pub(super) fn on_position(&mut self, now: Instant, position: Option<Position>) {
+        let waited = now.saturating_since(mem::replace(&mut self.since, now));
+        self.has_met_others |= position.is_some_and(|position| !position.is_first);
+        let backoff = match (position, self.stage) {
+            // A node that has no line says so at once. If the join has taken long, the nodes may be overloaded.
+            (None, Stage::Joining) if waited >= SHORTEST_REPLY && !self.owes_attempt => {
+                self.after_random_pause(now, OVERLOAD_BACKOFF)
+            }
+            (None, Stage::Joining) => self.backoff_until,
+            // When a line ends, all its waiters come here at the same time.
+            (None, Stage::Behind(_)) => self.after_random_pause(now, self.longest_backoff),
+            _ => Instant::EPOCH,
+        };
+        (self.backoff_until, self.watches) = (backoff, Watches::Open);
+        self.stage = match (position, self.stage) {
+            (None, _) => Stage::Outside,
+            (Some(Position { node, is_first: false }), _) => Stage::Behind(node),
+            (Some(Position { node, .. }), Stage::Behind(_)) => Stage::Next(node),
+            (Some(_), _) => Stage::First,
         };
     }
 
-    pub(super) fn on_attempt_failed(&mut self, now: Instant, votes: Votes) {
+    /// Takes a failed attempt. `waiters` is the number of the manager's callers that wait at the nodes.
+    pub(super) fn on_attempt_failed(&mut self, now: Instant, votes: Votes, waiters: u32) {
         let was_woken = mem::take(&mut self.was_woken);
+        let can_be_woken = mem::replace(&mut self.watches, Watches::Open) != Watches::Unavailable;
+        // If thousands of callers asked in each `retry_delay`, they would take the processor from renewals.
+        self.paced_until = now.saturating_add(MOMENT * waiters / 2);
         self.troubles = if votes.is_refused { 0 } else { self.troubles.saturating_add(1) };
         self.has_met_others |= votes.is_refused;
+        if self.stage != Stage::Joining || self.owes_attempt {
+            (self.since, self.owes_attempt) = (now, false);
+        }
         match self.stage {
-            Stage::Behind => self.skip_until = now.saturating_add(LONGEST_SILENCE),
-            // The others may have better connections. One failure says little: its attempt may have been cut short.
+            Stage::Behind(_) => {}
+            // The first in line cannot reach a majority, and the next may have better connections. One failure is not
+            // enough to leave, because the next scheduled attempt may have cut that attempt short.
             Stage::Next(_) | Stage::First if self.troubles > 1 => self.stage = Stage::Outside,
             Stage::Next(_) | Stage::First => self.stage = Stage::First,
             Stage::Outside | Stage::Joining if votes.is_refused => {
@@ -150,114 +220,37 @@ impl WaitMachine {
                 if was_woken || is_split {
                     self.back_off(now);
                 }
-                self.join();
-                self.joining_since =
-                    self.joining_since.or(Some(now)).filter(|_| self.stage == Stage::Joining);
+                if can_be_woken {
+                    self.join();
+                }
             }
             Stage::Outside if votes.is_late && self.has_met_others && !was_woken => {
-                self.skip_until = self.within(now, OVERLOAD_BACKOFF);
+                self.backoff_until = self.after_random_pause(now, OVERLOAD_BACKOFF);
             }
             Stage::Outside | Stage::Joining => {}
         }
     }
 
-    /// Without this, each release would wake all waiters, whose attempts split the vote, whose deletes wake all again.
+    fn join(&mut self) {
+        if self.may_join {
+            self.stage = Stage::Joining;
+        }
+    }
+
+    /// Pauses after a lost race. Without a line, each release wakes all waiters, whose attempts split the vote, whose
+    /// deletes wake all again.
     fn back_off(&mut self, now: Instant) {
         // The first lost race costs nothing, because a renewal may have looked like a release.
-        let longest =
-            BACKOFF_UNIT.saturating_mul(4_u32.saturating_pow(self.lost_races) - 1).min(self.longest_backoff);
+        let longest = (8 * MOMENT).saturating_mul(4_u32.saturating_pow(self.lost_races) - 1);
         self.lost_races = self.lost_races.saturating_add(1);
-        self.skip_until = self.within(now, longest);
+        self.backoff_until = self.after_random_pause(now, longest.min(self.longest_backoff));
     }
 
-    /// Returns a random instant.
-    fn within(&self, now: Instant, longest: Duration) -> Instant {
-        let random = FixedState::with_seed(self.seed).hash_one((now, self.lost_races)) as u8;
-        now.saturating_add(longest * u32::from(random) / 256)
+    fn after_random_pause(&self, now: Instant, longest: Duration) -> Instant {
+        now.saturating_add(random_pause(self.seed, now, longest))
     }
 }
-
-/// The longest backoff if nodes reply late while others wait too. The waiters themselves may be the cause: each late
-/// reply costs a new connection.
-const OVERLOAD_BACKOFF: Duration = Duration::from_secs(4);
-
-/// A join that fails after this time has had no reply, and not a refusal.
-const SLOW_JOIN: Duration = Duration::from_millis(700);
-
-/// A caller in a line that does not move asks after this time, in case the first cannot acquire a free resource.
-const LONGEST_SILENCE: Duration = Duration::from_secs(10);
-
-const BACKOFF_UNIT: Duration = Duration::from_millis(8);
-const LONGEST_BACKOFF: Duration = Duration::from_millis(1_600);
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const NOW: Instant = Instant::EPOCH;
-    const NODE: NodeId = NodeId::new(1);
-    const TAKEN: Votes = Votes { is_refused: true, is_late: false, granted: 0 };
-    const TROUBLE: Votes = Votes { is_refused: false, is_late: true, granted: 0 };
-
-    fn refused(may_join: bool) -> WaitMachine {
-        let mut machine = WaitMachine::new(may_join, Duration::from_millis(200), 1);
-        machine.on_attempt_failed(NOW, TAKEN);
-        machine
-    }
-
-    #[test]
-    fn caller_leaves_out_attempts_until_it_is_the_first() {
-        let mut machine = refused(true);
-        for is_first in [false, true] {
-            assert_eq!(machine.skip_until().saturating_since(NOW), LONGEST_SILENCE);
-            machine.on_place(NOW, Some(Place { node: NODE, is_first }));
-        }
-        assert_eq!((machine.stage, machine.skip_until()), (Stage::Next(NODE), NOW));
-    }
-
-    #[test]
-    fn late_replies_cause_a_backoff_only_among_others() {
-        let backs_off = |may_join, events: fn(&mut WaitMachine)| {
-            (0..8).any(|seed| {
-                let mut machine = WaitMachine::new(may_join, Duration::from_millis(200), seed);
-                events(&mut machine);
-                machine.skip_until().saturating_since(NOW) > SLOW_JOIN
-            })
-        };
-        assert!(!backs_off(true, |it| it.on_attempt_failed(NOW, TROUBLE)));
-        assert!(backs_off(false, |it| _ = [TAKEN, TROUBLE].map(|votes| it.on_attempt_failed(NOW, votes))));
-        assert!(!backs_off(true, |it| {
-            it.on_attempt_failed(NOW, TAKEN);
-            it.on_place(NOW, None);
-        }));
-        assert!(backs_off(true, |it| {
-            it.on_attempt_failed(NOW, TAKEN);
-            it.on_place(NOW.saturating_add(SLOW_JOIN), None);
-        }));
-    }
-
-    #[test]
-    fn first_that_cannot_reach_a_majority_leaves_the_line() {
-        let mut machine = refused(true);
-        machine.on_place(NOW, Some(Place { node: NODE, is_first: true }));
-        let stages = [TROUBLE, TAKEN, TROUBLE, TROUBLE, TAKEN].map(|votes| {
-            machine.on_attempt_failed(NOW, votes);
-            machine.stage
-        });
-        assert_eq!(stages, [Stage::First, Stage::First, Stage::First, Stage::Outside, Stage::Joining]);
-    }
-
-    #[test]
-    fn only_votes_that_change_cause_a_backoff() {
-        let longest = |granted: fn(u64) -> u64| {
-            let mut machine = refused(false);
-            let backoff = |attempt| {
-                machine.on_attempt_failed(NOW, Votes { granted: granted(attempt), ..TAKEN });
-                machine.skip_until.saturating_since(NOW)
-            };
-            (0..100).map(backoff).max().unwrap()
-        };
-        assert_eq!(longest(|attempt| attempt % 2), Duration::ZERO);
-        assert!((LONGEST_BACKOFF / 2..LONGEST_BACKOFF).contains(&longest(|attempt| 1 << (attempt % 3))));
-    }
-}
+#[path = "machine_tests.rs"]
+mod tests;

@@ -1,9 +1,10 @@
-//! Tells a caller that waits for a key when to ask: it has its ticket, and watches the key.
+//! Tells a caller that waits for a key when to ask: keeps its place in the line, and watches the key.
 
-mod kept_places;
+mod idle;
 mod machine;
 mod node_watch;
 mod release_watch;
+mod votes;
 
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -11,46 +12,46 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _};
-use redlock_core::{Config, Instant, NodeId, Token};
+use redlock_core::{Config, Instant, NodeId};
 
-use self::kept_places::KeptPlaces;
-pub(crate) use self::machine::Votes;
-use self::machine::{Stage, WaitMachine};
+pub use self::idle::IdleWaiter;
+use self::machine::{Stage, Step, WaitMachine, Watches};
+pub(crate) use self::node_watch::Trigger;
 use self::release_watch::ReleaseWatch;
-use super::line::{LineTicket, Lines};
-use super::pace::Pace;
-use super::recent::Contention;
+pub(crate) use self::votes::Votes;
+use super::line::{Lines, Place};
+use super::recent::{Contention, Start};
 use crate::node::Node;
 use crate::runtime::{Runtime, timeout};
 
-/// Runs a [`WaitMachine`]. It must be used within a task of the runtime.
+/// Carries out the steps of a [`WaitMachine`]. It must be polled within a task of the runtime.
 pub(crate) struct Waiter<R> {
     runtime: R,
     lines: Arc<Lines>,
     operation_timeout: Duration,
     machine: WaitMachine,
-    ticket: Option<LineTicket>,
-    kept: KeptPlaces,
-    pace: Pace,
-    /// Attempts before this instant are left out because so many callers wait.
-    paced_until: Instant,
+    place: Option<Place>,
     watch: ReleaseWatch<R>,
-    backoff: Option<BoxFuture<'static, ()>>,
-    /// The first attempt waits for the answer of the line.
-    defers_first_attempt: bool,
+    sleep: Option<(Instant, BoxFuture<'static, ()>)>,
     /// What the caller was told last.
     skip_until: Option<Instant>,
+    /// Counts this waiter in [`Lines::waiters`].
+    _counted: Arc<()>,
 }
 
 /// What a caller is to do.
 #[derive(Debug)]
-pub(crate) enum Advice {
-    /// Leave out the attempts before this instant.
-    SkipUntil(Instant),
-    /// Ask the nodes.
-    Ask,
-    /// The key may have been released at this node.
-    Released(NodeId),
+pub(crate) struct Advice {
+    /// The scheduled attempts before this instant are left out.
+    pub(crate) skip_until: Instant,
+    pub(crate) hint: Option<Hint>,
+}
+
+/// Where the key may have been released.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Hint {
+    At(NodeId),
+    Everywhere,
 }
 
 impl<R: Runtime> Waiter<R> {
@@ -61,7 +62,7 @@ impl<R: Runtime> Waiter<R> {
         lines: &Arc<Lines>,
         key: &Arc<str>,
         config: &Config,
-        token: Token,
+        trigger: Trigger,
         has_permit: bool,
     ) -> Self {
         let (wakes, seed) = (config.wake_on_release(), runtime.random_seed().unwrap_or_default());
@@ -69,15 +70,12 @@ impl<R: Runtime> Waiter<R> {
             runtime: runtime.clone(),
             lines: Arc::clone(lines),
             operation_timeout: config.operation_timeout(),
-            machine: WaitMachine::new(has_permit && wakes, config.retry_delay(), seed),
-            ticket: None,
-            pace: lines.pace.clone(),
-            paced_until: Instant::EPOCH,
-            kept: KeptPlaces::new(config.retry_delay()),
-            watch: ReleaseWatch::new(runtime.clone(), Arc::clone(nodes), key, wakes, token),
-            backoff: None,
-            defers_first_attempt: false,
+            machine: WaitMachine::new(has_permit && wakes, config, seed),
+            place: None,
+            watch: ReleaseWatch::new(runtime.clone(), Arc::clone(nodes), key, wakes, trigger),
+            sleep: None,
             skip_until: None,
+            _counted: Arc::clone(&lines.waiters),
         }
     }
 
@@ -85,25 +83,22 @@ impl<R: Runtime> Waiter<R> {
         self.watch.key()
     }
 
-    /// Goes on as `next`, which waits for another resource of the same lease.
-    pub(crate) fn move_to(mut self, next: Self) -> Self {
-        self.kept.on_move(&self.runtime, [self.watch.key(), next.key()], self.ticket);
-        Self { kept: self.kept, ..next }
+    /// Lets others go first, before the first attempt.
+    pub(crate) fn start(&mut self, start: &Start) {
+        self.machine.start(self.runtime.now(), start);
     }
 
-    /// Joins the line before the first attempt.
-    pub(crate) fn join(&mut self) {
-        self.machine.join();
-        self.defers_first_attempt = true;
+    /// Notes that the callers of the same manager have released the key.
+    pub(crate) fn on_turn(&mut self) {
+        self.machine.on_turn();
     }
 
     pub(crate) fn on_attempt_failed(&mut self, votes: Votes) {
-        self.machine.on_attempt_failed(self.runtime.now(), votes);
-        if let Some(pause) = self.pace.pause() {
-            self.paced_until = self.runtime.now().saturating_add(pause);
-        }
+        let waiters = u32::try_from(Arc::strong_count(&self.lines.waiters)).unwrap_or(u32::MAX);
+        self.machine.on_attempt_failed(self.runtime.now(), votes, waiters);
         self.watch.on_attempt();
-        (self.defers_first_attempt, self.backoff) = (false, None);
+        // Another waiter of the same lease may have given advice since.
+        self.skip_until = None;
     }
 
     /// Returns what is known of other clients.
@@ -116,57 +111,63 @@ impl<R: Runtime> Waiter<R> {
 
     /// Returns the next advice. `refused` are the nodes that refused the last attempt; none during an attempt.
     pub(crate) fn poll(&mut self, refused: &[NodeId], cx: &mut Context<'_>) -> Poll<Advice> {
-        self.kept.poll(cx);
-        self.poll_ticket(cx);
-        let skip_until = self.machine.skip_until();
-        let until = skip_until.max(self.paced_until);
-        if self.skip_until.replace(until) != Some(until) {
-            return Poll::Ready(Advice::SkipUntil(until));
-        }
-        let advice = match self.machine.stage() {
-            Stage::Joining | Stage::Behind => return Poll::Pending,
-            Stage::Next(node) => {
-                // If the node reports nothing, only an attempt can tell.
-                ready!(self.watch.poll(node, cx).unwrap_or(Poll::Ready(())));
-                Advice::Ask
-            }
-            Stage::Outside | Stage::First if self.defers_first_attempt => Advice::Ask,
-            Stage::Outside | Stage::First => {
-                ready!(self.poll_backoff(skip_until, cx));
-                match refused.iter().find(|node| self.watch.poll(**node, cx) == Some(Poll::Ready(()))) {
-                    Some(node) => Advice::Released(*node),
-                    None => return Poll::Pending,
-                }
-            }
+        self.poll_place(cx);
+        let hint = match self.poll_hint(refused, cx) {
+            Poll::Ready(hint) => Some(hint),
+            Poll::Pending => None,
         };
-        self.machine.on_woken();
-        // At the end of a pause, the attempt that is due takes the place of this one.
-        self.paced_until = Instant::EPOCH;
-        self.defers_first_attempt = false;
-        Poll::Ready(advice)
+        if hint.is_some() {
+            self.machine.on_woken(self.watch.is_race());
+        }
+        self.place.take_if(|_| self.machine.stage() == Stage::Outside);
+        let skip_until = self.machine.skip_until();
+        if self.skip_until.replace(skip_until) == Some(skip_until) && hint.is_none() {
+            return Poll::Pending;
+        }
+        Poll::Ready(Advice { skip_until, hint })
     }
 
-    fn poll_ticket(&mut self, cx: &mut Context<'_>) {
+    fn poll_place(&mut self, cx: &mut Context<'_>) {
         while self.machine.stage() != Stage::Outside {
             let join = || self.lines.join(&self.runtime, self.watch.key(), self.operation_timeout);
-            let Poll::Ready(place) = self.ticket.get_or_insert_with(join).poll_next_unpin(cx) else { return };
-            self.machine.on_place(self.runtime.now(), place);
-            if self.machine.stage() == Stage::Behind {
-                self.watch.stop();
-            }
+            let Poll::Ready(position) = self.place.get_or_insert_with(join).poll_next_unpin(cx) else {
+                return;
+            };
+            self.machine.on_position(self.runtime.now(), position);
         }
-        self.ticket = None;
     }
 
-    fn poll_backoff(&mut self, end: Instant, cx: &mut Context<'_>) -> Poll<()> {
-        if self.runtime.now() < end {
-            // A change from this time would be old news at its end.
-            self.watch.stop();
-            let runtime = self.runtime.clone();
-            let sleep = || async move { timeout::sleep_until(&runtime, end).await }.boxed();
-            ready!(self.backoff.get_or_insert_with(sleep).poll_unpin(cx));
+    fn poll_hint(&mut self, refused: &[NodeId], cx: &mut Context<'_>) -> Poll<Hint> {
+        loop {
+            match self.machine.step(self.runtime.now()) {
+                Step::Wait => return Poll::Pending,
+                Step::Remember(node) => {
+                    self.watch.remember(node, cx);
+                    return Poll::Pending;
+                }
+                Step::Sleep(end) => {
+                    // A change from this time would be old news at its end.
+                    self.watch.stop();
+                    let runtime = self.runtime.clone();
+                    let sleep = || (end, async move { timeout::sleep_until(&runtime, end).await }.boxed());
+                    self.sleep.take_if(|(known, _)| *known != end);
+                    ready!(self.sleep.get_or_insert_with(sleep).1.poll_unpin(cx));
+                    self.sleep = None;
+                }
+                Step::WatchLine(node) => return self.watch.poll_line(node, cx).map(|()| Hint::Everywhere),
+                Step::WatchRefusals => match self.watch.poll(refused, cx) {
+                    Ok(node) => return Poll::Ready(Hint::At(node)),
+                    // A transport of the user's may miss changes. One that keeps a line is our own.
+                    Err(Watches::Taken) if self.place.is_none() && self.watch.may_miss_changes() => {
+                        return Poll::Pending;
+                    }
+                    Err(watches) => {
+                        self.machine.on_watches(watches);
+                        return Poll::Pending;
+                    }
+                },
+                Step::Ask => return Poll::Ready(Hint::Everywhere),
+            }
         }
-        self.backoff = None;
-        Poll::Ready(())
     }
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::redis::testing::FakeServer;
+use crate::transport::ValueDigest;
 
 /// Returns one state after the other.
 struct Script(VecDeque<KeyState>);
@@ -34,12 +35,16 @@ impl Rig {
     }
 
     fn event(&mut self) -> impl Future<Output = WatchEvent> {
-        poll_fn(|cx| self.watch.poll(ValueDigest::of(US).manager(), cx))
+        poll_fn(|cx| self.watch.poll(cx))
     }
 }
 
 fn watch() -> NodeWatch<FakeServer> {
-    NodeWatch::new(FakeServer::new([]), Box::new(Script(VecDeque::new())))
+    NodeWatch::new(
+        FakeServer::new([]),
+        Box::new(Script(VecDeque::new())),
+        Trigger::Release(ValueDigest::of(US).manager()),
+    )
 }
 
 /// The states after which a release was reported.

@@ -10,19 +10,19 @@ use super::server::{MemoryServer, Shared, State};
 use crate::runtime::lock;
 
 /// Says whether a caller is the first in a line, until it is dropped.
-pub(crate) struct MemoryTicket {
+pub(crate) struct MemoryPlace {
     shared: Arc<Shared>,
     place: (Arc<str>, u64),
     is_first: Option<bool>,
 }
 
 impl MemoryServer {
-    pub(crate) fn join_line(&self, key: &Arc<str>) -> MemoryTicket {
+    pub(crate) fn join_line(&self, key: &Arc<str>) -> MemoryPlace {
         let mut state = lock(&self.shared.state);
-        state.last_ticket += 1;
-        let place = (Arc::clone(key), state.last_ticket);
+        state.last_number += 1;
+        let place = (Arc::clone(key), state.last_number);
         state.lines.insert(place.clone(), Waker::noop().clone());
-        MemoryTicket { shared: Arc::clone(&self.shared), place, is_first: None }
+        MemoryPlace { shared: Arc::clone(&self.shared), place, is_first: None }
     }
 }
 
@@ -33,7 +33,7 @@ impl State {
     }
 }
 
-impl Stream for MemoryTicket {
+impl Stream for MemoryPlace {
     type Item = bool;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<bool>> {
@@ -51,7 +51,7 @@ impl Stream for MemoryTicket {
     }
 }
 
-impl Drop for MemoryTicket {
+impl Drop for MemoryPlace {
     fn drop(&mut self) {
         let mut state = lock(&self.shared.state);
         let stale = state.lines.remove(&self.place);

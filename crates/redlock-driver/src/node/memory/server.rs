@@ -48,7 +48,7 @@ pub(super) struct Shared {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) node: MemoryNode,
-    pub(super) last_ticket: u64,
+    pub(super) last_number: u64,
     /// The commands whose reply is still wanted.
     waiting: BTreeMap<u64, Waiting>,
     /// Wakers of the watches. They are woken after each call that may have changed a key.
@@ -241,28 +241,28 @@ impl State {
     }
 
     fn submit(&mut self, now: Instant, request: &Request) -> u64 {
-        self.last_ticket += 1;
+        self.last_number += 1;
         let (command, extras) = request.to_command();
         let submitted = self.node.with_holder(request.holder().cloned(), |node| {
             if let Some(call) = request.to_queue_call() {
-                return node.submit_to_queue(now, self.last_ticket, &command, call);
+                return node.submit_to_queue(now, self.last_number, &command, call);
             }
             match (request.overridden(), request.delayed()) {
                 (Some(overridden), _) => {
-                    node.submit_override(now, self.last_ticket, &command, &extras, overridden)
+                    node.submit_override(now, self.last_number, &command, &extras, overridden)
                 }
                 (None, Some(release)) => {
-                    node.submit_delayed_release(now, self.last_ticket, &command, &extras, release)
+                    node.submit_delayed_release(now, self.last_number, &command, &extras, release)
                 }
-                (None, None) => node.submit_with_extras(now, self.last_ticket, &command, &extras),
+                (None, None) => node.submit_with_extras(now, self.last_number, &command, &extras),
             }
         });
         let waiting = match submitted {
             Ok(()) => Waiting::ForAnswer(None),
             Err(fault) => Waiting::Answered(Err(fault)),
         };
-        self.waiting.insert(self.last_ticket, waiting);
-        self.last_ticket
+        self.waiting.insert(self.last_number, waiting);
+        self.last_number
     }
 }
 

@@ -29,8 +29,8 @@ impl MemoryServer {
         let shared = Arc::clone(&self.shared);
         let number = {
             let mut state = lock(&shared.state);
-            state.last_ticket += 1;
-            state.last_ticket
+            state.last_number += 1;
+            state.last_number
         };
         let (runtime, key) = (runtime.clone(), Arc::clone(key));
         MemoryWatch { shared, runtime, key, number, seen: None, timer: None }

@@ -174,7 +174,7 @@ impl<R: Connect> ClusterConnection<R> {
         lock(&self.state).shards.values().map(|shard| Arc::clone(&shard.node)).collect()
     }
 
-    /// Passes on the requests of a shard that belong to another. Returns whether there were any.
+    /// Passes on the requests of a shard that belong to another, and ends such watches. Returns whether there were requests.
     pub(super) fn forward(self: &Arc<Self>, from: &Primary, ends_pauses: bool) -> bool {
         let Some(node) = lock(&self.state).shards.get(from).map(|shard| Arc::clone(&shard.node)) else {
             return false;
@@ -198,6 +198,7 @@ impl<R: Connect> ClusterConnection<R> {
             drop(state);
             node.adopt(entry);
         }
+        node.end_watches(|key| self.owner(key) != *from);
         has_any
     }
 }

@@ -138,6 +138,11 @@ impl<R: Connect> ManagedConnection<R> {
         Some(Box::new(self.0.tracking.watch(key)?))
     }
 
+    /// Ends the watches of the keys whose slots have moved to another primary.
+    pub(crate) fn end_watches(&self, has_moved: impl Fn(&str) -> bool) {
+        self.0.tracking.end_watches(has_moved);
+    }
+
     /// Closes all connections for good. Requests in flight have an unknown result; those that wait and later ones are
     /// not executed.
     pub(crate) fn close(&self) {

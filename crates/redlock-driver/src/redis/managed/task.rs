@@ -220,12 +220,9 @@ impl<R: Connect> NodeTask<R> {
         // They end the watch of the connection before.
         self.carry_out_all();
         let uptime_from = asks_uptime.then(|| open.0.clone());
-        // Its connection begins with queries to the sentinels.
-        shared.tracking.set_connect_timeout(if self.sentinels.is_some() {
-            sentinels::OPEN_TIMEOUT
-        } else {
-            limit
-        });
+        // With sentinels, the tracking connection begins with queries to them.
+        let least = if self.sentinels.is_some() { sentinels::OPEN_TIMEOUT } else { limit };
+        shared.tracking.set_timeout(least.max(shared.lock().machine.connect_timeout));
         let tracking = queries::check_tracking(Arc::clone(&shared), open.0.clone(), limit);
         let server = queries::watch_uptime(shared, generation, uptime_from, limit);
         self.watch = Some(Box::pin(join(tracking, server).map(drop)));

@@ -15,8 +15,8 @@ use crate::runtime::lock;
 
 /// The watched keys of one server, and the connection on which the server reports their changes.
 ///
-/// - It is a connection of its own, in RESP3, with client-side caching on (`CLIENT TRACKING`). It carries one `GET`
-///   each time that a key is read, and nothing else. So neither the reports nor a refusal delay a lease.
+/// - It is a connection of its own, in RESP3, with client-side caching on (`CLIENT TRACKING`). It carries only the
+///   `GET` and `PTTL` of watched keys. So neither the reports nor a refusal delay a lease.
 /// - It is opened when a key is watched, and closed when none has been for [`IDLE`](super::dial::IDLE).
 /// - Its failures are no errors. If it breaks or is refused, the watches end, and callers retry after a delay. The
 ///   next attempt follows after a pause: a growing one after a failure, [`REFUSED`](super::state::REFUSED) after a
@@ -26,7 +26,8 @@ pub(crate) struct TrackingConnection<R: Connect> {
     pub(super) runtime: R,
     pub(super) endpoint: Endpoint,
     pub(super) name: Arc<str>,
-    pub(super) connect_timeout: Mutex<Duration>,
+    /// How long connecting, and each reply, may take.
+    pub(super) timeout: Mutex<Duration>,
     pub(super) state: Mutex<State<R::Connection>>,
 }
 
@@ -47,13 +48,13 @@ impl<R: Connect> TrackingConnection<R> {
             runtime,
             endpoint,
             name,
-            connect_timeout: Mutex::new(CONNECT_TIMEOUT),
+            timeout: Mutex::new(CONNECT_TIMEOUT),
             state: Mutex::new(State::new()),
         }
     }
 
-    pub(crate) fn set_connect_timeout(&self, timeout: Duration) {
-        *lock(&self.connect_timeout) = timeout;
+    pub(crate) fn set_timeout(&self, timeout: Duration) {
+        *lock(&self.timeout) = timeout;
     }
 
     /// Returns the connection, if it is open.
@@ -70,6 +71,12 @@ impl<R: Connect> TrackingConnection<R> {
             Phase::Connecting { .. } | Phase::Up { .. } => Some(Phase::Idle),
             Phase::Idle | Phase::BackingOff(_) | Phase::Closed => None,
         });
+    }
+
+    /// Ends the watches of the keys whose slots have moved. A server reports no move of a key that does not exist.
+    pub(crate) fn end_watches(&self, has_moved: impl Fn(&str) -> bool) {
+        let subscribers = lock(&self.state).subscribers_of(has_moved);
+        subscribers.iter().for_each(|subscriber| subscriber.on_moved());
     }
 
     /// Closes it for good.

@@ -58,7 +58,7 @@ async fn run<R: Connect>(
     endpoint: Endpoint,
     generation: u64,
 ) {
-    let Some(limit) = tracking.upgrade().map(|tracking| *lock(&tracking.connect_timeout)) else { return };
+    let Some(limit) = tracking.upgrade().map(|tracking| *lock(&tracking.timeout)) else { return };
     let deadline = runtime.now().saturating_add(limit);
     let receiver = Weak::clone(tracking);
     let pushes = PushSender::new(move |message| {

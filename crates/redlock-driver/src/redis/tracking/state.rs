@@ -123,8 +123,12 @@ impl<C> State<C> {
         key.and_then(|key| self.subscribers.get(key)).cloned().unwrap_or_default()
     }
 
+    pub(super) fn subscribers_of(&self, matches: impl Fn(&str) -> bool) -> Vec<Arc<Subscriber>> {
+        self.subscribers.iter().filter(|(key, _)| matches(key)).flat_map(|(_, all)| all).cloned().collect()
+    }
+
     pub(super) fn all_subscribers(&self) -> Vec<Arc<Subscriber>> {
-        self.subscribers.values().flatten().cloned().collect()
+        self.subscribers_of(|_| true)
     }
 }
 
@@ -146,6 +150,7 @@ impl<C: Clone> Clone for Phase<C> {
 #[derive(Debug, Default)]
 pub(super) struct Subscriber {
     changed: AtomicBool,
+    moved: AtomicBool,
     pub(super) waker: AtomicWaker,
 }
 
@@ -153,6 +158,16 @@ impl Subscriber {
     pub(super) fn on_changed(&self) {
         self.changed.store(true, Ordering::Release);
         self.waker.wake();
+    }
+
+    /// Ends the watch, because another server has the slot of the key.
+    pub(super) fn on_moved(&self) {
+        self.moved.store(true, Ordering::Release);
+        self.waker.wake();
+    }
+
+    pub(super) fn has_moved(&self) -> bool {
+        self.moved.load(Ordering::Acquire)
     }
 
     /// Whether the key has changed since the last call.

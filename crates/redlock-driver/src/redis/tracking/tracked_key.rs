@@ -1,17 +1,18 @@
 //! Watches one key.
 
-use std::pin::Pin;
+use std::future::pending;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use redis::{Value, cmd};
 use redlock_core::{Cause, CauseKind};
 
 use super::connection::{Lookup, TrackingConnection};
 use super::state::Subscriber;
 use crate::redis::command;
-use crate::redis::connect::CONNECT_TIMEOUT;
 use crate::redis::io::{Connect, Connection as _};
 use crate::runtime::{lock, timeout};
 use crate::transport::{KeyState, KeyWatch, ValueDigest};
@@ -25,15 +26,19 @@ pub(super) struct TrackedKey<R: Connect> {
     key: Arc<str>,
     subscriber: Arc<Subscriber>,
     step: Step,
+    has_read: bool,
 }
 
 enum Step {
     /// Read the key as soon as there is a connection.
     Read,
     /// The reply on the connection of this generation is on its way.
-    Reading(u64, Pin<Box<dyn Future<Output = Result<Value, Cause>> + Send>>),
-    /// The server reports the next change on the connection of this generation.
-    Tracking(u64),
+    Reading(u64, BoxFuture<'static, Result<Value, Cause>>),
+    /// The server reports the next change on the connection of this generation. If the key exists, the future makes the
+    /// server notice its expiry, and resolves if the connection fails.
+    Tracking(u64, Option<BoxFuture<'static, Cause>>),
+    /// The slot of the key is being moved. The key is read again after this pause, unless the move has ended.
+    Redirected(BoxFuture<'static, ()>),
     Ended,
 }
 
@@ -42,28 +47,76 @@ impl<R: Connect> TrackingConnection<R> {
     pub(crate) fn watch(self: &Arc<Self>, key: &Arc<str>) -> Option<impl KeyWatch + 'static + use<R>> {
         let now = self.runtime.now();
         let subscriber = lock(&self.state).subscribe(now, key)?;
-        Some(TrackedKey { tracking: Arc::clone(self), key: Arc::clone(key), subscriber, step: Step::Read })
+        Some(TrackedKey {
+            tracking: Arc::clone(self),
+            key: Arc::clone(key),
+            subscriber,
+            step: Step::Read,
+            has_read: false,
+        })
     }
 }
 
 impl<R: Connect> TrackedKey<R> {
-    fn read(
-        &self,
-        connection: R::Connection,
-    ) -> impl Future<Output = Result<Value, Cause>> + Send + 'static + use<R> {
-        let read = cmd("GET").arg(&*self.key).to_owned();
-        let runtime = self.tracking.runtime.clone();
-        async move {
-            let deadline = runtime.now().saturating_add(CONNECT_TIMEOUT);
-            match timeout::timeout_at(&runtime, deadline, connection.call(read)).await {
-                Some(reply) => {
-                    reply.and_then(Value::extract_error).map_err(|error| command::connect_cause(&error, None))
-                }
-                None => Err(Cause::new(CauseKind::Timeout)),
-            }
+    fn reader(&self, connection: R::Connection) -> KeyReader<R> {
+        KeyReader {
+            runtime: self.tracking.runtime.clone(),
+            timeout: *lock(&self.tracking.timeout),
+            connection,
+            key: Arc::clone(&self.key),
         }
     }
 }
+
+/// Sends commands about the key on the tracking connection.
+#[derive(Clone)]
+struct KeyReader<R: Connect> {
+    runtime: R,
+    timeout: Duration,
+    connection: R::Connection,
+    key: Arc<str>,
+}
+
+impl<R: Connect> KeyReader<R> {
+    async fn send(self, name: &'static str) -> Result<Value, Cause> {
+        let deadline = self.runtime.now().saturating_add(self.timeout);
+        let reply = self.connection.call(cmd(name).arg(&*self.key).to_owned());
+        let reply = timeout::timeout_at(&self.runtime, deadline, reply).await;
+        let reply = reply.ok_or_else(|| Cause::new(CauseKind::Timeout))?;
+        reply.and_then(Value::extract_error).map_err(|error| command::connect_cause(&error, None))
+    }
+
+    /// Touches the key when it expires, and resolves only if that fails.
+    ///
+    /// A server reports an expired key when it removes it. Among many keys that can take minutes, unless a command
+    /// touches the key.
+    async fn expire(self) -> Cause {
+        let (mut name, mut pause) = ("PTTL", PAUSE);
+        loop {
+            timeout::sleep(&self.runtime, pause).await;
+            pause = match self.clone().send(name).await {
+                Ok(Value::Int(left @ 0..)) => Duration::from_millis(left.unsigned_abs() + 1),
+                Ok(Value::Int(_)) => return pending().await,
+                Ok(_) => PAUSE,
+                // The user has no right to `PTTL`, so the key is read again and again.
+                Err(cause) if name == "PTTL" && matches!(code(&cause), Some("NOPERM" | "ERR")) => {
+                    name = "GET";
+                    Duration::ZERO
+                }
+                Err(cause) => return cause,
+            };
+        }
+    }
+}
+
+/// Returns the first word of a server's error.
+fn code(cause: &Cause) -> Option<&str> {
+    cause.detail()?.split(' ').next()
+}
+
+/// How long a key stays unchanged before its expiry is looked up: most leases end sooner, and cost no command for that.
+/// It is also the time between two reads where the server cannot report.
+const PAUSE: Duration = Duration::from_millis(200);
 
 impl<R: Connect> KeyWatch for TrackedKey<R> {
     fn poll_state(&mut self, cx: &mut Context<'_>) -> Poll<KeyState> {
@@ -74,7 +127,7 @@ impl<R: Connect> KeyWatch for TrackedKey<R> {
                 Step::Read => match self.tracking.look_up() {
                     Lookup::Found(connection, generation) => {
                         self.subscriber.take_changed();
-                        self.step = Step::Reading(generation, self.read(connection).boxed());
+                        self.step = Step::Reading(generation, self.reader(connection).send("GET").boxed());
                     }
                     Lookup::Pending => return Poll::Pending,
                     Lookup::Unavailable => self.step = Step::Ended,
@@ -86,27 +139,53 @@ impl<R: Connect> KeyWatch for TrackedKey<R> {
                         Ok(Value::Nil) => Ok(KeyState::Free),
                         Ok(Value::BulkString(value)) => Ok(KeyState::Held(ValueDigest::of(&value))),
                         Ok(_) => Err(Cause::new(CauseKind::UnexpectedReply)),
+                        // After the first read, the end of the watch makes its caller ask and follow the redirect.
+                        Err(cause) if !self.has_read && matches!(code(&cause), Some("MOVED" | "ASK")) => {
+                            let runtime = self.tracking.runtime.clone();
+                            self.step = Step::Redirected(
+                                async move { timeout::sleep(&runtime, PAUSE).await }.boxed(),
+                            );
+                            continue;
+                        }
                         Err(cause) => Err(cause),
                     };
+                    self.has_read = true;
                     let state = state.unwrap_or_else(|cause| {
                         if !is_about_one_key(&cause) {
                             self.tracking.on_disconnect(generation, &cause);
                         }
                         KeyState::Ended
                     });
-                    self.step =
-                        if state == KeyState::Ended { Step::Ended } else { Step::Tracking(generation) };
+                    self.step = match (state, self.tracking.connection()) {
+                        (KeyState::Ended, _) => Step::Ended,
+                        (KeyState::Held(_), Some(connection)) => {
+                            Step::Tracking(generation, Some(self.reader(connection).expire().boxed()))
+                        }
+                        _ => Step::Tracking(generation, None),
+                    };
                     return Poll::Ready(state);
                 }
-                Step::Tracking(generation) => {
+                Step::Tracking(generation, expiry) => {
                     if self.subscriber.take_changed() {
                         self.step = Step::Read;
                         return Poll::Ready(KeyState::Changed);
                     }
-                    if self.tracking.is_in_use(*generation) {
-                        return Poll::Pending;
+                    if self.tracking.is_in_use(*generation) && !self.subscriber.has_moved() {
+                        let Some(expiry) = expiry else { return Poll::Pending };
+                        let cause = ready!(expiry.poll_unpin(cx));
+                        if !is_about_one_key(&cause) {
+                            self.tracking.on_disconnect(*generation, &cause);
+                        }
                     }
                     self.step = Step::Ended;
+                }
+                Step::Redirected(_) if self.subscriber.has_moved() => {
+                    self.step = Step::Ended;
+                    return Poll::Ready(KeyState::Changed);
+                }
+                Step::Redirected(pause) => {
+                    ready!(pause.poll_unpin(cx));
+                    self.step = Step::Read;
                 }
                 Step::Ended => return Poll::Ready(KeyState::Ended),
             }
@@ -116,7 +195,7 @@ impl<R: Connect> KeyWatch for TrackedKey<R> {
 
 /// Whether other keys can still be read after this failure.
 fn is_about_one_key(cause: &Cause) -> bool {
-    match cause.detail().and_then(|error| error.split(' ').next()) {
+    match code(cause) {
         Some("WRONGTYPE" | "MOVED" | "ASK") => true,
         Some("NOPERM") => cause.detail().is_some_and(command::is_about_key),
         _ => false,

@@ -108,7 +108,7 @@ impl Row {
     async fn measure(self, kind: Kind, servers: &[Server], zones: &Zones) -> Result<(Point, f64), Failure> {
         let workers = connect(kind, zones, self.clients).await?;
         let clients = u32::try_from(self.clients)?;
-        // Tickets are renewed, and order shows, only if clients wait for about a whole round.
+        // Places are renewed, and order shows, only if clients wait for about a whole round.
         let round = if kind == Kind::Redlock { 3 * HOLD / 2 * clients } else { Duration::ZERO };
         let (start, warm_up, duration) = (now()?, WARM_UP + ARRIVAL * clients, DURATION.max(round));
         let end = start + warm_up + duration + MARGIN;

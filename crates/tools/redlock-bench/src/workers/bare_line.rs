@@ -1,6 +1,6 @@
 //! A waiting line from bare commands: the baseline for many waiting clients. It handles no faults.
 //!
-//! Each waiter watches the ticket of the waiter before it, at one node. Only the first watches the lock.
+//! Each waiter watches the place of the waiter before it, at one node. Only the first watches the lock.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,8 +49,8 @@ impl BareLine {
     pub(crate) async fn acquire(&mut self) -> Result<(), Failure> {
         let mut home = self.nodes[0].clone();
         let last = format!("{}:last", self.key);
-        let ticket = format!("{}:ticket:{}:{}", self.key, self.id, now()?.as_nanos());
-        let before: Option<String> = Script::new(JOIN).key(last).key(&ticket).invoke_async(&mut home).await?;
+        let place = format!("{}:place:{}:{}", self.key, self.id, now()?.as_nanos());
+        let before: Option<String> = Script::new(JOIN).key(last).key(&place).invoke_async(&mut home).await?;
         if let Some(before) = before {
             self.until_changed(&before).await?;
         }
@@ -60,7 +60,7 @@ impl BareLine {
             self.until_changed(&self.key).await?;
             let votes = self.nodes.iter_mut().map(|node| set.query_async::<Option<String>>(node));
             if try_join_all(votes).await?.iter().flatten().count() > self.nodes.len() / 2 {
-                tokio::spawn(async move { cmd("DEL").arg(ticket).exec_async(&mut home).await });
+                tokio::spawn(async move { cmd("DEL").arg(place).exec_async(&mut home).await });
                 return Ok(());
             }
             self.release().await?;
@@ -87,5 +87,5 @@ impl BareLine {
     }
 }
 
-/// Writes a ticket, and returns the one before it.
+/// Writes a place, and returns the one before it.
 const JOIN: &str = "redis.call('SET', KEYS[2], 1, 'PX', 30000) return redis.call('SET', KEYS[1], KEYS[2], 'PX', 30000, 'GET')";

@@ -13,8 +13,7 @@ const QUIET: &[&str] = &[
     "a_lost_quorum_stops_the_command_when_the_lease_expires",
     // A manager that waits for a processor misses its turns.
     "managers_get_similar_shares",
-    // A manager loses its place in a line if a reply takes 700 ms, and these count on 64 places.
-    "new_item_is_asked_for_by_one_of_many_managers",
+    // It compares a time with that of 64 round trips.
     "burst_of_items_reaches_many_distant_managers_at_once",
     // A sentinel must reply to the only attempt within 500 ms.
     "credentials_of_sentinels_and_primary_may_differ",

@@ -1,4 +1,4 @@
-//! Passes the place in a line from the task that keeps it to the caller that waits.
+//! Passes the position in a line from the task that keeps it to the caller that waits.
 
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex};
@@ -12,23 +12,23 @@ use redlock_core::NodeId;
 
 use crate::runtime::lock;
 
-/// Where a manager waits.
+/// Where a place is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct Position {
     /// The node that keeps the line.
     pub(crate) node: NodeId,
     pub(crate) is_first: bool,
 }
 
-/// Returns the place of a manager when it has joined a line, and again when the line has moved. It ends if no node keeps
-/// the line. Dropping it leaves the line.
-pub(crate) struct LineTicket {
+/// A place in a line. Returns its position when it has joined, and again when the line has moved. It ends if no node
+/// keeps the line. Dropping it leaves the line.
+pub(crate) struct Place {
     latest: Arc<Latest>,
     ended: oneshot::Receiver<()>,
 }
 
-/// The other end of a [`LineTicket`].
-pub(super) struct PlaceSender {
+/// The other end of a [`Place`].
+pub(super) struct PositionSender {
     pub(super) node: NodeId,
     latest: Arc<Latest>,
     alive: oneshot::Sender<()>,
@@ -36,18 +36,18 @@ pub(super) struct PlaceSender {
 
 #[derive(Default)]
 struct Latest {
-    place: Mutex<Option<Place>>,
+    position: Mutex<Option<Position>>,
     waker: AtomicWaker,
 }
 
-pub(super) fn channel() -> (PlaceSender, LineTicket) {
+pub(super) fn channel() -> (PositionSender, Place) {
     let (latest, (alive, ended)) = (Arc::<Latest>::default(), oneshot::channel());
-    (PlaceSender { node: NodeId::new(0), latest: Arc::clone(&latest), alive }, LineTicket { latest, ended })
+    (PositionSender { node: NodeId::new(0), latest: Arc::clone(&latest), alive }, Place { latest, ended })
 }
 
-impl PlaceSender {
+impl PositionSender {
     pub(super) fn send(&self, is_first: bool) {
-        *lock(&self.latest.place) = Some(Place { node: self.node, is_first });
+        *lock(&self.latest.position) = Some(Position { node: self.node, is_first });
         self.latest.waker.wake();
     }
 
@@ -55,7 +55,7 @@ impl PlaceSender {
         self.alive.is_canceled()
     }
 
-    /// Returns the output of a future, or `None` if the ticket is dropped before.
+    /// Returns the output of a future, or `None` if the place is dropped before.
     pub(super) async fn unless_dropped<T>(&mut self, future: impl Future<Output = T>) -> Option<T> {
         match select(self.alive.cancellation(), pin!(future)).await {
             Either::Left(_) => None,
@@ -64,12 +64,13 @@ impl PlaceSender {
     }
 }
 
-impl Stream for LineTicket {
-    type Item = Place;
+impl Stream for Place {
+    type Item = Position;
 
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Place>> {
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Position>> {
         self.latest.waker.register(cx.waker());
-        let place = lock(&self.latest.place).take();
-        place.map_or_else(|| self.ended.poll_unpin(cx).map(|_| None), |place| Poll::Ready(Some(place)))
+        let position = lock(&self.latest.position).take();
+        position
+            .map_or_else(|| self.ended.poll_unpin(cx).map(|_| None), |position| Poll::Ready(Some(position)))
     }
 }

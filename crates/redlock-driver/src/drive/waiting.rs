@@ -1,0 +1,191 @@
+//! The state of a lease that concerns waiting, and the task that tells its machine when to ask.
+
+use std::future::poll_fn;
+use std::mem;
+use std::sync::Arc;
+use std::task::Poll;
+
+use futures_util::StreamExt as _;
+use redlock_core::{LeaseMachine, LeaseState, NodeId};
+
+use super::inner::LeaseInner;
+use crate::contention::{Advice, Contention, Hint, Start, Trigger, Turn, Votes, Waiter};
+use crate::runtime::{Runtime, fork};
+use crate::transport::ValueDigest;
+
+#[derive(Default)]
+pub(super) struct Waiting {
+    /// The permit is passed on when the lease has ended.
+    pub(super) turn: Turn,
+    /// How the lease lets others go first, until the task has begun that.
+    pub(super) start: Option<Start>,
+    /// Which of the resources prevented the last attempt.
+    pub(super) taken: usize,
+    /// A failed attempt that the task does not know of.
+    pub(super) failed: Option<Votes>,
+    /// The permit of the awaited resource has come, and the task does not know that.
+    has_turn: bool,
+    /// How many nodes the task watches.
+    watched: usize,
+    pub(super) task: Task,
+    /// The lease was acquired, and the manager has not noted its end.
+    pub(super) was_held: bool,
+}
+
+/// The state of the task that a lease has while it waits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Task {
+    #[default]
+    Stopped,
+    /// It is to be started within a task of the runtime.
+    Requested,
+    Running,
+}
+
+impl Waiting {
+    pub(super) fn new(turn: Turn, start: Option<Start>) -> Self {
+        Self { turn, start, ..Self::default() }
+    }
+
+    /// Requests the task if the lease has to wait. Returns whether there is something new for a running task: a pause, a
+    /// node whose refusal came during the pause, or the end of the lease. When the lease is acquired, its caller notifies
+    /// the task, so that leaving the line does not delay the caller.
+    pub(super) fn on_outputs(&mut self, machine: &LeaseMachine) -> bool {
+        let has_to_wait = self.failed.is_some() || self.start.is_some();
+        if self.task == Task::Stopped && machine.state() == LeaseState::Acquiring && has_to_wait {
+            self.task = Task::Requested;
+        }
+        self.task == Task::Running
+            && (self.failed.is_some()
+                || !matches!(machine.state(), LeaseState::Acquiring | LeaseState::Held)
+                || machine.watched().count() > self.watched)
+    }
+}
+
+/// Runs until the lease is acquired or given up.
+pub(super) async fn run<R: Runtime>(lease: Arc<LeaseInner<R>>) {
+    let (mut waiter, start) = (lease.waiter(), lease.lock().waiting.start.take());
+    if let Some(start) = &start {
+        waiter.start(start);
+    }
+    match start {
+        Some(Start::InLine(_) | Start::AfterPause) => lease.pass_on_other_permits(),
+        Some(Start::AfterMoment { checks_line: true }) if lease.spec.config().wake_on_release() => {
+            lease.check_line();
+        }
+        Some(Start::AfterMoment { .. }) | None => {}
+    }
+    // The waiters for the resources that the lease reserves. They keep their places in the lines.
+    let mut reserved: Vec<Waiter<R>> = Vec::new();
+    while let Some((refused, votes)) = lease.last_attempt() {
+        if let Some(votes) = votes {
+            let awaited = lease.awaited();
+            if waiter.key() != awaited {
+                let known = reserved.iter().position(|waiter| waiter.key() == awaited);
+                let next = known.map_or_else(|| lease.waiter(), |at| reserved.swap_remove(at));
+                reserved.push(mem::replace(&mut waiter, next));
+            }
+            waiter.on_attempt_failed(votes);
+        }
+        if mem::take(&mut lease.lock().waiting.has_turn) {
+            waiter.on_turn();
+        }
+        reserved.retain(|waiter| lease.reserves(waiter.key()));
+        let advice = poll_fn(|cx| {
+            if lease.poll_changed(cx) {
+                return Poll::Ready(None);
+            }
+            let advice = waiter.poll(&refused, cx);
+            if let Some(contention) = waiter.contention() {
+                lease.context.recent.on_contention(lease.spec.resource(), contention);
+            }
+            advice.map(Some)
+        });
+        if let Some(advice) = advice.await {
+            lease.follow(&advice);
+        }
+    }
+}
+
+impl<R: Runtime> LeaseInner<R> {
+    /// Tells the task that the reservations of the lease may have changed, and whether a permit has come.
+    pub(crate) fn on_permits_changed(&self, has_turn: bool) {
+        self.lock().waiting.has_turn |= has_turn;
+        self.notify_watcher();
+    }
+
+    /// Returns the nodes whose key is to be watched, none during an attempt, and the votes of an attempt that has failed
+    /// since the last call. `None` if the lease does not wait any more.
+    fn last_attempt(&self) -> Option<(Vec<NodeId>, Option<Votes>)> {
+        let mut state = self.lock();
+        if state.settled || state.machine.state() != LeaseState::Acquiring {
+            state.waiting.task = Task::Stopped;
+            return None;
+        }
+        let nodes: Vec<_> = state.machine.watched().collect();
+        state.waiting.watched = nodes.len();
+        Some((nodes, state.waiting.failed.take()))
+    }
+
+    fn follow(self: &Arc<Self>, advice: &Advice) {
+        self.input_unless_settled(|state, now| {
+            state.machine.skip_attempts_until(advice.skip_until);
+            match advice.hint {
+                Some(Hint::At(node)) => state.machine.handle_hint(now, node),
+                Some(Hint::Everywhere) => {
+                    let nodes = (0..=u8::MAX).take(self.context.nodes.len());
+                    nodes.for_each(|node| state.machine.handle_hint(now, NodeId::new(node)));
+                }
+                None => {}
+            }
+        });
+    }
+
+    fn waiter(&self) -> Waiter<R> {
+        let (token, has_permit) = {
+            let state = self.lock();
+            (state.machine.token(), state.waiting.turn.permit.is_some())
+        };
+        let trigger = Trigger::Release(ValueDigest::of(token.to_hex().as_bytes()).manager());
+        let (nodes, lines) = (&self.context.nodes, &self.context.lines);
+        Waiter::new(self.runtime(), nodes, lines, self.awaited(), self.spec.config(), trigger, has_permit)
+    }
+
+    /// Lets other callers have the resources that the lease does not wait for.
+    fn pass_on_other_permits(&self) {
+        let state = self.lock();
+        let Waiting { turn, taken, .. } = &state.waiting;
+        let _next_callers = turn.permit.as_ref().map(|permit| permit.on_refused(*taken));
+        drop(state);
+    }
+
+    /// Returns the resource that the lease waits for.
+    fn awaited(&self) -> &Arc<str> {
+        let taken = self.lock().waiting.taken;
+        self.spec.resources().get(taken).unwrap_or_else(|| self.spec.resource())
+    }
+
+    /// Whether the lease reserves this resource. Also true for the awaited one, until the end of the attempt makes its
+    /// waiter the current one.
+    fn reserves(&self, resource: &Arc<str>) -> bool {
+        let (index, state) = (self.spec.resources().iter().position(|it| it == resource), self.lock());
+        let Waiting { turn, taken, .. } = &state.waiting;
+        turn.permit
+            .as_ref()
+            .zip(index)
+            .is_some_and(|(permit, index)| index == *taken || permit.reserves(index))
+    }
+
+    /// Finds out in the background whether other managers wait in the line. The lease does not wait for that, because the
+    /// node of the line may be slow.
+    fn check_line(&self) {
+        let (context, key) = (Arc::clone(&self.context), Arc::clone(self.spec.resource()));
+        let mut place = context.lines.join(self.runtime(), &key, self.spec.config().operation_timeout());
+        // If this fails there is no runtime, and the lease ends.
+        let _ = fork::spawn(self.runtime(), async move {
+            if place.next().await.is_some_and(|position| !position.is_first) {
+                context.recent.on_contention(&key, Contention::Line(Arc::clone(&key)));
+            }
+        });
+    }
+}

@@ -1,0 +1,5 @@
+//! Fixed scenarios for callers that wait: what they cost, how soon they are served, and whom they hold up.
+
+mod bystander;
+mod line;
+mod standby;

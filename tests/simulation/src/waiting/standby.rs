@@ -1,0 +1,73 @@
+//! A caller that waits behind a long holder sends few commands, and takes over at once.
+
+use futures_util::future::join;
+use redlock_driver::Error;
+
+use crate::choices::duration;
+use crate::several::setup::{HOUR, hold, names, simulate, timed};
+use crate::world::handle::{World, pause};
+use crate::world::history::Role;
+
+/// Returns the most commands that one node has executed for a client.
+fn commands(world: &World, client: usize) -> u64 {
+    let state = world.state();
+    let at = |node| {
+        state.links.iter().filter(|it| (it.client, it.node) == (client, node)).map(|it| it.executed).sum()
+    };
+    (0..world.scenario.nodes).map(at).max().unwrap()
+}
+
+#[test]
+fn standby_is_quiet_and_takes_over_after_a_release_or_an_expiry() {
+    for (nodes, is_released) in [(1, true), (1, false), (3, true), (3, false)] {
+        simulate(nodes, 2, 1, async |world, managers| {
+            let lease = managers[0].lock("leader").ttl(duration(300_000)).acquire().await.unwrap();
+            let holder = async {
+                pause(240_000).await;
+                let sent = commands(world, 1);
+                if is_released {
+                    lease.release().await.unwrap()
+                } else {
+                    pause(60_000).await
+                }
+                (sent, world.now())
+            };
+            let standby = async {
+                let _lease = managers[1].lock("leader").acquire_within(HOUR).await.unwrap();
+                world.now()
+            };
+            let ((sent, freed_at), acquired_at) = join(holder, standby).await;
+            println!(
+                "{nodes} nodes: {sent} commands in 240 s, freed at {freed_at}, acquired at {acquired_at}"
+            );
+            assert!(sent <= 360 + 24 * (nodes as u64 - 1) && acquired_at <= freed_at + 10);
+        });
+    }
+}
+
+#[test]
+fn search_among_many_resources_is_quiet() {
+    simulate(1, 2, 1, async |world, managers| {
+        let mut held = hold(&managers[0], &names(10)).await;
+        let any = managers[1].lock_any(names(10));
+        let waiting = world.spawn(async move { drop(any.acquire_within(HOUR).await.unwrap()) });
+        pause(60_000).await;
+        assert!(commands(world, 1) < 180, "{} commands in a minute", commands(world, 1));
+        held.pop();
+        assert!(timed(world, waiting).await.0 < 15);
+    });
+}
+
+#[test]
+fn refusal_is_followed_by_no_delete() {
+    simulate(1, 2, 1, async |world, managers| {
+        let _held = hold(&managers[0], &["a".to_owned()]).await;
+        let waiter = &managers[1];
+        for lock in [waiter.lock("a"), waiter.lock("a").fencing("counter"), waiter.lock_all(["a", "b"])] {
+            assert!(matches!(lock.acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken()));
+        }
+        waiter.close().await;
+        let state = world.state();
+        assert!(state.history.commands.values().flatten().all(|it| it.role == Role::Acquire));
+    });
+}
