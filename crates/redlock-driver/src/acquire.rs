@@ -185,7 +185,8 @@ impl<R: Runtime> Acquirer<R> {
         let acquired = async { lease.result_of(Operation::Acquire).await.unwrap_or(Err(Error::NoRuntime)) };
         if let Some(number) = several {
             let on_change = |has_turn| lease.on_permits_changed(has_turn);
-            Box::pin(self.queue.acquire_several(runtime, number, config, acquired, on_change)).await?;
+            Box::pin(self.queue.limit_reservations(runtime, number, config, acquired, on_change)).await?;
+            self.queue.on_acquired(number);
         } else {
             acquired.await?;
         }

@@ -22,4 +22,4 @@ pub(crate) use self::queue::{AcquireMode, Permit, Turn, WaitQueue};
 pub(crate) use self::recent::{Contention, RecentLeases, Start};
 pub(crate) use self::times::{MOMENT, random_pause};
 pub use self::waiter::IdleWaiter;
-pub(crate) use self::waiter::{Advice, Hint, Trigger, Votes, Waiter};
+pub(crate) use self::waiter::{Advice, Trigger, Votes, Waiter};

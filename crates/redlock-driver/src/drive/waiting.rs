@@ -9,7 +9,7 @@ use futures_util::StreamExt as _;
 use redlock_core::{LeaseMachine, LeaseState, NodeId};
 
 use super::inner::LeaseInner;
-use crate::contention::{Advice, Contention, Hint, Start, Trigger, Turn, Votes, Waiter};
+use crate::contention::{Advice, Contention, Start, Trigger, Turn, Votes, Waiter};
 use crate::runtime::{Runtime, fork};
 use crate::transport::ValueDigest;
 
@@ -130,14 +130,7 @@ impl<R: Runtime> LeaseInner<R> {
     fn follow(self: &Arc<Self>, advice: &Advice) {
         self.input_unless_settled(|state, now| {
             state.machine.skip_attempts_until(advice.skip_until);
-            match advice.hint {
-                Some(Hint::At(node)) => state.machine.handle_hint(now, node),
-                Some(Hint::Everywhere) => {
-                    let nodes = (0..=u8::MAX).take(self.context.nodes.len());
-                    nodes.for_each(|node| state.machine.handle_hint(now, NodeId::new(node)));
-                }
-                None => {}
-            }
+            advice.hints.iter().for_each(|node| state.machine.handle_hint(now, *node));
         });
     }
 

@@ -134,23 +134,14 @@ impl WaitQueue {
         let _woken = lock(&self.permits).close();
     }
 
-    /// Waits for the result of an acquire of several resources, whose caller has the permit with this number.
-    /// `on_change` is called when its reservations may have changed, with whether it has got a permit that it waited for.
-    pub(crate) async fn acquire_several(
-        &self,
-        runtime: &impl Runtime,
-        number: u64,
-        config: &Config,
-        acquire: impl Future<Output = Result<(), Error>>,
-        on_change: impl Fn(bool),
-    ) -> Result<(), Error> {
-        self.limit_reservations(runtime, number, config, acquire, on_change).await?;
+    /// Gives the caller with this number, which has its lease on several resources, the permits that are free.
+    pub(crate) fn on_acquired(&self, number: u64) {
         let _woken = lock(&self.permits).on_acquired(number);
-        Ok(())
     }
 
-    /// Runs `wait`, and meanwhile ends each reservation of a caller in time.
-    async fn limit_reservations<T>(
+    /// Runs `wait`, and meanwhile ends each reservation of a caller in time. `on_change` is called when its reservations
+    /// may have changed, with whether it has got a permit that it waited for.
+    pub(crate) async fn limit_reservations<T>(
         &self,
         runtime: &impl Runtime,
         number: u64,

@@ -34,7 +34,7 @@ impl<R: Runtime> IdleWaiter<R> {
         let (retry_at, mut until) = (runtime.now().saturating_add(self.retry_delay), end);
         while let Some(advice) =
             timeout::timeout_at(&runtime, until, poll_fn(|cx| waiter.poll(refused, cx))).await
-            && advice.hint.is_none()
+            && advice.hints.is_empty()
         {
             let due = due.filter(|_| !matches!(waiter.machine.stage(), Stage::Behind(_)));
             until = advice.skip_until.max(retry_at).min(due.unwrap_or(end)).min(end);

@@ -6,6 +6,7 @@ mod node_watch;
 mod release_watch;
 mod votes;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -21,6 +22,7 @@ use self::release_watch::ReleaseWatch;
 pub(crate) use self::votes::Votes;
 use super::line::{Lines, Place};
 use super::recent::{Contention, Start};
+use super::times::MOMENT;
 use crate::node::Node;
 use crate::runtime::{Runtime, timeout};
 
@@ -31,8 +33,10 @@ pub(crate) struct Waiter<R> {
     operation_timeout: Duration,
     machine: WaitMachine,
     place: Option<Place>,
-    watch: ReleaseWatch<R>,
+    watch: ReleaseWatch,
     sleep: Option<(Instant, BoxFuture<'static, ()>)>,
+    /// When a free key was first reported since the last attempt, and when it is reported again.
+    repeat: Option<(Instant, Instant)>,
     /// What the caller was told last.
     skip_until: Option<Instant>,
     /// Counts this waiter in [`Lines::waiters`].
@@ -44,14 +48,8 @@ pub(crate) struct Waiter<R> {
 pub(crate) struct Advice {
     /// The scheduled attempts before this instant are left out.
     pub(crate) skip_until: Instant,
-    pub(crate) hint: Option<Hint>,
-}
-
-/// Where the key may have been released.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Hint {
-    At(NodeId),
-    Everywhere,
+    /// The nodes at which the key may have been released.
+    pub(crate) hints: Vec<NodeId>,
 }
 
 impl<R: Runtime> Waiter<R> {
@@ -72,15 +70,22 @@ impl<R: Runtime> Waiter<R> {
             operation_timeout: config.operation_timeout(),
             machine: WaitMachine::new(has_permit && wakes, config, seed),
             place: None,
-            watch: ReleaseWatch::new(runtime.clone(), Arc::clone(nodes), key, wakes, trigger),
+            watch: ReleaseWatch {
+                nodes: Arc::clone(nodes),
+                key: Arc::clone(key),
+                trigger: wakes.then_some(trigger),
+                watches: BTreeMap::new(),
+                remembered: None,
+            },
             sleep: None,
+            repeat: None,
             skip_until: None,
             _counted: Arc::clone(&lines.waiters),
         }
     }
 
     pub(crate) const fn key(&self) -> &Arc<str> {
-        self.watch.key()
+        &self.watch.key
     }
 
     /// Lets others go first, before the first attempt.
@@ -96,9 +101,10 @@ impl<R: Runtime> Waiter<R> {
     pub(crate) fn on_attempt_failed(&mut self, votes: Votes) {
         let waiters = u32::try_from(Arc::strong_count(&self.lines.waiters)).unwrap_or(u32::MAX);
         self.machine.on_attempt_failed(self.runtime.now(), votes, waiters);
-        self.watch.on_attempt();
+        // Nodes that reported nothing in the last pause are asked again.
+        self.watch.watches.retain(|_, it| it.watch.is_some());
         // Another waiter of the same lease may have given advice since.
-        self.skip_until = None;
+        (self.skip_until, self.repeat) = (None, None);
     }
 
     /// Returns what is known of other clients.
@@ -112,62 +118,79 @@ impl<R: Runtime> Waiter<R> {
     /// Returns the next advice. `refused` are the nodes that refused the last attempt; none during an attempt.
     pub(crate) fn poll(&mut self, refused: &[NodeId], cx: &mut Context<'_>) -> Poll<Advice> {
         self.poll_place(cx);
-        let hint = match self.poll_hint(refused, cx) {
-            Poll::Ready(hint) => Some(hint),
-            Poll::Pending => None,
+        let Poll::Ready(hints) = self.poll_hints(refused, cx) else {
+            self.place.take_if(|_| self.machine.stage() == Stage::Outside);
+            let skip_until = self.machine.skip_until();
+            let is_new = self.skip_until.replace(skip_until) != Some(skip_until);
+            return if is_new {
+                Poll::Ready(Advice { skip_until, hints: Vec::new() })
+            } else {
+                Poll::Pending
+            };
         };
-        if hint.is_some() {
-            self.machine.on_woken(self.watch.is_race());
-        }
-        self.place.take_if(|_| self.machine.stage() == Stage::Outside);
-        let skip_until = self.machine.skip_until();
-        if self.skip_until.replace(skip_until) == Some(skip_until) && hint.is_none() {
-            return Poll::Pending;
-        }
-        Poll::Ready(Advice { skip_until, hint })
+        self.machine.on_woken(self.watch.trigger != Some(Trigger::Change));
+        Poll::Ready(Advice { skip_until: *self.skip_until.insert(self.machine.skip_until()), hints })
     }
 
     fn poll_place(&mut self, cx: &mut Context<'_>) {
         while self.machine.stage() != Stage::Outside {
-            let join = || self.lines.join(&self.runtime, self.watch.key(), self.operation_timeout);
+            let join = || self.lines.join(&self.runtime, &self.watch.key, self.operation_timeout);
             let Poll::Ready(position) = self.place.get_or_insert_with(join).poll_next_unpin(cx) else {
                 return;
             };
             self.machine.on_position(self.runtime.now(), position);
         }
+        self.place = None;
     }
 
-    fn poll_hint(&mut self, refused: &[NodeId], cx: &mut Context<'_>) -> Poll<Hint> {
-        loop {
-            match self.machine.step(self.runtime.now()) {
-                Step::Wait => return Poll::Pending,
-                Step::Remember(node) => {
-                    self.watch.remember(node, cx);
-                    return Poll::Pending;
-                }
-                Step::Sleep(end) => {
-                    // A change from this time would be old news at its end.
-                    self.watch.stop();
-                    let runtime = self.runtime.clone();
-                    let sleep = || (end, async move { timeout::sleep_until(&runtime, end).await }.boxed());
-                    self.sleep.take_if(|(known, _)| *known != end);
-                    ready!(self.sleep.get_or_insert_with(sleep).1.poll_unpin(cx));
-                    self.sleep = None;
-                }
-                Step::WatchLine(node) => return self.watch.poll_line(node, cx).map(|()| Hint::Everywhere),
-                Step::WatchRefusals => match self.watch.poll(refused, cx) {
-                    Ok(node) => return Poll::Ready(Hint::At(node)),
-                    // A transport of the user's may miss changes. One that keeps a line is our own.
-                    Err(Watches::Taken) if self.place.is_none() && self.watch.may_miss_changes() => {
-                        return Poll::Pending;
-                    }
-                    Err(watches) => {
-                        self.machine.on_watches(watches);
-                        return Poll::Pending;
-                    }
-                },
-                Step::Ask => return Poll::Ready(Hint::Everywhere),
+    fn poll_hints(&mut self, refused: &[NodeId], cx: &mut Context<'_>) -> Poll<Vec<NodeId>> {
+        match self.machine.step(self.runtime.now()) {
+            Step::Wait => {}
+            Step::Remember(node) => self.watch.remember(node, cx),
+            Step::Sleep(end) => {
+                // A change from this time would be old news at its end.
+                self.watch.watches.clear();
+                ready!(self.poll_sleep(end, cx));
+                return self.poll_hints(refused, cx);
             }
+            Step::WatchLine(node) if !self.watch.poll_line(node, cx) => {}
+            Step::WatchLine(_) | Step::Ask => {
+                return Poll::Ready((0..=u8::MAX).take(self.watch.nodes.len()).map(NodeId::new).collect());
+            }
+            Step::WatchRefusals => return self.poll_refusals(refused, cx),
         }
+        Poll::Pending
+    }
+
+    fn poll_refusals(&mut self, refused: &[NodeId], cx: &mut Context<'_>) -> Poll<Vec<NodeId>> {
+        // A `Transport` of the user's may miss changes. One that keeps a line is our own.
+        let is_reliable =
+            self.place.is_some() || self.watch.nodes.iter().all(|it| it.features().supports_overrides);
+        match self.watch.poll(refused, cx) {
+            Ok(node) => return Poll::Ready(vec![node]),
+            Err(Watches::Taken) if !is_reliable => {}
+            Err(watches) => self.machine.on_watches(watches),
+        }
+        let (free, now) = (self.watch.free(refused), self.runtime.now());
+        if free.is_empty() {
+            self.repeat = None;
+            return Poll::Pending;
+        }
+        // After a split vote, a lease ignores hints for a random time. So a free key is reported again and again.
+        let (since, at) = *self.repeat.get_or_insert((now, now.saturating_add(2 * MOMENT)));
+        ready!(self.poll_sleep(at, cx));
+        self.repeat = Some((since, now.saturating_add(at.saturating_since(since).min(32 * MOMENT))));
+        Poll::Ready(free)
+    }
+
+    fn poll_sleep(&mut self, end: Instant, cx: &mut Context<'_>) -> Poll<()> {
+        let sleep = || {
+            let runtime = self.runtime.clone();
+            (end, async move { timeout::sleep_until(&runtime, end).await }.boxed())
+        };
+        self.sleep.take_if(|(known, _)| *known != end);
+        ready!(self.sleep.get_or_insert_with(sleep).1.poll_unpin(cx));
+        self.sleep = None;
+        Poll::Ready(())
     }
 }

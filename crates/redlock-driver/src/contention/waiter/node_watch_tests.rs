@@ -1,9 +1,7 @@
 use std::collections::VecDeque;
-use std::future::poll_fn;
-use std::time::Duration;
+use std::task::Waker;
 
 use super::*;
-use crate::redis::testing::FakeServer;
 use crate::transport::ValueDigest;
 
 /// Returns one state after the other.
@@ -23,84 +21,50 @@ fn held(holder: u8) -> KeyState {
     KeyState::Held(ValueDigest::of(&[holder]))
 }
 
-struct Rig {
-    watch: NodeWatch<FakeServer>,
+/// Returns the numbers of the states after which an event was reported.
+fn events(trigger: Trigger, states: &[KeyState]) -> Vec<usize> {
+    let mut watch = NodeWatch::default();
+    let is_event = |number: &usize| {
+        watch.watch = Some(Box::new(Script([states[*number]].into())));
+        watch.poll(trigger, &mut Context::from_waker(Waker::noop()))
+    };
+    (0..states.len()).filter(is_event).collect()
 }
 
-impl Rig {
-    /// The event of one more state.
-    fn show(&mut self, state: KeyState) -> Option<WatchEvent> {
-        self.watch.watch = Box::new(Script([state].into()));
-        self.event().now_or_never()
-    }
-
-    fn event(&mut self) -> impl Future<Output = WatchEvent> {
-        poll_fn(|cx| self.watch.poll(cx))
-    }
-}
-
-fn watch() -> NodeWatch<FakeServer> {
-    NodeWatch::new(
-        FakeServer::new([]),
-        Box::new(Script(VecDeque::new())),
-        Trigger::Release(ValueDigest::of(US).manager()),
-    )
-}
-
-/// The states after which a release was reported.
 fn releases(states: &[KeyState]) -> Vec<usize> {
-    let mut rig = Rig { watch: watch() };
-    let mut releases = Vec::new();
-    for (number, state) in states.iter().enumerate() {
-        match rig.show(*state) {
-            Some(WatchEvent::Released) => releases.push(number),
-            Some(WatchEvent::Ended) => assert_eq!(*state, KeyState::Ended),
-            None => {}
-        }
-    }
-    releases
+    events(Trigger::Release(ValueDigest::of(US).manager()), states)
 }
 
-#[tokio::test(start_paused = true)]
-async fn free_key_and_first_change_of_a_held_one_are_reported() {
+#[test]
+fn free_key_and_first_change_of_a_held_one_are_reported() {
     assert_eq!(releases(&[KeyState::Free]), [0]);
     assert_eq!(releases(&[held(1), CHANGED]), [1]);
-    assert_eq!(releases(&[held(1), KeyState::Ended]), []);
+    assert_eq!(releases(&[held(1), KeyState::Ended]), [1]);
+    assert_eq!(releases(&[KeyState::Ended]), []);
 }
 
-#[tokio::test(start_paused = true)]
-async fn change_by_a_renewing_holder_is_read_first() {
+#[test]
+fn change_by_a_renewing_holder_is_read_first() {
     let renewals = [held(1), CHANGED, held(1), CHANGED, held(1), CHANGED, held(1), CHANGED, KeyState::Free];
     assert_eq!(releases(&renewals), [1, 8]);
     // The next holder is not known to renew.
     assert_eq!(releases(&[held(1), CHANGED, held(1), CHANGED, held(2), CHANGED]), [1, 5]);
 }
 
-#[tokio::test(start_paused = true)]
-async fn taking_a_free_key_is_not_reported() {
+#[test]
+fn taking_a_free_key_is_not_reported() {
     assert_eq!(releases(&[KeyState::Free, CHANGED, held(1), CHANGED]), [0, 3]);
 }
 
-#[tokio::test(start_paused = true)]
-async fn deleting_our_own_key_is_read_first() {
+#[test]
+fn deleting_our_own_key_is_read_first() {
     let ours = KeyState::Held(ValueDigest::of(US));
     assert_eq!(releases(&[ours, CHANGED, KeyState::Free]), [2]);
     assert_eq!(releases(&[ours, CHANGED, held(1), CHANGED]), [3]);
 }
 
-/// The machine ignores hints for a moment after a split vote.
-#[tokio::test(start_paused = true)]
-async fn free_key_is_reported_again_until_it_is_taken() {
-    let mut rig = Rig { watch: watch() };
-    assert_eq!(rig.show(KeyState::Free), Some(WatchEvent::Released));
-    let begun = tokio::time::Instant::now();
-    for _ in 0..10 {
-        assert_eq!(rig.event().await, WatchEvent::Released);
-    }
-    let millis = begun.elapsed().as_millis();
-    assert!((200..300).contains(&millis), "10 times in {millis} ms");
-    assert_eq!(rig.show(CHANGED), None);
-    assert_eq!(rig.show(held(1)), None);
-    tokio::time::sleep(Duration::from_secs(60)).await;
-    assert_eq!(rig.event().now_or_never(), None);
+#[test]
+fn each_new_value_of_a_counter_is_reported() {
+    let states = [KeyState::Free, CHANGED, held(1), CHANGED, held(1), CHANGED, held(2)];
+    assert_eq!(events(Trigger::Change, &states), [0, 2, 6]);
 }
