@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use redlock_driver::topology::{TopologyReport, Trial};
-use redlock_driver::{Config, ConfigError, Error, Holder, IntoNode, IntoResources, Stats};
+use redlock_driver::{Config, ConfigError, Error, Health, Holder, IntoNode, IntoResources, Stats};
 
 use crate::any_lock::AnyLock;
 use crate::background::{BackgroundThread, wait};
@@ -105,6 +105,13 @@ impl Manager {
     #[must_use]
     pub fn config(&self) -> &Config {
         self.shared.manager.config()
+    }
+
+    /// Returns the state of each node, as the last requests have shown it. Does no I/O. A probe of a manager that may be idle
+    /// calls [`holder`](Self::holder) first: see [`redlock_driver::Manager::health`].
+    #[must_use]
+    pub fn health(&self) -> Health {
+        self.shared.manager.health()
     }
 
     /// Counters of all operations so far.

@@ -37,6 +37,7 @@ mod acquire;
 pub mod conformance;
 mod contention;
 mod drive;
+mod health;
 mod holder;
 mod lease;
 mod lock;
@@ -94,6 +95,7 @@ pub mod shared_api {
     pub use redis::{BasicAuth, StreamingCredentialsProvider};
 
     pub use crate::drive::{Histogram, Stats};
+    pub use crate::health::{Health, NodeHealth};
     pub use crate::holder::{Holder, HolderWatch};
     pub use crate::lease::RunError;
     pub use crate::lock::IntoResources;
@@ -103,6 +105,7 @@ pub mod shared_api {
     pub use crate::redis::io::AioConnection;
     pub use crate::redis::{CredentialsFn, credentials_fn};
     pub use crate::topology;
+    pub use crate::transport::NodeState;
 
     /// The traits for a connection or a transport of your own, and the types in their methods.
     // A module, because `Connection` and `Command` would clash with glob imports from `redis` and `std::process`.

@@ -97,6 +97,15 @@ impl<R: Runtime> Manager<R> {
     }
 
     pub(crate) fn new(runtime: R, nodes: Arc<[Node]>, config: Config) -> Result<Self, ConfigError> {
+        Self::with_counters(runtime, nodes, config, Counters::default())
+    }
+
+    fn with_counters(
+        runtime: R,
+        nodes: Arc<[Node]>,
+        config: Config,
+        counters: Counters,
+    ) -> Result<Self, ConfigError> {
         let nodes = match config.restart_guard() {
             None => nodes,
             Some(guard) => nodes.iter().map(|node| node.guarded(guard)).collect::<Result<_, _>>()?,
@@ -105,7 +114,7 @@ impl<R: Runtime> Manager<R> {
         let nodes: Arc<[_]> = nodes.iter().map(|node| node.on(&any)).collect();
         let names: Arc<[_]> = nodes.iter().map(|node| Arc::clone(node.name())).collect();
         let spec = LeaseSpec::new("resource", names, config)?;
-        let (leases, counters) = (LeaseRegistry::new(), Counters::default());
+        let leases = LeaseRegistry::new();
         let (lines, recent) = (Lines::new(&nodes), RecentLeases::default());
         let context = Context { runtime, nodes, leases, counters, lines, recent };
         let context = Arc::new(context);
@@ -297,9 +306,10 @@ impl<R: Runtime> Manager<R> {
         self.inner.context.leases.closing().map(drop)
     }
 
-    /// Makes a manager on the same runtime that is closed together with this one.
+    /// Makes a manager for a queue, on the same runtime. It is closed together with this one.
     pub(crate) fn dependent(&self, node: Node, config: Config) -> Result<Self, ConfigError> {
-        let manager = Self::new(self.runtime().clone(), [node].into(), config)?;
+        let manager =
+            Self::with_counters(self.runtime().clone(), [node].into(), config, self.counters().for_claims())?;
         self.add_dependent(&manager);
         Ok(manager)
     }
@@ -333,6 +343,10 @@ impl<R: Runtime> Manager<R> {
 
     pub(crate) fn runtime(&self) -> &R {
         &self.inner.context.runtime
+    }
+
+    pub(crate) fn counters(&self) -> &Counters {
+        &self.inner.context.counters
     }
 
     pub(crate) fn lines(&self) -> &Arc<Lines> {

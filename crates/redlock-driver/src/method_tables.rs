@@ -20,6 +20,7 @@ macro_rules! manager_methods {
 | [`watch_holder(resource)`](redlock_driver::Manager::watch_holder) | reports who holds a resource, and each change |
 | [`config()`](redlock_driver::Manager::config) | the settings with which locks start |
 | [`verify(limit).await`](redlock_driver::Manager::verify), [`verify_with`](redlock_driver::Manager::verify_with) | check the nodes with a trial lease, and return the problems and risks |
+| [`health()`](redlock_driver::Manager::health) | the state of each node, and whether a majority is usable; does no I/O |
 | [`stats()`](redlock_driver::Manager::stats) | counters of all operations so far |
 | [`close().await`](redlock_driver::Manager::close) | releases all leases and closes the connections, in bounded time |
 "
@@ -136,8 +137,10 @@ mod tests {
     #[test]
     fn every_public_method_is_listed() {
         let (lease, _) = include_str!("lease.rs").split_once("pub struct Lost").unwrap();
+        let (health, _) = include_str!("health.rs").split_once("pub struct Health").unwrap();
+        let manager = [include_str!("manager.rs"), include_str!("verify.rs"), health].concat();
         let types = [
-            ("Manager", concat!(include_str!("manager.rs"), include_str!("verify.rs")), manager_methods!()),
+            ("Manager", manager.as_str(), manager_methods!()),
             ("Lock", include_str!("lock/mod.rs"), lock_methods!()),
             ("Lease", lease, lease_methods!()),
             ("Locks", include_str!("locks/mod.rs"), locks_methods!()),

@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, TryFutureExt as _};
 use redlock_core::{
     Cause, CauseKind, Command, Config, ConfigError, Error, Fault, Instant, QueueScript, Reply,
 };
@@ -132,7 +132,10 @@ impl<R: Runtime> ScriptRunner<R> {
         let options = SendOptions { urgent, ..SendOptions::default() };
         let request =
             Request { role, token, ttl, ..Request::script(&script.0, keys, arguments, deadline, options) };
-        self.node.send_and_wait(&request).map(error_as_fault)
+        // The lease of the command counts a failure, also if there is never a reply.
+        let counters = Arc::clone(&self.parent.counters().queues);
+        let reply = self.node.send_and_wait(&request).map(error_as_fault);
+        reply.inspect_ok(move |reply| counters.count(script.0.model, reply))
     }
 
     /// Runs a script once, and returns by `deadline`.
@@ -150,7 +153,8 @@ impl<R: Runtime> ScriptRunner<R> {
         let request = Request::script(&script.0, keys, arguments, deadline, options);
         let (runtime, node) = (self.runtime().clone(), self.node.clone());
         let is_closed = self.own.is_closed();
-        async move {
+        let counters = Arc::clone(&self.parent.counters().queues);
+        let reply = async move {
             // A server in memory has no connection that would refuse it.
             if is_closed {
                 return Err(Fault::NotExecuted(Cause::new(CauseKind::Closed)));
@@ -175,7 +179,12 @@ impl<R: Runtime> ScriptRunner<R> {
                     None => return Err(Fault::Unknown(explain(Cause::new(CauseKind::Timeout)))),
                 }
             }
-        }
+        };
+        reply.inspect(move |reply| match reply {
+            Ok(reply) => counters.count(script.0.model, reply),
+            Err(fault) if fault.cause().kind() == CauseKind::Closed => {}
+            Err(_) => counters.count_error(),
+        })
     }
 
     /// Prepares an idle worker to wait for a change of this key. Closing the manager waits until it has left the line.

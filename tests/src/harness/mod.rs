@@ -19,6 +19,7 @@
 //! | random choices that can be repeated | [`Random`] |
 //! | an address that refuses connections | [`unused_address`] |
 //! | to wait or to measure | [`wait_until`], [`HANG_LIMIT`], [`Stopwatch`] |
+//! | what the library has logged about a node | [`Warnings`] |
 //! | to print the effects of a fault | [`report()`] |
 //!
 //! All calls block the thread until they are done, and panic with the reason if they fail. They need no async runtime,
@@ -79,9 +80,10 @@ pub use fake::{
 pub use nodes::{may_own_servers, own_servers, servers, shared_primaries};
 pub use primary::{Primary, url_encoded};
 pub use relay::{Cut, Relay};
-pub use server::{Server, ServerBuilder, system_program};
+pub use server::{Server, ServerBuilder, promtool, system_program};
 pub use util::clock::{HANG_LIMIT, Stopwatch, wait_until};
 pub use util::ports::unused_address;
 pub use util::random::Random;
 pub use util::report::report;
 pub use util::unique::unique;
+pub use util::warnings::Warnings;

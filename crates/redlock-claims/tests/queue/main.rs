@@ -14,5 +14,6 @@ mod items;
 mod limits;
 mod memory;
 mod readme;
+mod stats;
 mod stored;
 mod support;

@@ -173,7 +173,7 @@ impl<R: Runtime> LeaseInner<R> {
             }
             _ => {}
         }
-        self.context.counters.count(event);
+        self.context.counters.count(event, state.stopwatch);
         let now = state.now;
         let time = state.stopwatch.on_event(now, event, &self.context.counters.times);
         let notification = state.waiters.on_event(event);

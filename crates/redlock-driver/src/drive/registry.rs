@@ -35,7 +35,7 @@ impl<R: Runtime> Context<R> {
     pub(crate) fn on_queue_error(&self, spec: &LeaseSpec, mut stopwatch: Stopwatch, error: &Error) {
         let Error::NotAcquired(failure) = error else { return };
         let (now, event) = (self.runtime.now(), Event::AcquireFailed(failure.clone()));
-        self.counters.count(&event);
+        self.counters.count(&event, stopwatch);
         trace::event(spec, now, &event, stopwatch.on_event(now, &event, &self.counters.times));
     }
 }

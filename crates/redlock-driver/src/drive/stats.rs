@@ -1,13 +1,16 @@
 //! Counters of the operations of a manager.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use redlock_core::{Event, LossReason, MachineStats, ReleaseOutcome};
+use redlock_core::{Error, Event, ExtendError, LossReason, MachineStats, QueueScript, ReleaseOutcome, Reply};
 
-use super::times::{Histogram, Times};
+use super::times::{Histogram, Stopwatch, Times};
 
 /// Counters of a manager, from its start. They are read one after the other, so they may not match exactly while leases
 /// are running.
+///
+/// The queues of the manager count in the fields that name items, claims or queues, and in no others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stats {
@@ -15,6 +18,13 @@ pub struct Stats {
     pub acquired: u64,
     /// Acquires that ended without a lease.
     pub not_acquired: u64,
+    /// Calls that failed because another client has the resource: [`is_taken`](redlock_core::NotAcquired::is_taken) is true
+    /// for their error. A call of `lock_any` or `Locks` counts once, as in [`waited`](Self::waited).
+    pub taken: u64,
+    /// Calls that failed because too few nodes gave a usable reply:
+    /// [`is_unreachable`](redlock_core::NotAcquired::is_unreachable) is true for their error. They count as in
+    /// [`taken`](Self::taken).
+    pub unreachable: u64,
     /// Failed attempts after which another attempt was made.
     pub attempts_failed: u64,
     /// Successful calls of `extend`.
@@ -50,13 +60,30 @@ pub struct Stats {
     pub waited: Histogram,
     /// How long callers had their leases: until the result of the release, or until the lease was dropped or lost.
     pub held: Histogram,
+    /// Items that were added to a queue, without those whose id it had already.
+    pub items_added: u64,
+    /// Items that a queue has handed out. Each attempt counts.
+    pub items_claimed: u64,
+    /// Items that were completed.
+    pub items_completed: u64,
+    /// Items that were given back without being completed, also if that has set them aside.
+    pub items_given_back: u64,
+    /// Claims that were lost while a worker had them.
+    pub claims_lost: u64,
+    /// Operations of queues that failed, because the server replied with an error or not in time.
+    pub queue_errors: u64,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     pub(crate) times: Times,
+    pub(crate) queues: Arc<QueueCounters>,
+    /// The leases are the claims of a queue, and `queues` belongs to the manager of that.
+    is_of_claims: bool,
     acquired: AtomicU64,
     not_acquired: AtomicU64,
+    taken: AtomicU64,
+    unreachable: AtomicU64,
     attempts_failed: AtomicU64,
     extended: AtomicU64,
     renewed: AtomicU64,
@@ -73,16 +100,69 @@ pub(crate) struct Counters {
     fencing_disagreements: AtomicU64,
 }
 
+/// What all queues of a manager have done.
+#[derive(Debug, Default)]
+pub(crate) struct QueueCounters {
+    added: AtomicU64,
+    claimed: AtomicU64,
+    completed: AtomicU64,
+    given_back: AtomicU64,
+    lost: AtomicU64,
+    errors: AtomicU64,
+}
+
+impl QueueCounters {
+    /// Counts what a script has done, by its reply.
+    pub(crate) fn count(&self, script: Option<QueueScript>, reply: &Reply) {
+        let counter = match (script, reply) {
+            (Some(QueueScript::Add | QueueScript::Update), Reply::Int(1)) => &self.added,
+            (Some(QueueScript::Claim), Reply::Array(_)) => &self.claimed,
+            (Some(QueueScript::Complete), Reply::Int(1..)) => &self.completed,
+            (Some(QueueScript::GiveBack), Reply::Int(1..)) => &self.given_back,
+            _ => return,
+        };
+        counter.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn count_error(&self) {
+        self.errors.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
 impl Counters {
-    pub(crate) fn count(&self, event: &Event) {
+    /// Makes the counters for the claims of a queue on this manager.
+    pub(crate) fn for_claims(&self) -> Self {
+        Self { queues: Arc::clone(&self.queues), is_of_claims: true, ..Self::default() }
+    }
+
+    /// Counts an event of a lease, before its stopwatch gets the event.
+    pub(crate) fn count(&self, event: &Event, stopwatch: Stopwatch) {
         let counter = match event {
             Event::Acquired { .. } => &self.acquired,
+            Event::AcquireFailed(failure) if self.is_of_claims && failure.is_unreachable() => {
+                &self.queues.errors
+            }
+            // During a failover the call goes on. If it does not, `count_failed_call` follows.
+            Event::AcquireFailed(failure) if stopwatch.is_counted && failure.is_unreachable() => return,
             Event::AcquireFailed(_) => &self.not_acquired,
             Event::AttemptFailed { .. } => &self.attempts_failed,
             Event::Extended { .. } => &self.extended,
             Event::Renewed { .. } => &self.renewed,
+            Event::RenewFailed { .. }
+            | Event::ExtendFailed(ExtendError::NotExtended(_))
+            | Event::ReleaseFailed(_)
+                if self.is_of_claims =>
+            {
+                &self.queues.errors
+            }
             Event::RenewFailed { .. } => &self.renewals_failed,
             Event::Lost { reason: LossReason::Closed } => &self.given_up,
+            // A claim that was lost may be released later. Its stopwatch has stopped by then.
+            Event::Lost { .. } | Event::Released(ReleaseOutcome::AlreadyExpired)
+                if self.is_of_claims && stopwatch.is_running() =>
+            {
+                &self.queues.lost
+            }
             Event::Lost { .. } => &self.lost,
             Event::Released(ReleaseOutcome::Released) => &self.released,
             Event::Released(ReleaseOutcome::AlreadyExpired) => &self.already_expired,
@@ -90,6 +170,20 @@ impl Counters {
             _ => return,
         };
         counter.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Counts the error that a caller gets. `is_whole_call` is false if the call has tried several leases.
+    pub(crate) fn count_failed_call(&self, error: &Error, is_whole_call: bool) {
+        match error {
+            Error::NotAcquired(failure) if failure.is_taken() => {
+                self.taken.fetch_add(1, Ordering::Relaxed);
+            }
+            Error::NotAcquired(failure) if failure.is_unreachable() => {
+                self.not_acquired.fetch_add(is_whole_call.into(), Ordering::Relaxed);
+                self.unreachable.fetch_add(1, Ordering::Relaxed);
+            }
+            _ => {}
+        }
     }
 
     pub(crate) fn count_hand_over(&self) {
@@ -115,6 +209,8 @@ impl Counters {
         Stats {
             acquired: read(&self.acquired),
             not_acquired: read(&self.not_acquired),
+            taken: read(&self.taken),
+            unreachable: read(&self.unreachable),
             attempts_failed: read(&self.attempts_failed),
             extended: read(&self.extended),
             renewed: read(&self.renewed),
@@ -132,6 +228,12 @@ impl Counters {
             running: running as u64,
             waited: self.times.waited.snapshot(),
             held: self.times.held.snapshot(),
+            items_added: read(&self.queues.added),
+            items_claimed: read(&self.queues.claimed),
+            items_completed: read(&self.queues.completed),
+            items_given_back: read(&self.queues.given_back),
+            claims_lost: read(&self.queues.lost),
+            queue_errors: read(&self.queues.errors),
         }
     }
 }

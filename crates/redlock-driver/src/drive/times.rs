@@ -96,6 +96,10 @@ impl Stopwatch {
         Self { since: Some(part_of.unwrap_or(now)), is_counted: part_of.is_none() }
     }
 
+    pub(super) const fn is_running(self) -> bool {
+        self.since.is_some()
+    }
+
     /// Returns the time that ends with this event, and counts it.
     pub(super) fn on_event(&mut self, now: Instant, event: &Event, times: &Times) -> Option<Duration> {
         match event {

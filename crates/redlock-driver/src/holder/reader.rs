@@ -59,7 +59,8 @@ impl<R: Runtime> HolderReader<R> {
         let request = Request::read(Arc::clone(&self.key), deadline);
         let mut replies = FuturesUnordered::new();
         for (index, node) in nodes.iter().enumerate() {
-            replies.push(self.read_at(node, &request).map(move |reply| (index, reply)));
+            let (this, node, request) = (self.clone(), node.clone(), request.clone());
+            replies.push(async move { (index, this.read_at(&node, &request).await) });
         }
         let (mut readings, mut causes) = (vec![KeyReading::Unknown; nodes.len()], vec![None; nodes.len()]);
         while let Some((index, reply)) = replies.next().await {
@@ -72,11 +73,16 @@ impl<R: Runtime> HolderReader<R> {
                         Some((Arc::clone(node.name()), node.explain_timeout(Some(&self.key), cause)));
                 }
             }
-            match Verdict::of(&readings) {
-                Verdict::Held { value, .. } => return Ok(Some(value.clone())),
-                Verdict::Free | Verdict::Split => return Ok(None),
-                Verdict::Unknown => {}
+            let holder = match Verdict::of(&readings) {
+                Verdict::Held { value, .. } => Some(value.clone()),
+                Verdict::Free | Verdict::Split => None,
+                Verdict::Unknown => continue,
+            };
+            if !replies.is_empty() {
+                // The other reads go on until their deadline, or `Manager::health` would not learn of a silent node.
+                let _ = fork::spawn(runtime, replies.for_each(async |_| ()));
             }
+            return Ok(holder);
         }
         self.check_open()?;
         let mut unknown = HolderUnknown::default();

@@ -226,7 +226,7 @@ impl<R: Runtime> Lock<R> {
     pub async fn acquire(&self) -> Result<Lease<R>, Error> {
         let acquire =
             || async { self.acquirer.acquire(self.spec.clone()?, AcquireMode::Attempts, None).await };
-        failover::across_failover(slice::from_ref(self), |error| error, acquire).await.map(Lease::into_use)
+        self.end_call(failover::across_failover(slice::from_ref(self), |error| error, acquire).await)
     }
 
     /// Acquires a lease with one attempt, without waiting in the queue.
@@ -253,7 +253,7 @@ impl<R: Runtime> Lock<R> {
     /// # Errors
     /// As for [`acquire`](Self::acquire).
     pub async fn try_acquire(&self) -> Result<Lease<R>, Error> {
-        self.acquirer.acquire(self.spec.clone()?, AcquireMode::Once, None).await.map(Lease::into_use)
+        self.end_call(self.acquirer.acquire(self.spec.clone()?, AcquireMode::Once, None).await)
     }
 
     /// Acquires a lease with as many attempts as fit into this time, whatever the failures: nodes that are down may
@@ -268,10 +268,7 @@ impl<R: Runtime> Lock<R> {
     /// [`WaitedInVain`](redlock_core::NotAcquiredReason::WaitedInVain), with the last obstacle. A node that has no time
     /// to reply to the last attempt does not count as unreachable.
     pub async fn acquire_within(&self, patience: Duration) -> Result<Lease<R>, Error> {
-        self.acquirer
-            .acquire(self.spec.clone()?, AcquireMode::Within(patience), None)
-            .await
-            .map(Lease::into_use)
+        self.end_call(self.acquirer.acquire(self.spec.clone()?, AcquireMode::Within(patience), None).await)
     }
 
     /// Takes over a lease that was [handed over](Lease::hand_over), with one attempt. The new lease has the settings of
@@ -298,7 +295,7 @@ impl<R: Runtime> Lock<R> {
     /// - [`Error::Config`] for several resources, `hold_at_least`, etcd, or a transport of your own.
     /// - The others of [`acquire`](Self::acquire).
     pub async fn take_over(&self, ticket: &Ticket) -> Result<Lease<R>, Error> {
-        self.acquirer.take_over(self.spec.clone()?, ticket).await.map(Lease::into_use)
+        self.end_call(self.acquirer.take_over(self.spec.clone()?, ticket).await)
     }
 
     /// Acquires a lease, runs `work` while it is held, and releases the lease, whatever the work returns.
@@ -354,6 +351,13 @@ impl<R: Runtime> Lock<R> {
     /// Those of an acquire for invalid settings.
     pub fn config(&self) -> Result<&Config, Error> {
         self.spec.as_ref().map(LeaseSpec::config).map_err(Clone::clone)
+    }
+
+    /// Gives a lease to the caller, or counts its error.
+    #[inline]
+    fn end_call(&self, acquired: Result<Lease<R>, Error>) -> Result<Lease<R>, Error> {
+        let count = |error: &Error| self.acquirer.context().counters.count_failed_call(error, true);
+        acquired.map(Lease::into_use).inspect_err(count)
     }
 }
 

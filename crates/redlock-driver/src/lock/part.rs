@@ -29,6 +29,11 @@ impl<R: Runtime> Lock<R> {
         }
     }
 
+    /// Counts the error that a call returns which has tried parts.
+    pub(crate) fn count_error(&self, error: &Error) {
+        self.acquirer.context().counters.count_failed_call(error, false);
+    }
+
     /// Whether a caller would have to wait, as far as the manager knows.
     pub(crate) fn is_contended(&self, now: Instant) -> bool {
         self.spec.as_ref().is_ok_and(|spec| self.acquirer.is_contended(spec, now))

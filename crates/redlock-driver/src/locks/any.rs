@@ -133,7 +133,9 @@ impl<R: Runtime> AnyLock<R> {
     /// As for [`Lock::acquire`], and [`Error::Config`] if there is no resource.
     /// [`is_taken`](redlock_core::NotAcquired::is_taken) is true only if all resources are taken.
     pub async fn acquire(&self) -> Result<Lease<R>, Error> {
-        across_failover(&self.locks, |error| error, || self.acquire_in(AcquireMode::Attempts)).await
+        self.counted(
+            across_failover(&self.locks, |error| error, || self.acquire_in(AcquireMode::Attempts)).await,
+        )
     }
 
     /// Acquires a lease on one of the resources. It makes one attempt for each of them, in random order, until one
@@ -145,7 +147,7 @@ impl<R: Runtime> AnyLock<R> {
     /// # Errors
     /// As for [`acquire`](Self::acquire).
     pub async fn try_acquire(&self) -> Result<Lease<R>, Error> {
-        self.acquire_in(AcquireMode::Once).await
+        self.counted(self.acquire_in(AcquireMode::Once).await)
     }
 
     /// Acquires a lease on one of the resources. If all are taken, it waits this long for the first that is released.
@@ -160,7 +162,7 @@ impl<R: Runtime> AnyLock<R> {
     /// # Errors
     /// As for [`acquire`](Self::acquire).
     pub async fn acquire_within(&self, patience: Duration) -> Result<Lease<R>, Error> {
-        self.acquire_in(AcquireMode::Within(patience)).await
+        self.counted(self.acquire_in(AcquireMode::Within(patience)).await)
     }
 
     /// Acquires a lease on one of the resources, runs `work` while it is held, and releases it, as [`Lock::run`] does.
@@ -201,6 +203,10 @@ impl<R: Runtime> AnyLock<R> {
     /// Those of an acquire for invalid settings.
     pub fn config(&self) -> Result<&Config, Error> {
         self.locks.get(self.invalid.unwrap_or(0)).ok_or_else(no_resource)?.config()
+    }
+
+    fn counted(&self, acquired: Result<Lease<R>, Error>) -> Result<Lease<R>, Error> {
+        acquired.inspect_err(|error| _ = self.locks.first().inspect(|first| first.count_error(error)))
     }
 
     async fn acquire_in(&self, mode: AcquireMode) -> Result<Lease<R>, Error> {

@@ -84,6 +84,7 @@ impl<R: Runtime> Locks<R> {
         let mode = if patience.is_zero() { AcquireMode::Attempts } else { AcquireMode::Once };
         across_failover(&self.parts, |failed: &PartError| &failed.error, || self.acquire_in(patience, mode))
             .await
+            .inspect_err(|failed| self.count_error(failed))
     }
 
     /// Acquires all leases with one attempt for each.
@@ -108,7 +109,11 @@ impl<R: Runtime> Locks<R> {
     /// # Errors
     /// As for [`acquire`](Self::acquire).
     pub async fn acquire_within(&self, patience: Duration) -> Result<Leases<R>, PartError> {
-        self.acquire_in(patience, AcquireMode::Once).await
+        self.acquire_in(patience, AcquireMode::Once).await.inspect_err(|failed| self.count_error(failed))
+    }
+
+    fn count_error(&self, failed: &PartError) {
+        self.parts.first().inspect(|first| first.count_error(&failed.error));
     }
 
     async fn acquire_in(

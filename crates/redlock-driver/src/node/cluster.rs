@@ -9,7 +9,7 @@ use redlock_core::{Cause, Fault, Instant, Reply};
 use super::connection::{NodeConnection, Primaries, Shards};
 use crate::redis::io::AnyConnection;
 use crate::redis::{ClusterConnection, Connect};
-use crate::transport::{KeyWatch, ReplySink, Request, RequestId, SendOptions};
+use crate::transport::{KeyWatch, NodeState, ReplySink, Request, RequestId, SendOptions};
 
 impl<R: Connect> NodeConnection for Arc<ClusterConnection<R>> {
     fn send(
@@ -24,6 +24,10 @@ impl<R: Connect> NodeConnection for Arc<ClusterConnection<R>> {
 
     fn send_and_wait(&self, command: &Request) -> BoxFuture<'static, Result<Reply, Fault>> {
         Box::pin(ClusterConnection::send_and_wait(Self::clone(self), command.clone()))
+    }
+
+    fn health(&self, now: Instant) -> (NodeState, Option<Arc<str>>) {
+        (self.state(now), None)
     }
 
     fn handle_timeout(&self) {

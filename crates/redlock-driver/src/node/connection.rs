@@ -10,7 +10,7 @@ use redlock_core::{Cause, Fault, Instant, Reply};
 use crate::redis::io::AnyConnection;
 use crate::redis::{Connect, ManagedConnection};
 use crate::runtime::AnyRuntime;
-use crate::transport::{KeyWatch, NodeFeatures, ReplySink, Request, RequestId, SendOptions};
+use crate::transport::{KeyWatch, NodeFeatures, NodeState, ReplySink, Request, RequestId, SendOptions};
 
 /// Sends commands to one node. [`Node`](super::Node) documents the methods.
 pub(super) trait NodeConnection: Send + Sync {
@@ -28,6 +28,8 @@ pub(super) trait NodeConnection: Send + Sync {
     fn features(&self) -> NodeFeatures {
         NodeFeatures::REDIS
     }
+
+    fn health(&self, now: Instant) -> (NodeState, Option<Arc<str>>);
 
     fn handle_timeout(&self) {}
 
@@ -111,6 +113,11 @@ impl<R: Connect> NodeConnection for Arc<ManagedConnection<R>> {
 
     fn send_and_wait(&self, command: &Request) -> BoxFuture<'static, Result<Reply, Fault>> {
         Box::pin(ManagedConnection::send_and_wait(self, command))
+    }
+
+    fn health(&self, now: Instant) -> (NodeState, Option<Arc<str>>) {
+        let tracker = ManagedConnection::health(self);
+        (tracker.state(now), tracker.primary())
     }
 
     fn handle_timeout(&self) {

@@ -5,6 +5,7 @@ mod cluster;
 mod connection;
 mod function;
 mod memory;
+mod observer;
 mod per_runtime;
 mod queries;
 mod sentinel;
@@ -40,7 +41,9 @@ use crate::redis::{
 use crate::runtime::fork::{ProcessLocal, in_this_process};
 use crate::runtime::{AnyRuntime, Runtime};
 
-use crate::transport::{KeyWatch, NodeFeatures, ReplySink, Request, RequestId, SendOptions, Transport};
+use crate::transport::{
+    KeyWatch, NodeFeatures, NodeState, ReplySink, Request, RequestId, SendOptions, Transport,
+};
 
 /// One node of a lease: a Redis server, a logical Redis behind your own connection, or a server in memory.
 ///
@@ -109,9 +112,10 @@ impl Node {
     /// The connection must not repeat a command by itself. The reply to a repeated `SET NX` is that the key is taken,
     /// although this lease has taken it.
     pub fn connection(name: impl Into<Arc<str>>, connection: impl Connection) -> Self {
-        let name = printable(&name.into()).into();
+        let name: Arc<str> = printable(&name.into()).into();
         // The connection is open already, so it belongs to this process.
-        let connection = Arc::new(TaskNode::new(UnmanagedConnection::new(connection, None)));
+        let connection =
+            Arc::new(TaskNode::new(Some(Arc::clone(&name)), UnmanagedConnection::new(connection, None)));
         Self {
             name,
             connection: ProcessLocal::new(connection),
@@ -156,8 +160,8 @@ impl Node {
 
     /// Makes a node that sends its commands through your own [`Transport`].
     pub fn transport(name: impl Into<Arc<str>>, transport: impl Transport) -> Self {
-        let name = printable(&name.into()).into();
-        Self::new(name, TaskNode::new(UserTransport::new(transport)))
+        let name: Arc<str> = printable(&name.into()).into();
+        Self::new(Arc::clone(&name), TaskNode::new(Some(name), UserTransport::new(transport)))
     }
 
     fn managed(runtime: impl Connect, target: Target) -> Self {
@@ -238,7 +242,9 @@ impl Node {
 
     /// Returns a node with the same name and process that sends through `transport`.
     pub(crate) fn with_transport(&self, transport: impl Transport) -> Self {
-        Self { kind: Kind::Other, ..self.with(Some(Arc::new(TaskNode::new(UserTransport::new(transport))))) }
+        // The transport sends through this node, which sees the replies itself.
+        let connection = TaskNode::new(None, UserTransport::new(transport));
+        Self { kind: Kind::Other, ..self.with(Some(Arc::new(connection))) }
     }
 
     fn with(&self, connection: Option<Arc<dyn NodeConnection>>) -> Self {
@@ -272,6 +278,16 @@ impl Node {
             let reply = reply.ok_or_else(|| Fault::NotExecuted(forked()))?.await;
             reply.unwrap_or_else(|| Err(Fault::Unknown(forked())))
         }
+    }
+
+    /// Returns its state, and the primary that its sentinels have named last. In a forked child it returns `None`, and
+    /// leaves a node that is still unused to any process.
+    pub(crate) fn health(&self, now: Instant) -> Option<(NodeState, Option<Arc<str>>)> {
+        let (mut state, primary) = self.connection.peek()?.health(now);
+        if let NodeState::Down { cause, .. } = &mut state {
+            *cause = self.explain_timeout(None, cause.clone());
+        }
+        Some((state, primary))
     }
 
     pub(crate) fn features(&self) -> NodeFeatures {
@@ -396,8 +412,8 @@ impl<R: Connect> IntoNode<R> for &String {
 
 impl<R: Runtime> IntoNode<R> for MemoryServer {
     fn into_node(self, runtime: &R) -> Result<Node, ConfigError> {
-        let name = self.name().into();
-        Ok(Node::new(name, TaskNode::new((runtime.clone(), self))))
+        let name: Arc<str> = self.name().into();
+        Ok(Node::new(Arc::clone(&name), TaskNode::new(Some(name), (runtime.clone(), self))))
     }
 }
 

@@ -15,7 +15,7 @@ use super::connection::{NodeConnection, Shards};
 use crate::redis::io::AnyConnection;
 use crate::redis::reply_to;
 use crate::runtime::{Runtime, lock};
-use crate::transport::{KeyWatch, ReplySink, Request, RequestId, SendOptions};
+use crate::transport::{KeyWatch, NodeState, ReplySink, Request, RequestId, SendOptions};
 
 /// A node with an address, once for each runtime that uses it at the same time.
 pub(super) struct PerRuntime<R> {
@@ -113,6 +113,11 @@ impl<R: Runtime> NodeConnection for Arc<PerRuntime<R>> {
             let send = |request, sink, options| this.send(this.runtime.now(), request, sink, options);
             reply_to(request, send, |id| this.cancel(id)).await
         })
+    }
+
+    fn health(&self, now: Instant) -> (NodeState, Option<Arc<str>>) {
+        // All instances share it.
+        self.first.health(now)
     }
 
     fn handle_timeout(&self) {

@@ -8,14 +8,15 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use futures_util::future::{AbortHandle, Abortable, BoxFuture};
 use futures_util::stream::BoxStream;
-use redlock_core::{Cause, Fault, Instant, Reply};
+use redlock_core::{Cause, Fault, Instant, Quarantine, Reply};
 
 use super::connection::NodeConnection;
 use super::memory::{GuardedMemory, MemoryServer};
+use super::observer::Observer;
 use crate::redis::io::AnyConnection;
 use crate::redis::{Connection, UnmanagedConnection};
 use crate::runtime::{AnyRuntime, Runtime, fork, lock};
-use crate::transport::{KeyWatch, NodeFeatures, ReplySink, Request, RequestId, SendOptions};
+use crate::transport::{KeyWatch, NodeFeatures, NodeState, ReplySink, Request, RequestId, SendOptions};
 
 /// A node that replies to a command through a future.
 pub(super) trait FutureNode: Send + Sync + 'static {
@@ -53,6 +54,11 @@ pub(super) trait FutureNode: Send + Sync + 'static {
         None
     }
 
+    /// What its restart guard knows of the server.
+    fn quarantine(&self) -> Option<Quarantine> {
+        None
+    }
+
     /// Whether the node accepts `replicas` without having any, so that tests can use the settings of production.
     fn ignores_replicas(&self) -> bool {
         false
@@ -76,6 +82,8 @@ pub(super) struct TaskNode {
     /// `None` until the node belongs to a manager.
     runtime: Option<AnyRuntime>,
     tasks: Arc<Mutex<Tasks>>,
+    /// `None` if another node sees the replies.
+    observer: Option<Arc<Observer>>,
 }
 
 #[derive(Default)]
@@ -85,22 +93,46 @@ struct Tasks {
 }
 
 impl TaskNode {
-    pub(super) fn new(node: impl FutureNode) -> Self {
-        Self { node: Arc::new(node), runtime: None, tasks: Arc::default() }
+    /// Makes a node. With a name, it keeps track of its health, and logs the changes.
+    pub(super) fn new(name: Option<Arc<str>>, node: impl FutureNode) -> Self {
+        Self { node: Arc::new(node), runtime: None, tasks: Arc::default(), observer: name.map(Observer::new) }
     }
 
-    fn of(node: Arc<dyn FutureNode>, runtime: Option<AnyRuntime>) -> Arc<dyn NodeConnection> {
-        Arc::new(Self { node, runtime, tasks: Arc::default() })
+    fn with(&self, node: Arc<dyn FutureNode>, runtime: Option<AnyRuntime>) -> Arc<dyn NodeConnection> {
+        // The node of a manager shares its health with those of its queues. Other managers may have other clocks and guards.
+        let is_shared = self.runtime.is_some();
+        let observer = self.observer.as_ref().map(|it| if is_shared { Arc::clone(it) } else { it.unused() });
+        Arc::new(Self { node, runtime, tasks: Arc::default(), observer })
+    }
+
+    /// Sends a command, and lets the observer see what becomes of it. The node has `patience` at least.
+    fn send_observed(
+        &self,
+        command: &Request,
+        now: Option<Instant>,
+        patience: Duration,
+    ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static + use<> {
+        let expected = self.observer.as_ref().zip(self.runtime.as_ref()).and_then(|(observer, runtime)| {
+            observer.expect(runtime, now.unwrap_or_else(|| runtime.now()), command.deadline, patience)
+        });
+        let reply = self.node.send(command);
+        async move {
+            let reply = reply.await;
+            if let Some(expected) = expected {
+                expected.on_result(&reply);
+            }
+            reply
+        }
     }
 }
 
 impl NodeConnection for TaskNode {
     fn send(
         &self,
-        _: Instant,
+        now: Instant,
         command: Request,
         sink: Arc<dyn ReplySink>,
-        _: SendOptions,
+        options: SendOptions,
     ) -> Result<RequestId, Box<Request>> {
         let Some(runtime) = &self.runtime else { return Err(command.into()) };
         // The task is spawned first, because that shows whether there is a runtime here.
@@ -121,7 +153,7 @@ impl NodeConnection for TaskNode {
             tasks.running.insert(number, abort);
             number
         };
-        let (id, reply) = (command.id, self.node.send(&command));
+        let (id, reply) = (command.id, self.send_observed(&command, Some(now), options.patience));
         let (tasks, clock) = (Arc::clone(&self.tasks), runtime.clone());
         let mut call: BoxFuture<'static, ()> = Box::pin(async move {
             let reply = reply.await;
@@ -140,11 +172,23 @@ impl NodeConnection for TaskNode {
     }
 
     fn send_and_wait(&self, command: &Request) -> BoxFuture<'static, Result<Reply, Fault>> {
-        self.node.send(command)
+        let patience = command.details.as_ref().map(|details| details.options.patience);
+        Box::pin(self.send_observed(command, None, patience.unwrap_or_default()))
     }
 
     fn features(&self) -> NodeFeatures {
         self.node.features()
+    }
+
+    fn health(&self, now: Instant) -> (NodeState, Option<Arc<str>>) {
+        let state = self.observer.as_ref().map(|observer| observer.state(now, self.node.quarantine()));
+        (state.unwrap_or(NodeState::Unused), None)
+    }
+
+    fn handle_timeout(&self) {
+        if let (Some(observer), Some(runtime)) = (&self.observer, &self.runtime) {
+            observer.handle_timeout(runtime.now());
+        }
     }
 
     fn cancel(&self, request: RequestId) {
@@ -172,15 +216,15 @@ impl NodeConnection for TaskNode {
 
     fn on(&self, runtime: &AnyRuntime) -> Option<Arc<dyn NodeConnection>> {
         let node = self.node.on(runtime).unwrap_or_else(|| Arc::clone(&self.node));
-        Some(Self::of(node, Some(runtime.clone())))
+        Some(self.with(node, Some(runtime.clone())))
     }
 
     fn guarded(&self, guard: Duration) -> Option<Arc<dyn NodeConnection>> {
-        Some(Self::of(self.node.guarded(guard)?, self.runtime.clone()))
+        Some(self.with(self.node.guarded(guard)?, self.runtime.clone()))
     }
 
     fn replicated(&self, _: u32) -> Option<Arc<dyn NodeConnection>> {
-        self.node.ignores_replicas().then(|| Self::of(Arc::clone(&self.node), self.runtime.clone()))
+        self.node.ignores_replicas().then(|| self.with(Arc::clone(&self.node), self.runtime.clone()))
     }
 
     fn open(&self, _: &str) -> Option<BoxFuture<'static, Result<AnyConnection, Cause>>> {
@@ -262,5 +306,9 @@ impl<R: Runtime> FutureNode for GuardedMemory<R> {
 
     fn guarded(&self, guard: Duration) -> Option<Arc<dyn FutureNode>> {
         Some(Arc::new(Self::new(self.runtime().clone(), self.server().clone(), guard)))
+    }
+
+    fn quarantine(&self) -> Option<Quarantine> {
+        Self::quarantine(self)
     }
 }

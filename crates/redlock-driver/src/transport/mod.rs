@@ -1,6 +1,7 @@
 //! The traits between leases and nodes.
 
 pub(crate) mod description;
+mod health;
 mod key_watch;
 mod node_features;
 mod reply_sink;
@@ -17,6 +18,8 @@ use redlock_core::{
 };
 
 pub(crate) use self::description::{Description, Syntax};
+pub use self::health::NodeState;
+pub(crate) use self::health::{HealthEvent, HealthTracker};
 pub(crate) use self::key_watch::{KeyState, KeyWatch, MANAGER_LEN, ManagerDigest, ValueDigest};
 pub(crate) use self::node_features::NodeFeatures;
 pub(crate) use self::reply_sink::{ReplySink, RequestId, SendOptions};

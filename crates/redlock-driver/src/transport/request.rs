@@ -257,4 +257,4 @@ impl From<Command> for Request {
 }
 
 /// A token that no lease has.
-const NO_TOKEN: Token = Token::from_bytes([0; Token::LEN]);
+pub(super) const NO_TOKEN: Token = Token::from_bytes([0; Token::LEN]);

@@ -3,6 +3,7 @@
 #![allow(clippy::expect_used, clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod cluster;
+mod health;
 mod hold_at_least;
 mod holders;
 mod leader_changes;

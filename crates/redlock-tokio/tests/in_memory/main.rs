@@ -2,6 +2,7 @@
 
 mod close;
 mod hand_over;
+mod health;
 mod holder;
 mod lease;
 mod lock_all;

@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use redlock_driver::{Config, Lock, Manager, Renewal};
+use redlock_driver::{Config, Lock, Manager, NodeState, Renewal};
 
 use crate::choices::{Choices, duration};
-use crate::coverage::Situation;
+use crate::coverage::{Situation, counted};
 use crate::scenario::ConnectionKind;
 use crate::world::handle::{World, pause};
 use crate::world::runtime::Simulated;
 use crate::world::state::RECOVERY;
 
-/// Checks that a client acquires a free resource, and that all nodes grant it.
+/// Checks that a client acquires a free resource, that all nodes grant it, and that it reports them as connected.
 pub(crate) async fn acquire_free_resource(world: &World, client: usize, manager: &Manager<Simulated>) {
     world.state().note(format_args!("client {client} acquires a free resource"));
     let lock = plain_lock(world, manager);
@@ -26,7 +26,13 @@ pub(crate) async fn acquire_free_resource(world: &World, client: usize, manager:
         pause(world.scenario.timeout).await;
         outcome = token.map(|token| world.state().history.grants(token).count());
         if outcome == Ok(world.scenario.nodes) {
-            return;
+            let health = counted!(world, Manager::health(manager));
+            let is_connected = health.nodes().iter().all(|node| *node.state() == NodeState::Connected);
+            return world.state().require(
+                "recovery",
+                is_connected,
+                format_args!("client {client} has {health:?}"),
+            );
         }
         pause(RECOVERY).await;
     }

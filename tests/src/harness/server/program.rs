@@ -27,6 +27,11 @@ pub fn system_program() -> &'static OsString {
     PROGRAM.get_or_init(|| Program::try_version(name_of_the_system())).usable()
 }
 
+/// The program that checks metrics and rules of Prometheus: the one on the `PATH`, or the one that `cargo xtask test` has fetched.
+pub fn promtool() -> OsString {
+    on_the_path_or_fetched("promtool", "debian-promtool/promtool")
+}
+
 /// The name of the server on the `PATH`. If there is none, the one that `cargo xtask` has fetched.
 fn name_of_the_system() -> OsString {
     on_the_path_or_fetched(SYSTEM_PROGRAM, "debian-redis-server/redis-server")

@@ -1,7 +1,8 @@
-//! Clocks, ports, unique names and random numbers for the whole harness.
+//! Clocks, ports, unique names, random numbers and logs for the whole harness.
 
 pub(crate) mod clock;
 pub(crate) mod ports;
 pub(crate) mod random;
 pub(crate) mod report;
 pub(crate) mod unique;
+pub(crate) mod warnings;

@@ -2,6 +2,7 @@
 
 pub mod addresses;
 pub mod broken_network;
+pub mod health;
 pub mod long_lived;
 pub mod malformed_replies;
 pub mod reconnect;

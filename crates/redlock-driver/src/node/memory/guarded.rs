@@ -30,6 +30,12 @@ impl<R: Runtime> GuardedMemory<R> {
         &self.server
     }
 
+    /// Returns what the last request has learnt of the server.
+    pub(crate) fn quarantine(&self) -> Option<Quarantine> {
+        let (quarantine, connected) = &*lock(&self.quarantine);
+        connected.map(|_| quarantine.clone())
+    }
+
     /// Fails if the restart guard does not allow the command yet.
     pub(crate) fn check(&self, command: &Request) -> Result<(), Fault> {
         let (run, uptime) = self.server.with(|node, now| (node.restarts(), node.uptime(now)));

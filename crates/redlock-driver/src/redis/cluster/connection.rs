@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use redlock_core::{Fault, Instant, Reply};
 
+use super::health::Trackers;
 use crate::redis::connect::{Endpoint, Members};
 use crate::redis::io::Connect;
 use crate::redis::managed::{ManagedConnection, Router, reply_to};
@@ -23,6 +24,7 @@ pub(crate) struct ClusterConnection<R: Connect> {
     pub(super) state: Mutex<State<R>>,
     pub(super) last_id: Arc<AtomicU64>,
     pub(super) has_monitor: AtomicBool,
+    pub(super) trackers: Arc<Trackers>,
 }
 
 /// Its lock is taken before that of a machine, and that before the lock of the map.
@@ -50,7 +52,7 @@ impl<R: Connect> ClusterConnection<R> {
     pub(crate) fn new(runtime: R, members: Arc<Members>) -> Arc<Self> {
         let template =
             ManagedConnection::new(runtime, Endpoint::Cluster(Arc::clone(&members), None), members.name());
-        Self::of(members, template)
+        Self::of(members, template, Arc::default())
     }
 
     /// Returns the same cluster with connections of its own, whose settings `change` derives from the present ones.
@@ -58,10 +60,13 @@ impl<R: Connect> ClusterConnection<R> {
         &self,
         change: impl FnOnce(&ManagedConnection<R>) -> Arc<ManagedConnection<R>>,
     ) -> Arc<Self> {
-        Self::of(Arc::clone(&self.members), change(&self.template))
+        let template = change(&self.template);
+        let shares_health = Arc::ptr_eq(&template.health(), &self.template.health());
+        let trackers = if shares_health { Arc::clone(&self.trackers) } else { Arc::default() };
+        Self::of(Arc::clone(&self.members), template, trackers)
     }
 
-    fn of(members: Arc<Members>, template: Arc<ManagedConnection<R>>) -> Arc<Self> {
+    fn of(members: Arc<Members>, template: Arc<ManagedConnection<R>>, trackers: Arc<Trackers>) -> Arc<Self> {
         let state = Mutex::new(State {
             shards: BTreeMap::new(),
             is_closed: false,
@@ -74,6 +79,7 @@ impl<R: Connect> ClusterConnection<R> {
             state,
             last_id: Arc::default(),
             has_monitor: AtomicBool::new(false),
+            trackers,
         })
     }
 
@@ -87,6 +93,9 @@ impl<R: Connect> ClusterConnection<R> {
         // The renewal of a claim adds and removes no key.
         if request.is_script() && request.role != Role::Extend {
             add_missing_key(&mut request);
+        }
+        if request.role == Role::Other && request.is_read() {
+            self.probe_down_shards(&request);
         }
         let id = self.shard(self.owner(&request.key)).send(now, request, sink, options)?;
         self.start_monitor();
@@ -153,7 +162,7 @@ impl<R: Connect> ClusterConnection<R> {
     }
 
     /// Returns the node of a primary, and makes it if there is none.
-    fn shard(self: &Arc<Self>, primary: Primary) -> Arc<ManagedConnection<R>> {
+    pub(super) fn shard(self: &Arc<Self>, primary: Primary) -> Arc<ManagedConnection<R>> {
         let mut state = lock(&self.state);
         if state.is_closed {
             return Arc::clone(&self.template);
@@ -166,8 +175,9 @@ impl<R: Connect> ClusterConnection<R> {
     pub(super) fn new_node(self: &Arc<Self>, primary: Primary) -> Arc<ManagedConnection<R>> {
         let name = primary.clone().unwrap_or_else(|| self.members.name());
         let router: Weak<Self> = Arc::downgrade(self);
+        let health = Arc::clone(lock(&self.trackers).entry(primary.clone()).or_default());
         let endpoint = Endpoint::Cluster(Arc::clone(&self.members), primary);
-        self.template.for_shard(endpoint, name, router, Arc::clone(&self.last_id))
+        self.template.for_shard(endpoint, name, router, Arc::clone(&self.last_id), health)
     }
 
     fn nodes(&self) -> Vec<Arc<ManagedConnection<R>>> {

@@ -7,6 +7,7 @@
 //! ```
 
 mod connection;
+mod health;
 mod monitor;
 mod queries;
 

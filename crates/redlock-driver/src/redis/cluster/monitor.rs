@@ -114,7 +114,10 @@ impl<R: Connect> ClusterConnection<R> {
             list.push((primary.clone(), Arc::clone(&shard.node), is_replaced));
             !is_over
         });
-        dropped.into_iter().for_each(|(_, node, _)| node.close());
+        for (primary, node, _) in dropped {
+            node.close();
+            self.on_shard_dropped(now, &primary);
+        }
         let mut all = ShardHealth::default();
         for (primary, node, is_replaced) in shards {
             let health = node.input(|machine, now| machine.check_shard(now, is_replaced));

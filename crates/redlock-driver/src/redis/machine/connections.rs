@@ -9,7 +9,7 @@ use super::node::{Dial, NodeMachine, Output, Phase, Reason};
 use crate::redis::command::NO_REPLY;
 use crate::redis::connect::{Uptime, Verdict, backoff};
 use crate::redis::pipeline::{Liveness, Mode, Pipeline};
-use crate::transport::Request;
+use crate::transport::{HealthEvent, Request};
 
 /// Inputs.
 impl<S> NodeMachine<S> {
@@ -66,8 +66,9 @@ impl<S> NodeMachine<S> {
                 quarantine.observe(now, &run_id, uptime);
             }
             (true, Some(quarantine), Uptime::Unknown(reason)) => quarantine.observe_unknown(reason),
-            _ => {}
+            _ => return,
         }
+        self.quarantine.iter().for_each(|quarantine| self.health.set_quarantine(now, quarantine));
     }
 
     /// Ends the pause of a node that is down, and makes the pauses after it short again.
@@ -99,7 +100,7 @@ impl<S> NodeMachine<S> {
             self.give_up(entry, cause.clone());
         }
         self.fail_leaving(cause);
-        (self.dial, self.timer) = (Dial::None, None);
+        (self.dial, self.timer, self.reply_due) = (Dial::None, None, None);
         self.outputs.clear();
     }
 }
@@ -160,7 +161,8 @@ impl<S> NodeMachine<S> {
     /// promoted. If the server stays a replica, the pauses grow, and there are dials only while requests are sent.
     #[inline]
     pub(super) fn on_server_reply(&mut self, now: Instant, reply: &Reply) {
-        self.failures = 0;
+        (self.failures, self.reply_due) = (0, None);
+        self.report(self.health.on_reply(now, reply));
         match reply {
             Reply::Error(error) if self.is_up() && self.dial == Dial::None => {
                 let class @ (ErrorClass::Replica | ErrorClass::NoLogin) = error.class() else { return };
@@ -194,6 +196,11 @@ impl<S> NodeMachine<S> {
             Reason::Broken(cause) => cause.to_string(),
             Reason::Stalled | Reason::Replaced => NO_REPLY.to_owned(),
         };
+        // A server or a proxy may close a connection that has worked, without any outage.
+        let failure = match &reason {
+            Reason::Broken(cause) => has_failed.then(|| cause.clone()),
+            Reason::Stalled | Reason::Replaced => Some(Cause::new(CauseKind::Timeout)),
+        };
         self.phase = Phase::Connecting;
         self.leave(now, reason);
         if has_failed && self.failures > 0 {
@@ -202,6 +209,9 @@ impl<S> NodeMachine<S> {
             return self.go_down(now, Cause::with_detail(CauseKind::Unreachable, detail));
         }
         self.failures += u32::from(has_failed);
+        if let Some(cause) = failure {
+            self.report_down(now, cause);
+        }
         if let Some(deadline) = self.waiting.iter().map(|entry| entry.request.deadline).min() {
             self.wake_at(deadline);
         }
@@ -213,7 +223,8 @@ impl<S> NodeMachine<S> {
         self.leave(now, Reason::Replaced);
         self.fail_waiting(now, |_| Some(Fault::NotExecuted(cause.clone())));
         self.failures = self.failures.saturating_add(1);
-        self.outputs.push_back(Output::Down(cause));
+        // Each failed dial is logged, also if its cause is the same.
+        self.report(self.health.on_down(now, cause.clone()).or(Some(HealthEvent::StillDown(cause))));
         // A dial to a host that drops packets takes a second. If requests have come meanwhile, that counts as the pause.
         let since = if self.is_used { self.dialled_at } else { now };
         let pause = self.pause(self.failures, backoff::NEEDED);

@@ -3,7 +3,7 @@
 use std::mem;
 use std::time::Duration;
 
-use redlock_core::{CauseKind, Instant};
+use redlock_core::{CauseKind, Instant, printable};
 
 use super::node::{Dial, NodeMachine, Output, Phase};
 use crate::redis::connect::{Primary, SentinelMachine, Verdict, failover_cause};
@@ -59,6 +59,11 @@ impl<S> NodeMachine<S> {
         if !is_new || self.is_closed() {
             return Some(output);
         }
+        if let Verdict::Primary(Primary { host, port }) = &verdict {
+            let address =
+                if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+            self.health.set_primary(printable(&address).into());
+        }
         if has_moved || verdict == Verdict::Failover {
             self.outputs.push_back(Output::Failover { has_moved });
             if self.phase != Phase::Idle {
@@ -87,6 +92,7 @@ impl<S> NodeMachine<S> {
         self.phase = Phase::Failover;
         self.set_dial(Dial::None);
         self.close_all(now, &failover_cause(CauseKind::Disconnected));
+        self.report_down(now, failover_cause(CauseKind::Unreachable));
         // The earlier failures were those of the old primary.
         self.failures = 0;
         self.releases.repeat_recent(now);

@@ -8,6 +8,7 @@
 
 mod connections;
 mod failover;
+mod health;
 mod node;
 mod releases;
 mod requests;

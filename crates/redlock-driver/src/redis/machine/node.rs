@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::hash::BuildHasher as _;
 use std::mem;
+use std::sync::Arc;
 use std::time::Duration;
 
 use foldhash::quality::FixedState;
@@ -14,7 +15,7 @@ use super::shard::ShardState;
 use crate::redis::command::Capabilities;
 use crate::redis::connect::{CONNECT_TIMEOUT, backoff};
 use crate::redis::pipeline::{Delivery, Entry, Liveness, Mode, Pipeline};
-use crate::transport::RequestId;
+use crate::transport::{HealthEvent, HealthTracker, RequestId};
 
 /// Owns all that a node knows of its connections and requests. `S` receives the reply to a request.
 ///
@@ -66,6 +67,10 @@ pub(crate) struct NodeMachine<S> {
     pub(super) idle_at: Instant,
     /// From when the current connection is to be replaced.
     pub(super) replace_at: Instant,
+    /// Gets what replies and failures say about the server. Set it before the first request.
+    pub(crate) health: Arc<HealthTracker>,
+    /// The earliest timeout of the requests since the last reply.
+    pub(super) reply_due: Option<Instant>,
     /// Nothing is due before this.
     pub(super) timer: Option<Instant>,
     pub(super) last_generation: u64,
@@ -114,8 +119,8 @@ pub(crate) enum Output {
     Close(u64),
     /// The connection of this generation is not in use any more.
     Left(u64, Reason),
-    /// The node is down, or still is.
-    Down(Cause),
+    /// The state that users see has changed.
+    Health(HealthEvent),
     /// The sentinels have begun a failover, or name another primary.
     Failover {
         has_moved: bool,
@@ -160,6 +165,8 @@ impl<S> NodeMachine<S> {
             redials: 0,
             idle_at: Instant::EPOCH,
             replace_at: Instant::EPOCH,
+            health: Arc::default(),
+            reply_due: None,
             timer: None,
             last_generation: 0,
             last_id: RequestId::default(),

@@ -20,8 +20,19 @@ impl<S> NodeMachine<S> {
         sink: S,
         options: SendOptions,
     ) -> RequestId {
+        self.enqueue(now, request, Some(sink), options)
+    }
+
+    #[inline]
+    pub(super) fn enqueue(
+        &mut self,
+        now: Instant,
+        request: Request,
+        sink: Option<S>,
+        options: SendOptions,
+    ) -> RequestId {
         self.last_id = self.shard.as_ref().map_or(RequestId(self.last_id.0 + 1), |shard| shard.next_id());
-        let mut entry = Entry::new(self.last_id, request, Some(sink));
+        let mut entry = Entry::new(self.last_id, request, sink);
         match self.admit(now, &mut entry, options) {
             Ok(()) => self.waiting.push_back(entry),
             Err(cause) => self.finish(now, entry.answer(Err(Fault::NotExecuted(cause)))),
@@ -50,7 +61,7 @@ impl<S> NodeMachine<S> {
                 request.deadline = now.saturating_add(RELEASE_PATIENCE);
             }
             entry.patience = request.deadline.saturating_since(now).max(options.patience);
-            entry.timeout = Some(now.saturating_add(entry.patience));
+            self.expect_reply(*entry.timeout.insert(now.saturating_add(entry.patience)));
             self.connect_timeout = self.connect_timeout.max(options.patience);
             self.wake_at(request.deadline);
             for connection in &mut self.retired {

@@ -105,7 +105,8 @@ impl<S> NodeMachine<S> {
         let Some(shard) = &mut self.shard else { return Vec::new() };
         let mut leaving: Vec<_> =
             shard.leaving.extract_if(.., |(_, redirect)| ends_pauses || redirect.is_some()).collect();
-        let stays = |entry: &Entry<S>| entry.asking || !has_moved(&entry.request);
+        // A request without a caller is a probe of this server.
+        let stays = |entry: &Entry<S>| entry.asking || !entry.is_wanted() || !has_moved(&entry.request);
         for (not_before, mut entry) in mem::take(&mut self.releases.waiting) {
             if stays(&entry) {
                 self.releases.waiting.push_back((not_before, entry));

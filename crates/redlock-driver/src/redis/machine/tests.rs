@@ -220,7 +220,7 @@ impl World {
             match output {
                 Output::Dial | Output::CancelDial => self.is_dialling = output == Output::Dial,
                 Output::Close(generation) => assert!(self.connections.remove(&generation).is_some()),
-                Output::Down(_) => self.seen.extend(["down"]),
+                Output::Health(_) => self.seen.extend(self.machine.is_down().then_some("down")),
                 Output::Failover { .. } => self.seen.extend(["failover"]),
                 Output::Left(..) | Output::Redial { .. } | Output::Redirected => {}
             }

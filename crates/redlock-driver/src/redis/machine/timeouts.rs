@@ -17,6 +17,7 @@ impl<S> NodeMachine<S> {
         if self.timer.is_none_or(|timer| now < timer) {
             return;
         }
+        self.check_reply_due(now);
         self.expire_written(now);
         self.expire_waiting(now);
         if let Phase::Testing { until, dial_failure: Some(cause), .. } = &self.phase
@@ -31,7 +32,7 @@ impl<S> NodeMachine<S> {
             .waiting
             .iter()
             .filter_map(|it| if self.is_up() { it.timeout } else { Some(it.request.deadline) });
-        self.timer = written.filter_map(|entry| entry.timeout).chain(waiting).min();
+        self.timer = written.filter_map(|entry| entry.timeout).chain(waiting).chain(self.reply_due).min();
         if let Phase::Testing { until, dial_failure: Some(_), .. } = self.phase {
             self.wake_at(until);
         }

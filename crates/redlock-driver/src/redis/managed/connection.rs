@@ -13,7 +13,7 @@ use crate::redis::connect::{CONNECT_TIMEOUT, Endpoint};
 use crate::redis::io::Connect;
 use crate::redis::machine::NodeMachine;
 use crate::runtime::{OnDrop, lock, timeout};
-use crate::transport::{KeyWatch, ReplySink, Request, RequestId, SendOptions};
+use crate::transport::{HealthTracker, KeyWatch, ReplySink, Request, RequestId, SendOptions};
 
 /// One Redis server, or the primary that sentinels name. It connects at the first request, and stays connected until
 /// it is closed, or dropped and has no pending releases. [`NodeMachine`] has the rules.
@@ -25,12 +25,15 @@ impl<R: Connect> ManagedConnection<R> {
         Arc::new(Self(Arc::new(Shared::new(runtime, endpoint.into(), name, None))))
     }
 
-    /// Returns the same node with connections of its own, and with this restart guard if there is one.
+    /// Returns the same node with connections of its own. With a restart guard it has its own health too.
     pub(crate) fn with_own_connections(&self, guard: Option<Duration>) -> Arc<Self> {
         let Shared { runtime, endpoint, name, restart_guard, .. } = &*self.0;
         let shared =
             Shared::new(runtime.clone(), endpoint.clone(), Arc::clone(name), guard.or(*restart_guard));
         shared.lock().machine.replicas = self.0.lock().machine.replicas;
+        if guard.is_none() {
+            shared.lock().machine.health = self.health();
+        }
         Arc::new(Self(Arc::new(shared)))
     }
 
@@ -38,7 +41,13 @@ impl<R: Connect> ManagedConnection<R> {
     pub(crate) fn replicated(&self, replicas: u32) -> Arc<Self> {
         let node = self.with_own_connections(None);
         node.0.lock().machine.replicas = replicas;
+        // Its dials can fail where those of `self` succeed.
+        node.0.lock().machine.health = Arc::default();
         node
+    }
+
+    pub(crate) fn health(&self) -> Arc<HealthTracker> {
+        Arc::clone(&self.0.lock().machine.health)
     }
 
     /// Sends a request, whose reply goes to `sink`. Returns the request if there is no task, and no runtime here.

@@ -12,6 +12,7 @@ use crate::redis::connect::Endpoint;
 use crate::redis::io::Connect;
 use crate::redis::machine::NodeMachine;
 use crate::redis::pipeline::Entry;
+use crate::transport::{HealthTracker, Request};
 
 impl<R: Connect> ManagedConnection<R> {
     /// Returns a node with the same settings for a primary of a cluster.
@@ -21,10 +22,12 @@ impl<R: Connect> ManagedConnection<R> {
         name: Arc<str>,
         router: Weak<dyn Router>,
         last_id: Arc<AtomicU64>,
+        health: Arc<HealthTracker>,
     ) -> Arc<Self> {
         let mut shared = Shared::new(self.0.runtime.clone(), endpoint, name, self.0.restart_guard);
         shared.router = Some(router);
         shared.lock().machine.replicas = self.0.lock().machine.replicas;
+        shared.lock().machine.health = health;
         shared.lock().machine.join_cluster(last_id);
         Arc::new(Self(Arc::new(shared)))
     }
@@ -41,6 +44,14 @@ impl<R: Connect> ManagedConnection<R> {
     /// Whether any request is not at its end. Delivers no replies, so the caller may hold a lock.
     pub(crate) fn has_requests(&self) -> bool {
         self.0.lock().machine.has_requests()
+    }
+
+    /// Sends a read only to learn whether the server replies.
+    pub(crate) fn probe(&self, read: &Request) {
+        self.start();
+        if self.has_task() {
+            self.0.input(|machine, now| machine.probe(now, read));
+        }
     }
 
     /// Takes a request from the node of another primary.

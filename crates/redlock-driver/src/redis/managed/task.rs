@@ -51,7 +51,6 @@ pub(super) fn start<'a, R: Connect>(shared: &'a Arc<Shared<R>>, mut state: Locke
         watch: None,
         timer: None,
         has_yielded: false,
-        is_down: false,
     };
     if let Err(error) = fork::spawn(&shared.runtime, task) {
         warn!(node = %shared.name, %error, "not connecting");
@@ -75,8 +74,6 @@ struct NodeTask<R: Connect> {
     sentinels: Option<BoxFuture<'static, ()>>,
     timer: Option<BoxFuture<'static, ()>>,
     has_yielded: bool,
-    /// The node was logged as down, and has not connected since.
-    is_down: bool,
 }
 
 impl<R: Connect> Future for NodeTask<R> {
@@ -214,9 +211,12 @@ impl<R: Connect> NodeTask<R> {
             return;
         };
         task.connections.push((generation, Arc::clone(&open)));
+        // These dials have had a reply, to `ROLE` or `CLUSTER SLOTS`. Others may succeed at a server that is frozen.
+        if matches!(shared.endpoint, Endpoint::Sentinel(_) | Endpoint::Cluster(_, None)) {
+            state.machine.report_connected(now);
+        }
         Shared::<R>::unlock(state, now);
         debug!(%node, generation, "connected");
-        self.is_down = false;
         // They end the watch of the connection before.
         self.carry_out_all();
         let uptime_from = asks_uptime.then(|| open.0.clone());
@@ -244,15 +244,7 @@ impl<R: Connect> NodeTask<R> {
                     self.watch = None;
                     self.shared.tracking.disconnect();
                 }
-                Output::Down(cause) => {
-                    let node = &self.shared.name;
-                    if mem::replace(&mut self.is_down, true) {
-                        debug!(%node, %cause, "node is still down");
-                    } else {
-                        warn!(%node, %cause, "node is down");
-                    }
-                }
-                Output::Redial { .. } => {}
+                Output::Health(_) | Output::Redial { .. } => {}
             }
         }
     }
@@ -311,6 +303,7 @@ fn log(node: &str, output: &Output) {
         Output::Redial { count, .. } => {
             debug!(%node, reconnects = count, "the server still refuses: connecting again");
         }
-        Output::Dial | Output::CancelDial | Output::Redirected | Output::Close(_) | Output::Down(_) => {}
+        Output::Health(event) => event.log(node),
+        Output::Dial | Output::CancelDial | Output::Redirected | Output::Close(_) => {}
     }
 }

@@ -1,0 +1,76 @@
+//! Combines the states of the shards into that of the cluster.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use redlock_core::{Cause, Instant};
+
+use super::connection::{ClusterConnection, Primary};
+use crate::redis::io::Connect;
+use crate::runtime::lock;
+use crate::transport::{HealthTracker, NodeState, Request};
+
+/// The tracker of each primary that has had a request. No other lock is taken under its lock.
+pub(super) type Trackers = Mutex<BTreeMap<Primary, Arc<HealthTracker>>>;
+
+impl<R: Connect> ClusterConnection<R> {
+    /// Returns the state of the shard that has been down for the longest time. If none is down, the cluster is connected as
+    /// soon as one shard is.
+    pub(crate) fn state(&self, now: Instant) -> NodeState {
+        let states = self.current_trackers().into_iter().map(|(primary, it)| (primary, it.state(now)));
+        let worst = states.max_by_key(|(_, state)| match state {
+            NodeState::Down { duration, .. } => (Some(*duration), false),
+            state => (None, *state == NodeState::Connected),
+        });
+        match worst {
+            Some((Some(primary), NodeState::Down { duration, cause })) => {
+                NodeState::Down { duration, cause: with_shard(cause, &primary) }
+            }
+            Some((_, state)) => state,
+            None => NodeState::Unused,
+        }
+    }
+
+    /// Sends a read also to the other shards that are down. A service that reports an outage may get no more requests for
+    /// their keys, and would never learn that they are back. Their reply is `MOVED`.
+    pub(super) fn probe_down_shards(self: &Arc<Self>, read: &Request) {
+        let owner = self.owner(&read.key);
+        for (primary, tracker) in self.current_trackers() {
+            if primary != owner && tracker.is_down() {
+                self.shard(primary).probe(read);
+            }
+        }
+    }
+
+    /// Ends the outage of a primary whose node is dropped, because it has no slots.
+    pub(super) fn on_shard_dropped(&self, now: Instant, primary: &Primary) {
+        let tracker = lock(&self.trackers).get(primary).cloned();
+        // Without a primary, the outage was that no member has sent a map.
+        let event =
+            tracker.and_then(|it| if primary.is_some() { it.on_replaced(now) } else { it.on_connected(now) });
+        if let Some(event) = event {
+            event.log(&primary.clone().unwrap_or_else(|| self.members.name()));
+        }
+        let current = self.current_trackers();
+        // The nodes of queues and of other runtimes may still have a tracker that is not current.
+        lock(&self.trackers).retain(|_, tracker| Arc::strong_count(tracker) > 1);
+        drop(current);
+    }
+
+    /// Returns the trackers of the primaries that have slots. Until there is a map, that of the search for one stands for them.
+    fn current_trackers(&self) -> Vec<(Primary, Arc<HealthTracker>)> {
+        let (all, map) = (lock(&self.trackers).clone(), self.members.map());
+        let is_current = |primary: &Primary| primary.as_ref().map_or(map.is_empty(), |it| map.is_primary(it));
+        all.into_iter().filter(|(primary, _)| is_current(primary)).collect()
+    }
+}
+
+/// Adds the address of a shard to a cause that lacks it.
+fn with_shard(cause: Cause, primary: &str) -> Cause {
+    match cause.detail() {
+        Some(detail) if detail.contains(primary) => cause,
+        // Behind the text, because `Cause::code` reads its first word.
+        Some(detail) => Cause::with_detail(cause.kind(), format!("{detail} (shard {primary})")),
+        None => Cause::with_detail(cause.kind(), format!("shard {primary}")),
+    }
+}
