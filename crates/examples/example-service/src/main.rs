@@ -3,13 +3,15 @@
 //! ```text
 //! LISTEN=127.0.0.1:3000 REDIS_URLS=redis://127.0.0.1:6379 cargo run -p example-service
 //! curl -X POST http://127.0.0.1:3000/orders/42/ship
+//! curl http://127.0.0.1:3000/health
 //! curl http://127.0.0.1:3000/metrics
 //! ```
 //!
-//! Start a second process on another port, and ship the same order at both.
+//! Start a second process on another port, and ship the same order at both. `alerts.yml` has rules for Prometheus.
 
 #![forbid(unsafe_code)]
 
+mod health;
 mod job;
 mod metrics;
 mod orders;
@@ -41,6 +43,7 @@ async fn serve() -> Result<(), Box<dyn Error>> {
 
     let app = Router::new()
         .route("/orders/{order}/ship", post(orders::ship))
+        .route("/health", get(health::health))
         .route("/metrics", get(metrics::metrics))
         .with_state(manager.clone());
     tokio::select! {
@@ -56,7 +59,9 @@ async fn serve() -> Result<(), Box<dyn Error>> {
 /// Makes the manager. It connects when it is first used, so the service also starts while Redis is down.
 fn manager() -> Result<Manager, ConfigError> {
     let urls = env::var("REDIS_URLS").unwrap_or_else(|_| "redis://127.0.0.1:6379".to_owned());
-    let urls: Vec<&str> = urls.split(',').collect();
+    // The URL of Sentinel or a Cluster has commas between its hosts.
+    let is_list = urls.split(',').all(|url| url.contains("://"));
+    let urls: Vec<&str> = if is_list { urls.split(',').collect() } else { vec![&urls] };
     match urls[..] {
         [url] => Manager::single(url, Config::default()),
         _ => Manager::redlock(urls, Config::default()),

@@ -1,37 +1,86 @@
-//! `GET /metrics`: the counters and times of the manager, in the text format of Prometheus.
+//! `GET /metrics`: the states of the nodes, and the counters and times of the manager, in the text format of Prometheus.
 
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
-use redlock_tokio::{Histogram, Manager};
+use redlock_tokio::{Health, Histogram, Manager, NodeState, Stats};
+
+use crate::health::probe;
 
 pub(crate) async fn metrics(State(manager): State<Manager>) -> impl IntoResponse {
-    let stats = manager.stats();
-    let counters = [
-        ("acquired", stats.acquired),
-        ("not_acquired", stats.not_acquired),
-        ("renewed", stats.renewed),
-        ("renewals_failed", stats.renewals_failed),
-        ("released", stats.released),
-        ("not_released", stats.not_released),
-        // Alert if one of these two grows: work may have run at two places at the same time.
-        ("lost", stats.lost),
-        ("already_expired", stats.already_expired),
-    ];
-    let mut text = format!("# TYPE redlock_running gauge\nredlock_running {}\n", stats.running);
-    for (name, value) in counters {
-        text += &format!("# TYPE redlock_{name}_total counter\nredlock_{name}_total {value}\n");
-    }
-    text += &histogram("redlock_wait_seconds", &stats.waited);
-    text += &histogram("redlock_hold_seconds", &stats.held);
+    let text = nodes(&probe(&manager).await) + &work(&manager.stats());
     ([(CONTENT_TYPE, "text/plain; version=0.0.4")], text)
 }
 
-fn histogram(name: &str, times: &Histogram) -> String {
-    let mut text = format!("# TYPE {name} histogram\n");
+fn nodes(health: &Health) -> String {
+    let usable = header("usable", "gauge", "Whether a majority of the nodes is usable.")
+        + &format!("redlock_usable {}\n", u8::from(health.is_usable()));
+    let mut states = header("node_state", "gauge", "Whether a node is in this state.");
+    let mut outages = header("node_down_seconds", "gauge", "For how long a node has been down.");
+    let mut primaries = header("node_primary_info", "gauge", "The primary that the sentinels name.");
+    for node in health.nodes() {
+        let name = label("node", node.name());
+        let (current, seconds) = match node.state() {
+            NodeState::Connected => ("connected", 0.0),
+            NodeState::Down { duration, .. } => ("down", duration.as_secs_f64()),
+            _ => ("unused", 0.0),
+        };
+        for state in ["unused", "connected", "down"] {
+            states +=
+                &format!("redlock_node_state{{{name},state=\"{state}\"}} {}\n", u8::from(state == current));
+        }
+        outages += &format!("redlock_node_down_seconds{{{name}}} {seconds}\n");
+        if let Some(primary) = node.primary() {
+            primaries += &format!("redlock_node_primary_info{{{name},{}}} 1\n", label("primary", primary));
+        }
+    }
+    [usable, states, outages, primaries].concat()
+}
+
+fn work(stats: &Stats) -> String {
+    let counters = [
+        ("acquired", stats.acquired, "Leases that were acquired."),
+        ("not_acquired", stats.not_acquired, "Acquires that ended without a lease."),
+        ("taken", stats.taken, "Calls that failed because another client has the resource."),
+        ("unreachable", stats.unreachable, "Calls that failed because too few nodes gave a usable reply."),
+        ("renewed", stats.renewed, "Successful renewals."),
+        ("renewals_failed", stats.renewals_failed, "Renewals that failed and were repeated."),
+        ("released", stats.released, "Successful releases."),
+        ("not_released", stats.not_released, "Releases that too few nodes have confirmed."),
+        ("lost", stats.lost, "Leases that were lost while they were held."),
+        ("already_expired", stats.already_expired, "Releases of a lease that had already ended."),
+        // These stay zero until the service uses a queue.
+        ("items_added", stats.items_added, "Items that were added to queues."),
+        ("items_claimed", stats.items_claimed, "Items that were claimed."),
+        ("items_completed", stats.items_completed, "Items that were completed."),
+        ("items_given_back", stats.items_given_back, "Items that were given back or set aside."),
+        ("claims_lost", stats.claims_lost, "Claims that were lost while they were held."),
+        ("queue_errors", stats.queue_errors, "Operations of queues that failed."),
+    ];
+    let mut text = header("running", "gauge", "Leases, acquires and clean-ups in progress.");
+    text += &format!("redlock_running {}\n", stats.running);
+    for (name, value, help) in counters {
+        text += &header(&format!("{name}_total"), "counter", help);
+        text += &format!("redlock_{name}_total {value}\n");
+    }
+    text + &histogram("wait_seconds", &stats.waited, "How long callers have waited for leases.")
+        + &histogram("hold_seconds", &stats.held, "How long callers have held leases.")
+}
+
+fn histogram(name: &str, times: &Histogram, help: &str) -> String {
+    let (mut text, name) = (header(name, "histogram", help), format!("redlock_{name}"));
     for (bound, count) in times.buckets() {
         text += &format!("{name}_bucket{{le=\"{}\"}} {count}\n", bound.as_secs_f64());
     }
     let (count, sum) = (times.count(), times.sum().as_secs_f64());
     text + &format!("{name}_bucket{{le=\"+Inf\"}} {count}\n{name}_sum {sum}\n{name}_count {count}\n")
+}
+
+fn header(name: &str, kind: &str, help: &str) -> String {
+    format!("# HELP redlock_{name} {help}\n# TYPE redlock_{name} {kind}\n")
+}
+
+/// Formats a label. The names that redlock returns have no line ends.
+fn label(name: &str, value: &str) -> String {
+    format!("{name}=\"{}\"", value.replace('\\', r"\\").replace('"', "\\\""))
 }

@@ -3,6 +3,8 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking")]
 
 mod log;
+mod outages;
+mod prometheus;
 mod service;
 
 use std::net::TcpStream;
@@ -86,26 +88,21 @@ fn metrics_can_be_parsed() {
 
     let reply = service.request("GET /metrics");
     assert_eq!(reply.header("content-type"), Some("text/plain; version=0.0.4"));
-    for metric in reply.body.strip_prefix("# TYPE ").unwrap().split("# TYPE ") {
-        let mut lines = metric.lines().map(|line| line.split_once(' ').unwrap());
-        let (name, kind) = lines.next().unwrap();
-        let samples: Vec<(&str, f64)> = lines
-            .map(|(sample, value)| (sample.strip_prefix(name).unwrap(), value.parse().unwrap()))
-            .collect();
-        match &samples[..] {
-            [("", _)] => assert_eq!(kind, if name.ends_with("_total") { "counter" } else { "gauge" }),
-            [buckets @ .., ("_sum", _), ("_count", count)] if kind == "histogram" => {
-                assert!(buckets.is_sorted_by_key(|(_, count)| count), "{metric}");
-                assert_eq!(buckets.last(), Some(&("_bucket{le=\"+Inf\"}", *count)));
-            }
-            _ => panic!("{metric}"),
-        }
-    }
+    prometheus::check_metrics(&reply.body);
+    let count = service.metric("redlock_hold_seconds_count");
+    assert_eq!(service.metric("redlock_hold_seconds_bucket{le=\"+Inf\"}"), count);
     // The work takes 2 s.
     assert_eq!(service.metric("redlock_hold_seconds_bucket{le=\"1\"}"), 0.0);
     assert!(service.metric("redlock_hold_seconds_sum") >= 2.0);
     assert!(service.metric("redlock_wait_seconds_count") >= 1.0);
     assert_eq!(service.metric("redlock_released_total"), 1.0);
+}
+
+#[test]
+fn name_of_a_node_is_escaped_in_metrics() {
+    let service = Service::start("redis+unix:///no/such/a%22b%5Cc", &Log::new());
+    prometheus::check_metrics(&service.request("GET /metrics").body);
+    assert_eq!(service.metric(r#"redlock_node_state{node="unix:/no/such/a\"b\\c",state="down"}"#), 1.0);
 }
 
 #[test]

@@ -87,6 +87,9 @@ pub(super) const VALKEY: SystemProgram =
 pub(super) const ETCD: SystemProgram =
     SystemProgram { name: "etcd", packages: &["etcd-server", "etcd-client"] };
 
+/// Checks the metrics and alerts of the example service.
+pub(super) const PROMTOOL: SystemProgram = SystemProgram { name: "promtool", packages: &["prometheus"] };
+
 /// Parses `all`, or names between commas, and returns the entries in the order of the catalogue.
 pub(crate) fn select(words: &str) -> Result<Vec<&'static Entry>, String> {
     let names: Vec<&str> = words.split(',').map(str::trim).filter(|name| !name.is_empty()).collect();

@@ -49,11 +49,12 @@ fn version_in(words: &str) -> String {
 }
 
 /// Other programs, and what each prints before its version.
-const OTHERS: [(&str, &str); 4] = [
+const OTHERS: [(&str, &str); 5] = [
     ("etcd", "etcd Version: "),
     ("HAProxy", "HAProxy version "),
     ("Kvrocks", "kvrocks version "),
     ("Twemproxy", "nutcracker-"),
+    ("promtool", "promtool, version "),
 ];
 
 #[cfg(test)]

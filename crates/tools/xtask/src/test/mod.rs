@@ -82,6 +82,7 @@ fn find_servers() -> Result<(Servers, Valkey), String> {
         println!("beside them: {}, {}", program.version, program.path.display());
     }
     println!("for redlock-etcd: {}", servers::provide_etcd()?.version);
+    println!("for example-service: {}", servers::provide_promtool()?.version);
     Ok((servers, valkey))
 }
 

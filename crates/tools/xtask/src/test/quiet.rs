@@ -11,6 +11,8 @@ const QUIET: &[&str] = &[
     "redlock_delays_the_command_by_less_than_150_ms",
     "a_redlock_frozen_beyond_the_ttl_stops_the_command_when_it_continues",
     "a_lost_quorum_stops_the_command_when_the_lease_expires",
+    // `/health` must be right within a second, and each probe has 500 ms.
+    "outages::",
     // A manager that waits for a processor misses its turns.
     "managers_get_similar_shares",
     // It compares a time with that of 64 round trips.

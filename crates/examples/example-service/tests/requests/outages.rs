@@ -1,0 +1,145 @@
+//! `/health` and the alerts while Redis is stopped, frozen, full, failed over and started again.
+//!
+//! Prometheus is told that scrapes are 35 s apart. So an alert that waits for one minute fires at the third scrape, one
+//! that waits for two at the fifth, and one that looks back for five minutes ends after eight.
+
+use std::thread;
+use std::time::Duration;
+
+use redlock_tests::harness::{
+    HANG_LIMIT, SentinelDeployment, Server, Stopwatch, may_own_servers, own_servers, wait_until,
+};
+
+use crate::log::Log;
+use crate::prometheus::{Scrapes, check_metrics};
+use crate::service::Service;
+
+type Step = fn(&Server);
+
+#[test]
+fn one_redis_is_busy_stopped_frozen_and_full() {
+    if !may_own_servers() {
+        return;
+    }
+    // With its data, so that the job keeps its lease.
+    let (server, log) = (Server::builder().appendonly(true).start(), Log::new());
+    let (service, mut scrapes) = start(&server.url(), &log);
+    server.set("orders:1", "another client");
+    for _ in 0..5 {
+        assert_eq!(service.ship(1).status, 409);
+        scrapes.take(&service, 1, &[]);
+    }
+    assert_eq!(["taken", "unreachable"].map(|it| service.metric(&format!("redlock_{it}_total"))), [5.0, 0.0]);
+
+    let outages: [(_, Step, Step, _); 2] = [
+        ("stopped", Server::shut_down, Server::restart, "connection refused"),
+        ("frozen", Server::freeze, Server::thaw, "answer"),
+    ];
+    for (outage, begin, end, cause) in outages {
+        begin(&server);
+        expect_health(&service, outage, 503, &["down for", cause]);
+        assert!(log.next("node is down").contains("WARN"));
+        scrapes.take(&service, 2, &[]);
+        assert_eq!(service.ship(2).status, 503);
+        scrapes.take(&service, 2, &["RedlockUnusable"]);
+        end(&server);
+        expect_health(&service, &format!("{outage}, and back"), 200, &[": connected"]);
+        assert!(log.next("node is back").contains("WARN"));
+        scrapes.take(&service, 5, &[]);
+    }
+    assert_eq!(["taken", "unreachable"].map(|it| service.metric(&format!("redlock_{it}_total"))), [5.0, 2.0]);
+
+    server.config_set("maxmemory", "1");
+    for firing in [&[][..], &[], &[], &[], &["RedlockCallsFail"]] {
+        assert_eq!(service.ship(2).status, 503);
+        scrapes.take(&service, 1, firing);
+    }
+    server.config_set("maxmemory", "0");
+    scrapes.take(&service, 1, &[]);
+
+    thread::scope(|scope| {
+        let request = scope.spawn(|| service.ship(3));
+        wait_until("the order is locked", HANG_LIMIT, || server.del("orders:3"));
+        assert_eq!(request.join().unwrap().status, 503);
+    });
+    scrapes.take(&service, 8, &["RedlockLeaseLost"]);
+    scrapes.take(&service, 1, &[]);
+    scrapes.check_alerts();
+}
+
+#[test]
+fn three_nodes_lose_one_and_then_their_majority() {
+    let Some(nodes) = own_servers(3) else { return };
+    let urls: Vec<_> = nodes.iter().map(|node| node.url()).collect();
+    let (service, mut scrapes) = start(&urls.join(","), &Log::new());
+    let [first, second] = [0, 1].map(|index| nodes[index].public_address());
+
+    nodes[0].freeze();
+    expect_health(&service, "one of three frozen", 200, &[&format!("{first}: down")]);
+    scrapes.take(&service, 4, &[]);
+    scrapes.take(&service, 2, &["RedlockNodeDown"]);
+    nodes[1].kill();
+    expect_health(&service, "a second killed", 503, &[&format!("{first}: down"), &format!("{second}: down")]);
+    scrapes.take(&service, 2, &[]);
+    scrapes.take(&service, 1, &["RedlockUnusable"]);
+    nodes[1].restart();
+    nodes[0].thaw();
+    expect_health(
+        &service,
+        "both back",
+        200,
+        &[&format!("{first}: connected"), &format!("{second}: connected")],
+    );
+    scrapes.take(&service, 5, &[]);
+    scrapes.check_alerts();
+}
+
+#[test]
+fn primary_is_killed_and_failed_over() {
+    if !may_own_servers() {
+        return;
+    }
+    let deployment = SentinelDeployment::builder().down_after(Duration::from_secs(1));
+    // After a split vote of the sentinels, the next one must come before the lease of the job ends.
+    let deployment = deployment.failover_timeout(Duration::from_secs(2)).start();
+    let (service, mut scrapes) = start(&deployment.url(), &Log::new());
+    let primary = |index: usize| format!("(primary {}): ", deployment.all_servers()[index].address());
+    expect_health(&service, "behind sentinels", 200, &[&(primary(0) + "connected")]);
+
+    deployment.all_servers()[0].kill();
+    expect_health(&service, "primary killed", 503, &[&(primary(0) + "down")]);
+    scrapes.take(&service, 1, &[]);
+    let new = deployment.wait_for_another_primary(0);
+    expect_health(&service, "failed over", 200, &[&(primary(new) + "connected")]);
+    check_metrics(&service.request("GET /metrics").body);
+    scrapes.take(&service, 8, &["RedlockPrimaryChanged"]);
+
+    deployment.all_servers()[0].restart();
+    expect_health(&service, "old primary started again", 200, &[&(primary(new) + "connected")]);
+    scrapes.take(&service, 2, &[]);
+    scrapes.check_alerts();
+}
+
+/// Starts a process, and waits until its job has a lease. From then on it sends only a renewal every 10 s.
+fn start(urls: &str, log: &Log) -> (Service, Scrapes) {
+    let (service, mut scrapes) = (Service::start(urls, log), Scrapes::default());
+    wait_until("the job has its lease", HANG_LIMIT, || service.metric("redlock_acquired_total") > 0.0);
+    scrapes.take(&service, 2, &[]);
+    (service, scrapes)
+}
+
+/// Asks until `/health` has this status and these texts, which must be within a second. Then it must keep the status.
+#[track_caller]
+fn expect_health(service: &Service, event: &str, status: u16, texts: &[&str]) {
+    let watch = Stopwatch::start();
+    loop {
+        let reply = service.request("GET /health");
+        assert!(watch.elapsed() < Duration::from_secs(1), "{event}: {reply:?}");
+        if reply.status == status && texts.iter().all(|text| reply.body.contains(text)) {
+            break;
+        }
+        thread::sleep(Duration::from_millis(20));
+    }
+    println!("{event}: /health is right after {:?}", watch.elapsed());
+    assert_eq!(service.request("GET /health").status, status, "{event}");
+}
