@@ -1,4 +1,5 @@
 //! Tests that take their commands or their expectations from the documentation.
 
 mod features;
+mod guide;
 mod readmes;

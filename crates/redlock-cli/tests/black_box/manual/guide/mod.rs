@@ -1,0 +1,106 @@
+//! The shell recipes of the guide, as they are printed, under `bash -e`. Only paths and addresses are changed.
+
+mod pipeline;
+
+use std::process::{Command, Stdio};
+use std::{env, fs};
+
+use redlock_tests::harness::{Server, may_own_servers};
+use redlock_tests::manual::code_blocks;
+
+use crate::support::{Files, Finished, Running};
+
+const PASSWORD: &str = "right";
+
+/// Returns all blocks of a page that are in this language. A new block fails the tests until they name it.
+fn blocks<const N: usize>(page: &'static str, language: &str) -> [&'static str; N] {
+    let blocks = code_blocks(page).filter(|block| block.0 == language).map(|block| block.1);
+    blocks.collect::<Vec<_>>().try_into().unwrap()
+}
+
+/// A server that has a password and keeps its data, and a folder in place of `/usr/local/bin` and `/etc/redlock`.
+struct Site {
+    server: Server,
+    files: Files,
+}
+
+impl Site {
+    fn start() -> Option<Self> {
+        may_own_servers().then(|| {
+            let server = Server::builder().direct().appendonly(true).password(PASSWORD).start();
+            let site = Self { server, files: Files::new() };
+            site.write("password", PASSWORD);
+            // A busy machine can miss the default timeout.
+            let program = env!("CARGO_BIN_EXE_redlock");
+            site.install(
+                "redlock",
+                &format!("#!/bin/bash\nexec '{program}' \"$1\" --timeout 60s \"${{@:2}}\""),
+            );
+            site
+        })
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::write(self.files.path(name), text).unwrap();
+    }
+
+    fn remove(&self, name: &str) {
+        fs::remove_file(self.files.path(name)).unwrap();
+    }
+
+    fn install(&self, name: &str, script: &str) {
+        // A file that this process has written may still be open in a child of another test, and fail to start.
+        self.write("script", &self.local(script));
+        Finished::of(Command::new("install").args(["script", name]).current_dir(&self.files)).succeeded();
+    }
+
+    /// Installs a program of the user. It adds its name to the file `steps`, waits while there is a file `NAME.waits`, and
+    /// exits with 3 if there is a file `NAME.fails`.
+    fn install_step(&self, name: &str) {
+        let wait = format!("while [ -e {name}.waits ]; do sleep 0.02; done");
+        self.install(
+            name,
+            &format!("#!/bin/sh\necho {name} >>steps\n{wait}\n[ ! -e {name}.fails ] || exit 3"),
+        );
+    }
+
+    /// Returns the steps that have begun, between spaces.
+    fn steps(&self) -> String {
+        self.files.read("steps").trim().replace('\n', " ")
+    }
+
+    fn local(&self, script: &str) -> String {
+        let folder = self.files.text("");
+        let url = format!("redis://{}", self.server.address());
+        script
+            .replace("/usr/local/bin/", &folder)
+            .replace("/etc/redlock/", &folder)
+            .replace("redis://redis-a:6379", &url)
+    }
+
+    /// Returns a shell for the script. As under cron, it has no variable of redlock.
+    fn bare_shell(&self, script: &str) -> Command {
+        let mut command = Command::new("env");
+        command.args(["--default-signal", "bash", "-ec", &self.local(script)]).current_dir(&self.files);
+        command.env_clear().env("PATH", format!("{}:{}", self.files.text(""), env::var("PATH").unwrap()));
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command
+    }
+
+    /// Starts a script with the address of the server, and the password that is in the file `password`.
+    fn spawn(&self, script: &str) -> Running {
+        let mut command = self.bare_shell(script);
+        command.env("REDLOCK_NODES", self.local("redis://redis-a:6379")).env("BUILD", "88");
+        Running::start(command.env("REDLOCK_PASSWORD", self.files.read("password")))
+    }
+
+    #[track_caller]
+    fn run(&self, script: &str) -> Finished {
+        self.spawn(script).finish()
+    }
+
+    /// Returns the process id in the label of a lease.
+    fn holder(&self, resource: &str) -> i32 {
+        self.server.get(resource).unwrap().split(' ').nth(3).unwrap().parse().unwrap()
+    }
+}

@@ -1,0 +1,115 @@
+//! The deployment pipeline, in one job and in several.
+
+use redlock_tests::harness::{HANG_LIMIT, wait_until};
+use rustix::process::Signal;
+
+use super::{Site, blocks};
+use crate::support::{ms, send};
+
+/// Returns the script for one job, and the three for several jobs.
+fn scripts() -> [&'static str; 4] {
+    blocks(include_str!("../../../../../../docs/guide/pipeline.md"), "sh")
+}
+
+fn site() -> Option<Site> {
+    Site::start().inspect(|site| ["upload", "switch"].into_iter().for_each(|step| site.install_step(step)))
+}
+
+#[test]
+fn failed_step_fails_the_pipeline_and_frees_the_lock() {
+    let Some(site) = site() else { return };
+    let [one_job, acquire, deploy, release] = scripts();
+    for (file, code, steps) in [
+        ("none.fails", 0, "upload switch"),
+        ("upload.fails", 3, "upload"),
+        ("switch.fails", 3, "upload switch"),
+    ] {
+        site.write(file, "");
+        for (scripts, codes) in [(&[one_job][..], &[code][..]), (&[acquire, deploy, release], &[0, code, 0])]
+        {
+            site.write("steps", "");
+            assert_eq!(scripts.iter().map(|script| site.run(script).code).collect::<Vec<_>>(), codes);
+            assert_eq!((site.steps().as_str(), site.server.get("deploy")), (steps, None));
+        }
+        site.remove(file);
+    }
+}
+
+#[test]
+fn second_pipeline_waits_for_the_first() {
+    let Some(site) = site() else { return };
+    let [one_job, acquire, deploy, release] = scripts();
+    site.run(acquire).succeeded();
+    let mut second = site.spawn(one_job);
+    wait_until("it waits", HANG_LIMIT, || !site.server.keys_matching("*:redlock-line:*").is_empty());
+    site.run(deploy).succeeded();
+    assert_eq!(site.steps(), "upload switch");
+    site.run(release).succeeded();
+    second.finish().assert(0, "build 88");
+    assert_eq!(site.steps(), "upload switch upload switch");
+}
+
+#[test]
+fn wrong_password_fails_at_once() {
+    let Some(site) = site() else { return };
+    let [one_job, acquire, _, release] = scripts();
+    site.write("password", "wrong");
+    site.run(one_job).assert(69, "password");
+    site.run(acquire).assert(69, "password");
+    site.run(release).succeeded();
+    assert_eq!(site.steps(), "");
+}
+
+#[test]
+fn deployment_outlasts_a_restart() {
+    let Some(site) = site() else { return };
+    let [one_job, acquire, deploy, release] = scripts();
+    site.write("upload.waits", "");
+    let mut job = site.spawn(one_job);
+    site.files.await_line("steps");
+    site.server.restart();
+    site.remove("upload.waits");
+    job.finish().succeeded();
+
+    site.run(acquire).succeeded();
+    site.server.restart();
+    site.run(deploy).succeeded();
+    site.server.kill();
+    site.run(deploy).assert(69, "refused");
+    let mut last = site.spawn(release);
+    std::thread::sleep(ms(300));
+    site.server.restart();
+    last.finish().succeeded();
+    assert_eq!((site.steps().as_str(), site.server.get("deploy")), ("upload switch upload switch", None));
+}
+
+#[test]
+fn job_that_outlives_its_ticket_does_not_switch() {
+    let Some(site) = site() else { return };
+    let [_, acquire, deploy, release] = scripts();
+    site.run(acquire).succeeded();
+    site.write("upload.waits", "");
+    let mut job = site.spawn(deploy);
+    site.files.await_line("steps");
+    site.server.set("deploy", "the next pipeline");
+    site.remove("upload.waits");
+    assert_eq!([job.finish().code, site.run(deploy).code, site.run(release).code], [76; 3]);
+    assert_eq!(site.steps(), "upload");
+    assert_eq!(site.server.get("deploy").unwrap(), "the next pipeline");
+}
+
+#[test]
+fn paused_job_that_has_lost_its_lease_fails() {
+    let Some(site) = site() else { return };
+    site.write("upload.waits", "");
+    let mut job = site.spawn(scripts()[0]);
+    site.files.await_line("steps");
+    let holder = site.holder("deploy");
+    send(holder, Signal::STOP);
+    // Stands for the end of the ttl, and the pipeline that comes then.
+    site.server.set("deploy", "the next pipeline");
+    site.remove("upload.waits");
+    send(holder, Signal::CONT);
+    assert_eq!(job.finish().code, 76);
+    assert_eq!(site.server.get("deploy").unwrap(), "the next pipeline");
+}
