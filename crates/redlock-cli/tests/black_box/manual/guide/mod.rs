@@ -1,6 +1,7 @@
 //! The shell recipes of the guide, as they are printed, under `bash -e`. Only paths and addresses are changed.
 
 mod pipeline;
+mod scheduled_job;
 
 use std::process::{Command, Stdio};
 use std::{env, fs};
