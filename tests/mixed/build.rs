@@ -1,4 +1,4 @@
-//! Writes each Rust example of the READMEs to a file, which `tests/runtimes/readmes.rs` includes.
+//! Writes each Rust example of the READMEs and the guide to a file, which `readmes.rs` or `guide` in `tests/runtimes` includes.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -18,6 +18,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         if readme.exists() {
             extract(&readme, &out.join(folder.file_name()))?;
         }
+    }
+    for chapter in ["leader"] {
+        extract(Path::new(&format!("../../docs/guide/{chapter}.md")), &out.join("guide").join(chapter))?;
     }
     Ok(())
 }

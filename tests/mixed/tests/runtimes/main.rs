@@ -4,4 +4,5 @@
 
 mod exclusion;
 mod features;
+mod guide;
 mod readmes;

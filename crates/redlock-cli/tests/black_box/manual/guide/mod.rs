@@ -1,5 +1,6 @@
 //! The shell recipes of the guide, as they are printed, under `bash -e`. Only paths and addresses are changed.
 
+mod leader;
 mod pipeline;
 mod scheduled_job;
 

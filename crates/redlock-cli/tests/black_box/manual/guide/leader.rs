@@ -1,0 +1,56 @@
+//! The leader that is a program of any language.
+
+use redlock_tests::harness::{HANG_LIMIT, wait_until};
+use rustix::process::Signal;
+
+use super::{Site, blocks};
+
+/// After SIGTERM it works until there is a file `done`.
+const IMPORTER: &str = "#!/bin/sh
+trap 'echo stopping >>steps; until [ -e done ]; do sleep 0.02; done; echo stopped >>steps; exit' TERM
+echo leading >>steps
+while [ -e steps ]; do sleep 0.02; done";
+
+fn script() -> &'static str {
+    blocks::<1>(include_str!("../../../../../../docs/guide/leader.md"), "sh")[0]
+}
+
+#[track_caller]
+fn await_steps(site: &Site, steps: &str) {
+    wait_until(steps, HANG_LIMIT, || site.steps() == steps);
+}
+
+#[test]
+fn leader_outlasts_a_restart_and_finishes_before_the_standby_begins() {
+    let Some(site) = Site::start() else { return };
+    site.install("importer", IMPORTER);
+    let mut leader = site.spawn(script());
+    await_steps(&site, "leading");
+    site.server.restart();
+    let mut standby = site.spawn(script());
+    wait_until("it waits", HANG_LIMIT, || !site.server.keys_matching("*:redlock-line:*").is_empty());
+    leader.signal(Signal::TERM);
+    await_steps(&site, "leading stopping");
+    assert_eq!(site.holder("importer"), leader.pid());
+    site.write("done", "");
+    leader.finish();
+    await_steps(&site, "leading stopping stopped leading");
+
+    standby.signal(Signal::STOP);
+    // Stands for the end of the ttl.
+    site.server.del("importer");
+    standby.signal(Signal::CONT);
+    standby.finish().assert(76, "lost");
+    assert_eq!(site.steps(), "leading stopping stopped leading stopping stopped");
+}
+
+#[test]
+fn standby_names_a_wrong_password() {
+    let Some(site) = Site::start() else { return };
+    site.install("importer", IMPORTER);
+    site.write("password", "wrong");
+    let _standby = site.spawn(&format!("exec 2>log\n{}", script()));
+    let log = site.files.await_line("log");
+    assert!(log.contains("still waiting") && log.contains("password"), "{log}");
+    assert_eq!(site.steps(), "");
+}
