@@ -9,3 +9,4 @@ macro_rules! include_example {
 
 mod leader;
 mod process;
+mod queue_worker;

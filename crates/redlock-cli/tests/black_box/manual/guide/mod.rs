@@ -2,6 +2,7 @@
 
 mod leader;
 mod pipeline;
+mod queue_worker;
 mod scheduled_job;
 
 use std::process::{Command, Stdio};
