@@ -19,7 +19,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             extract(&readme, &out.join(folder.file_name()))?;
         }
     }
-    for chapter in ["leader", "queue-worker"] {
+    for chapter in ["leader", "queue-worker", "testing"] {
         extract(Path::new(&format!("../../docs/guide/{chapter}.md")), &out.join("guide").join(chapter))?;
     }
     Ok(())

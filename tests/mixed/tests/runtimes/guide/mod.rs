@@ -10,3 +10,8 @@ macro_rules! include_example {
 mod leader;
 mod process;
 mod queue_worker;
+
+mod testing {
+    include_example!("testing/0");
+    include_example!("testing/1");
+}

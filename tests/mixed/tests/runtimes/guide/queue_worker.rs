@@ -13,6 +13,7 @@ use super::process::Site;
 mod printed {
     include_example!("queue-worker/0");
     include_example!("queue-worker/1");
+    include_example!("testing/2");
     pub(super) const MAIN: fn() -> ExitCode = main;
 
     pub(super) async fn request(images: &Claims, image: u64) -> Result<(), Error> {
