@@ -56,6 +56,7 @@ const NO_ERRORS: Limit = Limit {
     tests: &[
         "acquire::killed_minority_does_not_delay_later_acquires",
         "broken_node::a_node_that_is_killed",
+        "health::states_follow_nodes_that_are_frozen_or_killed",
         "reconnect::restarted_server_is_reconnected",
         "limits::workers_alone_drain_a_full_server",
         "reconnect::commands_for_a_stalled_server_are_bounded",
