@@ -3,6 +3,7 @@
 mod probes;
 mod stale_maps;
 
+use futures_util::future::{join, join_all};
 use redlock_driver::{Config, Error, Lock};
 
 use crate::choices::{Choices, Millis, duration};
@@ -10,7 +11,8 @@ use crate::coverage::Situation;
 use crate::run::{self, simulate};
 use crate::scenario::{Client, ConnectionKind, Scenario};
 use crate::seeds::run_seeds;
-use crate::world::cluster::events::ClusterEvent;
+use crate::steady;
+use crate::world::cluster::events::{self, ClusterEvent};
 use crate::world::cluster::{MEMBERS, Redirect};
 use crate::world::handle::{World, pause};
 use crate::world::runtime::{Simulated, manager};
@@ -29,6 +31,37 @@ fn random_calls_pass_all_checks() {
     let waking = [Situation::WokenByRelease, Situation::ServedInOrder].map(Situation::name);
     let events = ClusterEvent::ALL.iter().map(|event| event.name());
     run_seeds(run, 60, Redirect::ALL.iter().map(|redirect| redirect.name()).chain(events).chain(waking));
+}
+
+#[test]
+fn steady_users_are_served() {
+    let run = |seed, traces| {
+        let mut choices = Choices::new(seed);
+        let scenario = on_cluster(steady::scenario(seed, 90_000, &mut choices), &mut choices);
+        simulate(scenario, choices, traces, steady::phases)
+    };
+    run_seeds(run, 8, [Redirect::Moved.name()].into_iter());
+}
+
+#[test]
+fn waiters_are_woken_after_their_slot_has_moved() {
+    play(0, &[500; 8], async |world| {
+        let lease = manager(&world, 0).lock("{a}1").acquire().await.unwrap();
+        let wait = async |client| {
+            let lock = manager(&world, client).lock("{a}1").configure(|it| it.retry_delay(duration(5_000)));
+            drop(lock.acquire_within(duration(HOUR)).await.unwrap());
+        };
+        let release = async {
+            pause(1_000).await;
+            events::play(&world, ClusterEvent::SlotMoves, 0, 0, &mut Choices::new(0)).await;
+            pause(2_000).await;
+            drop(lease);
+            world.now()
+        };
+        let (released_at, _) = join(release, join_all((1..8).map(wait))).await;
+        let took = world.now() - released_at;
+        assert!(took < 7 * 120, "7 waiters, each at most 15 ms away, were served in {took} ms");
+    });
 }
 
 #[test]

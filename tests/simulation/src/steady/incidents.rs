@@ -1,6 +1,6 @@
 //! Disturbs a long run a few times.
 
-use crate::choices::Choices;
+use crate::choices::{Choices, Millis};
 use crate::coverage::listed;
 use crate::world::cluster::events::{ClusterEvent, play};
 use crate::world::faults::begin_any_fault;
@@ -14,6 +14,8 @@ listed! {
         CommandFaults,
         /// One client cannot reach a majority, and the others can.
         Partition,
+        /// One of several nodes has keys that no client holds, as after a restart that has missed their releases.
+        OldKeys,
         /// Each line gets a place whose owner is dead.
         DeadWaiter,
         /// The slot of the resources moves so fast that no command is refused meanwhile.
@@ -34,6 +36,8 @@ pub(super) async fn cause_incidents(world: &World, choices: &mut Choices) {
         let (span, node) = (choices.within(1..=longest), choices.below(scenario.nodes));
         let incident = match choices.one_of(Incident::ALL) {
             _ if number == 0 && scenario.is_cluster => Incident::FastMove,
+            _ if number == 0 && scenario.nodes > 1 => Incident::OldKeys,
+            Incident::OldKeys if scenario.nodes == 1 => Incident::NodeFault,
             Incident::FastMove => Incident::NodeFault,
             incident => incident,
         };
@@ -52,9 +56,19 @@ pub(super) async fn cause_incidents(world: &World, choices: &mut Choices) {
                 let nodes = (0..scenario.quorum()).map(|next| (node + next) % scenario.nodes);
                 world.state().partition(choices.below(scenario.clients.len()), nodes.collect(), span);
             }
+            Incident::OldKeys => keep_old_keys(world, scenario.length / 5).await,
             Incident::FastMove => play(world, ClusterEvent::SlotMoves, 0, 0, choices).await,
             Incident::DeadWaiter => world.state().add_dead_waiter(),
         }
         world.state().has_faults = false;
+    }
+}
+
+/// Lets one node after the other have old keys.
+async fn keep_old_keys(world: &World, span: Millis) {
+    let step = span / world.scenario.nodes as u64;
+    for node in 0..world.scenario.nodes {
+        world.state().servers[node].has_old_keys_until = world.now() + step;
+        pause(step).await;
     }
 }

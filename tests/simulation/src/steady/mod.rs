@@ -21,13 +21,19 @@ use crate::world::state::Report;
 
 const HOUR: Millis = 3_600_000;
 
-const SEVERAL: [LockKind; 2] = [LockKind::Locks, LockKind::LockAny];
+const SEVERAL: [LockKind; 4] = [LockKind::LockAll, LockKind::Locks, LockKind::LockAny, LockKind::LockAll];
 
 #[test]
 fn steady_users_are_served_for_minutes() {
-    let used = ["Manager::lock_any", "Locks::new"];
+    let used = ["Manager::lock_all", "Manager::lock_any", "Locks::new"];
     let incidents = Incident::ALL.iter().filter(|it| **it != Incident::FastMove).map(|it| it.name());
-    run_seeds(|seed, traces| run(seed, traces, 90_000), 12, incidents.chain(used));
+    run_seeds(|seed, traces| run(seed, traces, 90_000), 20, incidents.chain(used));
+}
+
+#[test]
+fn steady_users_are_served_for_hours() {
+    let used = ["Manager::lock_all", "Manager::lock_any", "Locks::new"];
+    run_seeds(|seed, traces| run(seed, traces, 2 * HOUR), 3, used.into_iter());
 }
 
 fn run(seed: u64, traces: bool, length: Millis) -> Report {
