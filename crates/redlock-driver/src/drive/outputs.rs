@@ -316,8 +316,7 @@ impl<R: Runtime> ReplySink for LeaseInner<R> {
                     .refused
                     .extend(acquires.filter(|_| self.is_clean_refusal(node, &reply)).map(|it| (node, it)));
             }
-            let taken = reply.as_ref().ok().and_then(Reply::taken_key);
-            state.waiting.taken = taken.unwrap_or(state.waiting.taken);
+            let taken = reply.as_ref().ok().and_then(Reply::taken_key).map(|it| state.waiting.on_refused(it));
             state.machine.handle_reply(now, id, reply);
             let taken = taken.filter(|_| state.machine.state() == LeaseState::Acquiring)?;
             Some(state.waiting.turn.permit.as_ref()?.on_refused(taken))

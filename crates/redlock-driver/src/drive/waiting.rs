@@ -21,6 +21,8 @@ pub(super) struct Waiting {
     pub(super) start: Option<Start>,
     /// Which of the resources prevented the last attempt.
     pub(super) taken: usize,
+    /// That resource is known to be still taken.
+    is_still_taken: bool,
     /// A failed attempt that the task does not know of.
     pub(super) failed: Option<Votes>,
     /// The permit of the awaited resource has come, and the task does not know that.
@@ -45,6 +47,17 @@ pub(super) enum Task {
 impl Waiting {
     pub(super) fn new(turn: Turn, start: Option<Start>) -> Self {
         Self { turn, start, ..Self::default() }
+    }
+
+    /// Takes the first taken resource that a node has named, and returns the one to wait for.
+    ///
+    /// While the awaited resource is still taken, the lease stays with it. If it went to an earlier name at each scheduled
+    /// attempt, it would come back and reserve that one, beside a holder that has never left.
+    pub(super) const fn on_refused(&mut self, named: usize) -> usize {
+        if !self.is_still_taken {
+            self.taken = named;
+        }
+        self.taken
     }
 
     /// Requests the task if the lease has to wait. Returns whether there is something new for a running task: a pause, a
@@ -130,6 +143,7 @@ impl<R: Runtime> LeaseInner<R> {
     fn follow(self: &Arc<Self>, advice: &Advice) {
         self.input_unless_settled(|state, now| {
             state.machine.skip_attempts_until(advice.skip_until);
+            state.waiting.is_still_taken = advice.is_taken.unwrap_or(state.waiting.is_still_taken);
             advice.hints.iter().for_each(|node| state.machine.handle_hint(now, *node));
         });
     }

@@ -129,6 +129,15 @@ impl WaitMachine {
         self.since.saturating_add(quiet).max(self.paced_until)
     }
 
+    /// Returns whether the key is known to be taken. `None` if the watches have no result yet.
+    pub(super) const fn is_taken(&self) -> Option<bool> {
+        match (self.stage, self.watches) {
+            (Stage::Behind(_), _) | (_, Watches::Taken) => Some(true),
+            (_, Watches::Unavailable) => Some(false),
+            (_, Watches::Open) => None,
+        }
+    }
+
     pub(super) fn step(&self, now: Instant) -> Step {
         match self.stage {
             Stage::Joining => Step::Wait,

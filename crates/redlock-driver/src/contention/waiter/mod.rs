@@ -50,6 +50,8 @@ pub(crate) struct Advice {
     pub(crate) skip_until: Instant,
     /// The nodes at which the key may have been released.
     pub(crate) hints: Vec<NodeId>,
+    /// Whether the key is still taken. `None` if nothing new is known.
+    pub(crate) is_taken: Option<bool>,
 }
 
 impl<R: Runtime> Waiter<R> {
@@ -123,13 +125,19 @@ impl<R: Runtime> Waiter<R> {
             let skip_until = self.machine.skip_until();
             let is_new = self.skip_until.replace(skip_until) != Some(skip_until);
             return if is_new {
-                Poll::Ready(Advice { skip_until, hints: Vec::new() })
+                Poll::Ready(Advice { skip_until, hints: Vec::new(), is_taken: self.machine.is_taken() })
             } else {
                 Poll::Pending
             };
         };
         self.machine.on_woken(self.watch.trigger != Some(Trigger::Change));
-        Poll::Ready(Advice { skip_until: *self.skip_until.insert(self.machine.skip_until()), hints })
+        // A renewal causes a hint too. If it was a release, the next read of the key causes another one.
+        let is_taken = (!self.watch.was_held()).then_some(false);
+        Poll::Ready(Advice {
+            skip_until: *self.skip_until.insert(self.machine.skip_until()),
+            hints,
+            is_taken,
+        })
     }
 
     fn poll_place(&mut self, cx: &mut Context<'_>) {

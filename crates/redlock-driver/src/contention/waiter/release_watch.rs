@@ -49,6 +49,12 @@ impl ReleaseWatch {
         nodes.iter().copied().filter(|node| self.watches.get(node).is_some_and(|it| it.is_free)).collect()
     }
 
+    /// Whether the last reads have shown a holder, and no node without the key.
+    pub(super) fn was_held(&self) -> bool {
+        let reads = || self.watches.values().filter(|it| it.watch.is_some()).filter_map(|it| it.last_read);
+        reads().next().is_some() && reads().all(|read| read != KeyState::Free)
+    }
+
     /// Reads the key at the node of the line once, if there are other nodes, and ends all watches.
     pub(super) fn remember(&mut self, node: NodeId, cx: &mut Context<'_>) {
         if self.nodes.len() > 1 && self.remembered.is_none() {
