@@ -1,10 +1,11 @@
 //! Knows at each instant which callers could have their resources, and checks that these are not left unused.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::call::{Call, LockKind, overlap};
 use crate::choices::{Millis, millis};
-use crate::scenario::ConnectionKind;
+use crate::scenario::{ConnectionKind, Feature};
 use crate::world::state::State;
 
 /// How long a place in a line outlives its owner, and how long waiters need to leave a node that has failed.
@@ -18,6 +19,8 @@ pub(crate) struct Waits {
     open: Vec<Wait>,
     /// The calls that have stopped waiting, in the order of that time.
     ended: Vec<(Arc<Call>, Millis)>,
+    /// When a majority has last granted each resource, and when that has first excused a reservation of another one.
+    holders: BTreeMap<Arc<str>, (Millis, Option<Millis>)>,
     /// Until when a fault at any client or node can have an effect on lines and watches.
     pub(crate) troubled_until: Millis,
     /// Until when a line can have the place of a dead waiter.
@@ -75,6 +78,7 @@ impl State {
 
     /// Notes that a majority has granted these resources.
     pub(crate) fn on_granted(&mut self, resources: &[Arc<str>]) {
+        self.waits.holders.extend(resources.iter().map(|resource| (Arc::clone(resource), (self.now, None))));
         let is_calm = self.now >= self.waits.troubled_until.max(self.waits.dead_until);
         for place in 0..self.waits.open.len() {
             let wait = &mut self.waits.open[place];
@@ -127,7 +131,12 @@ impl State {
         }
         let delays = self.delays(wait);
         let bound = self.scenario.timeout + delays.iter().map(|(_, delay)| delay).sum::<Millis>();
-        if *unused > bound {
+        if *unused <= bound && delays.iter().any(|(reason, _)| *reason == "reserved") {
+            for (_, (_, reserved_at)) in self.waits.holders.iter_mut().filter(|it| !resources.contains(it.0))
+            {
+                reserved_at.get_or_insert(*unused_since);
+            }
+        } else if *unused > bound {
             let message = format!(
                 "from {unused_since} on, {resources:?} was free for {unused} ms while client {} waited with {:?} \
                  since {}. The bound is {bound} ms, with {delays:?}",
@@ -158,14 +167,45 @@ impl State {
         if is_troubled || !self.is_woken(call) {
             delays.push(("polling", retry_delay(call) * 3 / 2));
         }
+        let misled = rivals().chain([&**call]).filter(|it| self.has_new_old_key(it, wait));
+        delays.extend(misled.map(retry_delay).max().map(|delay| ("old key", delay * 3 / 2)));
         if (is_troubled || !self.has_line(call)) && rivals().next().is_some() {
             delays.push(("lost race", (8 * retry_delay(call)).min(LONGEST_BACKOFF)));
         }
-        let has_several = |call: &&Call| call.resources.len() > 1 && call.kind != LockKind::LockAny;
-        if let Some(delay) = rivals().filter(has_several).map(retry_delay).max() {
-            delays.push(("kept for several", delay.max(1_000)));
-        }
+        delays.extend(rivals().filter_map(|it| self.reservation(it, wait)).max().map(|it| ("reserved", it)));
         delays
+    }
+
+    /// Returns for how long a rival may reserve the resources of a wait. A `lock_all` may do so once for each new holder
+    /// of its other resources, and so not beside a holder that stays.
+    fn reservation(&self, rival: &Call, wait: &Wait) -> Option<Millis> {
+        let (ttl, since) = (rival.config.ttl().as_millis(), wait.unused_since);
+        let is_used_in_turns = |resource| {
+            self.waits.holders.get(resource).is_some_and(|(granted_at, reserved_at)| {
+                *granted_at >= rival.begun && reserved_at.is_none_or(|at| since <= at + ttl)
+            })
+        };
+        let mut others =
+            rival.resources.iter().filter(|it| wait.resources.len() > 1 || wait.resources[0] != **it);
+        // A part of `Locks` may be a `lock_all`.
+        let has_several = matches!(rival.kind, LockKind::LockAll)
+            || (rival.kind == LockKind::Locks && self.scenario.has(Feature::LockAll));
+        // Without notifications it cannot tell whether a holder has stayed.
+        let is_blind = !self.is_woken(rival) || self.waits.troubled_until > since.saturating_sub(ttl);
+        (has_several && (is_blind || others.any(is_used_in_turns)))
+            .then(|| ttl.min(4 * (self.now - rival.begun)))
+    }
+
+    /// Whether one of several nodes has kept a key for a free resource, and got that key during this call. A caller
+    /// recognises such a key only if it was there when the caller joined the line.
+    fn has_new_old_key(&self, call: &Call, wait: &Wait) -> bool {
+        let is_new = |node, resource| {
+            let Some((token, _)) = self.lock_at(node, resource) else { return false };
+            let grant = self.history.grants(self.history.origin(token)).find(|grant| grant.node == node);
+            let stored_at = grant.map_or(self.servers[node].old_key_at, |grant| grant.at);
+            (call.begun..wait.unused_since).contains(&stored_at)
+        };
+        self.count_nodes(|node| wait.resources.iter().any(|resource| is_new(node, resource))) > 0
     }
 
     /// Checks that a caller of one resource is served in its turn, if all that ask for it wait in its line.

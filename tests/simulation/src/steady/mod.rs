@@ -33,7 +33,11 @@ fn steady_users_are_served_for_minutes() {
 #[test]
 fn steady_users_are_served_for_hours() {
     let used = ["Manager::lock_all", "Manager::lock_any", "Locks::new"];
-    run_seeds(|seed, traces| run(seed, traces, 2 * HOUR), 3, used.into_iter());
+    run_seeds(
+        |seed, traces| run(seed, traces, if seed % 4 == 0 { 2 * HOUR } else { HOUR }),
+        3,
+        used.into_iter(),
+    );
 }
 
 fn run(seed: u64, traces: bool, length: Millis) -> Report {

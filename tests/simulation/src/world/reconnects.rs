@@ -26,7 +26,11 @@ impl State {
     pub(super) fn check_age(&mut self, number: usize) {
         let link = &mut self.links[number];
         let is_sentinel = self.servers[link.server].sentinel.is_some();
-        if self.now < link.opened_at + LIFETIME || !link.kind.has_timeout() || is_sentinel {
+        // The client counts from the end of its handshake.
+        if self.now < link.opened_at + self.scenario.timeout + LIFETIME
+            || !link.kind.has_timeout()
+            || is_sentinel
+        {
             return;
         }
         let (client, node, since) = (link.client, link.node, *link.too_old_at.get_or_insert(self.now));
