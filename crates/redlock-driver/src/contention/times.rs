@@ -9,11 +9,8 @@ use redlock_core::{Config, Instant};
 /// The time until clients nearby are notified of a release and have asked for the resource. No pause is shorter.
 pub(crate) const MOMENT: Duration = Duration::from_millis(1);
 
-/// The time between two attempts of a caller that a release would wake. They make up for a lost notification.
-pub(super) const QUIET: Duration = Duration::from_secs(5);
-
 /// The time between two attempts of a caller behind others, in case the first in line cannot acquire a free resource.
-pub(super) const QUIET_BEHIND: Duration = QUIET.saturating_mul(2);
+pub(super) const QUIET_BEHIND: Duration = Duration::from_secs(10);
 
 /// The time between two renewals of a place. After a second, a connection would count as idle and be tested.
 pub(super) const RENEWAL: Duration = Duration::from_millis(900);
@@ -31,6 +28,11 @@ pub(super) const OVERLOAD_BACKOFF: Duration = Duration::from_secs(4);
 /// Returns the pause between two attempts, without its jitter.
 pub(super) fn retry_delay(config: &Config) -> Duration {
     config.retry_delay().max(MOMENT)
+}
+
+/// Returns the time between two attempts of a caller that a release would wake. They make up for a lost notification.
+pub(super) fn quiet(retry_delay: Duration) -> Duration {
+    retry_delay.saturating_mul(25).min(QUIET_BEHIND / 2)
 }
 
 /// Returns how long the node of a line may take to reply.

@@ -13,7 +13,7 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use redlock_core::quorum;
 
 use super::search::Search;
-use crate::contention::times::{MOMENT, QUIET, random_pause};
+use crate::contention::times::{MOMENT, quiet, random_pause};
 use crate::node::Node;
 use crate::runtime::{OnDrop, Runtime, WakeOnDrop, lock, timeout};
 use crate::transport::KeyState;
@@ -85,7 +85,8 @@ impl Pool {
             while tick.as_mut().poll(cx).is_ready() {
                 tick.set(pause());
                 // If all releases are reported, the scan only makes up for reports that are lost.
-                let scans = watches.len() < size || runtime.now().saturating_since(scanned) >= QUIET;
+                let scans = watches.len() < size
+                    || runtime.now().saturating_since(scanned) >= quiet(self.retry_delay);
                 scanned = if scans { runtime.now() } else { scanned };
                 self.change(|state, _| state.search.on_tick(scans));
                 to_watch.append(&mut ended);

@@ -19,7 +19,7 @@ use super::votes::Votes;
 use crate::contention::line::Position;
 use crate::contention::recent::Start;
 use crate::contention::times::{
-    LONGEST_BACKOFF, MOMENT, OVERLOAD_BACKOFF, QUIET, QUIET_BEHIND, SHORTEST_REPLY, random_pause, retry_delay,
+    LONGEST_BACKOFF, MOMENT, OVERLOAD_BACKOFF, QUIET_BEHIND, SHORTEST_REPLY, quiet, random_pause, retry_delay,
 };
 
 /// Follows one caller from its first pause until it has the lease or gives up.
@@ -44,7 +44,7 @@ pub(super) struct WaitMachine {
     troubles: u32,
     /// A node has refused the caller, or it was behind others in a line.
     has_met_others: bool,
-    longest_backoff: Duration,
+    retry_delay: Duration,
     seed: u64,
 }
 
@@ -105,7 +105,7 @@ impl WaitMachine {
             lost_races: 0,
             troubles: 0,
             has_met_others: false,
-            longest_backoff: retry_delay(config).saturating_mul(8).min(LONGEST_BACKOFF),
+            retry_delay: retry_delay(config),
             seed,
         }
     }
@@ -120,13 +120,13 @@ impl WaitMachine {
 
     /// Returns the instant before which the attempts after each `retry_delay` are left out.
     pub(super) fn skip_until(&self) -> Instant {
-        let quiet = match self.stage {
+        let pause = match self.stage {
             Stage::Joining if !self.owes_attempt => LONGEST_BACKOFF,
             Stage::Behind(_) => QUIET_BEHIND,
-            Stage::Outside | Stage::First if self.watches == Watches::Taken => QUIET,
+            Stage::Outside | Stage::First if self.watches == Watches::Taken => quiet(self.retry_delay),
             _ => return self.backoff_until.max(self.paced_until),
         };
-        self.since.saturating_add(quiet).max(self.paced_until)
+        self.since.saturating_add(pause).max(self.paced_until)
     }
 
     /// Returns whether the key is known to be taken. `None` if the watches have no result yet.
@@ -193,7 +193,7 @@ impl WaitMachine {
             }
             (None, Stage::Joining) => self.backoff_until,
             // When a line ends, all its waiters come here at the same time.
-            (None, Stage::Behind(_)) => self.after_random_pause(now, self.longest_backoff),
+            (None, Stage::Behind(_)) => self.after_random_pause(now, self.longest_backoff()),
             _ => Instant::EPOCH,
         };
         (self.backoff_until, self.watches) = (backoff, Watches::Open);
@@ -252,7 +252,11 @@ impl WaitMachine {
         // The first lost race costs nothing, because a renewal may have looked like a release.
         let longest = (8 * MOMENT).saturating_mul(4_u32.saturating_pow(self.lost_races) - 1);
         self.lost_races = self.lost_races.saturating_add(1);
-        self.backoff_until = self.after_random_pause(now, longest.min(self.longest_backoff));
+        self.backoff_until = self.after_random_pause(now, longest.min(self.longest_backoff()));
+    }
+
+    fn longest_backoff(&self) -> Duration {
+        self.retry_delay.saturating_mul(8).min(LONGEST_BACKOFF)
     }
 
     fn after_random_pause(&self, now: Instant, longest: Duration) -> Instant {

@@ -5,6 +5,7 @@ use foldhash::quality::FixedState;
 use super::*;
 
 const NOW: Instant = Instant::EPOCH;
+const QUIET: Duration = Duration::from_secs(5);
 const NODE: NodeId = NodeId::new(1);
 const TAKEN: Votes = Votes { is_refused: true, is_late: false, granted: 0 };
 const TROUBLE: Votes = Votes { is_refused: false, is_late: true, granted: 0 };
