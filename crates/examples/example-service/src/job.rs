@@ -19,8 +19,8 @@ pub(crate) async fn run(manager: &Manager) -> Result<(), Error> {
                     warn!("the job has stopped here: {lost}");
                 }
             }
-            // Another process does the job, or Redis is down.
-            Err(Error::NotAcquired(_)) => {}
+            Err(Error::NotAcquired(failure)) if failure.is_taken() => {}
+            Err(Error::NotAcquired(failure)) => warn!("the job cannot run here: {failure}"),
             Err(other) => return Err(other),
         }
     }

@@ -1,6 +1,8 @@
 //! An HTTP service whose processes share their work through leases on Redis.
 //!
 //! ```text
+//! export DATABASE_URL=postgres://localhost/shop
+//! psql $DATABASE_URL -f crates/examples/example-service/schema.sql -c 'INSERT INTO orders (id) VALUES (42)'
 //! LISTEN=127.0.0.1:3000 REDIS_URLS=redis://127.0.0.1:6379 cargo run -p example-service
 //! curl -X POST http://127.0.0.1:3000/orders/42/ship
 //! curl http://127.0.0.1:3000/health
@@ -22,6 +24,8 @@ use std::process::ExitCode;
 
 use axum::Router;
 use axum::routing::{get, post};
+use deadpool_postgres::tokio_postgres::NoTls;
+use deadpool_postgres::{Pool, Runtime};
 use redlock_tokio::{Config, ConfigError, Manager};
 use tokio::net::TcpListener;
 use tokio::signal::ctrl_c;
@@ -29,7 +33,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tracing::{error, info};
 
 async fn serve() -> Result<(), Box<dyn Error>> {
-    let manager = manager()?;
+    let (manager, database) = (manager()?, database()?);
     let address = env::var("LISTEN").unwrap_or_else(|_| "127.0.0.1:3000".to_owned());
     let listener = TcpListener::bind(address).await?;
     let mut terminate = signal(SignalKind::terminate())?;
@@ -42,7 +46,7 @@ async fn serve() -> Result<(), Box<dyn Error>> {
     info!("listening on http://{}", listener.local_addr()?);
 
     let app = Router::new()
-        .route("/orders/{order}/ship", post(orders::ship))
+        .route("/orders/{order}/ship", post(orders::ship).with_state((manager.clone(), database)))
         .route("/health", get(health::health))
         .route("/metrics", get(metrics::metrics))
         .with_state(manager.clone());
@@ -66,6 +70,13 @@ fn manager() -> Result<Manager, ConfigError> {
         [url] => Manager::single(url, Config::default()),
         _ => Manager::redlock(urls, Config::default()),
     }
+}
+
+/// Makes the pool of connections to PostgreSQL, which also connects when it is first used.
+fn database() -> Result<Pool, Box<dyn Error>> {
+    let url = env::var("DATABASE_URL").map_err(|error| format!("DATABASE_URL: {error}"))?;
+    let config = deadpool_postgres::Config { url: Some(url), ..Default::default() };
+    Ok(config.create_pool(Some(Runtime::Tokio1), NoTls)?)
 }
 
 #[tokio::main]

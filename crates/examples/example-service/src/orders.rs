@@ -6,54 +6,94 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::http::header::RETRY_AFTER;
 use axum::response::{IntoResponse, Response};
-use redlock_tokio::{Error, Manager, Renewal, RunError};
+use deadpool_postgres::{Pool, PoolError, tokio_postgres};
+use redlock_tokio::{Error, Lease, Manager, Renewal, RunError};
 use tokio::time::sleep;
 use tracing::{info, warn};
 
 pub(crate) async fn ship(
-    State(manager): State<Manager>,
-    Path(order): Path<u64>,
+    State((manager, database)): State<(Manager, Pool)>,
+    Path(order): Path<i64>,
 ) -> Result<String, NotShipped> {
+    let group = order.rem_euclid(16);
     let lock = manager
-        .lock(format!("orders:{order}"))
+        .lock(format!("orders:{{{group}}}:{order}"))
+        .shared_fencing(format!("orders:{{{group}}}:fence"))
         .auto_renew(Renewal::ThirdOfTtl)
-        // Stops work that hangs. Otherwise the order stays locked, and a shutdown waits for it.
-        .configure(|settings| settings.max_hold(Duration::from_secs(60)));
-    // Drops the work at its next `.await` if the lease is lost. The same happens if the client disconnects.
-    lock.run(async |_lease| work(order).await).await?;
+        .configure(|settings| settings.fencing_by_clock(true).max_hold(Duration::from_secs(60)));
+    match lock.run(async |lease| work(&database, order, lease).await).await {
+        // If the work has ended, the database has decided, also if the lease turns out to be lost.
+        Ok(done) | Err(RunError::LostMeanwhile { done, .. }) => done?,
+        Err(error) => return Err(NotShipped::Lease(error.into())),
+    }
     Ok(format!("order {order} is shipped\n"))
 }
 
-/// Your work. A lease does not remember what was done, so look first whether an earlier request has shipped the order,
-/// or has stopped in the middle.
-async fn work(order: u64) {
-    info!(order, "packing");
-    sleep(Duration::from_secs(2)).await;
+async fn work(database: &Pool, order: i64, lease: &Lease) -> Result<(), NotShipped> {
+    let fence = lease.fencing_token().and_then(|token| i64::try_from(token.get()).ok());
+    let fence = fence.ok_or(NotShipped::NoToken)?;
+
+    let begin = "UPDATE orders SET fence = GREATEST(fence, $2) WHERE id = $1 RETURNING fence, state";
+    let row = database.get().await?.query_opt(begin, &[&order, &fence]).await?;
+    let row = row.ok_or(NotShipped::NoSuchOrder)?;
+    if row.try_get::<_, &str>("state")? == "shipped" {
+        return Ok(());
+    }
+    if row.try_get::<_, i64>("fence")? > fence {
+        return Err(NotShipped::Stale);
+    }
+
+    book_carrier(order).await;
+
+    let finish = "UPDATE orders SET state = 'shipped' WHERE id = $1 AND fence = $2";
+    if database.get().await?.execute(finish, &[&order, &fence]).await? == 0 {
+        return Err(NotShipped::Stale);
+    }
     info!(order, "shipped");
+    Ok(())
 }
 
-/// The reply to a request that did not get its lease, or lost it.
-pub(crate) struct NotShipped(Error);
+/// Your work outside of the database. It may be repeated, so give the carrier the order as an idempotency key.
+async fn book_carrier(order: i64) {
+    info!(order, "packing");
+    sleep(Duration::from_secs(2)).await;
+}
 
-impl<T> From<RunError<T>> for NotShipped {
-    fn from(error: RunError<T>) -> Self {
-        Self(error.into())
-    }
+/// Why a request did not ship its order.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NotShipped {
+    #[error("{0}")]
+    Lease(Error),
+    #[error("the lease has no fencing token")]
+    NoToken,
+    #[error("the database has seen a later holder")]
+    Stale,
+    #[error("no such order")]
+    NoSuchOrder,
+    // `Display` of these two leaves out the cause.
+    #[error("no connection to the database: {0:?}")]
+    Pool(#[from] PoolError),
+    #[error("a statement has failed: {0:?}")]
+    Statement(#[from] tokio_postgres::Error),
 }
 
 impl IntoResponse for NotShipped {
     fn into_response(self) -> Response {
         // The error names the servers. That is for the log, and not for the client.
-        warn!("not shipped: {}", self.0);
-        let (status, text) = match self.0 {
-            Error::NotAcquired(failure) if failure.is_taken() => {
+        warn!("not shipped: {self}");
+        let unavailable = StatusCode::SERVICE_UNAVAILABLE;
+        let (status, text) = match self {
+            Self::NoSuchOrder => return StatusCode::NOT_FOUND.into_response(),
+            Self::Lease(Error::NotAcquired(failure)) if failure.is_taken() => {
                 (StatusCode::CONFLICT, "another request is shipping this order\n")
             }
-            Error::NotAcquired(_) => (StatusCode::SERVICE_UNAVAILABLE, "Redis is not available\n"),
-            Error::LockLost(_) => (StatusCode::SERVICE_UNAVAILABLE, "stopped, and may be half done\n"),
-            Error::Closed => (StatusCode::SERVICE_UNAVAILABLE, "shutting down\n"),
+            Self::Lease(Error::NotAcquired(_)) => (unavailable, "Redis is not available\n"),
+            Self::Lease(Error::Closed) => (unavailable, "shutting down\n"),
+            Self::Lease(Error::LockLost(_)) | Self::Stale | Self::Pool(_) | Self::Statement(_) => {
+                (unavailable, "stopped, and may be half done\n")
+            }
             // A setting that cannot work, for example. It would fail again.
-            _ => return StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+            Self::Lease(_) | Self::NoToken => return StatusCode::INTERNAL_SERVER_ERROR.into_response(),
         };
         (status, [(RETRY_AFTER, "5")], text).into_response()
     }

@@ -27,6 +27,11 @@ pub fn system_program() -> &'static OsString {
     PROGRAM.get_or_init(|| Program::try_version(name_of_the_system())).usable()
 }
 
+/// The program that sets up and starts PostgreSQL: the one on the `PATH`, or the one that `cargo xtask test` has fetched.
+pub fn pg_ctl() -> OsString {
+    on_the_path_or_fetched("pg_ctl", "debian-pg_ctl/pg_ctl")
+}
+
 /// The program that checks metrics and rules of Prometheus: the one on the `PATH`, or the one that `cargo xtask test` has fetched.
 pub fn promtool() -> OsString {
     on_the_path_or_fetched("promtool", "debian-promtool/promtool")

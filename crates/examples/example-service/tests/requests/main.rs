@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking")]
 
+mod database;
+mod guide;
 mod log;
 mod outages;
 mod prometheus;
@@ -13,7 +15,7 @@ use std::thread;
 use log::Log;
 use redlock_tests::harness::{HANG_LIMIT, own_servers, unused_address, wait_until};
 use rustix::process::Signal;
-use service::Service;
+use service::{Service, key_of};
 
 #[test]
 fn order_is_shipped_by_one_request_at_a_time() {
@@ -28,16 +30,15 @@ fn order_is_shipped_by_one_request_at_a_time() {
 
     // On a slow machine, the second request may begin after the first one has ended.
     assert!(matches!(statuses, [200, 409] | [409, 200] | [200, 200]), "{statuses:?}");
-    for _ in statuses.iter().filter(|&&status| status == 200) {
-        assert!(log.next("order=42").contains("packing"));
-        assert!(log.next("order=42").contains("shipped"));
-    }
+    assert!(log.next("order=42").contains("packing"));
+    assert!(log.next("order=42").contains("shipped"));
+    assert!(!log.so_far().contains("packing"));
 }
 
 #[test]
 fn locked_order_is_a_conflict() {
     let Some(nodes) = own_servers(1) else { return };
-    nodes[0].set_px("orders:42", "another client", HANG_LIMIT * 2);
+    nodes[0].set_px(&key_of(42), "another client", HANG_LIMIT * 2);
     let service = Service::start(&nodes[0].url(), &Log::new());
 
     let reply = service.ship(42);
@@ -46,11 +47,11 @@ fn locked_order_is_a_conflict() {
 }
 
 #[test]
-fn lost_lease_is_reported() {
+fn committed_order_is_shipped_although_its_lease_was_lost() {
     let Some(nodes) = own_servers(1) else { return };
     let service = Service::start(&nodes[0].url(), &Log::new());
     let ship_and_replace_key = |order| {
-        let key = format!("orders:{order}");
+        let key = key_of(order);
         thread::scope(|scope| {
             let request = scope.spawn(|| service.ship(order));
             wait_until("the order is locked", HANG_LIMIT, || nodes[0].get(&key).is_some());
@@ -59,8 +60,14 @@ fn lost_lease_is_reported() {
         })
     };
     // On a slow machine, an order may be shipped before its key is replaced.
-    let reply = (1..10).map(ship_and_replace_key).find(|reply| reply.status != 200).unwrap();
-    assert_eq!((reply.status, reply.header("retry-after")), (503, Some("5")), "{reply:?}");
+    let order = (1..10).find(|&order| {
+        assert_eq!(ship_and_replace_key(order).status, 200);
+        service.metric("redlock_already_expired_total") + service.metric("redlock_lost_total") > 0.0
+    });
+    assert_eq!(
+        database::query(&format!("SELECT state FROM orders WHERE id = {}", order.unwrap())),
+        ["shipped"]
+    );
 }
 
 #[test]
@@ -109,16 +116,17 @@ fn name_of_a_node_is_escaped_in_metrics() {
 fn running_request_ends_before_the_process() {
     let Some(nodes) = own_servers(1) else { return };
     for signal in [Signal::TERM, Signal::INT] {
+        database::query("UPDATE orders SET state = 'paid'");
         let service = Service::start(&nodes[0].url(), &Log::new());
         thread::scope(|scope| {
             let request = scope.spawn(|| service.ship(42));
-            wait_until("the order is locked", HANG_LIMIT, || nodes[0].get("orders:42").is_some());
+            wait_until("the order is locked", HANG_LIMIT, || nodes[0].get(&key_of(42)).is_some());
             service.signal(signal);
             wait_until("no new requests", HANG_LIMIT, || TcpStream::connect(&service.address).is_err());
             assert_eq!(request.join().unwrap().status, 200);
         });
         service.finish();
-        assert_eq!(nodes[0].keys_matching("*"), [""; 0]);
+        assert_eq!(nodes[0].keys_matching("*"), ["orders:{10}:fence"]);
     }
 }
 

@@ -7,7 +7,13 @@ use std::process::{Child, Command};
 use redlock_tests::harness::{HANG_LIMIT, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::database;
 use crate::log::Log;
+
+/// Returns the resource of an order.
+pub(crate) fn key_of(order: u64) -> String {
+    format!("orders:{{{}}}:{order}", order % 16)
+}
 
 /// A process of the service, on a port that the system chooses. It is killed when this is dropped.
 pub(crate) struct Service {
@@ -21,6 +27,7 @@ impl Service {
     pub(crate) fn start(redis_urls: &str, log: &Log) -> Self {
         let mut command = Command::new(env!("CARGO_BIN_EXE_example-service"));
         command.env("REDIS_URLS", redis_urls).env("LISTEN", "127.0.0.1:0").env_remove("RUST_LOG");
+        command.env("DATABASE_URL", database::url());
         let process = command.stdout(log.output()).spawn().unwrap();
         let line = log.next("listening on http://");
         let (_, address) = line.rsplit_once('/').unwrap();

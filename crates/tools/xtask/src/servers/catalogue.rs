@@ -90,6 +90,9 @@ pub(super) const ETCD: SystemProgram =
 /// Checks the metrics and alerts of the example service.
 pub(super) const PROMTOOL: SystemProgram = SystemProgram { name: "promtool", packages: &["prometheus"] };
 
+/// Starts the database of the example service.
+pub(super) const POSTGRES: SystemProgram = SystemProgram { name: "pg_ctl", packages: &["postgresql"] };
+
 /// Parses `all`, or names between commas, and returns the entries in the order of the catalogue.
 pub(crate) fn select(words: &str) -> Result<Vec<&'static Entry>, String> {
     let names: Vec<&str> = words.split(',').map(str::trim).filter(|name| !name.is_empty()).collect();

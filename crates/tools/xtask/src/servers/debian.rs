@@ -60,13 +60,23 @@ Acquire::Retries::Delay "false";
 
 /// Writes a script that replaces itself by the program, and lets it find the libraries that came with it.
 fn write_script(folder: &Path, program: &str) -> io::Result<()> {
-    let bin = if folder.join("usr/sbin").join(program).exists() { "sbin" } else { "bin" };
+    let path = match path_in(folder, program) {
+        Some(path) => format!("${{0%/*}}/{path}"),
+        // The package `postgresql` only depends on the server, which is not downloaded if the system has it.
+        None => format!("/{}", path_in(Path::new("/"), program).ok_or(io::ErrorKind::NotFound)?),
+    };
     let libraries = format!("${{0%/*}}/usr/lib/{}-linux-gnu", env::consts::ARCH);
-    let script = format!(
-        "#!/bin/sh\nexport LD_LIBRARY_PATH=\"{libraries}\"\nexec \"${{0%/*}}/usr/{bin}/{program}\" \"$@\"\n"
-    );
+    let script = format!("#!/bin/sh\nexport LD_LIBRARY_PATH=\"{libraries}\"\nexec \"{path}\" \"$@\"\n");
     // A file that this process has written may still be open in a child of another thread, and could not be started.
     let text = folder.join("script");
     fs::write(&text, script)?;
     output(Command::new("install").args([text, folder.join(program)])).map(drop).map_err(io::Error::other)
+}
+
+/// Returns where a program is below `root`. Those of PostgreSQL are in a folder for each version.
+fn path_in(root: &Path, program: &str) -> Option<String> {
+    let versions = fs::read_dir(root.join("usr/lib/postgresql")).into_iter().flatten().flatten();
+    let versions = versions.map(|version| format!("lib/postgresql/{}/bin", version.file_name().display()));
+    let folders = ["sbin", "bin"].map(str::to_owned).into_iter().chain(versions);
+    folders.map(|folder| format!("usr/{folder}/{program}")).find(|path| root.join(path).exists())
 }

@@ -13,7 +13,7 @@ use std::env;
 use std::path::PathBuf;
 
 pub(crate) use cache::Cache;
-use catalogue::{DEFAULT_VALKEY, ETCD, PROMTOOL, REDIS, VALKEY};
+use catalogue::{DEFAULT_VALKEY, ETCD, POSTGRES, PROMTOOL, REDIS, VALKEY};
 pub(crate) use catalogue::{Entry, EntryKind, select};
 pub(crate) use conda::install as conda_install;
 pub(crate) use program::Program;
@@ -49,6 +49,11 @@ pub(crate) fn provide_valkey() -> Result<Program, String> {
 /// Finds or fetches etcd.
 pub(crate) fn provide_etcd() -> Result<Program, String> {
     ETCD.provide_unless_named("REDLOCK_ETCD_SERVER")
+}
+
+/// Finds or fetches PostgreSQL.
+pub(crate) fn provide_postgres() -> Result<Program, String> {
+    POSTGRES.provide()
 }
 
 /// Finds or fetches `promtool`.

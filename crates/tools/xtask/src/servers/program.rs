@@ -49,10 +49,11 @@ fn version_in(words: &str) -> String {
 }
 
 /// Other programs, and what each prints before its version.
-const OTHERS: [(&str, &str); 5] = [
+const OTHERS: [(&str, &str); 6] = [
     ("etcd", "etcd Version: "),
     ("HAProxy", "HAProxy version "),
     ("Kvrocks", "kvrocks version "),
+    ("PostgreSQL", "(PostgreSQL) "),
     ("Twemproxy", "nutcracker-"),
     ("promtool", "promtool, version "),
 ];

@@ -82,7 +82,8 @@ fn find_servers() -> Result<(Servers, Valkey), String> {
         println!("beside them: {}, {}", program.version, program.path.display());
     }
     println!("for redlock-etcd: {}", servers::provide_etcd()?.version);
-    println!("for example-service: {}", servers::provide_promtool()?.version);
+    let (postgres, promtool) = (servers::provide_postgres()?, servers::provide_promtool()?);
+    println!("for example-service: {}, {}", postgres.version, promtool.version);
     Ok((servers, valkey))
 }
 

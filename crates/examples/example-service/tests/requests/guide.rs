@@ -1,0 +1,101 @@
+//! What the chapter of the guide prints and says, with a real PostgreSQL.
+
+use std::thread;
+
+use redlock_tests::harness::{HANG_LIMIT, Server, may_own_servers, own_servers, wait_until};
+use redlock_tests::manual::code_blocks;
+use rustix::process::Signal;
+
+use crate::database::query;
+use crate::log::Log;
+use crate::service::{Service, key_of};
+
+const PAGE: &str = include_str!("../../../../../docs/guide/http-service.md");
+
+fn column(name: &str, order: u64) -> String {
+    query(&format!("SELECT {name} FROM orders WHERE id = {order}")).remove(0)
+}
+
+#[test]
+fn printed_code_is_that_of_the_service() {
+    let sources = [
+        include_str!("../../schema.sql"),
+        include_str!("../../src/health.rs"),
+        include_str!("../../src/main.rs"),
+        include_str!("../../src/orders.rs"),
+    ];
+    let unindented = |code: &str| code.lines().map(str::trim_start).collect::<Vec<_>>().join("\n");
+    let sources = unindented(&sources.concat());
+    let mut blocks = code_blocks(PAGE);
+    let (_, advisory_lock) = blocks.next().unwrap();
+    assert_eq!(query(advisory_lock).len(), 1);
+    assert_eq!(column("state", 42), "shipped");
+    assert!(blocks.inspect(|(_, code)| assert!(sources.contains(&unindented(code)), "{code}")).count() > 0);
+}
+
+#[test]
+fn database_refuses_a_paused_holder() {
+    let Some(nodes) = own_servers(1) else { return };
+    let log = Log::new();
+    let [paused, other] = [(); 2].map(|()| Service::start(&nodes[0].url(), &log));
+    let overtake = |order| {
+        thread::scope(|scope| {
+            let late = scope.spawn(|| paused.ship(order));
+            wait_until("it has begun", HANG_LIMIT, || column("fence", order) != "0");
+            paused.signal(Signal::STOP);
+            // The lease is still valid by the clock of the holder, so only the database can stop it.
+            nodes[0].del(&key_of(order));
+            assert_eq!(other.ship(order).status, 200);
+            paused.signal(Signal::CONT);
+            late.join().unwrap().status
+        })
+    };
+    // On a slow machine, an order may be shipped before the signal is sent.
+    assert_eq!((1..10).map(overtake).find(|&status| status != 200), Some(503));
+    log.next("the database has seen a later holder");
+}
+
+#[test]
+fn orders_share_their_counters_and_tokens_grow_after_a_loss_of_data() {
+    let Some(nodes) = own_servers(1) else { return };
+    let log = Log::new();
+    let service = &Service::start(&nodes[0].url(), &log);
+    thread::scope(|scope| {
+        for order in 1..=20 {
+            scope.spawn(move || assert_eq!(service.ship(order).status, 200));
+        }
+    });
+    assert_eq!(service.ship(100).status, 404);
+    assert_eq!(nodes[0].keys_matching("orders:*").len(), 16);
+
+    let fence = || column("fence", 17).parse::<i64>().unwrap();
+    let before = fence();
+    nodes[0].restart();
+    wait_until("it is repeated", HANG_LIMIT, || service.ship(17).status == 200);
+    assert!(fence() > before);
+    assert_eq!(log.so_far().matches("packing").count(), 20);
+}
+
+#[test]
+fn failed_statement_frees_the_order_for_the_next_request() {
+    let Some(nodes) = own_servers(1) else { return };
+    let log = Log::new();
+    let service = Service::start(&nodes[0].url(), &log);
+    query("ALTER TABLE orders ADD CONSTRAINT broken CHECK (state = 'paid')");
+    assert_eq!((service.ship(42).status, nodes[0].get(&key_of(42))), (503, None));
+    assert!(log.next("not shipped").contains("broken"));
+    query("ALTER TABLE orders DROP CONSTRAINT broken");
+    assert_eq!((service.ship(42).status, column("state", 42).as_str()), (200, "shipped"));
+}
+
+#[test]
+fn wrong_password_is_named_and_ships_nothing() {
+    if !may_own_servers() {
+        return;
+    }
+    let (server, log) = (Server::builder().direct().password("right").start(), Log::new());
+    let service = Service::start(&format!("redis://:wrong@{}", server.address()), &log);
+    assert_eq!((service.ship(42).status, column("fence", 42).as_str()), (503, "0"));
+    let reply = service.request("GET /health");
+    assert!(reply.status == 503 && reply.body.contains("authentication failed"), "{reply:?}");
+}
