@@ -47,7 +47,8 @@
 //!
 //! Times are in milliseconds. `memory/queue` in `redlock-core` does the same for a server in memory.
 
-use redlock_driver::{LuaScript, QueueScript};
+use redlock_core::QueueScript;
+use redlock_driver::LuaScript;
 
 macro_rules! script {
     ($model:ident, $file:literal) => {

@@ -71,11 +71,7 @@ pub use redis::io::{
     set_tcp_options,
 };
 pub use redis::{Connect, Connection, MAX_UNANSWERED, PackedPipeline, PushSender};
-#[doc(hidden)]
-pub use redlock_core::QueueScript;
 pub use redlock_core::{Command, CommandExtras, CommandId, DelayedRelease, Intent, Reply, ServerError};
-#[doc(hidden)]
-pub use redlock_core::{HolderInfo, KeyReading, StoredValue, Verdict, server_at};
 pub use renamed::*;
 pub use runtime::{NotRunning, Runtime, SuspendAwareClock, catch_panic};
 #[doc(hidden)]

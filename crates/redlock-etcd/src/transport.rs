@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, TryFutureExt as _};
+use redlock_core::{HolderInfo, StoredValue};
 use redlock_driver::{
-    Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, HolderInfo, Instant, Intent, Reply,
-    Runtime as _, StoredValue, Stream, Transport, Ttl,
+    Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, Instant, Intent, Reply, Runtime as _,
+    Stream, Transport, Ttl,
 };
 use tokio::runtime::Handle;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redlock_driver::server_at;
+use redlock_core::server_at;
 use redlock_tokio::{Cause, CauseKind, NotAcquired, NotAcquiredReason, Outcome};
 
 use super::parent_leases;

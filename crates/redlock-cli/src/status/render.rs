@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use redlock_driver::server_at;
+use redlock_core::server_at;
 use redlock_tokio::printable;
 use serde_json::{Value, json};
 

@@ -11,7 +11,7 @@ mod status;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use redlock_driver::server_at;
+use redlock_core::server_at;
 use redlock_tokio::{Cause, CauseKind, Manager};
 
 pub(crate) use self::key::{Expiry, Key, Value};

@@ -1,6 +1,6 @@
 //! The key of a resource at all nodes, and who holds it according to them.
 
-use redlock_driver::KeyReading;
+use redlock_core::KeyReading;
 
 use super::NodeReply;
 use super::key::{Expiry, Key};
@@ -36,16 +36,16 @@ impl Status {
             Ok(None) => KeyReading::Free,
             Err(_) => KeyReading::Unknown,
         });
-        match redlock_driver::Verdict::of(&readings.collect::<Vec<_>>()) {
-            redlock_driver::Verdict::Held { value: &value, nodes, expires_in } => {
+        match redlock_core::Verdict::of(&readings.collect::<Vec<_>>()) {
+            redlock_core::Verdict::Held { value: &value, nodes, expires_in } => {
                 let is_known = self.keys().all(|key| key.value != *value || key.expiry != Expiry::Unknown);
                 let expiry =
                     if is_known { expires_in.map_or(Expiry::Never, Expiry::In) } else { Expiry::Unknown };
                 Verdict::Held { key: Key { value: value.clone(), expiry }, nodes }
             }
-            redlock_driver::Verdict::Free => Verdict::Free,
-            redlock_driver::Verdict::Split => Verdict::Split,
-            redlock_driver::Verdict::Unknown => Verdict::Unknown,
+            redlock_core::Verdict::Free => Verdict::Free,
+            redlock_core::Verdict::Split => Verdict::Split,
+            redlock_core::Verdict::Unknown => Verdict::Unknown,
         }
     }
 

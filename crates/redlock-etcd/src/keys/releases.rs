@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use redlock_driver::{
-    Cause, CauseKind, DelayedRelease, Fault, HolderInfo, Instant, Runtime as _, StoredValue, Token,
-};
+use redlock_core::{HolderInfo, StoredValue};
+use redlock_driver::{Cause, CauseKind, DelayedRelease, Fault, Instant, Runtime as _, Token};
 use redlock_tokio::Tokio;
 use tokio::sync::{Semaphore, watch};
 
