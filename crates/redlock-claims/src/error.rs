@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use redlock_core::ErrorClass;
 use redlock_driver::{Cause, CauseKind, ConfigError, Error as LeaseError, Fault, NotAcquiredReason, Outcome};
 use thiserror::Error as ThisError;
 
@@ -79,10 +80,10 @@ impl Error {
 }
 
 fn is_lasting(cause: &Cause) -> bool {
-    match cause.code() {
-        Some("NOPERM" | "WRONGTYPE" | "CROSSSLOT") => true,
+    match cause.code().map(ErrorClass::of) {
+        Some(ErrorClass::Forbidden | ErrorClass::WrongKey) => true,
         // Those with a remedy are about rights, scripts that are not allowed, and a counter that is no number.
-        Some("ERR") if cause.remedy().is_some() => true,
+        Some(ErrorClass::Generic) if cause.remedy().is_some() => true,
         _ => matches!(cause.kind(), CauseKind::Closed | CauseKind::NoScripts),
     }
 }

@@ -1,6 +1,6 @@
 //! The table of what the error codes of a server mean.
 
-/// What may cure an error of a server. For `redlock-driver`, and not part of the API.
+/// What may cure an error of a server. For our own crates, and not part of the API.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -9,16 +9,32 @@ pub enum ErrorClass {
     NoScript,
     /// The user has no right to the command or to a key.
     Forbidden,
-    /// The state of the server or of the keys does not allow the command, and waiting does not help.
+    /// The command does not fit its keys: one has another type, or they are in several slots.
+    WrongKey,
+    /// The password is wrong, or a script cannot be ended. Waiting does not help.
     Lasting,
+    /// The server is at its `maxmemory`. Keys that expire may make room, but an immediate repetition fails too.
+    OutOfMemory,
     /// The server cannot write at the moment.
     Passing,
+    /// Another primary of the cluster has the keys.
+    Redirect,
     /// The server is a replica. Another connection may lead to the primary.
     Replica,
     /// The login has expired. Another connection logs in again.
     NoLogin,
-    /// The code says nothing.
+    /// `ERR`, whose meaning is in its text. Servers and proxies use it for a command that they do not have.
+    Generic,
+    /// The code is unknown.
     Other,
+}
+
+impl ErrorClass {
+    /// Returns the class of a code such as `NOPERM`.
+    #[must_use]
+    pub fn of(code: &str) -> Self {
+        meaning(code).0
+    }
 }
 
 /// Whether a command may have written before its error.
@@ -36,15 +52,17 @@ pub(super) fn meaning(code: &str) -> (ErrorClass, Written) {
     match code {
         "NOSCRIPT" => (ErrorClass::NoScript, Written::Never),
         "NOPERM" => (ErrorClass::Forbidden, Written::Never),
-        "CROSSSLOT" | "WRONGPASS" => (ErrorClass::Lasting, Written::Never),
-        "OOM" | "WRONGTYPE" => (ErrorClass::Lasting, Written::OnlyByScript),
+        "CROSSSLOT" => (ErrorClass::WrongKey, Written::Never),
+        "WRONGTYPE" => (ErrorClass::WrongKey, Written::OnlyByScript),
+        "WRONGPASS" => (ErrorClass::Lasting, Written::Never),
         "UNKILLABLE" => (ErrorClass::Lasting, Written::Maybe),
-        "ASK" | "BUSY" | "CLUSTERDOWN" | "LOADING" | "MOVED" | "TRYAGAIN" => {
-            (ErrorClass::Passing, Written::Never)
-        }
+        "OOM" => (ErrorClass::OutOfMemory, Written::OnlyByScript),
+        "ASK" | "MOVED" => (ErrorClass::Redirect, Written::Never),
+        "BUSY" | "CLUSTERDOWN" | "LOADING" | "TRYAGAIN" => (ErrorClass::Passing, Written::Never),
         "MISCONF" | "NOREPLICAS" => (ErrorClass::Passing, Written::OnlyByScript),
         "MASTERDOWN" | "READONLY" => (ErrorClass::Replica, Written::Never),
         "NOAUTH" => (ErrorClass::NoLogin, Written::Never),
+        "ERR" => (ErrorClass::Generic, Written::Maybe),
         _ => (ErrorClass::Other, Written::Maybe),
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use redlock_core::{Cause, CauseKind, Config, Operation, Renewal, quorum};
+use redlock_core::{Cause, CauseKind, Config, ErrorClass, Operation, Renewal, quorum};
 
 use super::facts::{NodeFacts, Role, ServerFacts};
 use super::finding::{Finding, FindingKind, Severity};
@@ -70,19 +70,9 @@ fn taken_by_itself() -> Cause {
 fn heals(cause: &Cause) -> bool {
     match cause.kind() {
         CauseKind::Rejected | CauseKind::UnexpectedReply | CauseKind::NoScripts => false,
-        CauseKind::Server => matches!(
-            cause.code(),
-            Some(
-                "BUSY"
-                    | "CLUSTERDOWN"
-                    | "LOADING"
-                    | "MASTERDOWN"
-                    | "MISCONF"
-                    | "NOREPLICAS"
-                    | "OOM"
-                    | "TRYAGAIN"
-            )
-        ),
+        CauseKind::Server => {
+            matches!(cause.code().map(ErrorClass::of), Some(ErrorClass::Passing | ErrorClass::OutOfMemory))
+        }
         _ => true,
     }
 }

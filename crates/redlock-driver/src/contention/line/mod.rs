@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use redlock_core::{Cause, CauseKind, Instant, NodeId};
+use redlock_core::{Cause, CauseKind, ErrorClass, Instant, NodeId};
 use tracing::debug;
 
 use self::place::PositionSender;
@@ -125,7 +125,8 @@ impl LineNode {
 
 /// Returns how long a node gets no place after a failure.
 fn pause_after(cause: &Cause) -> Duration {
-    let is_refused = matches!(cause.code(), Some("ERR" | "NOPERM"));
+    let is_refused =
+        matches!(cause.code().map(ErrorClass::of), Some(ErrorClass::Generic | ErrorClass::Forbidden));
     Duration::from_secs(if is_refused { 10 } else { 1 })
 }
 

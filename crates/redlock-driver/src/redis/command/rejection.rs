@@ -27,16 +27,16 @@ impl Rejection {
             Ok(Reply::Error(error)) => error,
             Ok(_) => return unclear,
         };
-        let says = |text| error.code() == "ERR" && begins(error.message(), text);
+        let says = |text| begins(error.message(), text);
         match error.class() {
             // A user may have the right to a lock, and none to its waiting line. That says nothing about scripts.
             ErrorClass::Forbidden if role == Role::Other && is_about_key(error.message()) => None,
             ErrorClass::Forbidden => Some(Self::Forbidden),
             ErrorClass::NoScript => Some(Self::Unknown),
-            ErrorClass::Other if says("unknown command") || says("syntax error") => Some(Self::Unknown),
+            ErrorClass::Generic if says("unknown command") || says("syntax error") => Some(Self::Unknown),
             // The server closes the connection, so another syntax would only fail without this reason.
-            ErrorClass::Other if says(MAX_CLIENTS) => None,
-            ErrorClass::Other if !is_from_proxy(error) => unclear,
+            ErrorClass::Generic if says(MAX_CLIENTS) => None,
+            ErrorClass::Generic | ErrorClass::Other if !is_from_proxy(error) => unclear,
             _ => None,
         }
     }
@@ -50,8 +50,10 @@ pub(crate) fn is_about_key(message: &str) -> bool {
 
 /// Whether the server cannot write at the moment, and may later.
 pub(crate) fn is_passing(error: &ServerError) -> bool {
-    matches!(error.class(), ErrorClass::Passing | ErrorClass::Replica | ErrorClass::NoLogin)
-        || is_from_proxy(error)
+    matches!(
+        error.class(),
+        ErrorClass::Passing | ErrorClass::Redirect | ErrorClass::Replica | ErrorClass::NoLogin
+    ) || is_from_proxy(error)
         || begins(error.message(), MAX_CLIENTS)
 }
 

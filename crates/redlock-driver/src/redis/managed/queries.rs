@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::join;
 use redis::{Value, cmd};
-use redlock_core::{Cause, CauseKind};
+use redlock_core::{Cause, CauseKind, ErrorClass};
 
 use super::shared::Shared;
 use crate::redis::command;
@@ -84,9 +84,9 @@ async fn check_not_shared(connection: &impl Connection) -> Result<(), Cause> {
         (Err(error), _) | (_, Err(error)) => {
             let cause = command::connect_cause(&error, None);
             let detail = format!("CLIENT ID, which replicas needs: {}", cause.detail().unwrap_or_default());
-            match error.code() {
-                Some("BUSY" | "LOADING" | "NOAUTH") => return Err(cause),
-                None | Some("NOPERM") => return Err(Cause::with_detail(cause.kind(), detail)),
+            match error.code().map(ErrorClass::of) {
+                Some(ErrorClass::Passing | ErrorClass::NoLogin) => return Err(cause),
+                None | Some(ErrorClass::Forbidden) => return Err(Cause::with_detail(cause.kind(), detail)),
                 Some(_) => cause.detail().unwrap_or_default().to_owned(),
             }
         }

@@ -94,8 +94,14 @@ pub(super) fn read<S>(
             replies.get(usize::from(at)) != Some(&Reply::Int(1))
         }
         Ok(Reply::Error(error)) => {
-            *may_join &=
-                !matches!(error.class(), ErrorClass::Forbidden | ErrorClass::Lasting | ErrorClass::Other);
+            *may_join &= matches!(
+                error.class(),
+                ErrorClass::NoScript
+                    | ErrorClass::Passing
+                    | ErrorClass::Redirect
+                    | ErrorClass::Replica
+                    | ErrorClass::NoLogin
+            );
             // The text of the error may have the tokens of other leases.
             let may_have_run = matches!(error.into_script_fault(), Fault::Unknown(_));
             return Next::Again(if may_have_run { UNEXPECTED } else { NOT_EXECUTED });

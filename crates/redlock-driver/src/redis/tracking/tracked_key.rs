@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use redis::{Value, cmd};
-use redlock_core::{Cause, CauseKind};
+use redlock_core::{Cause, CauseKind, ErrorClass};
 
 use super::connection::{Lookup, TrackingConnection};
 use super::state::Subscriber;
@@ -99,7 +99,10 @@ impl<R: Connect> KeyReader<R> {
                 Ok(Value::Int(_)) => return pending().await,
                 Ok(_) => PAUSE,
                 // The user has no right to `PTTL`, so the key is read again and again.
-                Err(cause) if name == "PTTL" && matches!(code(&cause), Some("NOPERM" | "ERR")) => {
+                Err(cause)
+                    if name == "PTTL"
+                        && matches!(class(&cause), Some(ErrorClass::Forbidden | ErrorClass::Generic)) =>
+                {
                     name = "GET";
                     Duration::ZERO
                 }
@@ -110,8 +113,8 @@ impl<R: Connect> KeyReader<R> {
 }
 
 /// Returns the first word of a server's error.
-fn code(cause: &Cause) -> Option<&str> {
-    cause.detail()?.split(' ').next()
+fn class(cause: &Cause) -> Option<ErrorClass> {
+    cause.detail()?.split(' ').next().map(ErrorClass::of)
 }
 
 /// How long a key stays unchanged before its expiry is looked up: most leases end sooner, and cost no command for that.
@@ -140,7 +143,7 @@ impl<R: Connect> KeyWatch for TrackedKey<R> {
                         Ok(Value::BulkString(value)) => Ok(KeyState::Held(ValueDigest::of(&value))),
                         Ok(_) => Err(Cause::new(CauseKind::UnexpectedReply)),
                         // After the first read, the end of the watch makes its caller ask and follow the redirect.
-                        Err(cause) if !self.has_read && matches!(code(&cause), Some("MOVED" | "ASK")) => {
+                        Err(cause) if !self.has_read && class(&cause) == Some(ErrorClass::Redirect) => {
                             let runtime = self.tracking.runtime.clone();
                             self.step = Step::Redirected(
                                 async move { timeout::sleep(&runtime, PAUSE).await }.boxed(),
@@ -195,9 +198,9 @@ impl<R: Connect> KeyWatch for TrackedKey<R> {
 
 /// Whether other keys can still be read after this failure.
 fn is_about_one_key(cause: &Cause) -> bool {
-    match code(cause) {
-        Some("WRONGTYPE" | "MOVED" | "ASK") => true,
-        Some("NOPERM") => cause.detail().is_some_and(command::is_about_key),
+    match class(cause) {
+        Some(ErrorClass::WrongKey | ErrorClass::Redirect) => true,
+        Some(ErrorClass::Forbidden) => cause.detail().is_some_and(command::is_about_key),
         _ => false,
     }
 }
