@@ -16,7 +16,7 @@ use crate::item::{MAX_ID, MAX_PAYLOAD};
 use crate::keys::Keys;
 use crate::queue::{ClaimTransport, Queue, unexpected};
 use crate::scripts;
-use crate::time::{delay_argument, spawned};
+use crate::time::delay_argument;
 
 /// A queue whose items are claimed by one worker at a time. Cheap to clone.
 ///
@@ -240,7 +240,7 @@ impl<R: Runtime> Claims<R> {
         let runtime = self.queue.scripts.runtime();
         let deadline = runtime.now().saturating_add(self.config().operation_timeout());
         let reply = self.queue.scripts.call(script, keys, arguments, deadline);
-        spawned(&self.queue.scripts, reply).await.ok_or(LeaseError::NoRuntime)?.map_err(Error::Server)
+        self.queue.scripts.in_task(reply).await.ok_or(LeaseError::NoRuntime)?.map_err(Error::Server)
     }
 }
 

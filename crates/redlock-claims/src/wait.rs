@@ -15,7 +15,7 @@ use crate::claims::Claims;
 use crate::error::Error;
 use crate::keys::Keys;
 use crate::scripts;
-use crate::time::{spawned, within};
+use crate::time::within;
 
 impl<R: Runtime> Claims<R> {
     /// Claims the next item, and waits for one for at most `patience`. Returns `None` if there was none.
@@ -50,7 +50,7 @@ impl<R: Runtime> Claims<R> {
                 select(pin!(manager.closing()), pin!(waiter.wait(is_empty, due, end))).await;
                 waiter
             };
-            waiter = spawned(&self.queue.scripts, wait).await.ok_or(LeaseError::NoRuntime)?;
+            waiter = self.queue.scripts.in_task(wait).await.ok_or(LeaseError::NoRuntime)?;
             claimed = self.try_claim().await;
         }
         let was_in_line = waiter.is_in_line();

@@ -117,6 +117,16 @@ impl<R: Runtime> ScriptRunner<R> {
         fork::spawn(self.runtime(), task).map_err(|_| Error::NoRuntime)
     }
 
+    /// Runs `future` in a task, and returns its output. Dropping the returned future ends the task. Returns `None` if
+    /// no runtime runs here, if it stops, and in a forked child.
+    pub async fn in_task<T: Send + 'static>(
+        &self,
+        future: impl Future<Output = T> + Send + 'static,
+    ) -> Option<T> {
+        self.own.check_process().ok()?;
+        fork::spawn_until_dropped(self.runtime(), future).ok()?.await.ok()
+    }
+
     /// Runs a script in the role of a lease's command, and returns the reply, however late. The token and the ttl of
     /// the command come before `arguments`. A script in the role of a delete runs again until its reply is final.
     /// An `urgent` one does not wait for the test of an idle connection, because the program may be about to end.

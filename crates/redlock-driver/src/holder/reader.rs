@@ -3,8 +3,6 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use futures_channel::oneshot;
-use futures_util::future::{Either, select};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use redlock_core::{
@@ -40,14 +38,7 @@ impl<R: Runtime> HolderReader<R> {
         }
         self.context.nodes.iter().try_for_each(|node| node.features().require_holders("holder"))?;
         let (runtime, read) = (self.context.runtime.clone(), read(self));
-        let (mut sender, result) = oneshot::channel();
-        let task = async move {
-            if let Either::Left((result, _)) = select(pin!(read), sender.cancellation()).await {
-                // The caller may be gone.
-                let _ = sender.send(result);
-            }
-        };
-        fork::spawn(&runtime, task).map_err(|_| Error::NoRuntime)?;
+        let result = fork::spawn_until_dropped(&runtime, read).map_err(|_| Error::NoRuntime)?;
         fork::in_this_process(result).await.and_then(Result::ok).unwrap_or(Err(Error::NoRuntime))
     }
 

@@ -5,8 +5,12 @@
 
 use std::future::poll_fn;
 use std::mem;
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::task::Poll;
+
+use futures_channel::oneshot;
+use futures_util::future::{Either, select};
 
 use super::interface::{NotRunning, Runtime};
 
@@ -94,4 +98,20 @@ pub(crate) fn spawn(
     runtime.spawn(async {
         task.await;
     })
+}
+
+/// Runs `future` in a task until the returned receiver is dropped. The receiver may be polled anywhere. It gets the output,
+/// or is cancelled if the runtime stops.
+pub(crate) fn spawn_until_dropped<T: Send + 'static>(
+    runtime: &impl Runtime,
+    future: impl Future<Output = T> + Send + 'static,
+) -> Result<oneshot::Receiver<T>, NotRunning> {
+    let (mut sender, receiver) = oneshot::channel();
+    spawn(runtime, async move {
+        if let Either::Left((output, _)) = select(pin!(future), sender.cancellation()).await {
+            // The receiver may have been dropped at the same moment.
+            let _ = sender.send(output);
+        }
+    })?;
+    Ok(receiver)
 }

@@ -5,7 +5,6 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use futures_channel::oneshot;
 use futures_util::future::{Either, select};
 use redlock_core::Instant;
 
@@ -27,12 +26,8 @@ pub(crate) async fn sleep(runtime: &impl Runtime, duration: Duration) {
 /// Resolves at `deadline`, or when the runtime stops. A task keeps the time, so this future may be polled anywhere.
 pub(crate) async fn sleep_in_task(runtime: &impl Runtime, deadline: Instant) -> Result<(), NotRunning> {
     if runtime.now() < deadline {
-        let ((mut sender, ended), clock) = (oneshot::channel::<()>(), runtime.clone());
-        fork::spawn(runtime, async move {
-            select(pin!(sleep_until(&clock, deadline)), sender.cancellation()).await;
-        })?;
-        // The sender is dropped with the task.
-        let _ = ended.await;
+        let clock = runtime.clone();
+        let _ = fork::spawn_until_dropped(runtime, async move { sleep_until(&clock, deadline).await })?.await;
     }
     Ok(())
 }
