@@ -219,7 +219,9 @@ impl Settlement {
             // The other client may be out of order too, by its own numbers. If both gave up at once, neither would win.
             self.longest_pause / 8
         } else {
-            // One attempt at first. More if the order does not help, because a later part is seldom free.
+            // A part is held behind a missing one, so a long wait could block a client that keeps the order. While
+            // `backoff` is small, the pause is zero and allows one attempt. It grows when the settlement has to start
+            // over again and again: then the held part is seldom free, and is worth keeping for longer.
             self.backoff.saturating_sub(self.longest_pause / 4).min(self.longest_pause / 2)
         };
         // At most half of the time that is left, with the random part. So there is time to start over.

@@ -13,8 +13,9 @@
 //!    node ── redis, memory            sends commands, returns replies
 //! ```
 //!
-//! All decisions are made by [`redlock_core`]. This crate has no async runtime: an adapter provides [`Runtime`] (a clock, a
-//! timer, a way to run a task) and [`Connect`] (how to open a connection to Redis).
+//! [`redlock_core`] decides whether a lease is held. This crate decides when a waiting caller asks, which connection gets a
+//! command, whether the command is sent again, and which replies count. It has no async runtime: an adapter provides
+//! [`Runtime`] (a clock, a timer, a way to run a task) and [`Connect`] (how to open a connection to Redis).
 //!
 //! [`Connect`], [`Connection`] and [`Address`] name types of version 1 of the `redis` crate, and keep that version. A
 //! program with another version of that crate gives its nodes as URLs.

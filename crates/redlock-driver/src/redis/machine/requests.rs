@@ -70,14 +70,15 @@ impl<S> NodeMachine<S> {
             self.on_use(now, &entry.request, options.urgent);
         }
         let limit = match entry.request.role {
-            // Otherwise each acquire that finds no room would take some with its delete.
+            // The node has refused the acquire of this token, so the release has no key to delete. With the limit of
+            // other releases, the deletes of refused acquires would fill the room that is kept for renewals.
             Role::Release if self.releases.is_needless(&entry.request) => MOST_UNANSWERED,
-            // They clean up after a server has stalled.
+            // After a server has stalled, releases delete the keys that its late acquires have set.
             Role::Release => MAX_UNANSWERED,
             // Acquires and their deletes must not crowd out the renewals of leases that are held.
             Role::Extend => 3 * MOST_UNANSWERED,
             Role::Acquire => MOST_UNANSWERED,
-            // They must leave room for renewals.
+            // Reads and scripts without a lease must leave room for acquires and renewals.
             Role::Other => MOST_UNANSWERED / 2,
         };
         match &self.phase {

@@ -166,7 +166,8 @@ impl<S> NodeMachine<S> {
             {
                 self.on_broken(now, generation, cause.clone());
             }
-            // The primary of their slot knows who imports it from here on.
+            // A waiting release with `asking` came here because this primary imported its slot. Without the flag it goes
+            // to the owner of the slot, whose redirect names the primary that imports the slot in place of this one.
             self.releases.waiting.iter_mut().for_each(|(_, entry)| entry.asking = false);
         }
         ShardHealth {

@@ -66,7 +66,8 @@ pub(super) fn confirm<S>(
     match unconfirmed {
         _ if is_refusal || !is_replicated(request) => Ok(reply),
         Some(cause) => Err(Fault::Unknown(cause.clone())),
-        // It says yes without a write if another try has done its work.
+        // An earlier try of this delayed release may have run on another connection. The script then replies yes without
+        // a write, and `WAIT` covers only the writes of its own connection.
         None if request.delayed().is_some() && entry.has_doubt() => {
             let detail = "the release may have been executed on another connection";
             Err(Fault::Unknown(Cause::with_detail(CauseKind::NotReplicated, detail)))
