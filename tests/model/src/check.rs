@@ -31,12 +31,6 @@ impl Model for Setup {
     }
 }
 
-/// Returns whether the slow models shall run too.
-#[must_use]
-pub fn is_long() -> bool {
-    std::env::var_os("REDLOCK_LONG").is_some()
-}
-
 /// Visits every world within the bounds and checks that all properties hold and all [`Coverage`](crate::Coverage)
 /// occurs.
 ///

@@ -24,7 +24,7 @@ mod timeline;
 mod world;
 
 pub use action::{Action, Request};
-pub use check::{counterexample, explore, is_long, verify, worlds_after_ticks};
+pub use check::{counterexample, explore, verify, worlds_after_ticks};
 pub use coverage::Coverage;
 pub use property::{NO_FLAW, ONE_HOLDER, QUORUM_HOLDS_TOKEN, SPAN_IS_KEPT};
 pub use setup::{Clocks, Faults, Grain, Order, Plan, Sabotage, Setup, TICK, Timers};

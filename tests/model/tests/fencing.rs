@@ -1,8 +1,6 @@
 //! Fencing tokens of the real machine on three nodes. Keys expire at any moment, so leases overlap.
 
-use redlock_model::{
-    Clocks, Coverage, Grain, NO_FLAW, Plan, Sabotage, Setup, counterexample, is_long, verify,
-};
+use redlock_model::{Clocks, Coverage, Grain, NO_FLAW, Plan, Sabotage, Setup, counterexample, verify};
 
 /// Two clients without wall clocks. Keys expire at any moment, so no time has to pass.
 fn overlapping(counters: &[u8], coverage: &[Coverage]) -> Setup {
@@ -23,10 +21,9 @@ fn one_counter_is_ahead() {
 }
 
 #[test]
+#[ignore = "slow: cargo xtask test --long"]
 fn all_counters_differ() {
-    if is_long() {
-        verify(&overlapping(&[2, 1], &[Coverage::AcquiredLater, Coverage::FencingDisagreement]), 1_838_188);
-    }
+    verify(&overlapping(&[2, 1], &[Coverage::AcquiredLater, Coverage::FencingDisagreement]), 1_838_188);
 }
 
 #[test]
@@ -53,10 +50,9 @@ fn shared_counter_that_others_move() {
 }
 
 #[test]
+#[ignore = "slow: cargo xtask test --long"]
 fn shared_counter_that_others_move_more_often() {
-    if is_long() {
-        verify(&shared(&[], 2), 897_775);
-    }
+    verify(&shared(&[], 2), 897_775);
 }
 
 /// The other client needs one number from a majority, as `fencing` does, and all programs without `shared_fencing`.

@@ -1,9 +1,7 @@
 //! Models with three nodes. The number of connections that may be behind is limited. Two are enough for the narrowest
 //! case, in which the majorities of two clients share a single node.
 
-use redlock_model::{
-    Coverage, Grain, ONE_HOLDER, Order, Plan, Sabotage, Setup, counterexample, is_long, verify,
-};
+use redlock_model::{Coverage, Grain, ONE_HOLDER, Order, Plan, Sabotage, Setup, counterexample, verify};
 
 fn three(horizon: u8, behind: usize, holder: Plan, coverage: &[Coverage]) -> Setup {
     let setup = Setup::new(3, horizon, [holder, Plan::once()]);
@@ -19,21 +17,19 @@ fn contention() {
 }
 
 #[test]
+#[ignore = "slow: cargo xtask test --long"]
 fn contention_for_longer() {
-    if is_long() {
-        verify(
-            &three(4, 2, Plan::once(), &[Coverage::Acquired, Coverage::NotAcquired, Coverage::LostExpired]),
-            1_679_420,
-        );
-    }
+    verify(
+        &three(4, 2, Plan::once(), &[Coverage::Acquired, Coverage::NotAcquired, Coverage::LostExpired]),
+        1_679_420,
+    );
 }
 
 /// Both clients may have to wait for a majority.
 #[test]
+#[ignore = "slow: cargo xtask test --long"]
 fn contention_with_four_connections_behind() {
-    if is_long() {
-        verify(&three(2, 4, Plan::once(), &[Coverage::Acquired, Coverage::NotAcquired]), 4_909_328);
-    }
+    verify(&three(2, 4, Plan::once(), &[Coverage::Acquired, Coverage::NotAcquired]), 4_909_328);
 }
 
 #[test]
@@ -46,23 +42,21 @@ fn second_attempt() {
 }
 
 #[test]
+#[ignore = "slow: cargo xtask test --long"]
 fn second_attempt_with_more_behind() {
-    if is_long() {
-        let holder = Plan { attempts: 2, ..Plan::once() };
-        verify(&three(3, 2, holder, &[Coverage::AcquiredLater, Coverage::NotAcquired]), 1_781_477);
-    }
+    let holder = Plan { attempts: 2, ..Plan::once() };
+    verify(&three(3, 2, holder, &[Coverage::AcquiredLater, Coverage::NotAcquired]), 1_781_477);
 }
 
 /// Both clients make two attempts, so that they can split the votes and compete again.
 #[test]
+#[ignore = "slow: cargo xtask test --long"]
 fn split_votes() {
-    if is_long() {
-        let rival = Plan { attempts: 2, ..Plan::once() };
-        let holder = Plan { releases: true, ..rival.clone() };
-        let coverage = vec![Coverage::AcquiredLater, Coverage::Released, Coverage::LostExpired];
-        let setup = Setup::new(3, 4, [holder, rival]);
-        verify(&Setup { grain: Grain::Coarse, behind: 1, coverage, ..setup }, 914_777);
-    }
+    let rival = Plan { attempts: 2, ..Plan::once() };
+    let holder = Plan { releases: true, ..rival.clone() };
+    let coverage = vec![Coverage::AcquiredLater, Coverage::Released, Coverage::LostExpired];
+    let setup = Setup::new(3, 4, [holder, rival]);
+    verify(&Setup { grain: Grain::Coarse, behind: 1, coverage, ..setup }, 914_777);
 }
 
 /// One client waits for its second attempt, and both get hints, right or wrong.
@@ -79,11 +73,10 @@ fn hints() {
 }
 
 #[test]
+#[ignore = "slow: cargo xtask test --long"]
 fn hints_and_release() {
-    if is_long() {
-        let holder = Plan { releases: true, ..Plan::once() };
-        verify(&hinted(3, holder, &[Coverage::Released]), 2_544_589);
-    }
+    let holder = Plan { releases: true, ..Plan::once() };
+    verify(&hinted(3, holder, &[Coverage::Released]), 2_544_589);
 }
 
 #[test]
@@ -93,11 +86,10 @@ fn extension() {
 }
 
 #[test]
+#[ignore = "slow: cargo xtask test --long"]
 fn extension_with_more_behind() {
-    if is_long() {
-        let holder = Plan { extensions: 1, ..Plan::once() };
-        verify(&three(3, 2, holder, &[Coverage::Extended, Coverage::NotExtended]), 2_214_928);
-    }
+    let holder = Plan { extensions: 1, ..Plan::once() };
+    verify(&three(3, 2, holder, &[Coverage::Extended, Coverage::NotExtended]), 2_214_928);
 }
 
 #[test]
@@ -113,14 +105,13 @@ fn release_and_abandon() {
 }
 
 #[test]
+#[ignore = "slow: cargo xtask test --long"]
 fn release_with_more_behind() {
-    if is_long() {
-        let holder = Plan { releases: true, ..Plan::once() };
-        verify(
-            &three(3, 2, holder, &[Coverage::Released, Coverage::NotReleased, Coverage::AlreadyExpired]),
-            2_697_455,
-        );
-    }
+    let holder = Plan { releases: true, ..Plan::once() };
+    verify(
+        &three(3, 2, holder, &[Coverage::Released, Coverage::NotReleased, Coverage::AlreadyExpired]),
+        2_697_455,
+    );
 }
 
 /// Leases do not overlap here, so each token must be higher than the last one.
@@ -136,18 +127,16 @@ fn fencing() {
 }
 
 #[test]
+#[ignore = "slow: cargo xtask test --long"]
 fn fencing_with_more_behind() {
-    if is_long() {
-        let coverage = [Coverage::Acquired, Coverage::NotAcquired, Coverage::LostExpired];
-        verify(&fenced(3, 2, &[], &coverage), 2_009_675);
-    }
+    let coverage = [Coverage::Acquired, Coverage::NotAcquired, Coverage::LostExpired];
+    verify(&fenced(3, 2, &[], &coverage), 2_009_675);
 }
 
 #[test]
+#[ignore = "slow: cargo xtask test --long"]
 fn fencing_with_different_counters() {
-    if is_long() {
-        verify(&fenced(2, 1, &[1], &[Coverage::Acquired, Coverage::NumbersDiffered]), 5_934_064);
-    }
+    verify(&fenced(2, 1, &[1], &[Coverage::Acquired, Coverage::NumbersDiffered]), 5_934_064);
 }
 
 /// The lease may be won at two nodes, of which one does not get the release.

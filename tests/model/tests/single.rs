@@ -1,6 +1,6 @@
 //! Models with one node and fine moments.
 
-use redlock_model::{Clocks, Coverage, Faults, Order, Plan, Setup, Timers, is_long, verify};
+use redlock_model::{Clocks, Coverage, Faults, Order, Plan, Setup, Timers, verify};
 
 /// A client that may make every request.
 fn busy() -> Plan {
@@ -35,10 +35,9 @@ fn everything_at_once() {
 }
 
 #[test]
+#[ignore = "slow: cargo xtask test --long"]
 fn everything_at_once_for_longer() {
-    if is_long() {
-        verify(&everything(5), 1_531_346);
-    }
+    verify(&everything(5), 1_531_346);
 }
 
 /// Commands arrive in any order, and so do replies.
@@ -56,10 +55,9 @@ fn reordered_attempts() {
 }
 
 #[test]
+#[ignore = "slow: cargo xtask test --long"]
 fn reordered_attempts_for_longer() {
-    if is_long() {
-        verify(&reordered(4), 2_388_890);
-    }
+    verify(&reordered(4), 2_388_890);
 }
 
 /// Extensions to a shorter and a longer ttl overtake each other, and a release overtakes both.
@@ -152,14 +150,13 @@ fn hints() {
 }
 
 #[test]
+#[ignore = "slow: cargo xtask test --long"]
 fn hints_and_everything_at_once() {
-    if is_long() {
-        let holder = Plan { pause: 2, ..busy() };
-        verify(
-            &hinted(4, 2, holder, &[Coverage::Extended, Coverage::LostExpired, Coverage::Cancelled]),
-            4_138_737,
-        );
-    }
+    let holder = Plan { pause: 2, ..busy() };
+    verify(
+        &hinted(4, 2, holder, &[Coverage::Extended, Coverage::LostExpired, Coverage::Cancelled]),
+        4_138_737,
+    );
 }
 
 /// The pauses are shorter than a tick, so that the next attempt ends a hinted one.
@@ -173,13 +170,12 @@ fn hints_and_patience() {
 
 /// Commands and replies of hinted attempts overtake all others.
 #[test]
+#[ignore = "slow: cargo xtask test --long"]
 fn reordered_hints() {
-    if is_long() {
-        let rival = Plan { attempts: 2, pause: 2, ..Plan::once() };
-        let coverage = vec![Coverage::Hinted, Coverage::AcquiredLater, Coverage::DeletedAgain];
-        let setup = Setup::new(1, 3, [rival.clone(), rival]);
-        verify(&Setup { order: Order::Any, hints: 2, coverage, ..setup }, 1_816_964);
-    }
+    let rival = Plan { attempts: 2, pause: 2, ..Plan::once() };
+    let coverage = vec![Coverage::Hinted, Coverage::AcquiredLater, Coverage::DeletedAgain];
+    let setup = Setup::new(1, 3, [rival.clone(), rival]);
+    verify(&Setup { order: Order::Any, hints: 2, coverage, ..setup }, 1_816_964);
 }
 
 /// A connection breaks, so that later commands overtake what was sent on it, and a node refuses a command.
@@ -192,13 +188,12 @@ fn broken_connections() {
 }
 
 #[test]
+#[ignore = "slow: cargo xtask test --long"]
 fn broken_connections_and_extension() {
-    if is_long() {
-        let holder = Plan { attempts: 2, extensions: 1, releases: true, ..Plan::once() };
-        let coverage = vec![Coverage::Extended, Coverage::NotExtended, Coverage::NotReleased];
-        let faults = Faults { breaks: 1, refusals: 1 };
-        verify(&Setup { faults, coverage, ..Setup::new(1, 3, [holder, Plan::once()]) }, 675_025);
-    }
+    let holder = Plan { attempts: 2, extensions: 1, releases: true, ..Plan::once() };
+    let coverage = vec![Coverage::Extended, Coverage::NotExtended, Coverage::NotReleased];
+    let faults = Faults { breaks: 1, refusals: 1 };
+    verify(&Setup { faults, coverage, ..Setup::new(1, 3, [holder, Plan::once()]) }, 675_025);
 }
 
 /// A renewal may arrive after the release.

@@ -124,6 +124,10 @@ impl TestProgram {
         let mut command = Command::new(&self.program);
         command.current_dir(&self.package).env("CARGO_MANIFEST_DIR", &self.package);
         environment.set_variables(&mut command);
+        // The ignored tests of the model are its slow ones. Those of other packages are helpers that tests start.
+        if environment.is_long() && self.source.starts_with("tests/model/") {
+            command.arg("--include-ignored");
+        }
         Job { name: self.source.clone(), command, kind: Kind::Tests }
     }
 }
@@ -131,6 +135,20 @@ impl TestProgram {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_long_run_includes_ignored_tests_and_only_those_of_the_model() {
+        let includes_ignored = |source: &str, long| {
+            let program = TestProgram { source: source.to_owned(), program: "a".into(), package: "b".into() };
+            let job = program.job(&TestEnvironment::new(None, long).unwrap());
+            job.command.get_args().eq(["--include-ignored"])
+        };
+        let model = "tests/model/tests/quorum.rs";
+        assert!(workspace_root().join(model).exists());
+        assert!(includes_ignored(model, true));
+        assert!(!includes_ignored(model, false));
+        assert!(!includes_ignored("crates/redlock-tokio/tests/transfers.rs", true));
+    }
 
     #[test]
     fn only_messages_about_tests_are_parsed() {

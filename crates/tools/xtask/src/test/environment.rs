@@ -39,6 +39,11 @@ impl TestEnvironment {
         }
     }
 
+    /// Returns whether the long versions of tests run.
+    pub(super) const fn is_long(&self) -> bool {
+        self.long
+    }
+
     /// Returns the time after which a program counts as hung. The suite reports a test by itself after ten minutes.
     pub(super) const fn time_limit(&self) -> Duration {
         Duration::from_secs(60 * if self.long { 180 } else { 15 })
