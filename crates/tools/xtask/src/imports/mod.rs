@@ -4,12 +4,11 @@
 mod folders;
 mod names;
 mod root;
-mod tokens;
 
 use std::fs;
 use std::path::Path;
 
-use self::names::{Sources, imports};
+use self::names::{Sources, imports, tokens};
 use crate::cargo::{Workspace, workspace_root};
 
 /// Checks the imports. The error names each one that breaks a rule.
@@ -37,7 +36,8 @@ fn read(folder: &Path, prefix: &str, sources: &mut Sources) -> Result<(), String
         if path.is_dir() {
             read(&path, &format!("{file}/"), sources)?;
         } else if file.ends_with(".rs") {
-            sources.insert(file, fs::read_to_string(&path).map_err(failed)?);
+            let tokens = tokens(&fs::read_to_string(&path).map_err(failed)?);
+            sources.insert(file, tokens.map_err(|error| format!("{}: {error}", path.display()))?);
         }
     }
     Ok(())

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::tokens::tokens;
+use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
-/// The files of a crate: the path from the crate's folder on, and the text.
-pub(super) type Sources = BTreeMap<String, String>;
+/// The files of a crate: the path from the crate's folder on, and the [`tokens`].
+pub(super) type Sources = BTreeMap<String, Vec<String>>;
 
 /// Which file imports from which other, and the first path in the code by which it does.
 pub(super) type Imports = BTreeMap<(String, String), String>;
@@ -25,6 +25,38 @@ pub(super) fn imports(sources: &Sources, root: &str) -> Result<Imports, String> 
         }
     }
     Ok(imports)
+}
+
+/// Returns the words and signs of a file, without literals and lifetimes. `::` is one token.
+///
+/// The checks read tokens and not a syntax tree, because a tree does not have the paths in macros.
+pub(super) fn tokens(source: &str) -> syn::Result<Vec<String>> {
+    syn::parse_str(source).map(flatten)
+}
+
+fn flatten(stream: TokenStream) -> Vec<String> {
+    let mut tokens = Vec::new();
+    for tree in stream {
+        match tree {
+            TokenTree::Group(group) => {
+                let (open, close) = match group.delimiter() {
+                    Delimiter::Brace => ("{", "}"),
+                    Delimiter::Bracket => ("[", "]"),
+                    Delimiter::Parenthesis | Delimiter::None => ("(", ")"),
+                };
+                tokens.extend(
+                    [vec![open.to_owned()], flatten(group.stream()), vec![close.to_owned()]].concat(),
+                );
+            }
+            TokenTree::Literal(_) => {}
+            tree => match (tokens.last_mut(), tree.to_string()) {
+                (Some(last), _) if last == "'" => drop(tokens.pop()),
+                (Some(last), sign) if last == ":" && sign == ":" => last.push(':'),
+                (_, token) => tokens.push(token),
+            },
+        }
+    }
+    tokens
 }
 
 #[derive(Default)]
@@ -47,7 +79,8 @@ struct Path<'a> {
 impl<'a> Names<'a> {
     /// Reads the file of a module, and the files of the modules that it declares.
     fn read(&mut self, sources: &'a Sources, file: &str, module: &str) -> Result<(), String> {
-        let tokens = tokens(sources.get(file).ok_or_else(|| format!("{file}: no such file"))?);
+        let tokens = sources.get(file).ok_or_else(|| format!("{file}: no such file"))?;
+        let tokens: Vec<&str> = tokens.iter().map(String::as_str).collect();
         let (mut rest, mut depth) = (tokens.as_slice(), 0);
         self.known.insert(format!("{module}::"), format!("{module}::"));
         self.known.insert(format!("{module}::*"), file.to_owned());
@@ -190,7 +223,7 @@ mod tests {
             ("b/inner.rs", "struct In { #[cfg(test)] a: crate::a::f } impl super::super::c::Trait for In {}"),
             ("c.rs", "use super::{a::*, b}; trait Trait { fn f() -> b::Own; }"),
         ];
-        let sources = files.map(|(file, text)| (file.to_owned(), text.to_owned())).into();
+        let sources = files.map(|(file, text)| (file.to_owned(), tokens(text).unwrap())).into();
         let imports = imports(&sources, "lib.rs").unwrap();
         let found: String =
             imports.keys().map(|(importer, definer)| format!("{importer} {definer}\n")).collect();
