@@ -2,4 +2,5 @@
 
 mod bystander;
 mod line;
+mod shares;
 mod standby;

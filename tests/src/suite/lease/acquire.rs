@@ -1,6 +1,8 @@
 //! Acquires on real servers: who gets the lease, and which error the others get.
 
-use redlock_driver::{Config, ConfigError, Error, Manager, NotAcquired, NotAcquiredReason, Outcome};
+use redlock_driver::{
+    Config, ConfigError, Error, Manager, NotAcquired, NotAcquiredReason, Obstacle, Outcome,
+};
 
 use crate::harness::{HANG_LIMIT, Stopwatch, own_servers, shared_primaries, unused_address};
 use crate::suite::support::{
@@ -145,8 +147,10 @@ pub async fn failure_reasons_are_distinguished<R: Adapter>() {
     let (waited, took) =
         by_deadline::<R, _>(ms(200), manager.lock(key.clone()).acquire_within(ms(200))).await;
     let waited = refusal(waited.unwrap_err());
-    // On a busy machine the last attempt may end before the nodes have replied.
-    assert!(matches!(waited.reason, NotAcquiredReason::WaitedInVain { .. }), "{waited}");
+    assert!(
+        matches!(waited.reason, NotAcquiredReason::WaitedInVain { seen: Obstacle::Taken, .. }),
+        "{waited}"
+    );
     assert!(took >= ms(100), "{took:?}");
     assert_eq!(outcomes(&waited).len(), 3);
     let once = refusal(manager.lock(key.clone()).acquire_within(ms(0)).await.unwrap_err());

@@ -257,7 +257,7 @@ pub async fn managers_get_similar_shares<R: Adapter>() {
             manager.close().await;
         };
         join_all(wins.iter().map(contend)).await;
-        // Usually at least 95, and at least 20 on a busy machine. Without fairness, some managers get 2.
-        assert!(wins.iter().all(|wins| wins.get() >= 10), "{count} nodes: {wins:?}");
+        // Usually at least 95. Without fairness, some managers get 2. The simulation checks the exact shares.
+        assert!(wins.iter().all(|wins| wins.get() >= 70), "{count} nodes: {wins:?}");
     }
 }

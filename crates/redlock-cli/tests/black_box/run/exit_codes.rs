@@ -38,10 +38,8 @@ fn a_taken_resource_exits_with_75_and_does_not_run_the_command() {
 
         let once = Finished::of(&mut run_script(&urls, &resource, &[], &script));
         assert_eq!((once.code, once.stderr.as_str()), (75, ""));
-        // On a busy machine the last attempt may have no reply in time, and then the exit code is 69.
-        let wait = |_| Finished::of(&mut run_script(&urls, &resource, &["--wait", "2s", "-v"], &script));
-        let waiting = (0..10).map(wait).find(|finished| finished.code != 69).unwrap();
-        assert_eq!(waiting.code, 75);
+        let waiting = Finished::of(&mut run_script(&urls, &resource, &["--wait", "2s", "-v"], &script));
+        assert_eq!(waiting.code, 75, "{waiting:?}");
         assert!(waiting.taken >= ms(1_000), "{waiting:?}");
         assert!(waiting.stderr.contains("waiting for") && waiting.stderr.contains("other cl"), "{waiting:?}");
         assert!(waiting.stderr.contains("waited in vain: "), "{waiting:?}");
