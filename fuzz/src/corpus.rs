@@ -38,3 +38,8 @@ fn lease_events() {
 fn sim_scenario() {
     replay("sim_scenario", crate::sim_scenario);
 }
+
+#[test]
+fn parsers() {
+    replay("parsers", crate::parsers);
+}

@@ -11,6 +11,7 @@
 mod bytes;
 mod lease_events;
 mod meaning;
+mod parsers;
 mod reply_bytes;
 mod sim_scenario;
 
@@ -18,5 +19,6 @@ mod sim_scenario;
 mod corpus;
 
 pub use lease_events::lease_events;
+pub use parsers::parsers;
 pub use reply_bytes::reply_bytes;
 pub use sim_scenario::sim_scenario;

@@ -225,9 +225,6 @@ mod tests {
     #[test]
     fn unknown_target_is_refused_with_the_known_ones() {
         let message = run(&Options { target: Some("nothing".to_owned()), seconds: 0 }).unwrap_err();
-        assert!(
-            message.starts_with("no such target: nothing; there are lease_events, reply_bytes"),
-            "{message}"
-        );
+        assert!(message.starts_with("no such target: nothing; there are lease_events, parsers"), "{message}");
     }
 }

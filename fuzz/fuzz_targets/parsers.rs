@@ -1,0 +1,5 @@
+//! See [`redlock_fuzz::parsers`].
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| redlock_fuzz::parsers(data));
