@@ -15,7 +15,9 @@ pub enum ErrorClass {
     Lasting,
     /// The server is at its `maxmemory`. Keys that expire may make room, but an immediate repetition fails too.
     OutOfMemory,
-    /// The server cannot write at the moment.
+    /// The server serves neither reads nor writes at the moment.
+    Unavailable,
+    /// The server cannot write at the moment, or not to these keys.
     Passing,
     /// Another primary of the cluster has the keys.
     Redirect,
@@ -58,7 +60,8 @@ pub(super) fn meaning(code: &str) -> (ErrorClass, Written) {
         "UNKILLABLE" => (ErrorClass::Lasting, Written::Maybe),
         "OOM" => (ErrorClass::OutOfMemory, Written::OnlyByScript),
         "ASK" | "MOVED" => (ErrorClass::Redirect, Written::Never),
-        "BUSY" | "CLUSTERDOWN" | "LOADING" | "TRYAGAIN" => (ErrorClass::Passing, Written::Never),
+        "BUSY" | "CLUSTERDOWN" | "LOADING" => (ErrorClass::Unavailable, Written::Never),
+        "TRYAGAIN" => (ErrorClass::Passing, Written::Never),
         "MISCONF" | "NOREPLICAS" => (ErrorClass::Passing, Written::OnlyByScript),
         "MASTERDOWN" | "READONLY" => (ErrorClass::Replica, Written::Never),
         "NOAUTH" => (ErrorClass::NoLogin, Written::Never),

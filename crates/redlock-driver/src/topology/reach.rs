@@ -71,7 +71,10 @@ fn heals(cause: &Cause) -> bool {
     match cause.kind() {
         CauseKind::Rejected | CauseKind::UnexpectedReply | CauseKind::NoScripts => false,
         CauseKind::Server => {
-            matches!(cause.code().map(ErrorClass::of), Some(ErrorClass::Passing | ErrorClass::OutOfMemory))
+            matches!(
+                cause.code().map(ErrorClass::of),
+                Some(ErrorClass::Unavailable | ErrorClass::Passing | ErrorClass::OutOfMemory)
+            )
         }
         _ => true,
     }

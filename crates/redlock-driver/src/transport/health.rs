@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use redlock_core::{Cause, Instant, Intent, Quarantine, Reply, Ttl};
+use redlock_core::{Cause, ErrorClass, Instant, Intent, Quarantine, Reply, Ttl};
 use tracing::{debug, warn};
 
 use super::request::NO_TOKEN;
@@ -66,7 +66,8 @@ impl HealthTracker {
         match reply {
             // Errors that only writes get are not among these: each read would end the outage, and each write begin one.
             Reply::Error(error)
-                if matches!(error.code(), "BUSY" | "CLUSTERDOWN" | "LOADING" | "MASTERDOWN" | "NOAUTH") =>
+                if matches!(error.class(), ErrorClass::Unavailable | ErrorClass::NoLogin)
+                    || error.code() == "MASTERDOWN" =>
             {
                 self.on_down(now, error.clone().into_script_fault().cause().clone())
             }

@@ -52,7 +52,11 @@ pub(crate) fn is_about_key(message: &str) -> bool {
 pub(crate) fn is_passing(error: &ServerError) -> bool {
     matches!(
         error.class(),
-        ErrorClass::Passing | ErrorClass::Redirect | ErrorClass::Replica | ErrorClass::NoLogin
+        ErrorClass::Unavailable
+            | ErrorClass::Passing
+            | ErrorClass::Redirect
+            | ErrorClass::Replica
+            | ErrorClass::NoLogin
     ) || is_from_proxy(error)
         || begins(error.message(), MAX_CLIENTS)
 }

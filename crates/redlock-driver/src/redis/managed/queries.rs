@@ -85,7 +85,7 @@ async fn check_not_shared(connection: &impl Connection) -> Result<(), Cause> {
             let cause = command::connect_cause(&error, None);
             let detail = format!("CLIENT ID, which replicas needs: {}", cause.detail().unwrap_or_default());
             match error.code().map(ErrorClass::of) {
-                Some(ErrorClass::Passing | ErrorClass::NoLogin) => return Err(cause),
+                Some(ErrorClass::Unavailable | ErrorClass::NoLogin) => return Err(cause),
                 None | Some(ErrorClass::Forbidden) => return Err(Cause::with_detail(cause.kind(), detail)),
                 Some(_) => cause.detail().unwrap_or_default().to_owned(),
             }

@@ -97,6 +97,7 @@ pub(super) fn read<S>(
             *may_join &= matches!(
                 error.class(),
                 ErrorClass::NoScript
+                    | ErrorClass::Unavailable
                     | ErrorClass::Passing
                     | ErrorClass::Redirect
                     | ErrorClass::Replica
