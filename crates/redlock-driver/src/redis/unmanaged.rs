@@ -139,7 +139,7 @@ mod tests {
     use redlock_core::{Cause, CauseKind};
 
     use super::*;
-    use crate::redis::io::{Connect as _, MOST_UNANSWERED};
+    use crate::redis::io::{Connect as _, ROOM_FOR_ACQUIRES};
     use crate::redis::testing::{FakeConnection, FakeServer, delete, extend, set};
 
     async fn connected() -> (FakeServer, Arc<UnmanagedConnection<FakeConnection>>) {
@@ -224,7 +224,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn unanswered_commands_are_bounded() {
         let (_bench, node) = connected().await;
-        let _sent: Vec<_> = (0..MOST_UNANSWERED).map(|_| tokio::spawn(node.send(&extend(1, 10)))).collect();
+        let _sent: Vec<_> = (0..ROOM_FOR_ACQUIRES).map(|_| tokio::spawn(node.send(&extend(1, 10)))).collect();
         for _ in 0..1_000 {
             tokio::task::yield_now().await;
         }

@@ -11,10 +11,10 @@ use crate::redis::command::PackedPipeline;
 use crate::runtime::Runtime;
 
 /// The most commands that are in flight on one connection at any time.
-pub const MAX_UNANSWERED: usize = 4 * MOST_UNANSWERED;
+pub const MAX_UNANSWERED: usize = 4 * ROOM_FOR_ACQUIRES;
 
 /// The most commands in flight behind which an acquire is still sent. Extensions and deletes have more room.
-pub(crate) const MOST_UNANSWERED: usize = 4_096;
+pub(crate) const ROOM_FOR_ACQUIRES: usize = 4_096;
 
 /// A runtime that can connect to a Redis server.
 pub trait Connect: Runtime {

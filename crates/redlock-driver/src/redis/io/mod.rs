@@ -17,7 +17,7 @@ mod stream;
 
 #[cfg(feature = "aio")]
 pub use connection::AioConnection;
-pub(crate) use connection::MOST_UNANSWERED;
+pub(crate) use connection::ROOM_FOR_ACQUIRES;
 pub use connection::{AnyConnection, Connect, Connection, MAX_UNANSWERED};
 #[cfg(feature = "aio")]
 pub use dial::{AdapterConnection, dial, dial_settings};

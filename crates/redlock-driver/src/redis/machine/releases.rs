@@ -14,7 +14,7 @@ use std::time::Duration;
 use redlock_core::{CauseKind, Fault, Instant, Reply, Token};
 
 use crate::redis::command::is_passing;
-use crate::redis::io::MOST_UNANSWERED;
+use crate::redis::io::ROOM_FOR_ACQUIRES;
 use crate::redis::pipeline::{Answer, Entry, Pipeline, Repeat};
 use crate::transport::{Request, RequestId, Role};
 
@@ -64,7 +64,7 @@ impl<S> PendingReleases<S> {
         for (_, request) in self.recent.as_mut().map(mem::take).unwrap_or_default() {
             let mut entry = Entry::new(RequestId::default(), request, None);
             let repeat = self.first_repeat(&entry.request);
-            if now < repeat.give_up_at && self.waiting.len() < MOST_UNANSWERED {
+            if now < repeat.give_up_at && self.waiting.len() < ROOM_FOR_ACQUIRES {
                 entry.repeat = Some(repeat);
                 self.waiting.push_back((now, entry));
             }
@@ -100,7 +100,7 @@ impl<S> PendingReleases<S> {
         let entry = answer.entry();
         let Some(token) = entry.request.token else { return false };
         if entry.request.role == Role::Acquire && !entry.request.is_repair && answer.is_not_executed() {
-            if self.refused.len() >= MOST_UNANSWERED {
+            if self.refused.len() >= ROOM_FOR_ACQUIRES {
                 // Then some releases are sent again without need, which does no harm.
                 self.refused.clear();
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use redlock_core::{Cause, CauseKind, Fault, Instant};
 
 use super::node::{NodeMachine, Phase};
-use crate::redis::io::{MAX_UNANSWERED, MOST_UNANSWERED};
+use crate::redis::io::{MAX_UNANSWERED, ROOM_FOR_ACQUIRES};
 use crate::redis::pipeline::{Answer, Batch, BatchId, CallResult, Entry};
 use crate::transport::{Request, RequestId, Role, SendOptions};
 
@@ -72,14 +72,14 @@ impl<S> NodeMachine<S> {
         let limit = match entry.request.role {
             // The node has refused the acquire of this token, so the release has no key to delete. With the limit of
             // other releases, the deletes of refused acquires would fill the room that is kept for renewals.
-            Role::Release if self.releases.is_needless(&entry.request) => MOST_UNANSWERED,
+            Role::Release if self.releases.is_needless(&entry.request) => ROOM_FOR_ACQUIRES,
             // After a server has stalled, releases delete the keys that its late acquires have set.
             Role::Release => MAX_UNANSWERED,
             // Acquires and their deletes must not crowd out the renewals of leases that are held.
-            Role::Extend => 3 * MOST_UNANSWERED,
-            Role::Acquire => MOST_UNANSWERED,
+            Role::Extend => 3 * ROOM_FOR_ACQUIRES,
+            Role::Acquire => ROOM_FOR_ACQUIRES,
             // Reads and scripts without a lease must leave room for acquires and renewals.
-            Role::Other => MOST_UNANSWERED / 2,
+            Role::Other => ROOM_FOR_ACQUIRES / 2,
         };
         match &self.phase {
             Phase::Down(cause) => Err(cause.clone()),

@@ -8,7 +8,7 @@ use super::node::{Dial, NodeMachine, Phase, Reason};
 use super::requests::RELEASE_PATIENCE;
 use crate::redis::command::STILL_CONNECTING;
 use crate::redis::connect::{backoff, failover_cause};
-use crate::redis::io::{MAX_UNANSWERED, MOST_UNANSWERED};
+use crate::redis::io::{MAX_UNANSWERED, ROOM_FOR_ACQUIRES};
 use crate::redis::pipeline::{Entry, Pipeline};
 
 impl<S> NodeMachine<S> {
@@ -89,7 +89,7 @@ impl<S> NodeMachine<S> {
         self.wake_at(if self.is_up() { not_before } else { repeat.give_up_at });
         self.releases.waiting.push_back((not_before, entry));
         // The key of the oldest is the nearest to its end.
-        if self.releases.waiting.len() > MOST_UNANSWERED
+        if self.releases.waiting.len() > ROOM_FOR_ACQUIRES
             && let Some((_, oldest)) = self.releases.waiting.pop_front()
         {
             self.give_up(oldest, Cause::new(CauseKind::Overloaded));

@@ -8,16 +8,16 @@ async fn unanswered_commands_are_bounded() {
     prove(&server, &node, 0).await;
     let overloaded = Some(Err(Fault::NotExecuted(Cause::new(CauseKind::Overloaded))));
     let mut sent: Vec<_> =
-        (0..MOST_UNANSWERED).map(|_| tokio::spawn(node.send_and_wait(&set(1, 1_000)))).collect();
+        (0..ROOM_FOR_ACQUIRES).map(|_| tokio::spawn(node.send_and_wait(&set(1, 1_000)))).collect();
     settle_all().await;
     assert_eq!(node.send_and_wait(&set(2, 1_000)).now_or_never(), overloaded);
     assert_eq!(node.send_and_wait(&delete(2, 1_000)).now_or_never(), overloaded, "it has nothing to delete");
-    sent.extend((0..2 * MOST_UNANSWERED).map(|_| tokio::spawn(node.send_and_wait(&extend(1, 1_000)))));
+    sent.extend((0..2 * ROOM_FOR_ACQUIRES).map(|_| tokio::spawn(node.send_and_wait(&extend(1, 1_000)))));
     settle_all().await;
     assert!(sent.iter().all(|sent| !sent.is_finished()), "acquires leave room for renewals");
     assert_eq!(node.send_and_wait(&extend(1, 1_000)).now_or_never(), overloaded);
     sent.extend(
-        (3 * MOST_UNANSWERED..MAX_UNANSWERED).map(|_| tokio::spawn(node.send_and_wait(&delete(1, 1_000)))),
+        (3 * ROOM_FOR_ACQUIRES..MAX_UNANSWERED).map(|_| tokio::spawn(node.send_and_wait(&delete(1, 1_000)))),
     );
     settle_all().await;
     assert_eq!(node.send_and_wait(&delete(1, 1_000)).now_or_never(), overloaded);
@@ -37,14 +37,14 @@ async fn unanswered_commands_are_bounded() {
 async fn waiting_commands_are_bounded() {
     let (server, node) = rig([Dial::AcceptAfter(Duration::from_millis(50))]);
     let sent: Vec<_> =
-        (0..MOST_UNANSWERED).map(|_| tokio::spawn(node.send_and_wait(&set(1, 1_000)))).collect();
+        (0..ROOM_FOR_ACQUIRES).map(|_| tokio::spawn(node.send_and_wait(&set(1, 1_000)))).collect();
     settle_all().await;
     let overloaded = Some(Err(Fault::NotExecuted(Cause::new(CauseKind::Overloaded))));
     assert_eq!(node.send_and_wait(&set(2, 1_000)).now_or_never(), overloaded);
     let deleted = send(&node, &delete(1, 1_000)).await;
     after(50).await;
     settle_all().await;
-    assert_eq!(server.calls(0).len(), MOST_UNANSWERED + 1);
+    assert_eq!(server.calls(0).len(), ROOM_FOR_ACQUIRES + 1);
     drop((sent, deleted));
 }
 

@@ -28,7 +28,7 @@ use redlock_core::{Cause, CauseKind, Fault, Reply, ServerError};
 use tokio::task::JoinHandle;
 
 use super::ManagedConnection;
-use crate::redis::io::{MAX_UNANSWERED, MOST_UNANSWERED};
+use crate::redis::io::{MAX_UNANSWERED, ROOM_FOR_ACQUIRES};
 use crate::redis::machine::MOST_RETIRED;
 use crate::redis::pipeline::LARGEST_BATCH;
 use crate::redis::testing::{Dial, FakeServer, delete, extend, fenced, set};

@@ -56,7 +56,7 @@ async fn repeated_end_has_as_much_time_as_the_first_and_its_reply_counts() {
 async fn burst_of_calls_leaves_room_for_renewals() {
     let server = FakeServer::new([]);
     let runner = runner(&server, FakeServer::client());
-    for _ in 0..MOST_UNANSWERED {
+    for _ in 0..ROOM_FOR_ACQUIRES {
         tokio::spawn(runner.call(&SCRIPT, &["k"], &[], Instant::from_epoch(Duration::from_secs(1))));
     }
     settle_all().await;
