@@ -157,7 +157,7 @@ impl<R: Runtime> ScriptRunner<R> {
         deadline: Instant,
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static + use<R> {
         let options = SendOptions {
-            patience: deadline.saturating_since(self.runtime().now()),
+            reply_timeout: deadline.saturating_since(self.runtime().now()),
             ..SendOptions::default()
         };
         let request = Request::script(&script.0, keys, arguments, deadline, options);

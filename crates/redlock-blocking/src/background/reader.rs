@@ -26,7 +26,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use super::tasks;
 
 /// How long the reader waits for a reply. After that the gain is too small to keep other callers from reading.
-const PATIENCE: Timespec = Timespec { tv_sec: 0, tv_nsec: 20_000_000 };
+const REPLY_TIMEOUT: Timespec = Timespec { tv_sec: 0, tv_nsec: 20_000_000 };
 
 /// How often the reader waits at most. A caller that waits for a taken resource must not go on serving other callers.
 const MOST_WAITS: usize = 8;
@@ -154,7 +154,7 @@ impl Reader {
         let sockets = awaited.iter().map(|(socket, _)| socket.as_fd()).chain([receiver.as_fd()]);
         let mut polled: Vec<_> =
             sockets.map(|socket| PollFd::from_borrowed_fd(socket, PollFlags::IN)).collect();
-        let count = poll(&mut polled, Some(&PATIENCE));
+        let count = poll(&mut polled, Some(&REPLY_TIMEOUT));
         // Fails if the future was woken.
         let _ = state.compare_exchange(ASLEEP, AWAKE, Ordering::AcqRel, Ordering::Acquire);
         count.ok().filter(|count| *count > 0)?;

@@ -120,8 +120,8 @@ impl<R: Runtime> LeaseInner<R> {
                 .get_or_insert_with(|| state.waiting.turn.permit.as_ref().is_some_and(Permit::has_waiters));
         let urgent = state.waiters.abandoned && !self.context.leases.is_closed();
         drop(state);
-        let patience = self.spec.config().operation_timeout();
-        let sent = self.send_to_node(now, request, SendOptions { more_follows, urgent, patience });
+        let reply_timeout = self.spec.config().operation_timeout();
+        let sent = self.send_to_node(now, request, SendOptions { more_follows, urgent, reply_timeout });
         let mut state = self.lock();
         match sent {
             Ok(request) => state.on_sent(id, request),

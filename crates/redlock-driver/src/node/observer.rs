@@ -46,20 +46,20 @@ impl Observer {
         Self::new(Arc::clone(&self.name))
     }
 
-    /// Notes a request, whose reply is due at its deadline, but not before `patience` is over. Returns `None` if that has passed.
+    /// Notes a request, whose reply is due at its deadline, but not before `reply_timeout` is over. Returns `None` if that has passed.
     pub(super) fn expect(
         self: &Arc<Self>,
         runtime: &AnyRuntime,
         now: Instant,
         deadline: Instant,
-        patience: Duration,
+        reply_timeout: Duration,
     ) -> Option<Expected> {
-        let due = Some(deadline.max(now.saturating_add(patience))).filter(|due| now < *due)?;
+        let due = Some(deadline.max(now.saturating_add(reply_timeout))).filter(|due| now < *due)?;
         let mut requests = lock(&self.requests);
         let number = requests.last_number + 1;
         requests.last_number = number;
         requests.due.insert(number, due);
-        let is_short = deadline.saturating_since(now) < patience / 2;
+        let is_short = deadline.saturating_since(now) < reply_timeout / 2;
         Some(Expected {
             observer: Arc::clone(self),
             runtime: runtime.clone(),

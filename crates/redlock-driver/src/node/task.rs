@@ -105,15 +105,15 @@ impl TaskNode {
         Arc::new(Self { node, runtime, tasks: Arc::default(), observer })
     }
 
-    /// Sends a command, and lets the observer see what becomes of it. The node has `patience` at least.
+    /// Sends a command, and lets the observer see what becomes of it. The node has `reply_timeout` at least.
     fn send_observed(
         &self,
         command: &Request,
         now: Option<Instant>,
-        patience: Duration,
+        reply_timeout: Duration,
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static + use<> {
         let expected = self.observer.as_ref().zip(self.runtime.as_ref()).and_then(|(observer, runtime)| {
-            observer.expect(runtime, now.unwrap_or_else(|| runtime.now()), command.deadline, patience)
+            observer.expect(runtime, now.unwrap_or_else(|| runtime.now()), command.deadline, reply_timeout)
         });
         let reply = self.node.send(command);
         async move {
@@ -153,7 +153,7 @@ impl NodeConnection for TaskNode {
             tasks.running.insert(number, abort);
             number
         };
-        let (id, reply) = (command.id, self.send_observed(&command, Some(now), options.patience));
+        let (id, reply) = (command.id, self.send_observed(&command, Some(now), options.reply_timeout));
         let (tasks, clock) = (Arc::clone(&self.tasks), runtime.clone());
         let mut call: BoxFuture<'static, ()> = Box::pin(async move {
             let reply = reply.await;
@@ -172,8 +172,8 @@ impl NodeConnection for TaskNode {
     }
 
     fn send_and_wait(&self, command: &Request) -> BoxFuture<'static, Result<Reply, Fault>> {
-        let patience = command.details.as_ref().map(|details| details.options.patience);
-        Box::pin(self.send_observed(command, None, patience.unwrap_or_default()))
+        let reply_timeout = command.details.as_ref().map(|details| details.options.reply_timeout);
+        Box::pin(self.send_observed(command, None, reply_timeout.unwrap_or_default()))
     }
 
     fn features(&self) -> NodeFeatures {

@@ -12,7 +12,7 @@ use futures_util::poll;
 use redlock_core::{Cause, CauseKind, Fault, Instant, Reply};
 
 use super::io::Connection;
-use super::machine::{NodeMachine, UNMANAGED_PATIENCE};
+use super::machine::{NodeMachine, UNMANAGED_TIMEOUT};
 use super::pipeline::{Batch, CallResult};
 use crate::runtime::{AnyRuntime, OnDrop, Runtime as _, fork, lock, timeout};
 use crate::transport::{Request, SendOptions};
@@ -121,7 +121,7 @@ impl<C: Connection> UnmanagedConnection<C> {
                 std::iter::from_fn(|| machine.poll_write(now)).collect()
             });
             let calls = join_all(batches.into_iter().map(|batch| self.execute(Some(batch))));
-            timeout::timeout_at(&runtime, runtime.now().saturating_add(UNMANAGED_PATIENCE), calls).await;
+            timeout::timeout_at(&runtime, runtime.now().saturating_add(UNMANAGED_TIMEOUT), calls).await;
         });
     }
 }

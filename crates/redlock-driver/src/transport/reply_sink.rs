@@ -30,5 +30,5 @@ pub(crate) struct SendOptions {
     pub(crate) urgent: bool,
     /// The reply may take this long before the connection counts as stalled, also if the deadline is earlier. The last
     /// attempt of a wait may have less time than a round trip.
-    pub(crate) patience: Duration,
+    pub(crate) reply_timeout: Duration,
 }

@@ -81,7 +81,7 @@ impl Logins {
                 own.seen_at = now;
             }
         } else if sent.len() < MOST_LOGINS
-            && sent.iter().all(|login| now.saturating_since(login.seen_at) >= PATIENCE)
+            && sent.iter().all(|login| now.saturating_since(login.seen_at) >= LOGIN_TIMEOUT)
         {
             let reply = log_in(channel.clone(), self.credentials.clone()).boxed().shared();
             sent.push(Login { member, sent_at: now, seen_at: now, runtime, reply });
@@ -107,7 +107,7 @@ pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a member with a login may be silent before another one gets a login too. A renewal at a third of a ttl of
 /// 10 s outlasts it.
-const PATIENCE: Duration = Duration::from_secs(3);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// If two members fall silent after their logins, they are probably overloaded. A third login would add to that.
 const MOST_LOGINS: usize = 2;

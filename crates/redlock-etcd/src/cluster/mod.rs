@@ -23,7 +23,7 @@ use self::channels::Channels;
 pub(crate) use self::error::CallError;
 use self::error::TryError;
 use self::logins::PROBE_INTERVAL;
-use self::schedule::{Schedule, patience};
+use self::schedule::{Schedule, reply_timeout};
 pub(crate) use self::tries::Tries;
 use crate::api::{self, AuthToken, Call, KeepsKeys, StatusRequest, Watch};
 
@@ -129,7 +129,7 @@ impl Cluster {
             let reply = self.ask_members(send, C::IS_WRITE, C::is_no, tries, end);
             let Some(auth) = &self.auth else { return reply.await };
             let replaced = async {
-                auth.silence(&token, &self.runtime, patience(self.runtime.now(), end)).await;
+                auth.silence(&token, &self.runtime, reply_timeout(self.runtime.now(), end)).await;
                 Box::pin(self.log_in(auth, Some(&token), end)).await
             };
             let reply = tokio::select! {
@@ -247,7 +247,7 @@ impl Cluster {
                     }
                     tries.rule_out(sent);
                     no = Some(reply);
-                    end = end.min(self.runtime.now().saturating_add(schedule.patience()));
+                    end = end.min(self.runtime.now().saturating_add(schedule.reply_timeout()));
                 }
                 Err(error) => {
                     if !error.may_be_executed() {

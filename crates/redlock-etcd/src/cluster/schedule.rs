@@ -8,7 +8,7 @@ use redlock_driver::{Cause, CauseKind, Instant};
 pub(super) struct Schedule {
     members: Vec<Member>,
     start: Instant,
-    patience: Duration,
+    reply_timeout: Duration,
     next: usize,
     send_at: Instant,
 }
@@ -23,12 +23,12 @@ struct Member {
 impl Schedule {
     pub(super) fn new(members: usize, first: usize, now: Instant, end: Instant) -> Self {
         let members = vec![Member { free_at: Some(now), cause: Cause::new(CauseKind::Timeout) }; members];
-        Self { members, start: now, patience: patience(now, end), next: first, send_at: now }
+        Self { members, start: now, reply_timeout: reply_timeout(now, end), next: first, send_at: now }
     }
 
     /// Returns how long a member may take to reply before another one is asked too.
-    pub(super) const fn patience(&self) -> Duration {
-        self.patience
+    pub(super) const fn reply_timeout(&self) -> Duration {
+        self.reply_timeout
     }
 
     /// Returns the member to ask next, and when. `None` if all of them have the request.
@@ -47,7 +47,7 @@ impl Schedule {
         let silence = ELECTION_TIMEOUT.max(now.saturating_since(self.start) / 2);
         self.members[member].free_at = is_write.then(|| now.saturating_add(silence));
         self.next = (member + 1) % self.members.len();
-        self.send_at = now.saturating_add(self.patience);
+        self.send_at = now.saturating_add(self.reply_timeout);
     }
 
     /// Notes that a member has failed. The next one is asked at once, and this one again after a pause.
@@ -69,12 +69,12 @@ impl Schedule {
 }
 
 /// Returns after how long a reply is late: a third of the time that the request has, within bounds.
-pub(super) fn patience(now: Instant, end: Instant) -> Duration {
-    (end.saturating_since(now) / 3).clamp(SHORTEST_PATIENCE, LONGEST_PATIENCE)
+pub(super) fn reply_timeout(now: Instant, end: Instant) -> Duration {
+    (end.saturating_since(now) / 3).clamp(SHORTEST_REPLY_TIMEOUT, LONGEST_REPLY_TIMEOUT)
 }
 
-const LONGEST_PATIENCE: Duration = Duration::from_millis(500);
-const SHORTEST_PATIENCE: Duration = Duration::from_millis(1);
+const LONGEST_REPLY_TIMEOUT: Duration = Duration::from_millis(500);
+const SHORTEST_REPLY_TIMEOUT: Duration = Duration::from_millis(1);
 
 /// The time until a member that has failed is asked again.
 const PAUSE: Duration = Duration::from_millis(50);

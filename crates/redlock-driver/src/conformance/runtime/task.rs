@@ -26,7 +26,7 @@ pub(super) async fn spawn_does_not_wait<R: Runtime>(runtime: R) -> Outcome {
         // On another thread, the task may start before `spawn` has returned, but only briefly.
         let mut waited = false;
         while !seen.load(Ordering::Acquire) && !waited {
-            waited = real.now() > Instant::from_epoch(PATIENCE);
+            waited = real.now() > Instant::from_epoch(SPAWN_TIMEOUT);
             yield_now().await;
         }
         let _ = sender.send(waited);
@@ -36,7 +36,7 @@ pub(super) async fn spawn_does_not_wait<R: Runtime>(runtime: R) -> Outcome {
     // Whether the task runs is a matter of the next check.
     match by(&runtime, ms(500), verdict).await {
         Some(Ok(true)) => Err(Failure::likely(format_args!(
-            "spawn() had not returned after its task had run for {PATIENCE:?}"
+            "spawn() had not returned after its task had run for {SPAWN_TIMEOUT:?}"
         ))),
         Some(Ok(false) | Err(oneshot::Canceled)) | None => Ok(()),
     }
@@ -218,7 +218,7 @@ fn refused(_: NotRunning) -> Failure {
 }
 
 /// How long a task waits until the call that has spawned it returns.
-const PATIENCE: Duration = ms(200);
+const SPAWN_TIMEOUT: Duration = ms(200);
 
 /// How long to wait for something that should take almost no time.
 const GENEROUS: Duration = Duration::from_secs(2);

@@ -90,7 +90,7 @@ impl<'a, R: Runtime> ScriptPlace<'a, R> {
         let (ttl, number) =
             (place_ttl(self.operation_timeout).as_millis().to_string(), self.number.to_string());
         let arguments = [&*ttl, &number, action].map(str::as_bytes);
-        let options = SendOptions { patience: self.operation_timeout, ..SendOptions::default() };
+        let options = SendOptions { reply_timeout: self.operation_timeout, ..SendOptions::default() };
         let request = Request::script(&SCRIPT, &[&self.line], &arguments, deadline, options);
         let reply = timeout::timeout_at(self.runtime, deadline, self.node.send_and_wait(&request)).await;
         match reply.ok_or_else(|| Cause::new(CauseKind::Timeout))?.map_err(|fault| fault.cause().clone())? {

@@ -72,7 +72,7 @@ impl<R: Connect> ClusterConnection<R> {
             let unused = self.unused_for(now, last_id);
             let health = self.check_shards(now)?;
             // A shard that stays down must not be asked about for ever.
-            let is_needed = health.has_requests || unused < PATIENCE;
+            let is_needed = health.has_requests || unused < FAILOVER_TIMEOUT;
             doubts_map |= health.doubts_map && is_needed;
             if is_needed && self.members.begin_check(now) {
                 url_query =
@@ -136,4 +136,4 @@ const REFRESH_PAUSE: Duration = Duration::from_millis(400);
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long after the last request a failover is waited for. With the settings of Redis it takes about 20 seconds.
-const PATIENCE: Duration = Duration::from_secs(60);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);

@@ -150,7 +150,7 @@ impl<S> NodeMachine<S> {
         self.mark_used(now);
         for entry in &mut self.waiting {
             // The wait is not held against the connection.
-            entry.timeout = Some(now.saturating_add(entry.patience));
+            entry.timeout = Some(now.saturating_add(entry.reply_timeout));
         }
         self.send_pending_releases(now);
     }

@@ -20,7 +20,7 @@ pub(super) use self::connections::LIFETIME;
 #[cfg(test)]
 pub(super) use self::connections::MOST_RETIRED;
 pub(super) use self::node::{NodeMachine, Output, Reason};
-pub(super) use self::requests::UNMANAGED_PATIENCE;
+pub(super) use self::requests::UNMANAGED_TIMEOUT;
 pub(super) use self::shard::{CHECK_INTERVAL, MOST_REDIRECTS, ShardHealth};
 
 #[cfg(test)]

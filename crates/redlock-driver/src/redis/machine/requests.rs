@@ -52,17 +52,17 @@ impl<S> NodeMachine<S> {
         self.releases.on_request(request);
         // On a user's connection, only a worker needs a release repeated before the user's own timeout.
         if self.is_unmanaged && !(is_release && request.is_script()) {
-            entry.patience = UNMANAGED_PATIENCE;
+            entry.reply_timeout = UNMANAGED_TIMEOUT;
         } else {
             if now >= request.deadline {
                 if !is_release {
                     return Err(Cause::new(CauseKind::Timeout));
                 }
-                request.deadline = now.saturating_add(RELEASE_PATIENCE);
+                request.deadline = now.saturating_add(RELEASE_TIMEOUT);
             }
-            entry.patience = request.deadline.saturating_since(now).max(options.patience);
-            self.expect_reply(*entry.timeout.insert(now.saturating_add(entry.patience)));
-            self.connect_timeout = self.connect_timeout.max(options.patience);
+            entry.reply_timeout = request.deadline.saturating_since(now).max(options.reply_timeout);
+            self.expect_reply(*entry.timeout.insert(now.saturating_add(entry.reply_timeout)));
+            self.connect_timeout = self.connect_timeout.max(options.reply_timeout);
             self.wake_at(request.deadline);
             for connection in &mut self.retired {
                 self.releases.follow_acquire(connection, entry);
@@ -226,7 +226,7 @@ impl<S> NodeMachine<S> {
 }
 
 /// How long the reply to a release may take that is sent after its deadline.
-pub(super) const RELEASE_PATIENCE: Duration = Duration::from_secs(1);
+pub(super) const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long the reply to a repeated release may take on a user's connection.
-pub(crate) const UNMANAGED_PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const UNMANAGED_TIMEOUT: Duration = Duration::from_secs(10);

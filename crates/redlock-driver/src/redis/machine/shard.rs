@@ -134,7 +134,7 @@ impl<S> NodeMachine<S> {
             self.on_use(now, &entry.request, true);
             self.repeat_later(now, entry, true);
         } else if entry.is_wanted() {
-            let options = SendOptions { patience: entry.patience, ..SendOptions::default() };
+            let options = SendOptions { reply_timeout: entry.reply_timeout, ..SendOptions::default() };
             match self.admit(now, &mut entry, options) {
                 Ok(()) => {
                     self.waiting.insert(self.waiting.partition_point(|other| other.id < entry.id), entry);

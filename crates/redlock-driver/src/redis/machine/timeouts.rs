@@ -5,7 +5,7 @@ use std::mem;
 use redlock_core::{Cause, CauseKind, Fault, Instant};
 
 use super::node::{Dial, NodeMachine, Phase, Reason};
-use super::requests::RELEASE_PATIENCE;
+use super::requests::RELEASE_TIMEOUT;
 use crate::redis::command::STILL_CONNECTING;
 use crate::redis::connect::{backoff, failover_cause};
 use crate::redis::io::{MAX_UNANSWERED, ROOM_FOR_ACQUIRES};
@@ -108,7 +108,7 @@ impl<S> NodeMachine<S> {
             let next = match (&self.phase, &mut self.current) {
                 (Phase::Up, _) if now < not_before => not_before,
                 (Phase::Up, Some(connection)) if has_room => {
-                    let timeout = now.saturating_add(entry.patience.max(RELEASE_PATIENCE));
+                    let timeout = now.saturating_add(entry.reply_timeout.max(RELEASE_TIMEOUT));
                     entry.timeout = Some(timeout);
                     connection.push(entry);
                     self.wake_at(timeout);

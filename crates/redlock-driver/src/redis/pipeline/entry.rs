@@ -19,7 +19,7 @@ pub(crate) struct Entry<S> {
     /// When its connection counts as stalled. `None` once that has happened.
     pub(crate) timeout: Option<Instant>,
     /// How long the reply may take, without the wait for a connection.
-    pub(crate) patience: Duration,
+    pub(crate) reply_timeout: Duration,
     /// Set if this is the repetition of a release.
     pub(crate) repeat: Option<Box<Repeat>>,
     /// Each write of it follows an `ASKING`, for a slot of a cluster that is being moved.
@@ -66,7 +66,7 @@ impl<S> Entry<S> {
             request,
             sink,
             timeout: None,
-            patience: Duration::ZERO,
+            reply_timeout: Duration::ZERO,
             repeat: None,
             asking: false,
             redirects: 0,
@@ -126,7 +126,7 @@ impl<S> Entry<S> {
         Self {
             repeat,
             doubt,
-            patience: self.patience,
+            reply_timeout: self.reply_timeout,
             asking: self.asking,
             is_retry: true,
             ..Self::new(self.id, self.request.clone(), sink)

@@ -336,7 +336,7 @@ fn request_is_returned_where_no_runtime_runs() {
 #[tokio::test(start_paused = true)]
 async fn deadline_shorter_than_a_round_trip_costs_no_connection() {
     let rig = Rig::new([]).await;
-    let options = SendOptions { patience: Duration::from_millis(500), ..SendOptions::default() };
+    let options = SendOptions { reply_timeout: Duration::from_millis(500), ..SendOptions::default() };
     rig.connection.send(Instant::EPOCH, set(1, 55), rig.sink, options).unwrap();
     after(449).await;
     assert_eq!(rig.server.dialled(), 1);
