@@ -197,7 +197,7 @@ impl<R: Runtime> Claims<R> {
             }
         };
         // It is missing if this task was not polled for longer than the ttl. Then the lease is over too.
-        let item = self.queue.tokens.hand_over(lease.token());
+        let item = self.queue.tokens.deliver(lease.token());
         let operation_timeout = self.config().operation_timeout();
         Ok(item.map(|item| Claim::new(lease, item, Arc::clone(&self.queue), operation_timeout)))
     }

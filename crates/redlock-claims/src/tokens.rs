@@ -43,7 +43,7 @@ enum Entry {
     /// The item is on its way to the caller.
     Answered { item: Item, until: Instant },
     /// A caller has the item. The sender is told whether the server has accepted the end.
-    Handed(End, Option<oneshot::Sender<bool>>),
+    Delivered(End, Option<oneshot::Sender<bool>>),
 }
 
 /// How a claim ends.
@@ -63,7 +63,7 @@ impl Tokens {
         *replies_until_cleanup = replies_until_cleanup.checked_sub(1).unwrap_or_else(|| {
             entries.retain(|_, entry| match entry {
                 Entry::Nothing { until } | Entry::Answered { until, .. } => *until > now,
-                Entry::Handed(..) => true,
+                Entry::Delivered(..) => true,
             });
             entries.len()
         });
@@ -72,10 +72,10 @@ impl Tokens {
     }
 
     /// Returns the item of a token to its caller. From here on the attempt counts.
-    pub(crate) fn hand_over(&self, token: Token) -> Option<Item> {
+    pub(crate) fn deliver(&self, token: Token) -> Option<Item> {
         let entries = &mut self.lock().entries;
         let entry = entries.get_mut(&token)?;
-        match std::mem::replace(entry, Entry::Handed(End::Dropped, None)) {
+        match std::mem::replace(entry, Entry::Delivered(End::Dropped, None)) {
             Entry::Answered { item, .. } => Some(item),
             other => {
                 *entry = other;
@@ -89,7 +89,7 @@ impl Tokens {
         let entries = &mut self.lock().entries;
         let entry = entries.get_mut(&token)?;
         let (sender, accepted) = oneshot::channel();
-        *entry = Entry::Handed(end, Some(sender));
+        *entry = Entry::Delivered(end, Some(sender));
         Some(accepted)
     }
 
@@ -98,7 +98,7 @@ impl Tokens {
     pub(crate) fn end(&self, token: Token) -> Ending {
         match self.lock().entries.remove(&token) {
             Some(Entry::Nothing { .. }) => Ending::Nothing,
-            Some(Entry::Handed(end, accepted)) => Ending::Of(end, accepted),
+            Some(Entry::Delivered(end, accepted)) => Ending::Of(end, accepted),
             Some(Entry::Answered { .. }) | None => Ending::Of(End::Unused, None),
         }
     }

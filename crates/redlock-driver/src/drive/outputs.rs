@@ -75,8 +75,8 @@ impl<R: Runtime> LeaseInner<R> {
     }
 
     /// Sends a command. `more_follows` remembers whether another caller waits for the permit: its first command shares a
-    /// packet with the deletes of this lease. Without that, a hand-over takes 0.4 round trips more on one node, and 1.4 more
-    /// on five.
+    /// packet with the deletes of this lease. Without that, a change of the holder takes 0.4 round trips more on one node,
+    /// and 1.4 more on five.
     fn send<'a>(
         self: &'a Arc<Self>,
         mut state: MutexGuard<'a, State>,
