@@ -191,12 +191,12 @@ impl<R: Runtime> Claims<R> {
                 }
                 Err(error) => return Err(error.into()),
             }
-            // The unfinished claim may be another caller's, which costs this one a request.
+            // `unfinished` counts the claims of all callers. A change by another caller only costs this call one more request.
             if self.queue.unfinished() == unfinished {
                 return Ok(None);
             }
         };
-        // It is missing if this task was not polled for longer than the ttl. Then the lease is over too.
+        // If this task was not polled for longer than the ttl, `tokens` has forgotten the item, and the lease is over too.
         let item = self.queue.tokens.deliver(lease.token());
         let operation_timeout = self.config().operation_timeout();
         Ok(item.map(|item| Claim::new(lease, item, Arc::clone(&self.queue), operation_timeout)))

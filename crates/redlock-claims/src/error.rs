@@ -82,7 +82,7 @@ impl Error {
 fn is_lasting(cause: &Cause) -> bool {
     match cause.code().map(ErrorClass::of) {
         Some(ErrorClass::Forbidden | ErrorClass::WrongKey) => true,
-        // Those with a remedy are about rights, scripts that are not allowed, and a counter that is no number.
+        // An `ERR` with a remedy is about rights, scripts that are not allowed, and a counter that is no number.
         Some(ErrorClass::Generic) if cause.remedy().is_some() => true,
         _ => matches!(cause.kind(), CauseKind::Closed | CauseKind::NoScripts),
     }

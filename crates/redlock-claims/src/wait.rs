@@ -56,7 +56,7 @@ impl<R: Runtime> Claims<R> {
         let was_in_line = waiter.is_in_line();
         drop(waiter);
         if was_in_line && matches!(claimed, Ok(Some(_))) {
-            // Without a runtime, the others take their items one by one.
+            // If no task can be spawned, the other idle workers are not woken together, and take their items one by one.
             let _ = self.queue.scripts.spawn(self.clone().wake_others());
         }
         claimed
@@ -65,7 +65,7 @@ impl<R: Runtime> Claims<R> {
     /// Wakes a waiting process for each item that can be claimed.
     async fn wake_others(self) {
         let Keys { items, ready, later, claimed, added, .. } = &self.queue.keys;
-        // The next in line takes one of them anyway.
+        // The next worker in line takes one of the `items` without being woken.
         if let Ok(Reply::Int(items @ 2..)) =
             self.call(&scripts::BACKLOG, &[items, ready, later, claimed], &[]).await
         {

@@ -263,7 +263,7 @@ impl<R: Runtime> Manager<R> {
         let mut idle = vec![self.inner.context.leases.close()];
         self.inner.acquirer.close();
         let dependents = lock(&self.inner.dependents).clone();
-        // The latest first, because it may send through an earlier one.
+        // A dependent manager may send through one that was made earlier, so the latest is closed first.
         let mut contexts: Vec<_> = dependents.iter().rev().filter_map(Weak::upgrade).collect();
         idle.extend(contexts.iter().map(|context| context.leases.close()));
         contexts.push(Arc::clone(&self.inner.context));
@@ -319,7 +319,7 @@ impl<R: Runtime> Manager<R> {
         let mut dependents = lock(&self.inner.dependents);
         if dependents.len() == dependents.capacity() {
             dependents.retain(|context| context.strong_count() > 0);
-            // So the next clean-up comes after as many additions as there are left.
+            // With room for `left` more, the next clean-up comes only after that many additions.
             let left = dependents.len();
             dependents.reserve(left);
         }

@@ -165,7 +165,7 @@ impl<R: Runtime> ScriptRunner<R> {
         let is_closed = self.own.is_closed();
         let counters = Arc::clone(&self.parent.counters().queues);
         let reply = async move {
-            // A server in memory has no connection that would refuse it.
+            // After `close`, a connection refuses the request. A server in memory has no connection, so this check does.
             if is_closed {
                 return Err(Fault::NotExecuted(Cause::new(CauseKind::Closed)));
             }

@@ -57,7 +57,7 @@ impl RedisStore {
         loop {
             let mut missing = "answer";
             let attempt = async {
-                // The server may have closed it since.
+                // The server may have closed the `kept` connection since its last use.
                 if let Some(kept) = kept.take()
                     && let Ok(done) = action(kept).await
                 {

@@ -226,7 +226,7 @@ impl<R: Runtime> LeaseInner<R> {
     fn send_unsent(self: &Arc<Self>, now: Instant, command: Request) {
         let id = command.id;
         let sent = self.send_to_node(now, command, SendOptions::default());
-        // It was in the list until here, so that later commands stayed behind it.
+        // The command stays in `unsent` until it is sent, so that later commands for its node cannot overtake it.
         let mut state = self.lock();
         if let Ok(request) = sent {
             state.on_sent(id, request);

@@ -32,7 +32,7 @@ pub(super) struct Choice<'a, R> {
 impl<R: Runtime> Choice<'_, R> {
     pub(super) async fn acquire(&self) -> Result<Lease<R>, Error> {
         if self.patience().is_zero() {
-            // Those that are known to be in use come last.
+            // Locks whose resource is known to be in use are tried last.
             let mut locks = self.shuffled();
             locks.sort_by_cached_key(|lock| lock.is_contended(self.begun));
             return self.try_each(locks).await.map_err(|error| error.unwrap_or_else(no_resource));
@@ -144,7 +144,7 @@ impl<R: Runtime> Choice<'_, R> {
                         Poll::Pending
                     };
                 }
-                // The more are taken, the less likely it is that attempts at the same time win more than one lease.
+                // The more attempts have `failed`, the less likely several attempts at the same time win more than one lease.
                 let most = if is_over && failed > 1 { usize::MAX } else { failed.saturating_mul(failed) };
                 let attempt = match attempts.len() {
                     0 => member.poll_attempt(self.runtime, cx)?,

@@ -96,7 +96,7 @@ impl LeaseMachine {
         acquiring.repetitions = 0;
         let end = match (attempt, acquiring.patience) {
             _ if acquiring.attempts == 0 => None,
-            // It must end before the next scheduled attempt is due.
+            // A hinted attempt must end before the next scheduled attempt is due.
             (Attempt::Hinted { retry_at, .. }, _) => Some(retry_at),
             // All attempts but the first must end with the patience.
             (Attempt::Scheduled, Patience::Until(end)) => Some(end),

@@ -245,7 +245,7 @@ impl Queue {
     fn put(&mut self, id: Bytes, item: Item) {
         let member = Arc::clone(&id);
         match &item.place {
-            // It was given back.
+            // A ready item with `attempts` was given back, and is the next to be claimed.
             Place::Ready(_) if item.attempts.is_some() => self.ready.push_front(member),
             Place::Ready(_) => self.ready.push_back(member),
             Place::Later(time) => _ = self.later.insert((*time, member)),

@@ -23,7 +23,7 @@ pub(crate) fn error_reply(error: &RedisError) -> Result<Reply, Fault> {
         ErrorKind::Io => Fault::Unknown(disconnected(error)),
         // The crate reports these before it sends anything.
         ErrorKind::Client | ErrorKind::InvalidClientConfig => Fault::NotExecuted(cause(CauseKind::Rejected)),
-        // The others may follow an earlier try of the same command: a connection that reconnects by itself, or one to a
+        // The remaining kinds may follow an earlier try of the same command: a connection that reconnects by itself, or one to a
         // cluster, may have sent it once already.
         ErrorKind::AuthenticationFailed | ErrorKind::RESP3NotSupported => {
             Fault::Unknown(cause(CauseKind::Rejected))

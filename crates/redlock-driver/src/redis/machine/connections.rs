@@ -204,7 +204,7 @@ impl<S> NodeMachine<S> {
         self.phase = Phase::Connecting;
         self.leave(now, reason);
         if has_failed && self.failures > 0 {
-            // Its dial has succeeded, so the pause begins here.
+            // The connection was opened, and has failed without a reply. The pause counts from that failure, not from the dial.
             self.dialled_at = now;
             return self.go_down(now, Cause::with_detail(CauseKind::Unreachable, detail));
         }
@@ -269,7 +269,7 @@ impl<S> NodeMachine<S> {
         self.retired.push(connection);
         self.close_finished();
         if self.retired.len() > MOST_RETIRED {
-            // One that was replaced while it worked is about to reply.
+            // A connection that was just retired as `Replaced` still works and is about to reply, so it is no candidate.
             let candidates = self.retired.len() - usize::from(reason == Reason::Replaced);
             let without_acquires =
                 self.retired.iter().take(candidates).position(|it| it.acquiring().is_empty());

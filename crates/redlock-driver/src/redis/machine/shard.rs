@@ -113,7 +113,7 @@ impl<S> NodeMachine<S> {
                 continue;
             }
             if let Some(repeat) = entry.repeat.as_mut().filter(|_| !self.is_up()) {
-                // They were failures of this server.
+                // The release leaves a server that is down. Its `failures` here must not delay it at the new primary.
                 repeat.failures = 0;
             }
             leaving.push((entry, None));
@@ -129,7 +129,7 @@ impl<S> NodeMachine<S> {
         if self.is_closed() {
             self.give_up(entry, Cause::new(CauseKind::Closed));
         } else if let Some(repeat) = &mut entry.repeat {
-            // Its move does not count as a failure.
+            // `repeat_later` counts a failure, but this release has only moved to another primary.
             repeat.failures = repeat.failures.saturating_sub(1);
             self.on_use(now, &entry.request, true);
             self.repeat_later(now, entry, true);

@@ -88,7 +88,7 @@ impl<S> NodeMachine<S> {
         repeat.failures = repeat.failures.saturating_add(1);
         self.wake_at(if self.is_up() { not_before } else { repeat.give_up_at });
         self.releases.waiting.push_back((not_before, entry));
-        // The key of the oldest is the nearest to its end.
+        // If too many releases wait, the oldest is given up: its key is the nearest to its expiry.
         if self.releases.waiting.len() > ROOM_FOR_ACQUIRES
             && let Some((_, oldest)) = self.releases.waiting.pop_front()
         {

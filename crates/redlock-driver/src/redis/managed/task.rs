@@ -217,7 +217,7 @@ impl<R: Connect> NodeTask<R> {
         }
         Shared::<R>::unlock(state, now);
         debug!(%node, generation, "connected");
-        // They end the watch of the connection before.
+        // The outputs of `on_dialled` end the watch of the previous connection, so they come before the new watch.
         self.carry_out_all();
         let uptime_from = asks_uptime.then(|| open.0.clone());
         // With sentinels, the tracking connection begins with queries to them.

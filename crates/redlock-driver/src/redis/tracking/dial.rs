@@ -23,7 +23,7 @@ impl<R: Connect> TrackingConnection<R> {
         let guard = TaskGuard { tracking: Arc::downgrade(self), generation };
         let replaced = match &lock(&self.state).phase {
             Phase::Connecting { replaced } => replaced.cancelled(),
-            // It was just closed.
+            // The tracking connection was closed after the caller had decided to dial.
             _ => return,
         };
         let (runtime, endpoint) = (self.runtime.clone(), self.endpoint.clone());
