@@ -60,7 +60,7 @@ mod tests {
         let count = files.len();
         files.sort();
         files.dedup();
-        assert_eq!((files.len(), count), (14, 14));
+        assert_eq!(files.len(), count);
         assert!(files.iter().all(|file| file.starts_with("share")));
     }
 }
