@@ -26,6 +26,11 @@ pub(crate) async fn acquire_free_resource(world: &World, client: usize, manager:
         pause(world.scenario.timeout).await;
         outcome = token.map(|token| world.state().history.grants(token).count());
         if outcome == Ok(world.scenario.nodes) {
+            if world.scenario.is_cluster {
+                // A shard that has no requests stays down until a read asks it.
+                _ = manager.holder(world.scenario.resources[0]).await;
+                pause(world.scenario.timeout).await;
+            }
             let health = counted!(world, Manager::health(manager));
             let is_connected = health.nodes().iter().all(|node| *node.state() == NodeState::Connected);
             return world.state().require(
