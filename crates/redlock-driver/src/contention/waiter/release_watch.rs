@@ -49,10 +49,11 @@ impl ReleaseWatch {
         nodes.iter().copied().filter(|node| self.watches.get(node).is_some_and(|it| it.is_free)).collect()
     }
 
-    /// Whether the last reads have shown a holder, and no node without the key.
+    /// Whether the last reads have shown a holder: at all nodes that were read, or at so many that no attempt can succeed.
     pub(super) fn was_held(&self) -> bool {
         let reads = || self.watches.values().filter(|it| it.watch.is_some()).filter_map(|it| it.last_read);
-        reads().next().is_some() && reads().all(|read| read != KeyState::Free)
+        let held = reads().filter(|read| *read != KeyState::Free).count();
+        held > self.nodes.len() - quorum(self.nodes.len()) || (held > 0 && held == reads().count())
     }
 
     /// Reads the key at the node of the line once, if there are other nodes, and ends all watches.
