@@ -182,7 +182,9 @@ impl State {
         let (ttl, since) = (rival.config.ttl().as_millis(), wait.unused_since);
         let is_used_in_turns = |resource| {
             self.waits.holders.get(resource).is_some_and(|(granted_at, reserved_at)| {
-                *granted_at >= rival.begun && reserved_at.is_none_or(|at| since <= at + ttl)
+                // Several nodes may name different resources as taken, and so send a caller back to an earlier holder.
+                (*granted_at >= rival.begun || self.scenario.nodes > 1)
+                    && reserved_at.is_none_or(|at| since <= at + ttl)
             })
         };
         let mut others =

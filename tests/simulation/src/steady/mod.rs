@@ -123,9 +123,12 @@ fn habits(seed: u64, scenario: &Scenario, choices: &mut Choices) -> Vec<(usize, 
     for number in 0..if is_long { 1 } else { [1, 0, 1, 2, 0][seed as usize % 5] } {
         let kind = SEVERAL[(seed + number) as usize % SEVERAL.len()];
         let kind = if kind == LockKind::LockAll && !scenario.has_scripts { LockKind::Locks } else { kind };
-        let other = if is_long { held } else { choices.one_of(&[held, held, spare]) };
+        let other = if is_long { held } else { [spare, held, spare][(seed + number) as usize / 2 % 3] };
         habits.push(habit(kind, &[busy, other], 0..=pace / 2, pace));
-        habits.extend((other == spare).then(|| habit(LockKind::Lock, &[spare], 0..=pace, pace)));
+        if other == spare {
+            // A `lock_all` reserves the busy resource while this one changes its holder, who may then stay for long.
+            habits.extend([pace, length / 4].map(|work| habit(LockKind::Lock, &[spare], 0..=work, pace)));
+        }
     }
     let first = choices.below(scenario.clients.len());
     (first..).zip(habits).map(|(number, habit)| (number % scenario.clients.len(), habit)).collect()
