@@ -58,7 +58,7 @@ async fn order(world: &World, managers: &[Manager<Simulated>], apart: Millis, st
         lease.release().await.unwrap();
     }));
     let holder = async {
-        pause(managers.len() as u64 * apart).await;
+        pause(managers.len() as u64 * apart + 1_000).await;
         world.state().has_faults = true;
         world.state().begin_fault(NodeFault::Freeze, 0, stall);
         world.state().has_faults = false;
@@ -84,6 +84,27 @@ fn order_outlasts_a_stall_within_the_operation_timeout() {
 fn slow_link_has_a_line() {
     let served = simulate(1, 7, 400, async |world, managers| order(world, managers, 3_000, 1).await);
     assert_eq!(served, [0, 1, 2, 3, 4, 5]);
+}
+
+#[test]
+fn places_whose_renewal_has_failed_hold_up_no_waiter() {
+    simulate(1, 4, 1, async |world, managers| {
+        let lock = |client: usize| {
+            managers[client].lock("a").configure(|settings| settings.operation_timeout(duration(10_000)))
+        };
+        let lease = lock(0).ttl(HOUR).acquire().await.unwrap();
+        let waiters =
+            [1, 2, 3].map(lock).map(|it| world.spawn(async move { drop(it.acquire_within(HOUR).await) }));
+        pause(2_000).await;
+        // The server keeps its keys, and refuses writes as a primary does that is being replaced.
+        world.state().has_faults = true;
+        world.state().begin_fault(NodeFault::ReadOnly, 0, 1_000);
+        world.state().has_faults = false;
+        pause(3_000).await;
+        lease.release().await.unwrap();
+        let (took, _) = timed(world, join_all(waiters)).await;
+        assert!(took < 100, "{took} ms");
+    });
 }
 
 /// The 65th caller without a permit asks for all later ones.

@@ -18,13 +18,13 @@ use redlock_core::{Cause, CauseKind, Reply};
 use super::place::PositionSender;
 use crate::contention::times::{RENEWAL, place_ttl, reply_timeout};
 use crate::node::Node;
-use crate::runtime::{Runtime, timeout};
+use crate::runtime::{Runtime, fork, timeout};
 use crate::transport::{Description, KeyState, KeyWatch, Request, SendOptions};
 
 /// A place at one server.
-pub(super) struct ScriptPlace<'a, R> {
-    runtime: &'a R,
-    node: &'a Node,
+pub(super) struct ScriptPlace<R> {
+    runtime: R,
+    node: Node,
     line: String,
     /// That of the leases on the same connection.
     operation_timeout: Duration,
@@ -32,14 +32,37 @@ pub(super) struct ScriptPlace<'a, R> {
     number: i64,
 }
 
-impl<'a, R: Runtime> ScriptPlace<'a, R> {
-    pub(super) fn new(runtime: &'a R, node: &'a Node, resource: &str, operation_timeout: Duration) -> Self {
-        Self { runtime, node, line: line_key(resource, node.is_cluster()), operation_timeout, number: 0 }
+impl<R: Runtime> ScriptPlace<R> {
+    pub(super) fn new(runtime: &R, node: &Node, resource: &str, operation_timeout: Duration) -> Self {
+        Self {
+            runtime: runtime.clone(),
+            node: node.clone(),
+            line: line_key(resource, node.is_cluster()),
+            operation_timeout,
+            number: 0,
+        }
     }
 
-    /// Joins the line, reports each position until the receiver is dropped, and leaves. After an error the place is left
-    /// to expire.
+    /// Joins the line, reports each position until the receiver is dropped, and leaves.
     pub(super) async fn run(mut self, positions: &mut PositionSender) -> Result<(), Cause> {
+        let result = self.stay(positions).await;
+        if self.number == 0 || (result.is_ok() && self.call("leave").await.is_ok()) {
+            return result;
+        }
+        // After a failover or a broken connection, the place would hold up the line until it expires. Its caller goes on
+        // to the next node meanwhile.
+        let (runtime, end) = (self.runtime.clone(), self.runtime.now().saturating_add(self.ttl()));
+        let _ = fork::spawn(&runtime, async move {
+            while self.runtime.now() < end
+                && self.call("leave").await.is_err_and(|it| it.kind() != CauseKind::Closed)
+            {
+                timeout::sleep(&self.runtime, RENEWAL / 4).await;
+            }
+        });
+        result
+    }
+
+    async fn stay(&mut self, positions: &mut PositionSender) -> Result<(), Cause> {
         let (mut watch, mut known) = (None, None);
         loop {
             let sent = self.runtime.now();
@@ -59,7 +82,7 @@ impl<'a, R: Runtime> ScriptPlace<'a, R> {
             let next = sent.saturating_add(RENEWAL).min(self.runtime.now().saturating_add(expires_in));
             let mut may_watch_again = true;
             loop {
-                let woken = timeout::timeout_at(self.runtime, next, becomes_first(&mut watch));
+                let woken = timeout::timeout_at(&self.runtime, next, becomes_first(&mut watch));
                 match positions.unless_dropped(woken).await {
                     Some(None) => break,
                     Some(Some(true)) => {
@@ -71,13 +94,17 @@ impl<'a, R: Runtime> ScriptPlace<'a, R> {
                         (watch, may_watch_again) = (Some(self.watch(number)), false);
                     }
                     // A waiter that cannot be woken would delay all that are behind it.
-                    Some(Some(false)) => {
-                        return self.call("leave").await.and(Err(Cause::new(CauseKind::Disconnected)));
-                    }
-                    None => return self.call("leave").await.map(drop),
+                    Some(Some(false)) => return Err(Cause::new(CauseKind::Disconnected)),
+                    None => return Ok(()),
                 }
             }
         }
+    }
+
+    /// Returns how long the place lasts after a call. If the reply to the first call is lost, no call can remove the
+    /// place, so that one gives it the shortest time.
+    fn ttl(&self) -> Duration {
+        place_ttl(if self.number == 0 { Duration::ZERO } else { self.operation_timeout })
     }
 
     fn watch(&self, number: i64) -> Option<Box<dyn KeyWatch>> {
@@ -87,12 +114,11 @@ impl<'a, R: Runtime> ScriptPlace<'a, R> {
     /// Returns the number of this place, that of the first one, and the milliseconds until that one expires.
     async fn call(&self, action: &str) -> Result<[i64; 3], Cause> {
         let deadline = self.runtime.now().saturating_add(reply_timeout(self.operation_timeout));
-        let (ttl, number) =
-            (place_ttl(self.operation_timeout).as_millis().to_string(), self.number.to_string());
+        let (ttl, number) = (self.ttl().as_millis().to_string(), self.number.to_string());
         let arguments = [&*ttl, &number, action].map(str::as_bytes);
         let options = SendOptions { reply_timeout: self.operation_timeout, ..SendOptions::default() };
         let request = Request::script(&SCRIPT, &[&self.line], &arguments, deadline, options);
-        let reply = timeout::timeout_at(self.runtime, deadline, self.node.send_and_wait(&request)).await;
+        let reply = timeout::timeout_at(&self.runtime, deadline, self.node.send_and_wait(&request)).await;
         match reply.ok_or_else(|| Cause::new(CauseKind::Timeout))?.map_err(|fault| fault.cause().clone())? {
             Reply::Array(numbers) => match numbers[..] {
                 [Reply::Int(number), Reply::Int(first), Reply::Int(left)] => Ok([number, first, left]),
