@@ -26,9 +26,9 @@ fn standby_is_quiet_and_takes_over_after_a_release_or_an_expiry() {
                 pause(240_000).await;
                 let sent = commands(world, 1);
                 if is_released {
-                    lease.release().await.unwrap()
+                    lease.release().await.unwrap();
                 } else {
-                    pause(60_000).await
+                    pause(60_000).await;
                 }
                 (sent, world.now())
             };

@@ -185,7 +185,7 @@ impl<R: Runtime> Waiter<R> {
             return Poll::Pending;
         }
         // After a split vote, a lease ignores hints for a random time. So a free key is reported again and again.
-        let (since, at) = *self.repeat.get_or_insert((now, now.saturating_add(2 * MOMENT)));
+        let (since, at) = *self.repeat.get_or_insert_with(|| (now, now.saturating_add(2 * MOMENT)));
         ready!(self.poll_sleep(at, cx));
         self.repeat = Some((since, now.saturating_add(at.saturating_since(since).min(32 * MOMENT))));
         Poll::Ready(free)
