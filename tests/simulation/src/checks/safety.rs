@@ -102,9 +102,9 @@ impl State {
     /// Checks that all keys are gone that the clients could delete. Call it when they have had the time for that.
     pub(crate) fn check_no_key_is_left(&mut self) {
         for node in 0..self.scenario.nodes {
-            let keys = self.servers[node].memory.keys(self.instant()).filter(|key| *key != COUNTER);
-            for resource in keys.map(str::to_owned).collect::<Vec<_>>() {
-                let (token, _) = self.lock_at(node, &resource).unwrap();
+            let memory = self.servers[node].memory.clone();
+            for resource in memory.keys(self.instant()).filter(|key| *key != COUNTER) {
+                let (token, _) = self.lock_at(node, resource).unwrap();
                 let may_stay = self.history.replaced.contains_key(&token)
                     || self.end_of_span(token) > Some(self.now)
                     || self.history.tickets.iter().any(|(_, ticket)| ticket.token() == token)

@@ -52,7 +52,7 @@ fn cluster_that_works_is_kept_whatever_else_the_hosts_of_the_url_do() {
             let (manager, lease) = holder(&world).await;
             match failure {
                 Some(failure) => {
-                    [1, 3].into_iter().for_each(|it| world.state().fail_member(it, failure, HOUR))
+                    [1, 3].into_iter().for_each(|it| world.state().fail_member(it, failure, HOUR));
                 }
                 // One host is given to another cluster, and the other one has an outdated map.
                 None => world.state().clusters[0].moved_ports = vec![2],
