@@ -47,6 +47,7 @@ listed! {
         Quarantined,
         HolderWithLabel,
         NotReplicated,
+        WaitFails,
         Lost,
         NotExtended,
         NotReleased,

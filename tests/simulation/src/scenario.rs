@@ -35,6 +35,8 @@ pub(crate) struct Scenario {
     pub(crate) restart_guard: Option<Millis>,
     /// Each server has a replica, which must confirm the writes of all clients.
     pub(crate) has_replicas: bool,
+    /// With `has_replicas`, each server has another one, which must confirm too. It is never behind, and never promoted.
+    pub(crate) has_second_replica: bool,
     /// Otherwise the servers refuse scripts, and have the commands of Valkey 9 that compare.
     pub(crate) has_scripts: bool,
     /// Streams take and return a few bytes at a time.
@@ -195,6 +197,7 @@ impl Scenario {
             ttl,
             restart_guard,
             has_replicas,
+            has_second_replica: seed % 20 >= 10,
             has_scripts,
             splits_bytes: choices.one_in(8),
             shuffles_tasks: choices.one_in(2),
@@ -229,6 +232,11 @@ impl Scenario {
 
     pub(crate) const fn quorum(&self) -> usize {
         quorum(self.nodes)
+    }
+
+    /// Returns how many replicas each server has, and so how many must confirm a write.
+    pub(crate) fn replicas(&self) -> u32 {
+        u32::from(self.has_replicas) * (1 + u32::from(self.has_second_replica))
     }
 
     pub(crate) fn renewal(&self, choices: &mut Choices) -> Renewal {
@@ -270,7 +278,7 @@ impl Scenario {
             .attempts(choices.one_of(&[1, 2, 3, 4]))
             .retry_delay(choices.span(timeout / 4..=2 * timeout))
             .drift_factor(choices.one_of(&[0.0, 0.01, 0.1]))
-            .replicas(self.has_replicas.into())
+            .replicas(self.replicas())
             .repair(choices.one_in(2))
             .wake_on_release(!choices.one_in(3))
             .fencing_by_clock(choices.one_in(3));

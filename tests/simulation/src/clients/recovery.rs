@@ -128,7 +128,7 @@ pub(crate) async fn wait_in_line(world: &World, open: &[(usize, Manager<Simulate
 fn plain_lock(world: &World, manager: &Manager<Simulated>) -> Lock<Simulated> {
     let scenario = &world.scenario;
     let settings = Config::builder()
-        .replicas(scenario.has_replicas.into())
+        .replicas(scenario.replicas())
         .ttl(duration(scenario.ttl))
         .operation_timeout(duration(scenario.timeout));
     manager.lock(scenario.resources[0]).configure(|_| match scenario.restart_guard {

@@ -137,6 +137,7 @@ fn calm_cluster(seed: u64, timeouts: &[Millis], choices: &mut Choices) -> Scenar
         timeout: 620,
         ttl: 120_000,
         has_replicas,
+        has_second_replica: false,
         restart_guard: None,
         splits_bytes: false,
         command_faults: Vec::new(),

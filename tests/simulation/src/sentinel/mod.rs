@@ -48,8 +48,9 @@ fn run(seed: u64, traces: bool) -> Report {
     scenario.clients.truncate(4);
     let farthest = choices.one_of(&[1, 30]);
     scenario.timeout = 20 * (farthest + 1);
+    let replicas = scenario.replicas();
     for client in &mut scenario.clients {
-        let settings = Config::builder().ttl(duration(TTL)).replicas(scenario.has_replicas.into());
+        let settings = Config::builder().ttl(duration(TTL)).replicas(replicas);
         client.config = settings.build().unwrap();
         client.distances = (0..SENTINELS.end).map(|_| choices.within(1..=farthest)).collect();
         if client.connection == ConnectionKind::Own {

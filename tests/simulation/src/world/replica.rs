@@ -10,6 +10,7 @@ use super::protocol::{Readable, Script};
 use super::queue::find_script;
 use super::state::State;
 use crate::choices::Millis;
+use crate::coverage::Situation;
 use crate::scenario::NodeFault;
 
 /// It is as far behind as Redis allows: it has the writes up to the last one that a `WAIT` has confirmed.
@@ -143,8 +144,26 @@ impl State {
         self.now < until
     }
 
-    /// Ends a `WAIT`. Returns whether the replica has all that this connection has written.
-    pub(super) fn confirm(&mut self, number: usize) -> bool {
+    /// Ends a `WAIT`, and returns its reply. One that is not confirmed times out, or ends with an error.
+    pub(super) fn end_wait_for_replicas(&mut self, link: usize, wanted: u32) -> String {
+        let replicas = self.scenario.replicas();
+        self.require(
+            "unconfirmed",
+            wanted == replicas,
+            format_args!("WAIT for {wanted} of {replicas} replicas"),
+        );
+        if self.confirm(link) {
+            format!(":{replicas}\r\n")
+        } else if self.links[link].executed.is_multiple_of(3) {
+            self.count(Situation::WaitFails.name());
+            "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n".to_owned()
+        } else {
+            format!(":{}\r\n", replicas - 1)
+        }
+    }
+
+    /// Lets the replica catch up if it can. Returns whether it has all that this connection has written.
+    fn confirm(&mut self, number: usize) -> bool {
         let is_confirmed = self.confirms_at(number) <= self.now;
         let shard = self.shard_of(self.links[number].server);
         let (link, replica) = (&mut self.links[number], &mut self.servers[shard].replica);

@@ -61,7 +61,7 @@ impl State {
                 format!("*1\r\n{}", bulk(if self.now < server.read_only_until { "slave" } else { "master" }))
             }
             ["CLIENT", "ID"] => format!(":{link}\r\n"),
-            ["WAIT", "1", _] => format!(":{}\r\n", u8::from(self.confirm(link))),
+            ["WAIT", wanted, _] => self.end_wait_for_replicas(link, wanted.parse().unwrap()),
             ["DELEX", ..] => "-ERR unknown command 'DELEX'\r\n".to_owned(),
             ["DELIFEQ", ..] if has_scripts => "-ERR unknown command 'DELIFEQ'\r\n".to_owned(),
             ["DELIFEQ"] => "-ERR wrong number of arguments for 'delifeq' command\r\n".to_owned(),
