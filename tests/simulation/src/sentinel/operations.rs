@@ -6,7 +6,9 @@ use redlock_core::MemoryNode;
 
 use crate::choices::Choices;
 use crate::coverage::listed;
+use crate::scenario::NodeFault;
 use crate::world::handle::{World, pause};
+use crate::world::state::RECOVERY;
 
 /// The nodes that are sentinels. Nodes 0 and 1 take turns as the primary.
 pub(super) const SENTINELS: Range<usize> = 2..5;
@@ -19,6 +21,10 @@ listed! {
         PlannedWithSilentSentinel,
         /// The same, and one sentinel goes on naming the old primary.
         PlannedWithOutdatedSentinel,
+        /// The same, and only the leader names the new primary.
+        PlannedWithOutdatedMajority,
+        /// The same, led by a sentinel that is back from a long outage.
+        PlannedByRestartedSentinel,
         Aborted,
         /// A sentinel stays in a failover without promoting a replica.
         Stuck,
@@ -47,21 +53,33 @@ impl Deployment {
     /// Returns when the clients are to go on.
     pub(super) async fn play(&mut self, operation: Operation, choices: &mut Choices) {
         let (world, first) = (self.world.clone(), choices.below(3));
-        let [leader, other] = [first, first + 1].map(|number| SENTINELS.start + number % 3);
+        let [leader, other, third] = [first, first + 1, first + 2].map(|number| SENTINELS.start + number % 3);
         world.count(operation.name());
         world.state().note(format_args!("{operation:?} at sentinel {leader}"));
         match operation {
             Operation::Planned
             | Operation::PlannedWithSilentSentinel
-            | Operation::PlannedWithOutdatedSentinel => {
+            | Operation::PlannedWithOutdatedSentinel
+            | Operation::PlannedWithOutdatedMajority
+            | Operation::PlannedByRestartedSentinel => {
                 if operation == Operation::PlannedWithSilentSentinel {
                     world.state().freeze(other, 6_000);
                     pause(choices.within(0..=3_000)).await;
+                } else if operation == Operation::PlannedByRestartedSentinel {
+                    // The pauses between dials have grown to their limit only after a long outage.
+                    let span = choices.within(4_000..=12_000);
+                    world.state().begin_fault(NodeFault::Restart, leader, span);
+                    pause(span + RECOVERY + world.scenario.timeout).await;
                 }
                 self.begin(leader, true).await;
                 pause(choices.within(100..=200)).await;
                 let keys = self.keys();
-                self.promote(leader, keys, (operation != Operation::Planned).then_some(other)).await;
+                let left_out: &[_] = match operation {
+                    Operation::Planned | Operation::PlannedByRestartedSentinel => &[],
+                    Operation::PlannedWithOutdatedMajority => &[other, third],
+                    _ => &[other],
+                };
+                self.promote(leader, keys, left_out).await;
             }
             Operation::Aborted => {
                 self.begin(leader, true).await;
@@ -90,7 +108,7 @@ impl Deployment {
                 world.state().freeze(self.primary, 4_000);
                 pause(1_000).await;
                 self.begin(leader, false).await;
-                self.promote(leader, keys, None).await;
+                self.promote(leader, keys, &[]).await;
             }
         }
     }
@@ -120,13 +138,13 @@ impl Deployment {
     }
 
     /// Promotes the replica with these keys. All sentinels but `left_out` switch to it a second later.
-    async fn promote(&mut self, leader: usize, keys: MemoryNode, left_out: Option<usize>) {
+    async fn promote(&mut self, leader: usize, keys: MemoryNode, left_out: &[usize]) {
         (self.primary, self.epoch) = (1 - self.primary, self.epoch + 1);
         self.world.state().set_role(self.primary, Some(keys));
         pause(1_000).await;
         self.name(leader, self.epoch, self.primary);
         self.world.state().sentinel(leader).failover = Some("reconf_slaves");
-        for node in SENTINELS.filter(|node| *node != leader && Some(*node) != left_out).chain([leader]) {
+        for node in SENTINELS.filter(|node| *node != leader && !left_out.contains(node)).chain([leader]) {
             pause(if node == leader { 200 } else { 2 }).await;
             self.name(node, self.epoch, self.primary);
             self.world.state().sentinel(node).failover = None;
