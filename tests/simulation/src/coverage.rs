@@ -60,6 +60,7 @@ listed! {
         AcquireBehindItsRelease,
         WokenByRelease,
         ServedInOrder,
+        ExtendedAfterIdleTime,
     }
 }
 

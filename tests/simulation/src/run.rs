@@ -6,7 +6,7 @@ use tokio::time::timeout;
 
 use crate::choices::{Choices, Millis, duration, millis};
 use crate::clients::caller::Caller;
-use crate::clients::recovery::{acquire_free_resource, hand_over, wait_in_line};
+use crate::clients::recovery::{acquire_free_resource, hand_over, leave_useless_connections, wait_in_line};
 use crate::coverage::{Situation, counted};
 use crate::scenario::{Feature, Scenario};
 use crate::world::faults::disturb_nodes;
@@ -77,6 +77,9 @@ pub(crate) async fn check_after_faults(
         hand_over(world, from, *client, to).await;
     }
     wait_in_line(world, &open, &mut choices).await;
+    if let Some((client, manager)) = open.first() {
+        leave_useless_connections(world, *client, manager).await;
+    }
 
     for (client, manager) in open {
         if choices.one_in(2) {

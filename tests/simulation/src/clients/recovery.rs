@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use redlock_driver::{Config, Lock, Manager, NodeState, Renewal};
 
-use crate::choices::{Choices, duration};
+use crate::choices::{Choices, Millis, duration};
 use crate::coverage::{Situation, counted};
 use crate::scenario::ConnectionKind;
 use crate::world::handle::{World, pause};
@@ -43,6 +43,39 @@ pub(crate) async fn acquire_free_resource(world: &World, client: usize, manager:
     }
     let outcome = outcome.map_or_else(|error| error.to_string(), |nodes| format!("granted by {nodes} nodes"));
     world.state().require("recovery", false, format_args!("a free resource of client {client} is {outcome}"));
+}
+
+/// Checks that a client leaves connections that stay open and are of no use, while new ones work.
+pub(crate) async fn leave_useless_connections(world: &World, client: usize, manager: &Manager<Simulated>) {
+    /// A connection is tested if it was not used for a second.
+    const IDLE: Millis = 1_100;
+    let scenario = &world.scenario;
+    if scenario.clients[client].connection == ConnectionKind::Own {
+        return;
+    }
+    let after_idle_time = async || {
+        pause(IDLE + scenario.timeout).await;
+        world.state().forget_idle_links(client, IDLE);
+    };
+    let calls = async {
+        after_idle_time().await;
+        let lease = plain_lock(world, manager).try_acquire().await?;
+        if lease.valid_for() > duration(4 * (IDLE + scenario.timeout)) {
+            after_idle_time().await;
+            lease.extend(duration(scenario.ttl)).await?;
+            after_idle_time().await;
+            world.count(Situation::ExtendedAfterIdleTime.name());
+        }
+        lease.release().await
+    };
+    let result = calls.await;
+    world.state().require("idle", result.is_ok(), format_args!("client {client} is told: {result:?}"));
+    // A cluster redirects instead.
+    if !scenario.is_cluster {
+        pause(RECOVERY).await;
+        world.state().demote_links(client);
+        acquire_free_resource(world, client, manager).await;
+    }
 }
 
 /// Checks that a release wakes a client that waits, long before its next attempt is due.

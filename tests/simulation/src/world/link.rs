@@ -41,6 +41,8 @@ pub(crate) struct Link {
     pub(super) reader: Option<Waker>,
     /// Further commands are lost.
     pub(crate) is_silent: bool,
+    /// It leads to a former primary, and new connections lead to the present one.
+    pub(super) is_demoted: bool,
     /// Further replies are lost too, and the client will be told.
     pub(super) is_cut: bool,
     /// The client was told.

@@ -22,6 +22,20 @@ impl State {
         );
     }
 
+    /// Drops the idle connections of a client without telling it, as a firewall does.
+    pub(crate) fn forget_idle_links(&mut self, client: usize, idle: Millis) {
+        self.note(format_args!("FAULT the idle connections of client {client} are forgotten"));
+        for link in self.links.iter_mut().filter(|link| link.client == client && link.kind.has_timeout()) {
+            link.is_silent |= link.opened_at.max(link.last_reply_at) + idle <= self.now;
+        }
+    }
+
+    /// Lets the connections of a client lead to replicas, as after a failover that has moved the names of the nodes.
+    pub(crate) fn demote_links(&mut self, client: usize) {
+        self.note(format_args!("FAULT the connections of client {client} lead to replicas"));
+        self.links.iter_mut().filter(|link| link.client == client).for_each(|link| link.is_demoted = true);
+    }
+
     /// Checks a connection to which a client has just written a command.
     pub(super) fn check_age(&mut self, number: usize) {
         let link = &mut self.links[number];

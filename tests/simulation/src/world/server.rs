@@ -38,7 +38,7 @@ impl State {
         }
         let number = self.links[link].server;
         let server = &mut self.servers[number];
-        server.memory.set_read_only(self.now < server.read_only_until);
+        server.memory.set_read_only(self.now < server.read_only_until || self.links[link].is_demoted);
         let has_scripts = self.scenario.has_scripts;
         match words[..] {
             ["HELLO", "3"] => "%1\r\n+proto\r\n:3\r\n".to_owned(),
