@@ -39,6 +39,8 @@ pub(crate) struct Scenario {
     pub(crate) has_second_replica: bool,
     /// Otherwise the servers refuse scripts, and have the commands of Valkey 9 that compare.
     pub(crate) has_scripts: bool,
+    /// Servers report an expired key only when a command touches it, as they do among many keys.
+    pub(crate) expires_lazily: bool,
     /// Streams take and return a few bytes at a time.
     pub(crate) splits_bytes: bool,
     /// Tasks that are ready run in random order.
@@ -199,6 +201,7 @@ impl Scenario {
             has_replicas,
             has_second_replica: seed % 20 >= 10,
             has_scripts,
+            expires_lazily: seed.is_multiple_of(4),
             splits_bytes: choices.one_in(8),
             shuffles_tasks: choices.one_in(2),
             faulty_nodes: if focus.is_some() || has_failovers || choices.one_in(2) {

@@ -14,6 +14,9 @@ const LINE_TIMEOUT: Millis = 1_600;
 /// The longest random pause of a caller that has lost a race.
 const LONGEST_BACKOFF: Millis = 1_600;
 
+/// How long after reading a key a waiter looks up when it expires.
+const FIRST_TOUCH: Millis = 200;
+
 #[derive(Default)]
 pub(crate) struct Waits {
     open: Vec<Wait>,
@@ -23,6 +26,8 @@ pub(crate) struct Waits {
     holders: BTreeMap<Arc<str>, (Millis, Option<Millis>)>,
     /// Until when a fault at any client or node can have an effect on lines and watches.
     pub(crate) troubled_until: Millis,
+    /// When a key that was read has last expired without a report.
+    pub(crate) expired_at: Option<Millis>,
     /// Until when a line can have the place of a dead waiter.
     dead_until: Millis,
 }
@@ -161,6 +166,9 @@ impl State {
         let attempt = |call: &Call| millis(call.config.operation_timeout()) + retry_delay(call) * 3 / 2;
         let cut_off = rivals().filter(|rival| self.disturbed_nodes(rival.client, since) > spare);
         delays.extend(cut_off.map(attempt).max().map(|attempt| ("first is cut off", 2 * attempt)));
+        if self.waits.expired_at >= Some(since) {
+            delays.push(("unreported expiry", FIRST_TOUCH));
+        }
         if since < self.waits.dead_until {
             delays.push(("dead waiter", LINE_TIMEOUT));
         }

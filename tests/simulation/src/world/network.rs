@@ -71,7 +71,7 @@ impl State {
                     self.links[link].is_reset = true;
                     readers.extend(self.links[link].reader.take());
                 }
-                Event::Expire(node, key) if self.lock_at(node, &key).is_none() => self.invalidate(node, &key),
+                Event::Expire(node, key) if self.lock_at(node, &key).is_none() => self.expire(node, &key),
                 Event::Expire(..) => {}
             }
         }

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use redlock_core::{
-    Command, CommandExtras, CommandId, DelayedRelease, HolderInfo, Instant, Intent, NodeId, Override, Pttl,
-    Reply, Ttl,
+    Command, CommandExtras, CommandId, DelayedRelease, HolderInfo, Intent, NodeId, Override, Pttl, Reply, Ttl,
 };
 use redlock_driver::Holder;
 use redlock_tests::harness::bulk;
@@ -15,7 +14,7 @@ use super::line::is_line_key;
 use super::link::{Event, Link, SentCommand};
 use super::protocol::{Script, encode, parse_token};
 use super::state::State;
-use crate::choices::{Millis, duration};
+use crate::choices::Millis;
 use crate::coverage::Situation;
 
 /// Where a command comes from.
@@ -35,6 +34,11 @@ impl State {
             self.execute_at_sentinel(link, &words).or_else(|| self.execute_at_member(link, &words))
         {
             return reply;
+        }
+        if let ["GET" | "PTTL", key] = words[..]
+            && self.has_unreported_expiry(node, key)
+        {
+            self.invalidate(node, key);
         }
         let number = self.links[link].server;
         let server = &mut self.servers[number];
@@ -76,7 +80,7 @@ impl State {
             }
             ["PING"] => "+PONG\r\n".to_owned(),
             ["GET", key] => self.get(link, key),
-            ["PTTL", key] => match server.memory.pttl(Instant::from_epoch(duration(self.now)), key) {
+            ["PTTL", key] => match self.servers[node].memory.pttl(self.instant(), key) {
                 Pttl::Expires(left) => format!(":{}\r\n", left.as_millis()),
                 _ => ":-1\r\n".to_owned(),
             },
@@ -123,6 +127,7 @@ impl State {
     /// Reports the change of a key to the clients that have read it since its last change. In a cluster only the
     /// shard of the key does so, and not one that had its slot before.
     pub(super) fn invalidate(&mut self, node: usize, key: &str) {
+        self.servers[node].expiring.remove(key);
         for place in 0..self.servers[node].tracking.len() {
             let link = self.servers[node].tracking[place];
             if self.shard_of(self.links[link].server) == self.shard_with(node, key)
@@ -132,6 +137,19 @@ impl State {
                 self.reply(link, format!(">2\r\n{}*1\r\n{}", bulk("invalidate"), bulk(key)).into_bytes());
             }
         }
+    }
+
+    /// Reports that a key has expired, unless the server waits for a command that touches it.
+    pub(super) fn expire(&mut self, node: usize, key: &str) {
+        if !self.scenario.expires_lazily {
+            self.invalidate(node, key);
+        } else if self.has_unreported_expiry(node, key) {
+            self.waits.expired_at = Some(self.now);
+        }
+    }
+
+    fn has_unreported_expiry(&self, node: usize, key: &str) -> bool {
+        self.servers[node].expiring.get(key).is_some_and(|at| *at <= self.now)
     }
 
     fn get(&mut self, link: usize, key: &str) -> String {
@@ -154,6 +172,7 @@ impl State {
         let Some((value, (_, expires_at))) = value.zip(self.lock_at(node, key)) else {
             return encode(&Reply::Nil);
         };
+        self.servers[node].expiring.insert(key.to_owned(), expires_at);
         self.schedule(expires_at, Event::Expire(node, key.to_owned()));
         bulk(&value)
     }

@@ -77,6 +77,8 @@ pub(crate) struct Server {
     pub(super) scripts: Vec<Script>,
     /// The links with `CLIENT TRACKING`.
     pub(super) tracking: Vec<usize>,
+    /// The keys that were read and have not changed since, and when they expire.
+    pub(super) expiring: BTreeMap<String, Millis>,
     pub(super) frozen_until: Millis,
     pub(super) down_until: Millis,
     pub(super) drops_connects_until: Millis,
