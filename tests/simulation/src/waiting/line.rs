@@ -107,6 +107,33 @@ fn places_whose_renewal_has_failed_hold_up_no_waiter() {
     });
 }
 
+/// Each node is in turn the only one that the first waiter reaches, so once it is the node of the line.
+#[test]
+fn first_in_line_without_a_majority_lets_the_next_one_pass() {
+    for (nodes, cut_at) in [(3, 0), (3, 500), (5, 500)] {
+        for reached in 0..nodes {
+            simulate(nodes, 3, 1, async |world, managers| {
+                let held = hold(&managers[0], &names(1)).await;
+                let [first, second] = [1, 2].map(|client| {
+                    let lock = managers[client].lock("slot:0");
+                    async move {
+                        pause(100 * client as u64).await;
+                        drop(lock.acquire_within(HOUR).await.unwrap());
+                    }
+                });
+                let (first, second) = (world.spawn(first), world.spawn(second));
+                pause(cut_at).await;
+                world.state().partition(1, (0..nodes).filter(|node| *node != reached).collect(), 12_000);
+                pause(2_000).await;
+                drop(held);
+                let (took, _) = timed(world, second).await;
+                assert!(took < 1_000, "{took} ms behind a waiter that reaches node {reached} of {nodes}");
+                first.await.unwrap();
+            });
+        }
+    }
+}
+
 /// The 65th caller without a permit asks for all later ones.
 #[test]
 fn shared_last_attempt_ends_although_its_caller_is_not_polled() {
