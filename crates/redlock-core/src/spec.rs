@@ -21,7 +21,7 @@ use crate::time::Instant;
 /// assert_eq!(spec.quorum(), 2);
 ///
 /// // Each acquisition takes a fencing token, which is larger than all before.
-/// let fenced = spec.with_fencing("orders:42:fence")?;
+/// let fenced = spec.with_fencing("orders:fence")?;
 /// assert!(fenced.fencing_key().is_some());
 /// # Ok::<(), redlock_core::Error>(())
 /// ```

@@ -23,7 +23,7 @@ use crate::lock::Lock;
 /// # use std::time::Duration;
 /// # use redlock_blocking::{Error, Locks, Manager};
 /// # fn example(payments: Manager, warehouse: Manager) -> Result<(), Error> {
-/// let both = Locks::new([payments.lock("order:7"), warehouse.lock("order:7").fencing("order:7:fence")]);
+/// let both = Locks::new([payments.lock("order:7"), warehouse.lock("order:7").shared_fencing("orders:fence")]);
 /// let leases = both.acquire_within(Duration::from_secs(5))?;
 /// let fencing_token = leases[1].fencing_token();
 /// leases.check()?; // between the steps of the work

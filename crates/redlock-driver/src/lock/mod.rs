@@ -117,7 +117,7 @@ impl<R: Runtime> Lock<R> {
     /// ```
     /// # use redlock_driver::{Lock, Runtime};
     /// # async fn example<R: Runtime>(lock: Lock<R>) -> Result<(), Box<dyn std::error::Error>> {
-    /// let lease = lock.fencing("orders:42:fence").acquire().await?;
+    /// let lease = lock.fencing("report:fence").acquire().await?;
     /// let token = lease.fencing_token(); // store it with each write
     /// # Ok(())
     /// # }

@@ -37,7 +37,7 @@ use crate::runtime::Runtime;
 /// # use std::time::Duration;
 /// # use redlock_driver::{Error, Locks, Manager, Runtime};
 /// # async fn example<R: Runtime>(payments: Manager<R>, warehouse: Manager<R>) -> Result<(), Error> {
-/// let both = Locks::new([payments.lock("order:7"), warehouse.lock("order:7").fencing("order:7:fence")]);
+/// let both = Locks::new([payments.lock("order:7"), warehouse.lock("order:7").shared_fencing("orders:fence")]);
 /// let leases = both.acquire_within(Duration::from_secs(5)).await?;
 /// let fencing_token = leases[1].fencing_token();
 /// leases.run(async { /* work that is dropped if one of the leases is lost */ }).await?;
