@@ -210,7 +210,7 @@ impl WaitMachine {
         let was_woken = mem::take(&mut self.was_woken);
         let can_be_woken = mem::replace(&mut self.watches, Watches::Open) != Watches::Unavailable;
         // If thousands of callers asked in each `retry_delay`, they would take the processor from renewals.
-        self.paced_until = now.saturating_add(MOMENT * waiters / 2);
+        self.paced_until = now.saturating_add(MOMENT * waiters.saturating_sub(UNPACED_WAITERS) / 2);
         self.troubles = if votes.is_refused { 0 } else { self.troubles.saturating_add(1) };
         self.has_met_others |= votes.is_refused;
         if self.stage != Stage::Joining || self.owes_attempt {
@@ -263,6 +263,9 @@ impl WaitMachine {
         now.saturating_add(random_pause(self.seed, now, longest))
     }
 }
+
+/// So many callers of a manager make all their attempts, however short their `retry_delay` is.
+const UNPACED_WAITERS: u32 = 256;
 
 #[cfg(test)]
 #[path = "machine_tests.rs"]
