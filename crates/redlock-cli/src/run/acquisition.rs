@@ -125,7 +125,7 @@ impl Acquisition<'_> {
                 if let (2, Some(outage)) = (failed_queries, outage) {
                     reporter.print(format!("still waiting for {resource}: {outage}"));
                 }
-                sleep(UNWATCHED_INTERVAL).await;
+                sleep(UNWATCHED_INTERVAL * if failed_queries == 0 { 3 } else { 1 }).await;
                 continue;
             }
             let (state, times) = match status.verdict() {
@@ -168,5 +168,6 @@ const FIRST_REPORT: Duration = Duration::from_millis(300);
 /// Time between two queries on a terminal. With `--verbose` alone it doubles while nothing changes.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time between two queries otherwise. Longer, because a standby may wait for days.
+/// Time between two queries otherwise. Longer, because a standby may wait for days. While the nodes reply, three of
+/// these pass between two queries.
 const UNWATCHED_INTERVAL: Duration = Duration::from_secs(10);
