@@ -21,7 +21,8 @@ use crate::time::delay_argument;
 /// A queue whose items are claimed by one worker at a time. Cheap to clone.
 ///
 /// Any number of processes may add and claim items. A queue need not be created, and its fencing tokens go on growing
-/// when it is empty.
+/// when it is empty. It has connections of its own. 2,048 calls such as [`add`](Self::add) are sent at a time, and further
+/// ones wait within their operation timeout.
 ///
 /// With their feature `claims`, the adapters have this type without a parameter, such as `redlock_tokio::claims::Claims`.
 pub struct Claims<R> {

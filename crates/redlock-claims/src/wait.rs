@@ -24,6 +24,9 @@ impl<R: Runtime> Claims<R> {
     /// when they are due. A server that cannot be reached is asked again as long as there is time. The last request may
     /// end one operation timeout after `patience`.
     ///
+    /// Idle processes wait in line, so an item wakes one of them. One that is killed delays an item by up to 1.6 s with the
+    /// default settings. If the user may not run `SET` and `DEL`, there is no line, and each item wakes all of them.
+    ///
     /// # Cancel safety
     /// As for [`try_claim`](Self::try_claim).
     ///

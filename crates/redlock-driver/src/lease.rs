@@ -110,6 +110,9 @@ impl<R: Runtime> Lease<R> {
     /// # }
     /// ```
     ///
+    /// Use it instead of [`run`](Self::run) for work that must tidy up after a loss. In a `select!`, poll it first
+    /// (`biased`), because work that ends together with the lease was not done in time.
+    ///
     /// Drop or release a lost lease soon. Some nodes may still have its key, which keeps other clients waiting until it
     /// expires.
     pub fn lost(&self) -> Lost<R> {

@@ -192,7 +192,11 @@ impl<R: Runtime> Manager<R> {
     /// ```
     ///
     /// The result is old when it arrives, and may name a process that has crashed. Use it for messages and routing. Only
-    /// a lease permits work on the resource.
+    /// a lease permits work on the resource. After [`hand_over`](crate::Lease::hand_over) it names the giver, until the lease
+    /// is taken over.
+    ///
+    /// Call it only for the keys of locks. It reads the whole value, and one of more than 4 MiB can end the connection,
+    /// which fails the commands that are under way on it.
     ///
     /// # Errors
     /// - [`Error::HolderUnknown`] if the nodes without a reply could complete a majority.

@@ -7,6 +7,9 @@
 //!
 //! A reader holds one of several slots, and a writer all of them. Each first passes a gate. A writer holds the gate
 //! while it waits for the slots, so that no new reader gets ahead of it.
+//!
+//! Each access costs two leases, and there can be 128 slots at most. A reader must release its slot before it asks again,
+//! to read or to write. A lock on the name of the document itself excludes neither readers nor writers.
 
 use std::env;
 use std::process::ExitCode;

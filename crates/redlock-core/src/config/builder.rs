@@ -71,7 +71,8 @@ impl ConfigBuilder {
         self
     }
 
-    /// Sets how much clocks may differ in speed, from 0 (included) to 1 (excluded).
+    /// Sets how much clocks may differ in speed, from 0 (included) to 1 (excluded). This part of the ttl, plus 2 ms, is
+    /// taken off the validity. The default of 0.01 covers any quartz, but not each time daemon.
     pub const fn drift_factor(mut self, factor: f64) -> Self {
         self.drift = Drift::Given(factor);
         self
@@ -79,13 +80,17 @@ impl ConfigBuilder {
 
     /// Sets how long to wait for the replies to a command that is sent to all nodes, at least 1 ms. The default is
     /// `min(ttl / 5, 500 ms)`.
+    ///
+    /// It includes connecting, and also bounds a release. If it is too short, late replies are lost votes, and connections
+    /// are replaced.
     pub const fn operation_timeout(mut self, timeout: Duration) -> Self {
         self.operation_timeout = Some(timeout);
         self
     }
 
     /// Renews a held lease automatically: at an interval, if this is a duration, or as [`Renewal`] says. Off by
-    /// default.
+    /// default. The interval is at least 1 ms, and less than the ttl minus its drift. To leave time for a second try, keep
+    /// it three operation timeouts below that.
     ///
     /// The runtime that runs your work also sends the renewals. Work that computes for long without an `.await` needs a
     /// thread of its own, or the lease is lost.
@@ -117,8 +122,14 @@ impl ConfigBuilder {
     /// The span must also cover the time for which the other machines keep trying.
     ///
     /// A release then gives the key the remaining time as its ttl instead of deleting it. If the release succeeds, a
-    /// majority of the nodes keeps the resource locked for that time, by their clocks. If it fails, the holder crashes,
-    /// or the lease is lost before, the resource may be free sooner. A lease that no caller got is deleted.
+    /// majority of the nodes keeps the resource locked for that time, by their clocks. Otherwise:
+    ///
+    /// | the lease | the resource is locked |
+    /// | --- | --- |
+    /// | is dropped, closed, released after `max_hold`, or its release fails | for the span if the release reaches a majority, otherwise for the ttl |
+    /// | is lost in another way | until the release or drop, for the ttl at most |
+    /// | has a holder that crashes | for the ttl |
+    /// | reached no caller, as after a cancelled acquire | until its keys are deleted, which begins at once |
     pub const fn hold_at_least(mut self, span: Duration) -> Self {
         self.hold_at_least = Some(span);
         self
@@ -126,6 +137,8 @@ impl ConfigBuilder {
 
     /// Lets an automatic renewal store the token again at nodes that have lost it, for example because they restarted
     /// without data. A repair never counts towards the quorum. Off by default.
+    ///
+    /// It does not make such a restart safe, because the node may have voted for another client before the repair.
     pub const fn repair(mut self, repair: bool) -> Self {
         self.repair = repair;
         self
@@ -154,6 +167,8 @@ impl ConfigBuilder {
     /// A lease and its fencing token then survive a failover, if the promoted replica is one that has confirmed. While
     /// the primary has fewer replicas, as it may after a failover, no lease is acquired or extended:
     /// [`CauseKind::NotReplicated`](crate::CauseKind::NotReplicated). Replicas have a third of the operation timeout.
+    /// The key of an acquire that they do not confirm is deleted, and a held lease lasts until its old end. The server ends
+    /// `WAIT` up to 100 ms late, so with a timeout below 150 ms a missing replica looks like a silent server.
     ///
     /// This is a setting of the manager, not of one lock. The Redis user needs the rights to `WAIT` and `CLIENT ID`.
     /// The library must open the node's connections itself, or creating the manager fails.

@@ -56,7 +56,7 @@ pub enum Renewal {
     /// Never: the lease ends with its ttl unless it is extended.
     #[default]
     Off,
-    /// After each third of the ttl. So two renewals in a row may fail before the lease ends.
+    /// After each third of the ttl. That leaves almost two thirds of it to repeat a renewal that has failed.
     ThirdOfTtl,
     /// At this interval. It must be shorter than the ttl minus its drift.
     Every(Duration),

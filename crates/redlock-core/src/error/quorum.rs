@@ -67,7 +67,8 @@ pub enum Outcome {
     No,
     /// No usable reply.
     Fault(Fault),
-    /// No reply by the operation timeout.
+    /// No reply by the operation timeout. If the driver knows more, such as which server of a cluster was to reply, the
+    /// outcome is a [`Fault`](Self::Fault) of the kind `Timeout` instead.
     Silent {
         /// How long the machine waited for it.
         waited: Duration,

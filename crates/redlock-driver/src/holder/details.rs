@@ -58,7 +58,7 @@ impl Holder {
         Some(self.info.as_ref()?.pid)
     }
 
-    /// When the lease was acquired, on the holder's clock. Renewals do not change it.
+    /// When the attempt that got the lease began, on the holder's clock. Renewals do not change it.
     #[must_use]
     pub fn since(&self) -> Option<SystemTime> {
         SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(self.info.as_ref()?.since_millis))

@@ -16,7 +16,8 @@ use crate::transport::{KeyState, KeyWatch};
 
 /// A stream of the holders of a resource. Made by [`Manager::watch_holder`](crate::Manager::watch_holder).
 ///
-/// It reads the key when a node reports a change, and also each second. A state that lasts only briefly may be skipped.
+/// It reads the key when a node reports a change, and also each second. A state that lasts only briefly may be skipped,
+/// and a new lease of the same process is a change. With `wake_on_release(false)` it reads only each second.
 /// [`Error::HolderUnknown`] comes once for each outage, and the stream goes on. It ends after any other error.
 #[must_use = "a watch does nothing until it is polled"]
 pub struct HolderWatch(BoxStream<'static, HolderResult>);

@@ -141,6 +141,8 @@ impl<R: Runtime> Lock<R> {
     /// On several nodes, acquires of other resources cannot make this one fail. It takes one or two round trips, within
     /// one operation timeout. Tokens of one resource grow from holder to holder, also if some use `fencing`. Leases on
     /// different resources that are acquired at the same time may get equal tokens.
+    ///
+    /// On several nodes it does not work through a transport of your own.
     #[must_use]
     pub fn shared_fencing(mut self, key: impl Into<Arc<str>>) -> Self {
         (self.fencing, self.shares_counter) = (Some(key.into()), true);
@@ -208,6 +210,9 @@ impl<R: Runtime> Lock<R> {
     /// Callers of one manager queue for a resource, first in, first out. Only the first of them asks the nodes. Each
     /// `retry_delay` spent in the queue uses up one attempt. With one attempt left, the caller leaves the queue and
     /// asks the nodes. Between managers there is a line that works alike.
+    ///
+    /// It takes at most `attempts * operation_timeout + (attempts - 1) * 1.5 * retry_delay`, plus a tenth of the operation
+    /// timeout: 2.15 s by default. Behind other callers of its manager it can take one `retry_delay` more.
     ///
     /// If several nodes refuse the last attempt although no client has a majority, it is repeated after random pauses.
     /// That takes up to six operation timeouts more. While sentinels replace the primary, the attempts begin again, for 15

@@ -21,8 +21,8 @@ use crate::runtime::Runtime;
 /// excludes it.
 ///
 /// With up to eight resources, a caller waits in line for each. With more, the waiting callers of a manager share one
-/// search, so that a thousand of them cost the nodes about what one does. A waiting caller may acquire more than one
-/// resource, and releases the others at once.
+/// search, so that a thousand of them cost the nodes about what one does. They are served in order, and chance decides
+/// between managers. A waiting caller may acquire more than one resource, and releases the others at once.
 ///
 /// The settings start as those of the manager. Invalid settings are reported by the acquire, before anything is sent.
 ///

@@ -31,7 +31,11 @@ use crate::runtime::Runtime;
 /// Callers may name the same locks in any order without a deadlock. Free locks take one round trip. Under contention,
 /// all callers take them in the order of their names. A caller that has some of them waits for the next at most one and
 /// a half `retry_delay`. Then it releases what it has, and waits for that lock while it holds nothing. If that
-/// happens again and again, it waits longer, up to a tenth of the shortest ttl.
+/// happens again and again, it waits longer, up to a tenth of the shortest ttl. If the next lock never becomes free within
+/// that time, the acquire fails.
+///
+/// Locks with the same resource are taken in the order of the addresses of their nodes. Spell these alike in all programs, or
+/// callers hold each other up for seconds.
 ///
 /// ```
 /// # use std::time::Duration;
@@ -65,7 +69,8 @@ impl<R: Runtime> Locks<R> {
     /// A [`PartError`], which names the lock and has the error of its [`acquire`](Lock::acquire). No lease is held
     /// then. Nothing was sent if it contains
     /// - [`Error::Config`] or [`Error::FencingUnsupported`]: there is no lock, or one has settings that cannot work.
-    ///   The fencing key of one lock must not be a resource of another lock of the same manager.
+    ///   The fencing key of one lock must not be a resource of another lock of the same manager. That cannot be
+    ///   checked between two managers of the same servers.
     /// - [`Error::AlreadyHeld`]: the same resource of one manager is given twice, so the second lock would wait for the
     ///   first.
     ///

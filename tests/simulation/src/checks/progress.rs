@@ -53,7 +53,7 @@ impl State {
     }
 }
 
-/// Returns the bound of `docs/choosing.md` for an acquire whose attempts take this long at most.
+/// Returns the bound that `Lock::acquire` documents, for an acquire whose attempts take this long at most.
 fn acquire_bound(call: &Call, attempt: Millis) -> Millis {
     let attempts = u64::from(call.config.attempts().get());
     let pauses = (attempts - 1) * millis(call.config.retry_delay()) * 3 / 2;

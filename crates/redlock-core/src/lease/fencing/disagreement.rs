@@ -1,7 +1,8 @@
 //! Handles an attempt that a quorum has granted with different fencing numbers.
 //!
 //! It is either repeated, or settled in a second step. That step takes the largest number of the quorum, and raises the
-//! counter of each node that gave less, provided that the node still has our key. `docs/fencing.md` has the proof.
+//! counter of each node that gave less, provided that the node still has our key.
+//! `docs/internals/algorithm.md` has the proof.
 
 use super::proposer::LARGEST_PROPOSAL;
 use crate::command::{Cause, CauseKind, Fault, Kind, Vote};

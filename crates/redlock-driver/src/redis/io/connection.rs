@@ -16,7 +16,12 @@ pub const MAX_UNANSWERED: usize = 4 * ROOM_FOR_ACQUIRES;
 /// The most commands in flight behind which an acquire is still sent. Extensions and deletes have more room.
 pub(crate) const ROOM_FOR_ACQUIRES: usize = 4_096;
 
-/// A runtime that can connect to a Redis server.
+/// A runtime that can connect to a Redis server, so that nodes can be named by URL.
+///
+/// Where smol's reactor runs, each method can call the function of its name in `smol_io` (feature `smol-io`). For a stream
+/// with tokio's traits, `happy_eyeballs` tries the addresses of a host, and `handshake` does the Redis handshake. Any
+/// connection of the `redis` crate can be wrapped as an `AioConnection`. Open it with `dial_settings()`, to which
+/// `connect_listening` adds `set_push_sender`, and `connect_via` adds `set_dns_resolver`.
 pub trait Connect: Runtime {
     /// The connection that [`connect`](Self::connect) opens.
     type Connection: Connection;
