@@ -49,7 +49,6 @@ const OTHERS: &[&str] = &[
     "redlock-driver/0",
     // In `tests/queue/readme` of that crate.
     "redlock-claims/0",
-    "redlock-claims/1",
     // In `tests/black_box/manual` of redlock-cli.
     "root/crontab",
     "redlock-cli/sh",

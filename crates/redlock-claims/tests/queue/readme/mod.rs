@@ -1,4 +1,4 @@
-//! The programs of the README, as they are printed.
+//! The program of the README, as it is printed.
 
 use std::env;
 use std::process::{Command, Stdio};
@@ -10,7 +10,6 @@ use crate::support::{ms, queue};
 
 mod printed {
     include!("worker.rs");
-    include!("test.rs");
 
     /// Runs the worker until the input of this process is closed.
     pub(super) fn run() {
@@ -23,10 +22,9 @@ mod printed {
 }
 
 #[test]
-fn files_are_those_of_the_readme() {
-    for program in [include_str!("worker.rs"), include_str!("test.rs")] {
-        assert!(include_str!("../../../README.md").contains(&format!("\n{program}```")), "{program}");
-    }
+fn file_is_that_of_the_readme() {
+    let program = include_str!("worker.rs");
+    assert!(include_str!("../../../README.md").contains(&format!("\n{program}```")), "{program}");
 }
 
 /// Set in the process of the worker.
