@@ -25,6 +25,9 @@ pub(crate) struct CheckArgs {
     #[arg(long)]
     pub(crate) fencing: bool,
     /// Print one JSON object
+    ///
+    /// Its fields are verdict (sound, warnings or errors), nodes, and findings. Each finding has severity, kind, nodes, what
+    /// and remedy. Match on kind, because the texts may change.
     #[arg(long)]
     pub(crate) json: bool,
     #[command(flatten)]
@@ -35,7 +38,9 @@ pub(crate) struct CheckArgs {
 
 /// Show who holds a resource, at which nodes and for how long
 ///
-/// Host, process and age are known for leases with a label (run --label).
+/// Host, process and age are known for leases with a label (run --label). The age compares the holder's clock with that of
+/// this machine. The time left is what remains without another renewal. A key that is no lease of redlock counts as held,
+/// because it may be the lock of another library.
 #[derive(Args, Debug)]
 #[command(after_help = STATUS_EXIT_CODES)]
 pub(crate) struct StatusArgs {
@@ -51,12 +56,21 @@ pub(crate) struct StatusArgs {
     #[arg(long)]
     pub(crate) full: bool,
     /// Print one JSON object; with --watch or several resources, one per line
+    ///
+    /// It always has resource, verdict (held, free, split or unknown) and nodes. Each of the nodes has node, and error or the
+    /// fields of its holder.
+    ///
+    /// If the resource is held, it has holder (the start of the token), held_at (the number of nodes) and left_ms (null if the
+    /// key never expires, or the right to PTTL is missing). A lease with a label adds host, pid, label, since_ms (from 1970,
+    /// by the holder's clock), age_ms and ended. A lease of acquire has ticket: true, and its pid is null.
+    ///
+    /// With --ticket, ticket_holds is true, false, or null if that is not known.
     #[arg(long)]
     pub(crate) json: bool,
     /// Repeat until interrupted
     #[arg(long, short)]
     pub(crate) watch: bool,
-    /// With --watch: time between two queries
+    /// With --watch: time between two queries. Less than 50ms counts as 50ms
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "1s", requires = "watch")]
     pub(crate) interval: Duration,
     #[command(flatten)]
@@ -66,8 +80,15 @@ pub(crate) struct StatusArgs {
 /// List all locks, with host, process and age of their holders
 ///
 /// Host, process and age are known for leases with a label (run --label). The state "ended" means that the holder has
-/// ended, and --at-least keeps the resource locked. The state "ticket" is a lease of acquire. Neither has a process. Keys of applications and locks of other libraries are left out. The
-/// keys are read in small steps, so the servers are not blocked.
+/// ended, and --at-least keeps the resource locked. The state "ticket" is a lease of acquire. Neither has a process. A
+/// ticket from an older redlock, or from the library, is shown with the process that has acquired it.
+///
+/// A lock of redlock is a key that expires and has a token of 40 hexadecimal digits. Other keys are left out, but a SHA-1
+/// digest in a cache looks like a lock.
+///
+/// The keys are read in small steps, so the servers are not blocked. That needs SCAN, which many proxies refuse. A lock that
+/// is acquired or moves to another shard meanwhile may be missing. More than 2,000 locks are printed in parts, each sorted
+/// by itself.
 #[derive(Args, Debug)]
 #[command(after_help = LIST_EXIT_CODES)]
 pub(crate) struct ListArgs {
@@ -96,6 +117,9 @@ pub(crate) struct FenceArgs {
     #[arg(long)]
     pub(crate) raise: bool,
     /// With --raise: raise them to this number instead, such as the counter of a Redis that these nodes replace
+    ///
+    /// It can be 2^52 at most. To move to other nodes, stop acquiring, wait until no lease is held, read the old counter,
+    /// and give it to the new nodes.
     #[arg(long, value_name = "NUMBER", requires = "raise")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=MAX_COUNTER))]
     pub(crate) to: Option<u64>,
@@ -110,7 +134,7 @@ pub(crate) struct FenceArgs {
 ///
 /// Each cycle acquires and releases a lease, and also sends the bare commands that no lease can do without: SET NX
 /// PX to all nodes at once until a quorum has replied, then a compare-and-delete in the same way. Both run in turns,
-/// so that other load on the machines affects them equally.
+/// so that other load on the machines affects them equally. Its keys begin with redlock-bench, and are deleted at the end.
 #[derive(Args, Debug)]
 pub(crate) struct BenchArgs {
     /// Number of cycles

@@ -20,8 +20,15 @@ use super::nodes::{DurabilityArgs, NodeArgs};
 /// second Ctrl-C kills the group. If the command ends after one of these signals, other than SIGWINCH, redlock holds the
 /// lease until all processes of the group have ended.
 ///
+/// A signal that is repeated within 0.5 s is forwarded once. A job that is stopped by Ctrl-Z does not renew its lease. On
+/// Linux, signals that redlock was started to ignore are ignored by the command too, except SIGPIPE: for that, begin the
+/// command with env --ignore-signal=PIPE.
+///
+/// On several nodes, renewals store the key again at a node that has lost it, which takes up to three of them.
+///
 /// The command gets these environment variables: REDLOCK_RESOURCE (the resource; several are on lines of their own),
-/// REDLOCK_TOKEN (the token of the lease) and, with --fence, REDLOCK_FENCING_TOKEN (the fencing token).
+/// REDLOCK_TOKEN (the token of the lease) and, with --fence, REDLOCK_FENCING_TOKEN (the fencing token). If one redlock run
+/// starts another, REDLOCK_TOKENS has the tokens of all leases that the command runs under.
 #[derive(Args, Debug)]
 #[command(after_help = RUN_EXIT_CODES)]
 pub(crate) struct RunArgs {
@@ -42,10 +49,14 @@ pub(crate) struct RunArgs {
     /// of several machines: make it longer than their clocks differ, and well below the interval of the job. If it is as
     /// long as the interval, some rounds run nowhere. A holder with a --label that is older than this and still works is
     /// reported. If redlock is killed, the resource is free after --ttl
+    ///
+    /// The time also holds after a failure and after --max-hold, and release --force ends it. A command that cannot be
+    /// started leaves the resource free, and so may a lost lease. If too few nodes confirm the time, that is printed, and
+    /// the exit code is still that of the command.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) at_least: Option<Duration>,
     /// End the lease this long after it was acquired, and treat the command as --on-lost says. For a job that may hang:
-    /// without it, such a job keeps all later runs from starting
+    /// without it, such a job keeps all later runs from starting. It does not shorten --at-least
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) max_hold: Option<Duration>,
     /// Time between two renewals of the lease [default: a third of the ttl]
@@ -62,7 +73,8 @@ pub(crate) struct RunArgs {
     /// What to do with the command when the lease is lost
     #[arg(long, value_name = "ACTION", value_enum, default_value = "term")]
     pub(crate) on_lost: OnLost,
-    /// How long the command may take to end after the SIGTERM for a lost lease, before it is killed
+    /// How long the command may take to end after the SIGTERM for a lost lease, before it is killed. It does not limit the
+    /// time after a signal that redlock forwards
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "5s")]
     pub(crate) grace: Duration,
     /// The command and its arguments
@@ -114,6 +126,8 @@ impl LeaseArgs {
 ///
 /// The resource stays locked until release gets the ticket, or for the ttl. Nothing renews the lease, and no step is
 /// stopped when it ends: a step can ask with status --ticket. Use run wherever one command can do the work.
+///
+/// A Rust program can go on with the lease, by Lock::take_over.
 #[derive(Args, Debug)]
 #[command(after_help = ACQUIRE_EXIT_CODES)]
 pub(crate) struct AcquireArgs {

@@ -17,11 +17,15 @@ pub(crate) struct NodeArgs {
     ///   redis+sentinel://HOST:PORT,HOST:PORT/NAME    the primary that sentinels know as NAME
     ///   redis+cluster://HOST:PORT,HOST:PORT          a Redis Cluster
     ///   etcd://HOST:PORT,HOST:PORT                   the members of etcd
-    /// For TLS begin with rediss or etcds. USER@ goes before the hosts, /DATABASE at the end
+    /// For TLS begin with rediss or etcds. USER@ goes before the hosts, /DATABASE at the end.
+    /// In REDLOCK_NODES, write a comma in a password of Redis as %2C, and no quotation marks
     #[arg(long = "node", value_name = "URL", verbatim_doc_comment, next_line_help = true)]
     pub(crate) urls: Vec<String>,
     /// A file with the password for the nodes, for Redis read again for each connection [default: the password in
     /// REDLOCK_PASSWORD, if set]
+    ///
+    /// A newline at its end is ignored. A pipe is read only once, and so are all files for etcd. Sentinels get the same
+    /// password if they ask for one.
     #[arg(long, value_name = "FILE")]
     pub(crate) password_file: Option<PathBuf>,
     /// The authority of the servers' certificates, in PEM format [default for Redis: those of the system]
@@ -30,7 +34,10 @@ pub(crate) struct NodeArgs {
     /// The certificate of this client, in PEM format
     #[arg(long, value_name = "FILE", requires = "tls_key")]
     pub(crate) tls_cert: Option<PathBuf>,
-    /// The private key of that certificate, in PEM format
+    /// The private key of that certificate, in PEM format and without a passphrase
+    ///
+    /// For Redis, the three files are read for each connection. While one is missing or damaged, or the key does not match,
+    /// the previous certificates are used.
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     pub(crate) tls_key: Option<PathBuf>,
     /// How long to wait for a node's reply [default: 1s; for run, acquire and bench 500ms, or a fifth of the ttl if that

@@ -27,6 +27,13 @@ pub(crate) struct QueueArgs {
     #[arg(long, value_name = "ID", group = "action", allow_hyphen_values = true)]
     pub(crate) remove: Option<String>,
     /// Print one JSON object; for a list one per line, with the whole payload
+    ///
+    /// The counts have queue, ready, later, claimed, failed, completed, oldest_age_ms and first_failed_at_ms. An item has id,
+    /// attempt and payload, and either failed_at_ms and reason, or claimed_until_ms. --revive and --remove print queue, id and
+    /// state.
+    ///
+    /// Times count from 1970 by the server's clock. What an older program has not stored is null. A payload that is not UTF-8
+    /// is null too, and payload_hex has its bytes. An item whose id is not UTF-8 cannot be revived or removed.
     #[arg(long)]
     pub(crate) json: bool,
     #[command(flatten)]
@@ -37,6 +44,10 @@ const AFTER_HELP: &str = "\
 If an item has failed:
   redlock queue --name NAME --failed       shows its id and the reason
   redlock queue --name NAME --revive ID    lets the workers try it again
+
+To revive all failed items:
+  redlock queue --name NAME --failed --json >failed.json
+  jq -j '.id + \"\\u0000\"' failed.json | xargs -0 -n 1 redlock queue --name NAME --revive
 
 Exit codes:
   0   done; a list is complete
