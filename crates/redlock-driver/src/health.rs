@@ -23,7 +23,9 @@ impl<R: Runtime> Manager<R> {
     /// ```
     ///
     /// `holder` returns when a majority has replied. A silent node among the others is down one operation timeout later.
-    /// On a Redis Cluster it asks the shard of its key, and the shards that are down.
+    /// On a Redis Cluster it asks the shard of its key, and the shards that are down. On etcd each error counts as down, so
+    /// the user must be allowed to read that key. A [`Transport`](crate::Transport) of your own has no `holder`: probe it with
+    /// `try_acquire` on a resource of its own.
     #[must_use]
     pub fn health(&self) -> Health {
         let now = self.runtime().now();

@@ -33,7 +33,7 @@ impl EtcdNode {
     /// Makes a node from the URLs of the members: `http://host:port`, `https://host:port` or `host:port`. Does no I/O.
     ///
     /// Name all members. A request goes to another one if a member does not reply. Members of different clusters are not
-    /// noticed, and must not be mixed.
+    /// noticed, and must not be mixed. An `etcd grpc-proxy` may be named as a member, and a learner is skipped.
     pub fn new(members: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self {
             members: members.into_iter().map(Into::into).collect(),

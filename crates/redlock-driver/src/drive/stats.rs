@@ -8,7 +8,7 @@ use redlock_core::{Error, Event, ExtendError, LossReason, MachineStats, QueueScr
 use super::times::{Histogram, Stopwatch, Times};
 
 /// Counters of a manager, from its start. They are read one after the other, so they may not match exactly while leases
-/// are running.
+/// are running. `stale_replies`, `clock_regressions` and `forgotten_cleanups` grow only when a lease is over.
 ///
 /// The queues of the manager count in the fields that name items, claims or queues, and in no others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -16,7 +16,7 @@ use super::times::{Histogram, Stopwatch, Times};
 pub struct Stats {
     /// Leases acquired.
     pub acquired: u64,
-    /// Acquires that ended without a lease.
+    /// Acquires that ended without a lease, also because the caller gave up.
     pub not_acquired: u64,
     /// Calls that failed because another client has the resource: [`is_taken`](redlock_core::NotAcquired::is_taken) is true
     /// for their error. A call of `lock_any` or `Locks` counts once, as in [`waited`](Self::waited).
@@ -47,11 +47,12 @@ pub struct Stats {
     pub not_released: u64,
     /// Replies that came too late to be used.
     pub stale_replies: u64,
-    /// Readings of the clock that were earlier than the previous one.
+    /// Readings of the clock that were earlier than the previous one. A few are harmless.
     pub clock_regressions: u64,
-    /// Clean-ups that were given up because a node did not reply.
+    /// Clean-ups that were given up because a node did not reply. Their keys may stay until their ttl is over.
     pub forgotten_cleanups: u64,
-    /// Attempts that were repeated because the nodes gave different fencing numbers.
+    /// Attempts that were repeated because the nodes gave different fencing numbers. If there are many, consider
+    /// `shared_fencing`.
     pub fencing_disagreements: u64,
     /// Leases and clean-ups in progress.
     pub running: u64,

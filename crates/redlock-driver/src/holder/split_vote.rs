@@ -88,5 +88,6 @@ async fn any_holder<R: Runtime>(reader: HolderReader<R>) -> HolderResult {
     result
 }
 
+/// How often an acquire is repeated after a split vote. If the vote is still split then, the caller is told so.
 const MAX_REPETITIONS: u32 = 8;
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);

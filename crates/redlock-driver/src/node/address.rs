@@ -20,7 +20,23 @@ use crate::redis::{Deployment, Members, Sentinels, Server, has_password_option, 
 /// | Sentinel | `redis+sentinel://user:password@host:port,host:port/name/database` |
 /// | Cluster | `redis+cluster://user:password@host:port,host:port/database` |
 ///
-/// For TLS, each begins with `rediss`.
+/// For TLS, each begins with `rediss`. Only Valkey 9 has other databases than 0 in a cluster.
+///
+/// These spellings are accepted too:
+/// - `valkey://`, `redis-sentinel://` and `redis-cluster://`
+/// - `redis+unix:///path?db=0&user=U&pass=P` and `unix://` for a Unix socket
+/// - `/3?sentinelMasterId=name`, `/3?sentinelServiceName=name` and `/3#name` for the primary's name and the database
+/// - `?sentinel_username=U&sentinel_password=P` for sentinels with a login of their own
+/// - `?protocol=resp3` for RESP3 instead of RESP2
+///
+/// In user and password, write all but letters, digits and `-._~` in percent notation. A user without a password is not
+/// logged in. Put an IPv6 address in brackets. If a name has several addresses, the first that replies is used.
+///
+/// Unknown options are ignored. But `ssl`, `tls`, `db`, `username` and `password` are refused in a `redis://` URL, because
+/// ignoring them would connect in another way than you meant. Programs that ignore `?db=3` have their locks in database 0,
+/// so change all of them at once.
+///
+/// A `redis::Client` keeps its own TCP settings. For URLs, `TCP_NODELAY` is set.
 #[derive(Clone)]
 pub struct Address {
     form: Form,
@@ -51,6 +67,9 @@ impl Address {
     ///
     /// A connection keeps the credentials that it was opened with. While it is in use, it is replaced every 30 seconds,
     /// and at once if the server replies `NOAUTH`.
+    ///
+    /// Any provider of the `redis` crate will do, such as that for Entra ID. The first credentials that it yields are used.
+    /// They are for sentinels too: if those need others, use [`Node::sentinel`](crate::Node::sentinel).
     #[must_use]
     pub fn set_credentials_provider(self, provider: impl StreamingCredentialsProvider + 'static) -> Self {
         Self { credentials: Some(Arc::new(provider)), ..self }
@@ -58,6 +77,11 @@ impl Address {
 
     /// Uses these certificates for all servers of the address, also for sentinels: a private authority instead of those
     /// of the system, a certificate of the client, or both. The address must ask for TLS.
+    ///
+    /// The certificate of a server that sentinels or a cluster name may be for a host of the URL, for the name that is
+    /// announced, or for the server's address. For any name but the announced one, the first connection takes a second
+    /// handshake, and the server logs the refused one. The host name of a new shard is not known until it has a slot. If
+    /// certificates have only such names, set `cluster-preferred-endpoint-type hostname` and `cluster-announce-hostname`.
     ///
     /// Needs the feature `rustls` of the adapter.
     #[cfg(feature = "certificates")]

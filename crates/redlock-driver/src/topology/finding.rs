@@ -32,6 +32,10 @@ pub enum Severity {
 }
 
 /// The kinds of problems and risks. New kinds come last, because the order is a part of the API.
+///
+/// `Replica`, `ActiveReplication`, `SameServer`, `SharedKeys`, `Shard`, `SameCluster` and `RestartGuardUnsupported` are errors.
+/// `MayEvict` is one if the server has a memory limit. `Unreachable` and `NoLease` are errors unless the cause may pass and a
+/// majority works, or only extending fails and renewal is off. All others are warnings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FindingKind {
@@ -148,7 +152,7 @@ pub enum FindingKind {
 }
 
 impl FindingKind {
-    /// The name of this kind, such as `same-server`. Programs can rely on it.
+    /// The name of this kind, in lower case and with hyphens, such as `same-server`. Programs can rely on it.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         match self {

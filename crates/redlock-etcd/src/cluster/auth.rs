@@ -85,6 +85,7 @@ impl Auth {
 
 /// How long all requests may stay without a reply before the token is replaced. Most elections are shorter.
 const SILENCE: Duration = Duration::from_secs(2);
+/// How often that time is doubled while the silence lasts, which gives 64 s at most.
 const MOST_DOUBLINGS: u32 = 5;
 
 #[cfg(test)]

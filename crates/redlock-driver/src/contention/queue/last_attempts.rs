@@ -76,4 +76,6 @@ impl Drop for LastAttempt {
     }
 }
 
+/// The most callers that make a last attempt of their own at a time. Further callers of the same lock share one attempt, and
+/// its failure.
 const MAX_ASKING: usize = 64;
