@@ -1,4 +1,4 @@
-//! Prints the effects of a fault, for the table in `docs/operations.md`.
+//! Prints the effects of a fault, for the table in `docs/internals/connections.md`.
 
 use std::time::Duration;
 

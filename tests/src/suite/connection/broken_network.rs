@@ -1,6 +1,6 @@
 //! Faults of the network: what a caller sees, how soon, and what is left on the node.
 //!
-//! Each test prints lines for the table in `docs/operations.md`, like those in [`broken_node`].
+//! Each test prints lines for the table in `docs/internals/connections.md`, like those in [`broken_node`].
 //!
 //! [`broken_node`]: crate::suite::server::broken_node
 

@@ -1,6 +1,6 @@
 //! Faults of one server: what a caller sees, how soon, and what is left on the node.
 //!
-//! Each test disturbs the only node of a manager and prints lines for the table in `docs/operations.md`. Most tests
+//! Each test disturbs the only node of a manager and prints lines for the table in `docs/internals/connections.md`. Most tests
 //! also show that the same node does not delay a lease on three nodes.
 
 use std::cell::Cell;
