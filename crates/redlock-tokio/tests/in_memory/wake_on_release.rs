@@ -140,7 +140,8 @@ async fn many_managers_are_served_in_turn_without_failed_attempts() {
     let wins = contend(managers.clone(), 1, ms(1_000)).await;
     // The first never had to wait, and learns of the others later.
     assert!(wins[1..].iter().all(|other| other.abs_diff(wins[1]) <= 1) && wins[1] > 2, "{wins:?}");
-    assert!(managers.iter().all(|manager| manager.stats().attempts_failed <= 2));
+    // The one failed attempt tells a manager of the others.
+    assert_eq!(managers.iter().map(|manager| manager.stats().attempts_failed).max(), Some(1));
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,6 +6,7 @@
 //! | --- | --- |
 //! | waits for its place in the line | when it has the place |
 //! | is behind others in the line | when it is the first, and the key is released |
+//! | has just become the first | when the key is released, or after half a `retry_delay` |
 //! | is told of a release by the nodes | when the key is released or expires |
 //! | lets others go first, or has lost a race outside of a line | after its backoff |
 //! | is one of thousands in its manager | after its share of a second, or when it is woken |
@@ -123,6 +124,8 @@ impl WaitMachine {
         let pause = match self.stage {
             Stage::Joining if !self.owes_attempt => LONGEST_BACKOFF,
             Stage::Behind(_) => QUIET_BEHIND,
+            // The manager before this one has just acquired the lease, so an attempt that is due now would fail.
+            Stage::Next(_) => self.retry_delay / 2,
             Stage::Outside | Stage::First if self.watches == Watches::Taken => quiet(self.retry_delay),
             _ => return self.backoff_until.max(self.paced_until),
         };

@@ -29,7 +29,8 @@ fn caller_leaves_out_attempts_until_it_is_the_first() {
         assert_eq!(machine.skip_until().saturating_since(NOW), quiet);
         machine.on_position(NOW, Some(Position { node: NODE, is_first }));
     }
-    assert_eq!((machine.step(NOW), machine.skip_until()), (Step::WatchLine(NODE), NOW));
+    assert_eq!(machine.step(NOW), Step::WatchLine(NODE));
+    assert_eq!(machine.skip_until().saturating_since(NOW), machine.retry_delay / 2);
 }
 
 #[test]
@@ -130,7 +131,8 @@ fn each_silence_has_a_bound_and_an_event_that_ends_it() {
                 Step::Remember(_) => QUIET_BEHIND,
                 Step::Sleep(_) => OVERLOAD_BACKOFF,
                 Step::WatchRefusals if machine.watches == Watches::Taken => QUIET,
-                Step::WatchRefusals | Step::WatchLine(_) | Step::Ask => Duration::ZERO,
+                Step::WatchLine(_) => machine.retry_delay / 2,
+                Step::WatchRefusals | Step::Ask => Duration::ZERO,
             };
             assert!(machine.skip_until().saturating_since(now) <= longest, "seed {seed}: {machine:?}");
             assert!(machine.may_join || machine.stage == Stage::Outside, "seed {seed}: {machine:?}");
