@@ -56,6 +56,15 @@ impl Lease {
         self.lease.fencing_token()
     }
 
+    /// Returns the fencing token, for code that must not go on without one. Needs no network.
+    ///
+    /// # Errors
+    /// [`Error::Config`] if the lock has neither [`fencing`](crate::Lock::fencing) nor
+    /// [`shared_fencing`](crate::Lock::shared_fencing). On etcd each lease has a token.
+    pub fn require_fencing_token(&self) -> Result<FencingToken, Error> {
+        self.lease.require_fencing_token()
+    }
+
     /// The resource, which is the key in Redis. Of several resources it is the first by name.
     #[must_use]
     pub fn resource(&self) -> &str {

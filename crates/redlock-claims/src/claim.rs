@@ -64,6 +64,8 @@ impl<R: Runtime> Claim<R> {
 
     /// A number that is larger than those of all earlier claims of the queue, also after an id was added again. The
     /// protected resource should remember the largest that it has seen for an id, and refuse smaller ones.
+    ///
+    /// Each claim has a token, so this is never `None`.
     #[must_use]
     pub fn fencing_token(&self) -> Option<FencingToken> {
         self.lease.fencing_token()

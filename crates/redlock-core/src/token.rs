@@ -1,7 +1,7 @@
 //! Contains the token that marks a key as ours, and the fencing token that orders the holders.
 
 use core::fmt;
-use core::num::NonZeroU64;
+use core::num::{NonZeroU64, TryFromIntError};
 
 /// The value that marks a key as ours: 20 bytes, sent as 40 lower-case hexadecimal characters.
 ///
@@ -124,6 +124,7 @@ impl fmt::Debug for TokenHex {
 /// let first = FencingToken::new(1).unwrap();
 /// let second = FencingToken::new(2).unwrap();
 /// assert!(second > first);
+/// assert_eq!(i64::try_from(second), Ok(2)); // for an SQL driver
 /// assert!(FencingToken::new(0).is_none());
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -146,6 +147,16 @@ impl FencingToken {
     }
 }
 
+/// Converts a token for a `BIGINT` column. The tokens of Redis and etcd always fit. Only [`FencingToken::new`] and a
+/// transport of your own can make one that does not.
+impl TryFrom<FencingToken> for i64 {
+    type Error = TryFromIntError;
+
+    fn try_from(token: FencingToken) -> Result<Self, Self::Error> {
+        token.get().try_into()
+    }
+}
+
 impl fmt::Display for FencingToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
@@ -162,6 +173,13 @@ mod tests {
             [0, 1, 42, u64::MAX].map(|number| FencingToken::new(number).map(FencingToken::get)),
             [None, Some(1), Some(42), Some(u64::MAX),]
         );
+    }
+
+    #[test]
+    fn fencing_token_converts_to_i64_only_if_it_fits() {
+        let converted = [1, (1 << 63) - 1, 1 << 63, u64::MAX]
+            .map(|number| i64::try_from(FencingToken::new(number).unwrap()).ok());
+        assert_eq!(converted, [Some(1), Some(i64::MAX), None, None]);
     }
 
     #[test]

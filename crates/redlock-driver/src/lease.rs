@@ -80,6 +80,17 @@ impl<R: Runtime> Lease<R> {
         self.inner.fencing()
     }
 
+    /// Returns the fencing token, for code that must not go on without one. Needs no network.
+    ///
+    /// # Errors
+    /// [`Error::Config`] if the lock has neither [`fencing`](crate::Lock::fencing) nor
+    /// [`shared_fencing`](crate::Lock::shared_fencing). On etcd each lease has a token.
+    pub fn require_fencing_token(&self) -> Result<FencingToken, Error> {
+        let reason = "the lock has neither fencing nor shared_fencing";
+        self.fencing_token()
+            .ok_or(Error::Config(ConfigError::Unsupported { feature: "require_fencing_token", reason }))
+    }
+
     /// The resource, which is the key in Redis. Of several resources it is the first by name.
     #[must_use]
     pub fn resource(&self) -> &str {

@@ -1,6 +1,6 @@
 //! Tables of the methods of `Manager`, `Lock`, `Lease` and others, for the documentation of the adapters.
 //!
-//! rustdoc lists no methods on the page of an alias for a type of another crate. So the adapters include these tables.
+//! The page of an alias for a type of another crate has its methods only through JavaScript. These tables need no script.
 //! The links lead to the adapter's own module `generic`, so that they work where only the adapter is documented.
 
 /// The methods of [`Manager`](crate::Manager), as the text of a doc attribute.
@@ -63,7 +63,8 @@ macro_rules! lease_methods {
 | [`check()?`](redlock_driver::Lease::check) | fails if the lease is lost; for use between the steps of work that computes |
 | [`lost().await`](redlock_driver::Lease::lost) | resolves with the reason when the lease is lost |
 | [`run(work).await`](redlock_driver::Lease::run) | runs the work while the lease is held, and drops it if the lease is lost |
-| [`fencing_token()`](redlock_driver::Lease::fencing_token) | the fencing token; the protected resource should refuse older ones |
+| [`fencing_token()`](redlock_driver::Lease::fencing_token) | the fencing token, if the lock takes one; the protected resource should refuse older ones |
+| [`require_fencing_token()?`](redlock_driver::Lease::require_fencing_token) | the same, or an error if the lock takes none |
 | [`extend(ttl).await`](redlock_driver::Lease::extend) | sets the ttl of the lease, starting now |
 | [`release().await`](redlock_driver::Lease::release) | releases the lease, and returns whether that worked |
 | [`hand_over(span).await`](redlock_driver::Lease::hand_over) | keeps the resource locked for another process, and returns the ticket for it |

@@ -35,14 +35,14 @@ async fn example() -> Result<(), Failure> {
 
     // The first holder checks its lease, and is paused before it can write.
     let lease = lock.acquire().await?;
-    let stale = lease.fencing_token().ok_or("the lock takes no fencing token")?;
+    let stale = lease.require_fencing_token()?;
     println!("first holder:  token {stale}, lease valid: {}; about to write, paused ...", lease.is_valid());
 
     // The second holder is another task. It waits until the key of the first one has expired.
     let path = database.path.clone();
     let second = tokio::spawn(async move {
         lock.run(async |lease| {
-            let token = lease.fencing_token().ok_or("the lock takes no fencing token")?;
+            let token = lease.require_fencing_token()?;
             let stock = Stock::open(&path)?;
             for items in [41, 40] {
                 println!(
@@ -92,7 +92,7 @@ impl Stock {
     /// With `last_fence < ?2`, each holder could write only once.
     fn write(&self, items: u32, token: FencingToken) -> Result<bool, Failure> {
         // This always fits: the integers of SQLite and the counter in Redis both have 64 bits with a sign.
-        let fence = i64::try_from(token.get())?;
+        let fence = i64::try_from(token)?;
         let update = "UPDATE stock SET items = ?1, last_fence = ?2 WHERE last_fence <= ?2";
         Ok(self.connection.execute(update, params![items, fence])? == 1)
     }

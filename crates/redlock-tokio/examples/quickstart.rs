@@ -38,9 +38,7 @@ async fn example(url: &str) -> Result<(), Error> {
 
     // Pass this number to the resource that the lease protects. It can then refuse holders with older numbers, as in
     // the example guarded_write.
-    if let Some(token) = lease.fencing_token() {
-        println!("fencing token {token}");
-    }
+    println!("fencing token {}", lease.require_fencing_token()?);
 
     // A lease can be lost at any time, for example if Redis cannot be reached for too long. Work must stop then,
     // because another client may hold the lease. `run` drops the work at its next `await`.

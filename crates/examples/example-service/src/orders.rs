@@ -1,5 +1,6 @@
 //! `POST /orders/{order}/ship`: ships an order, which only one request at a time may do.
 
+use std::num::TryFromIntError;
 use std::time::Duration;
 
 use axum::extract::{Path, State};
@@ -30,8 +31,7 @@ pub(crate) async fn ship(
 }
 
 async fn work(database: &Pool, order: i64, lease: &Lease) -> Result<(), NotShipped> {
-    let fence = lease.fencing_token().and_then(|token| i64::try_from(token.get()).ok());
-    let fence = fence.ok_or(NotShipped::NoToken)?;
+    let fence = i64::try_from(lease.require_fencing_token()?)?;
 
     let begin = "UPDATE orders SET fence = GREATEST(fence, $2) WHERE id = $1 RETURNING fence, state";
     let row = database.get().await?.query_opt(begin, &[&order, &fence]).await?;
@@ -63,9 +63,9 @@ async fn book_carrier(order: i64) {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NotShipped {
     #[error("{0}")]
-    Lease(Error),
-    #[error("the lease has no fencing token")]
-    NoToken,
+    Lease(#[from] Error),
+    #[error("the fencing token is too large for the database")]
+    LargeToken(#[from] TryFromIntError),
     #[error("the database has seen a later holder")]
     Stale,
     #[error("no such order")]
@@ -93,7 +93,7 @@ impl IntoResponse for NotShipped {
                 (unavailable, "stopped, and may be half done\n")
             }
             // A setting that cannot work, for example. It would fail again.
-            Self::Lease(_) | Self::NoToken => return StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+            Self::Lease(_) | Self::LargeToken(_) => return StatusCode::INTERNAL_SERVER_ERROR.into_response(),
         };
         (status, [(RETRY_AFTER, "5")], text).into_response()
     }

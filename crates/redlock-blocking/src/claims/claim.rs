@@ -52,7 +52,7 @@ impl Claim {
         self.claim.is_last_attempt()
     }
 
-    /// A number that is larger than those of all earlier claims of the queue.
+    /// A number that is larger than those of all earlier claims of the queue. Each claim has one, so this is never `None`.
     #[must_use]
     pub fn fencing_token(&self) -> Option<FencingToken> {
         self.claim.fencing_token()

@@ -18,7 +18,8 @@ fn leases_are_extended_and_released_together() {
     let leases = both.acquire().unwrap();
     drop(both);
     assert_eq!(Vec::from_iter(leases.iter().map(Lease::resource)), ["b", "a"]);
-    assert_eq!(leases[1].fencing_token().unwrap().get(), 1);
+    assert_eq!(leases[1].require_fencing_token().unwrap().get(), 1);
+    assert!(matches!(leases[0].require_fencing_token(), Err(Error::Config(_))));
     leases[0].extend(3 * HANG).unwrap();
     assert!(leases.is_valid() && leases.valid_for() < HANG);
     leases.extend(3 * HANG).unwrap();

@@ -124,6 +124,11 @@ async fn whole_ends_with_its_earliest_part() {
     ];
     let leases = Locks::new(parts).acquire().await.unwrap();
     assert!(leases[0].fencing_token().is_some() && leases[1].fencing_token().is_none());
+    assert_eq!(leases[0].require_fencing_token().ok(), leases[0].fencing_token());
+    assert_eq!(
+        leases[1].require_fencing_token().unwrap_err().to_string(),
+        "require_fencing_token cannot be used here: the lock has neither fencing nor shared_fencing"
+    );
     assert_eq!(leases.valid_for(), leases[1].valid_for());
 
     // Too short for the drift, so no lease is extended.
