@@ -4,33 +4,46 @@
 //! is for programs that still use it. It opens the sockets itself, on the reactor that async-std shares with smol, and
 //! needs no tokio runtime. New programs should use `redlock-smol`, which has the same API.
 //!
-//! A distributed lock is a lease: it is held for a limited time, and its holder must stop when that time is over. This
-//! crate acquires, renews, watches and releases leases on one logical Redis or on a majority of
-//! independent primaries (the Redlock algorithm).
+//! A distributed lock is a lease: it is held for a limited time, and its holder must stop when that time is over. It is
+//! kept on one logical Redis, or on a majority of independent primaries (the Redlock algorithm). Most programs need three
+//! types:
+//!
+//! | type | what it is | begin with |
+//! | --- | --- | --- |
+//! | **[`Manager`]** | the connections. Make one, and clone it | `single`, `redlock`, `lock`, `close` |
+//! | **[`Lock`]** | a resource and its settings | `auto_renew`, `fencing`, `run`, `acquire` |
+//! | **[`Lease`]** | a lock that is held | `run`, `lost`, `require_fencing_token`, `release` |
 //!
 //! ```no_run
-//! use std::time::Duration;
-//! use redlock_async_std::{Config, Manager};
+//! use redlock_async_std::{Config, Lease, Lock, Manager, Renewal};
 //!
-//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! let manager = Manager::redlock(
-//!     ["redis://127.0.0.1:6381", "redis://127.0.0.1:6382", "redis://127.0.0.1:6383"],
-//!     Config::builder().ttl(Duration::from_secs(10)).build()?,
-//! )?;
-//! let lock = manager.lock("orders:42").auto_renew(Duration::from_secs(3));
+//! # async fn example() -> Result<(), redlock_async_std::Error> {
+//! let manager = Manager::single("redis://127.0.0.1:6379", Config::default())?;
+//! let lock: Lock = manager.lock("orders:42").auto_renew(Renewal::ThirdOfTtl);
 //!
-//! let lease = lock.acquire().await?;
+//! let lease: Lease = lock.acquire().await?;
 //! lease.run(async { /* work that is dropped if the lease is lost */ }).await?;
 //! lease.release().await?;
-//! manager.close().await; // before the program ends, or a lease that was just dropped stays for its ttl
+//!
+//! // Before the program ends, or a lease that was just dropped stays for its ttl.
+//! manager.close().await;
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! # Where to look
+//! # Other tasks
 //!
-//! A [`Manager`] makes [`Lock`]s, a lock acquires [`Lease`]s, and [`Config`] has the settings. The first three are the
-//! driver's types with [`AsyncStd`] as their runtime. Their pages here list their methods.
+//! | task | where |
+//! | --- | --- |
+//! | set the ttl, timeouts and attempts | [`ConfigBuilder`], from [`Config::builder`] |
+//! | handle an error. Print it with `{}`, which names the server and the cause | [`Error`], [`RunError`], [`NotAcquired::is_taken`] |
+//! | connect to Sentinel or a Cluster, or with TLS (feature `rustls`) | [`Address`] |
+//! | lock several resources, or one of several | [`Locks`], [`AnyLock`] |
+//! | lease the items of a queue | the module `claims`, with the feature `claims` |
+//! | test without a server | [`MemoryServer`] |
+//! | monitor a service | [`Health`], [`Stats`] |
+//!
+//! Whole recipes are in `docs/guide` of the source tree.
 //!
 //! # What is guaranteed, and what is not
 //!

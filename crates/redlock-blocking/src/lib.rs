@@ -1,7 +1,13 @@
 //! Redis-backed distributed leases for programs with threads.
 //!
 //! The API of `redlock-tokio` without `async`. Calls block their thread. One background thread runs the connections and
-//! renews leases while your threads work.
+//! renews leases while your threads work. Most programs need three types:
+//!
+//! | type | what it is | begin with |
+//! | --- | --- | --- |
+//! | **[`Manager`]** | the connections. Make one, and clone it | `single`, `redlock`, `lock`, `close` |
+//! | **[`Lock`]** | a resource and its settings | `auto_renew`, `fencing`, `run`, `acquire` |
+//! | **[`Lease`]** | a lock that is held | `check`, `require_fencing_token`, `release` |
 //!
 //! ```no_run
 //! use redlock_blocking::{Config, Manager, Renewal};
@@ -23,10 +29,19 @@
 //! # }
 //! ```
 //!
-//! # Where to look
+//! # Other tasks
 //!
-//! A [`Manager`] makes [`Lock`]s, a lock acquires [`Lease`]s, and [`Config`] has the settings. [`Locks`] acquires
-//! several locks together. [`Manager::single`] shows how to connect to a Cluster.
+//! | task | where |
+//! | --- | --- |
+//! | set the ttl, timeouts and attempts | [`ConfigBuilder`], from [`Config::builder`] |
+//! | handle an error. Print it with `{}`, which names the server and the cause | [`Error`], [`RunError`], [`NotAcquired::is_taken`] |
+//! | connect to Sentinel or a Cluster, or with TLS (feature `rustls`) | [`Address`] |
+//! | lock several resources, or one of several | [`Locks`], [`AnyLock`] |
+//! | lease the items of a queue | the module `claims`, with the feature `claims` |
+//! | test without a server | [`MemoryServer`] |
+//! | monitor a service | [`Health`], [`Stats`] |
+//!
+//! Whole recipes are in `docs/guide` of the source tree.
 //!
 //! # What is guaranteed, and what is not
 //!

@@ -1,8 +1,16 @@
 //! A queue on Redis whose items are leased to one worker at a time.
 //!
+//! | type | what it is | begin with |
+//! | --- | --- | --- |
+//! | [`Manager`](redlock_driver::Manager) | the connection, from `redlock-tokio` or another adapter | `single`, `close` |
+//! | **[`Claims`]** | the queue | `new`, `add`, `claim_within`, `status` |
+//! | **[`Claim`]** | an item that a worker has | `run`, `complete`, `retry_in`, `set_aside` |
+//!
+//! Each adapter, `redlock-blocking` included, has these types with its feature `claims`. Programs use them from there.
+//!
 //! ```no_run
 //! use std::time::Duration;
-//! use redlock_claims::Claims;
+//! use redlock_tokio::claims::Claims;
 //! use redlock_tokio::{Config, Manager};
 //!
 //! # async fn resize(_: &[u8]) -> Result<(), std::io::Error> { Ok(()) }
@@ -26,8 +34,7 @@
 //! # }
 //! ```
 //!
-//! [`Claims`] is the queue, and a [`Claim`] is an item that a worker has. Both work on each runtime for which there is
-//! a manager, and in tests on a `MemoryServer`. For threads, `redlock-blocking` has them with its feature `claims`.
+//! In tests, a queue also works on a `MemoryServer`.
 //!
 //! # What is guaranteed, and what is not
 //!

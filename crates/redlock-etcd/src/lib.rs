@@ -3,6 +3,14 @@
 //! etcd keeps what it has granted although machines crash and networks fail, as long as a majority of its members works.
 //! Use it if two holders would do harm, and a pause of some seconds would not.
 //!
+//! This crate has the node, [`EtcdNode`]. The other types are those of `redlock-tokio`, which your program needs too:
+//!
+//! | type | what it is |
+//! | --- | --- |
+//! | **[`Manager`](redlock_tokio::Manager)** | the connections. Make one from the node, and clone it |
+//! | **[`Lock`](redlock_tokio::Lock)** | a resource and its settings |
+//! | **[`Lease`](redlock_tokio::Lease)** | a lock that is held |
+//!
 //! ```no_run
 //! use redlock_etcd::EtcdNode;
 //! use redlock_tokio::{Config, Manager};
@@ -12,8 +20,9 @@
 //! let manager = Manager::single(etcd, Config::default())?;
 //!
 //! let lease = manager.lock("orders:42").acquire().await?;
-//! println!("{:?}", lease.fencing_token()); // every lease has one
+//! println!("{}", lease.require_fencing_token()?); // every lease has one
 //! lease.release().await?;
+//! manager.close().await;
 //! # Ok(())
 //! # }
 //! ```

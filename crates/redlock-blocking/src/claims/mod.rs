@@ -1,4 +1,6 @@
-//! Queues whose items are leased to one worker at a time: [`redlock_claims`] without `async`. Needs the feature `claims`.
+//! Queues whose items are leased to one worker at a time. Needs the feature `claims`.
+//!
+//! [`Claims`] is the queue, and a [`Claim`] is an item that a worker has.
 //!
 //! ```
 //! use redlock_blocking::claims::Claims;
