@@ -2,9 +2,9 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::error::Error;
 use std::fs;
 use std::path::Path;
+use std::process::ExitCode;
 
 use redlock_tests::harness::{EtcdCluster, HANG_LIMIT, Server, Stopwatch, may_own_servers, wait_until};
 use redlock_tests::manual::code_blocks;
@@ -17,6 +17,13 @@ macro_rules! include_example {
     };
 }
 
+/// Takes the place of the macro of `std` in the examples, so that a test sees their errors.
+macro_rules! eprintln {
+    ($($text:tt)*) => {
+        crate::readmes::STDERR.with_borrow_mut(|stderr| stderr.push(format!($($text)*)))
+    };
+}
+
 /// Makes a test of each example that has a `main`.
 macro_rules! programs {
     ($($name:ident: $file:literal, $test:ident, $servers:literal;)*) => {
@@ -24,9 +31,11 @@ macro_rules! programs {
         $(mod $name {
             include_example!($file);
 
+            pub(super) const MAIN: super::Main = main;
+
             #[test]
             fn works_before_and_after_a_restart_and_names_the_outage() {
-                super::$test(main, $servers);
+                super::$test(MAIN, $servers);
             }
         })*
     };
@@ -44,7 +53,6 @@ programs! {
 /// The other examples.
 const OTHERS: &[&str] = &[
     // In this file.
-    "root/1",
     "redlock-core/0",
     "redlock-driver/0",
     // In `tests/queue/readme` of that crate.
@@ -54,6 +62,8 @@ const OTHERS: &[&str] = &[
     "redlock-cli/sh",
     // Uses no server, and a runtime that the reader writes.
     "redlock-conformance/0",
+    // Dependencies, with a path that the reader fills in.
+    "root/toml",
 ];
 
 #[test]
@@ -87,13 +97,16 @@ fn example_of_the_core_holds_its_lease() {
     include_example!("redlock-core/0");
 }
 
-mod service {
-    include_example!("root/1");
-
-    #[test]
-    fn goes_on_after_a_restart() {
-        super::with_one_manager(async |manager| Ok(ship(manager, 42).await? == "order 42 is shipped"));
+#[test]
+fn first_program_says_that_the_resource_is_taken() {
+    if !may_own_servers() {
+        return;
     }
+    let server = Server::builder().direct().start();
+    server.set(RESOURCE, "another client");
+    wait_until("the example says that the resource is taken", HANG_LIMIT, || {
+        run_once(root::MAIN, &[server.url()]) == Err("not acquired: locked by another client".to_owned())
+    });
 }
 
 mod of_driver {
@@ -108,10 +121,11 @@ mod of_driver {
 /// The resource of all examples.
 const RESOURCE: &str = "orders:42";
 
-type Main = fn() -> Result<(), Box<dyn Error>>;
+type Main = fn() -> ExitCode;
 
 thread_local! {
     static URLS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
+    static STDERR: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
 }
 
 /// Returns what an example has in place of a printed address.
@@ -146,25 +160,31 @@ fn on_etcd(main: Main, count: usize) {
     run(main, &urls).unwrap();
 }
 
-/// Runs a program, and returns the error that it would print.
+/// Runs a program, and returns the error that it prints.
 ///
 /// Examples have the default timeout, which a busy machine can miss. Such a run does not count, and neither do those
 /// that find the key of an attempt that was late.
 fn run(main: Main, urls: &[String]) -> Result<(), String> {
     let mut result = Ok(());
     wait_until("the example has run without a timeout", 2 * HANG_LIMIT, || {
-        URLS.set(urls.to_vec());
         let watch = Stopwatch::start();
-        result = main().map_err(|error| format!("{error:?}"));
+        result = run_once(main, urls);
         assert!(watch.elapsed() < HANG_LIMIT, "{result:?}");
         let Err(error) = &result else { return true };
-        eprintln!("after {:?}: {error}", watch.elapsed());
-        let timed_out = ["Silent", "Timeout", "in time"].iter().any(|words| error.contains(words));
+        std::eprintln!("after {:?}: {error}", watch.elapsed());
+        let timed_out = ["no answer", "no reply", "in time"].iter().any(|words| error.contains(words));
         // etcd has got a late delete twice, and only the second one has replied in time.
-        let was_repeated = error.contains("NotReleased") && error.contains("etcd://");
-        !timed_out && !was_repeated && !error.contains("Taken")
+        let was_repeated = error.contains("not known to be released") && error.contains("etcd://");
+        !timed_out && !was_repeated && !error.contains("by another client")
     });
     result
+}
+
+fn run_once(main: Main, urls: &[String]) -> Result<(), String> {
+    URLS.set(urls.to_vec());
+    let (code, stderr) = (main(), STDERR.take().join("\n"));
+    assert!(!stderr.contains(" { "), "an error is printed with `Debug`: {stderr}");
+    if code == ExitCode::SUCCESS { Ok(()) } else { Err(stderr) }
 }
 
 /// Calls a handler, which returns whether it did its work, as a service does.
