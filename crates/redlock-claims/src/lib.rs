@@ -62,6 +62,7 @@ mod error;
 mod inspect;
 mod item;
 mod keys;
+mod model;
 mod queue;
 mod scripts;
 mod status;

@@ -45,15 +45,17 @@
 //!   the change, and replicas confirm that only together with a later write.
 //! - `set_state()` and `read_state()` write and read a state. `set_state()` takes further fields for the same write.
 //!
-//! Times are in milliseconds. `memory/queue` in `redlock-core` does the same for a server in memory.
+//! Times are in milliseconds. The folder `model` does the same for a server in memory.
 
-use redlock_core::QueueScript;
-use redlock_driver::LuaScript;
+use redlock_driver::{LuaScript, QueueScript};
+
+use crate::model;
 
 macro_rules! script {
-    ($model:ident, $file:literal) => {
-        LuaScript::new(QueueScript::$model, concat!(include_str!("lua/common.lua"), include_str!($file)))
-    };
+    ($kind:ident, $file:literal) => {{
+        let text = concat!(include_str!("lua/common.lua"), include_str!($file));
+        LuaScript::new(QueueScript::$kind, text, |call| model::execute(QueueScript::$kind, call))
+    }};
 }
 
 /// Adds an item, and replies 1, or 0 if the id is known.
@@ -109,6 +111,5 @@ pub(crate) static REVIVE: LuaScript = script!(Revive, "lua/revive.lua").replicat
 pub(crate) static REMOVE: LuaScript = script!(Remove, "lua/remove.lua").replicated();
 
 /// All scripts, for the tests of this workspace. Not part of the API.
-#[doc(hidden)]
 pub static SCRIPTS: [&LuaScript; 11] =
     [&ADD, &UPDATE, &CLAIM, &PROLONG, &COMPLETE, &GIVE_BACK, &BACKLOG, &COUNTS, &LIST, &REVIVE, &REMOVE];

@@ -83,16 +83,14 @@ pub use id::{CommandId, NodeId};
 pub use lease::{Event, LeaseMachine, LeaseState, MachineStats, Output, Patience, TimerKind};
 pub use memory::{MemoryNode, Pttl};
 #[doc(hidden)]
-pub use memory::{QueueCall, QueueScript};
+pub use memory::{MemoryScript, ModelCall};
 pub use quarantine::Quarantine;
 pub use quorum::quorum;
 pub use settlement::{Settlement, SettlementStep};
 pub use spec::LeaseSpec;
 pub use text::printable;
 #[doc(hidden)]
-pub use text::server_at;
-#[doc(hidden)]
-pub use text::with_address;
+pub use text::{server_at, with_address};
 pub use ticket::{ParseTicketError, Ticket};
 pub use time::Instant;
 pub use token::{FencingToken, Token, TokenHex};

@@ -42,7 +42,6 @@ fn needs_escape(character: char) -> bool {
 }
 
 /// Completes the URL in a message about a node, if the name of the node is a host and a port. Not part of the API.
-#[doc(hidden)]
 #[must_use]
 pub fn with_address(text: &str, node: &str) -> String {
     let is_address = node.contains(':') && !node.contains(['@', '/', ' ']);

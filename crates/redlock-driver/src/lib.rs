@@ -76,7 +76,7 @@ pub use redlock_core::{Command, CommandExtras, CommandId, DelayedRelease, Intent
 pub use renamed::*;
 pub use runtime::{NotRunning, Runtime, SuspendAwareClock, catch_panic};
 #[doc(hidden)]
-pub use scripts::{IdleWaiter, LuaScript, ScriptRunner};
+pub use scripts::{IdleWaiter, LuaScript, QueueScript, ScriptRunner};
 pub use shared_api::*;
 pub use transport::Transport;
 

@@ -9,15 +9,17 @@ use std::time::Duration;
 
 use futures_util::{FutureExt as _, TryFutureExt as _};
 use redlock_core::{
-    Cause, CauseKind, Command, Config, ConfigError, Error, Fault, Instant, QueueScript, Reply,
+    Cause, CauseKind, Command, Config, ConfigError, Error, Fault, Instant, MemoryNode, Reply,
 };
 
 pub use crate::contention::IdleWaiter;
 use crate::contention::{Trigger, Waiter, wake_line};
+pub use crate::drive::QueueScript;
 use crate::manager::Manager;
 use crate::node::Node;
 use crate::runtime::{Runtime, fork, timeout};
-use crate::transport::{Description, Request, SendOptions, Transport};
+use crate::transport::description::Model;
+use crate::transport::{Description, Request, SendOptions, Transport, script_fault};
 
 impl<R: Runtime> Manager<R> {
     /// Returns a way to run scripts. `None` if the manager has several nodes, or a node with a [`Transport`].
@@ -36,15 +38,15 @@ impl<R: Runtime> Manager<R> {
 
 /// A script. Create it once.
 #[derive(Debug)]
-pub struct LuaScript(Description);
+pub struct LuaScript(Description, QueueScript);
 
 impl LuaScript {
     /// Makes a script with this text. A server in memory runs `model` in its place.
     #[must_use]
-    pub const fn new(model: QueueScript, text: &'static str) -> Self {
+    pub const fn new(kind: QueueScript, text: &'static str, model: Model) -> Self {
         let mut description = Description::new(text);
         description.model = Some(model);
-        Self(description)
+        Self(description, kind)
     }
 
     /// Lets the manager's `replicas` confirm the script. With replicas, it must write whatever it replies, because
@@ -61,10 +63,23 @@ impl LuaScript {
         self.0.script
     }
 
-    /// Returns the model, for tests.
+    /// Returns which script this is, for tests.
     #[must_use]
-    pub const fn model(&self) -> Option<QueueScript> {
-        self.0.model
+    pub const fn kind(&self) -> QueueScript {
+        self.1
+    }
+
+    /// Runs the model at once, for tests. `key` is the first of `KEYS`.
+    pub fn execute(
+        &'static self,
+        node: &mut MemoryNode,
+        now: Instant,
+        key: &str,
+        arguments: &[&[u8]],
+    ) -> Reply {
+        let request = Request::script(&self.0, &[key], arguments, now, SendOptions::default());
+        let (command, extras) = request.to_command();
+        node.execute_script(now, key, &command.intent, &extras, &request.to_memory_script(), None)
     }
 }
 
@@ -145,7 +160,7 @@ impl<R: Runtime> ScriptRunner<R> {
         // The lease of the command counts a failure, also if there is never a reply.
         let counters = Arc::clone(&self.parent.counters().queues);
         let reply = self.node.send_and_wait(&request).map(error_as_fault);
-        reply.inspect_ok(move |reply| counters.count(script.0.model, reply))
+        reply.inspect_ok(move |reply| counters.count(script.1, reply))
     }
 
     /// Runs a script once, and returns by `deadline`.
@@ -191,7 +206,7 @@ impl<R: Runtime> ScriptRunner<R> {
             }
         };
         reply.inspect(move |reply| match reply {
-            Ok(reply) => counters.count(script.0.model, reply),
+            Ok(reply) => counters.count(script.1, reply),
             Err(fault) if fault.cause().kind() == CauseKind::Closed => {}
             Err(_) => counters.count_error(),
         })
@@ -215,7 +230,7 @@ const OVERLOAD_PAUSE: Duration = Duration::from_millis(10);
 
 fn error_as_fault(reply: Result<Reply, Fault>) -> Result<Reply, Fault> {
     match reply? {
-        Reply::Error(error) => Err(error.into_script_fault()),
+        Reply::Error(error) => Err(script_fault(error)),
         reply => Ok(reply),
     }
 }

@@ -158,7 +158,7 @@ impl Transport for EtcdTransport {
         Some(self.lines.join(key))
     }
 
-    fn supports_holders(&self) -> bool {
+    fn is_etcd(&self) -> bool {
         true
     }
 
@@ -194,10 +194,6 @@ impl Transport for EtcdTransport {
     }
 
     fn always_fences(&self) -> bool {
-        true
-    }
-
-    fn refuses_fencing_by_clock(&self) -> bool {
         true
     }
 

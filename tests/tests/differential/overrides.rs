@@ -1,7 +1,7 @@
 //! The scripts of the second step and of a take-over, on each state of the lock and the counter.
 
 use redis::{Client, cmd};
-use redlock_core::{FencingToken, Instant, MemoryNode, Override, Reply, script};
+use redlock_core::{FencingToken, Instant, MemoryNode, MemoryScript, Override, Reply, script};
 use redlock_tests::harness::{shared_primaries, unique};
 
 use super::step::{Lifetime, Name, Value, What};
@@ -42,8 +42,9 @@ fn every_override_on_every_state() {
                 cmd("SET").arg(key).arg(value).exec(&mut connection).unwrap();
             }
             let intent = what.intent(&keys[1], *name, Lifetime::Minutes(1));
+            let in_memory = MemoryScript::Override(*overridden);
             let modelled =
-                match model.execute_override(now, &keys[0], &intent, &what.extras(None), *overridden) {
+                match model.execute_script(now, &keys[0], &intent, &what.extras(None), &in_memory, None) {
                     Reply::Nil => Some(redis::Value::Nil),
                     Reply::Ok => Some(redis::Value::Okay),
                     Reply::Int(number) => Some(redis::Value::Int(number)),

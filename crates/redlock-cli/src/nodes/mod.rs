@@ -95,11 +95,12 @@ pub(crate) fn remove_passwords(command: &mut Command) {
 /// Returns the address of one Redis node. `password` applies only if the URL has none.
 fn address(url: &str, password: Option<&Password>, certificates: &Certificates) -> Result<Address, Failure> {
     let mut address = Address::from(url);
-    if !address.has_password() {
+    let login = address.login().unwrap_or_default();
+    if login.password().is_none() {
         match password {
             Some(password) => address = address.set_credentials_provider(password.provider()),
             // Without a password there is no login, and commands would run as the default user.
-            None if address.user().is_some_and(|user| user != "default") => return Err(password::missing()),
+            None if login.username().is_some_and(|user| user != "default") => return Err(password::missing()),
             None => {}
         }
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use redlock_core::{HolderInfo, StoredValue};
 use redlock_tokio::{Holder, Token};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +37,9 @@ impl Value {
 
     /// Returns the holder, if this is the value of a lease of redlock.
     pub(crate) fn holder(&self) -> Option<Holder> {
-        Some(Holder::from_value(self.bytes()?)).filter(Holder::is_lease)
+        let value = self.bytes()?;
+        let is_token_alone = StoredValue::behind_token(value).is_some_and(<[u8]>::is_empty);
+        (is_token_alone || HolderInfo::parse(value).is_some()).then(|| Holder::from_value(value))
     }
 
     /// Returns the token, if this is the value of a lease of redlock.

@@ -1,7 +1,6 @@
 //! The table of what the error codes of a server mean.
 
 /// What may cure an error of a server. For our own crates, and not part of the API.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ErrorClass {

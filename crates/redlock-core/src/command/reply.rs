@@ -5,7 +5,7 @@ use alloc::format;
 use alloc::vec::Vec;
 use core::str;
 
-use super::error_codes::{ErrorClass, Written, meaning};
+use super::error_codes::{Written, meaning};
 use super::intent::Kind;
 use crate::command::{Cause, CauseKind, Fault, Intent};
 use crate::token::FencingToken;
@@ -82,20 +82,6 @@ impl ServerError {
     #[must_use]
     pub fn into_fault(self, intent: &Intent) -> Fault {
         self.into_fault_of(intent.kind())
-    }
-
-    /// Converts the error of any script into a fault. For `redlock-driver`, and not part of the API.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn into_script_fault(self) -> Fault {
-        self.into_fault_of(Kind::CompareAndDelete)
-    }
-
-    /// Returns what may cure the error. For `redlock-driver`, and not part of the API.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn class(&self) -> ErrorClass {
-        meaning(&self.code).0
     }
 
     fn into_fault_of(self, kind: Kind) -> Fault {

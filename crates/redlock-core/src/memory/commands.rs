@@ -4,22 +4,11 @@ use alloc::sync::Arc;
 
 use super::clock::{Reading, after};
 use super::keyspace::Keyspace;
-use super::queue::QueueCall;
-use crate::command::{CommandExtras, Intent, Override, Reply, ServerError};
+use super::script::{MemoryScript, ModelCall};
+use crate::command::{CommandExtras, Intent, Reply, ServerError};
 use crate::config::Ttl;
 use crate::holder::{HolderInfo, StoredValue};
 use crate::token::Token;
-
-/// Which script a command runs.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Script {
-    /// That of its intent.
-    OfIntent,
-    /// A delayed release, which leaves this value in the keys.
-    DelayedRelease(Token),
-    Override(Override),
-    Queue(Arc<QueueCall>),
-}
 
 /// Executes `intent`.
 pub(super) fn execute(
@@ -27,20 +16,21 @@ pub(super) fn execute(
     key: &str,
     intent: &Intent,
     extras: &CommandExtras,
-    script: Script,
+    script: &MemoryScript,
 ) -> Reply {
-    if let Script::Queue(call) = &script {
-        return server.execute_on_queue(key, call).unwrap_or_else(Reply::Error);
+    if let MemoryScript::Model(model, arguments) = script {
+        return model(&mut ModelCall { key, arguments, server }).unwrap_or_else(Reply::Error);
     }
     let all_keys = || extras.resources.clone().unwrap_or_else(|| [key.into()].into());
-    if let Script::Override(overridden) = script {
+    if let MemoryScript::Override(overridden) = script {
         return server
-            .execute_override(&all_keys(), intent, extras.proposal, overridden)
+            .execute_override(&all_keys(), intent, extras.proposal, *overridden)
             .unwrap_or_else(Reply::Error);
     }
-    if let (Script::DelayedRelease(replacement), Intent::CompareAndPexpire { token, ttl }) = (script, intent)
+    if let (MemoryScript::DelayedRelease(replacement), Intent::CompareAndPexpire { token, ttl }) =
+        (script, intent)
     {
-        return server.delayed_release(&all_keys(), *token, *ttl, replacement).unwrap_or_else(Reply::Error);
+        return server.delayed_release(&all_keys(), *token, *ttl, *replacement).unwrap_or_else(Reply::Error);
     }
     if let Some(resources) = &extras.resources {
         return server.execute_on_all(resources, intent, extras.proposal).unwrap_or_else(Reply::Error);
@@ -58,6 +48,7 @@ pub(super) fn execute(
 }
 
 /// The server while it executes one command. `now` does not change, as in Redis while a script runs.
+#[derive(Debug)]
 pub(super) struct Server<'a> {
     pub(super) keys: &'a mut Keyspace,
     pub(super) now: Reading,

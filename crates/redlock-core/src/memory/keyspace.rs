@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 
 use super::clock::Reading;
-use super::queue::Queue;
+use super::script::ModelData;
 
 /// Keys, values and expiry times. Every method ignores an expired key, whether it has been removed yet or not.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -12,8 +12,8 @@ pub(super) struct Keyspace {
     entries: BTreeMap<Arc<str>, Entry>,
     /// The expiry times in `entries`, in order. So `clear_expired` costs nothing while no key has expired.
     expiries: BTreeSet<(Reading, Arc<str>)>,
-    /// By the common beginning of their keys.
-    pub(super) queues: BTreeMap<Arc<str>, Queue>,
+    /// What the models of other crates keep, such as queues.
+    pub(super) models: BTreeMap<Arc<str>, ModelData>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -8,13 +8,13 @@ mod inspect;
 mod keyspace;
 mod node;
 mod overrides;
-mod queue;
 mod run;
+mod script;
 mod several;
 
 pub use self::inspect::Pttl;
 pub use self::node::MemoryNode;
-pub use self::queue::{QueueCall, QueueScript};
+pub use self::script::{MemoryScript, ModelCall};
 
 #[cfg(test)]
 mod tests;

@@ -5,13 +5,11 @@ use alloc::sync::Arc;
 use core::time::Duration;
 
 use super::clock::NodeClock;
-use super::commands::{self, Script, Server};
+use super::commands::{self, Server};
 use super::keyspace::Keyspace;
-use super::queue::QueueCall;
 use super::run::Run;
-use crate::command::{
-    Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, Intent, Override, Reply,
-};
+use super::script::MemoryScript;
+use crate::command::{Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, Intent, Reply};
 use crate::holder::HolderInfo;
 use crate::time::Instant;
 
@@ -62,8 +60,6 @@ pub struct MemoryNode {
     pub(super) requests: VecDeque<Request>,
     /// Replies that were not taken yet, in the order in which they arrive at the client.
     pub(super) replies: VecDeque<PendingReply>,
-    /// Set only within [`with_holder`](Self::with_holder).
-    holder: Option<Arc<HolderInfo>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -73,7 +69,7 @@ pub(super) struct Request {
     pub(super) key: Arc<str>,
     pub(super) intent: Intent,
     pub(super) extras: CommandExtras,
-    pub(super) script: Script,
+    pub(super) script: MemoryScript,
     holder: Option<Arc<HolderInfo>>,
 }
 
@@ -110,15 +106,6 @@ impl MemoryNode {
         Self::default()
     }
 
-    /// Gives this holder to the commands that `act` executes or submits.
-    #[doc(hidden)]
-    pub fn with_holder<T>(&mut self, holder: Option<Arc<HolderInfo>>, act: impl FnOnce(&mut Self) -> T) -> T {
-        let outer = core::mem::replace(&mut self.holder, holder);
-        let result = act(self);
-        self.holder = outer;
-        result
-    }
-
     /// Executes `intent` on `key` at once, without delays, hangs, losses and refusals. A read-only node is read-only
     /// here too.
     pub fn execute(&mut self, now: Instant, key: &str, intent: &Intent) -> Reply {
@@ -134,8 +121,7 @@ impl MemoryNode {
         intent: &Intent,
         extras: &CommandExtras,
     ) -> Reply {
-        self.run_until(now);
-        self.execute_now(now, key, intent, extras, Script::OfIntent)
+        self.execute_script(now, key, intent, extras, &MemoryScript::OfIntent, None)
     }
 
     /// Does what [`execute`](Self::execute) does, for a [delayed release](crate::LeaseMachine::delayed_release). The keys
@@ -147,14 +133,8 @@ impl MemoryNode {
         extras: &CommandExtras,
         release: DelayedRelease,
     ) -> Reply {
-        self.run_until(now);
-        self.execute_now(
-            now,
-            &command.key,
-            &command.intent,
-            extras,
-            Script::DelayedRelease(release.replacement),
-        )
+        let script = MemoryScript::DelayedRelease(release.replacement);
+        self.execute_script(now, &command.key, &command.intent, extras, &script, None)
     }
 
     /// Sends a command to the node. [`poll`](Self::poll) returns its reply together with `ticket`. The reply may come
@@ -181,7 +161,7 @@ impl MemoryNode {
         command: &Command,
         extras: &CommandExtras,
     ) -> Result<(), Fault> {
-        self.queue_request(now, ticket, command, extras, Script::OfIntent)
+        self.submit_script(now, ticket, command, extras, MemoryScript::OfIntent, None)
     }
 
     /// Does what [`submit`](Self::submit) does, for a [delayed release](crate::LeaseMachine::delayed_release). The keys
@@ -197,62 +177,36 @@ impl MemoryNode {
         extras: &CommandExtras,
         release: DelayedRelease,
     ) -> Result<(), Fault> {
-        self.queue_request(now, ticket, command, extras, Script::DelayedRelease(release.replacement))
+        self.submit_script(now, ticket, command, extras, MemoryScript::of(None, Some(release)), None)
     }
 
-    /// Does what [`execute`](Self::execute) does, for a command with an override. Not part of the API.
+    /// Does what [`execute`](Self::execute) does, with any script. Values get `holder` behind their token. Not part of
+    /// the API.
     #[doc(hidden)]
-    pub fn execute_override(
+    pub fn execute_script(
         &mut self,
         now: Instant,
         key: &str,
         intent: &Intent,
         extras: &CommandExtras,
-        overridden: Override,
+        script: &MemoryScript,
+        holder: Option<&HolderInfo>,
     ) -> Reply {
         self.run_until(now);
-        self.execute_now(now, key, intent, extras, Script::Override(overridden))
+        commands::execute(self.server(now, holder), key, intent, extras, script)
     }
 
-    /// Does what [`submit`](Self::submit) does, for a command with an override. Not part of the API.
+    /// Does what [`submit`](Self::submit) does, with any script. Values get `holder` behind their token. Not part of
+    /// the API.
     #[doc(hidden)]
-    pub fn submit_override(
+    pub fn submit_script(
         &mut self,
         now: Instant,
         ticket: u64,
         command: &Command,
         extras: &CommandExtras,
-        overridden: Override,
-    ) -> Result<(), Fault> {
-        self.queue_request(now, ticket, command, extras, Script::Override(overridden))
-    }
-
-    /// Does what [`execute`](Self::execute) does, for the queue that has this key. Not part of the API.
-    #[doc(hidden)]
-    pub fn execute_on_queue(&mut self, now: Instant, key: &str, call: &QueueCall) -> Reply {
-        self.run_until(now);
-        self.server(now).execute_on_queue(key, call).unwrap_or_else(Reply::Error)
-    }
-
-    /// Does what [`submit`](Self::submit) does, for the queue that has the key of the command. Not part of the API.
-    #[doc(hidden)]
-    pub fn submit_to_queue(
-        &mut self,
-        now: Instant,
-        ticket: u64,
-        command: &Command,
-        call: QueueCall,
-    ) -> Result<(), Fault> {
-        self.queue_request(now, ticket, command, &CommandExtras::default(), Script::Queue(call.into()))
-    }
-
-    fn queue_request(
-        &mut self,
-        now: Instant,
-        ticket: u64,
-        command: &Command,
-        extras: &CommandExtras,
-        script: Script,
+        script: MemoryScript,
+        holder: Option<Arc<HolderInfo>>,
     ) -> Result<(), Fault> {
         self.run_until(now);
         if self.faults.refusing {
@@ -267,8 +221,7 @@ impl MemoryNode {
         }
         let due = now.saturating_add(self.faults.request_delay);
         let position = self.requests.partition_point(|request| request.due <= due);
-        let (key, intent) = (Arc::clone(&command.key), command.intent.clone());
-        let (extras, holder) = (extras.clone(), self.holder.clone());
+        let (key, intent, extras) = (Arc::clone(&command.key), command.intent.clone(), extras.clone());
         self.requests.insert(position, Request { due, ticket, key, intent, extras, script, holder });
         Ok(())
     }
@@ -300,9 +253,7 @@ impl MemoryNode {
         }
         while let Some(request) = self.next_request(now) {
             let Request { due, key, intent, extras, script, holder, .. } = &request;
-            let reply = self.with_holder(holder.clone(), |node| {
-                node.execute_now(*due, key, intent, extras, script.clone())
-            });
+            let reply = commands::execute(self.server(*due, holder.as_deref()), key, intent, extras, script);
             if !self.faults.loses_replies {
                 self.queue_reply(request, reply);
             }
@@ -324,19 +275,8 @@ impl MemoryNode {
         self.replies.insert(position, PendingReply { due, ticket: request.ticket, result: Ok(reply) });
     }
 
-    fn execute_now(
-        &mut self,
-        now: Instant,
-        key: &str,
-        intent: &Intent,
-        extras: &CommandExtras,
-        script: Script,
-    ) -> Reply {
-        commands::execute(self.server(now), key, intent, extras, script)
-    }
-
-    fn server(&mut self, now: Instant) -> Server<'_> {
+    fn server<'a>(&'a mut self, now: Instant, holder: Option<&'a HolderInfo>) -> Server<'a> {
         let (now, read_only) = (self.clock.read(now), self.faults.read_only);
-        Server { keys: &mut self.keys, now, read_only, holder: self.holder.as_deref() }
+        Server { keys: &mut self.keys, now, read_only, holder }
     }
 }

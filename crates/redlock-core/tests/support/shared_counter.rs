@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use redlock_core::{
     Cause, CauseKind, Command, CommandExtras, CommandId, Config, Event, Fault, Instant, LeaseMachine,
-    LeaseSpec, MemoryNode, Output, Override, Patience, Reply, Token,
+    LeaseSpec, MemoryNode, MemoryScript, Output, Patience, Reply, Token,
 };
 
 #[test]
@@ -45,7 +45,7 @@ fn check(clients: &[Client], trouble: Trouble) {
 
 enum Step {
     Acquire,
-    Execute(Command, CommandExtras, Option<Override>),
+    Execute(Command, CommandExtras, MemoryScript),
     Reply(CommandId, Result<Reply, Fault>),
 }
 
@@ -75,19 +75,17 @@ fn failures(clients: &[Client], trouble: Trouble, is_shared: bool) -> usize {
                 machine.set_wall_clock(now, at);
                 machine.acquire(now, Patience::Attempts(1)).unwrap();
             }
-            Step::Execute(command, extras, overridden) => {
+            Step::Execute(command, extras, script) => {
                 let (node, key, intent) = (command.node.index(), &command.key, &command.intent);
                 let is_down = match trouble {
                     Trouble::None => false,
                     Trouble::NodeDown => node == 2,
                     Trouble::CountersAhead => [(250, 1), (251, 2), (252, 2)].contains(&(lease, node)),
                 };
-                let reply = match overridden {
-                    _ if is_down => Err(Fault::NotExecuted(Cause::new(CauseKind::Unreachable))),
-                    Some(overridden) => {
-                        Ok(nodes[node].execute_override(now, key, intent, &extras, overridden))
-                    }
-                    None => Ok(nodes[node].execute_with_extras(now, key, intent, &extras)),
+                let reply = if is_down {
+                    Err(Fault::NotExecuted(Cause::new(CauseKind::Unreachable)))
+                } else {
+                    Ok(nodes[node].execute_script(now, key, intent, &extras, &script, None))
                 };
                 steps.insert((at + distances[node], lease, id), Step::Reply(command.id, reply));
             }
@@ -97,8 +95,9 @@ fn failures(clients: &[Client], trouble: Trouble, is_shared: bool) -> usize {
             match machine.poll_output() {
                 Output::Send(command) => {
                     let key = (at + distances[command.node.index()], lease, command.id.get());
-                    let (extras, overridden) = (machine.extras(&command), machine.override_of(&command));
-                    steps.insert(key, Step::Execute(command, extras, overridden));
+                    let (extras, script) =
+                        (machine.extras(&command), MemoryScript::of(machine.override_of(&command), None));
+                    steps.insert(key, Step::Execute(command, extras, script));
                 }
                 Output::Event(Event::Acquired { .. }) => {
                     assert!(!is_shared || at - *begun <= 4 * distances[0].max(distances[1]));

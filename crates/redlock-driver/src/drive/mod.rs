@@ -15,7 +15,7 @@ mod waiting;
 pub(crate) use self::inner::LeaseInner;
 pub(crate) use self::registry::{Context, LeaseRegistry};
 pub(crate) use self::stats::Counters;
-pub use self::stats::Stats;
+pub use self::stats::{QueueScript, Stats};
 pub use self::times::Histogram;
 pub(crate) use self::times::Stopwatch;
 pub(crate) use self::waiters::Operation;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use redlock_core::{Error, Event, ExtendError, LossReason, MachineStats, QueueScript, ReleaseOutcome, Reply};
+use redlock_core::{Error, Event, ExtendError, LossReason, MachineStats, ReleaseOutcome, Reply};
 
 use super::times::{Histogram, Stopwatch, Times};
 
@@ -101,6 +101,24 @@ pub(crate) struct Counters {
     fencing_disagreements: AtomicU64,
 }
 
+/// A script of a queue. Not part of the API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "`redlock-claims` describes the scripts")]
+#[expect(clippy::exhaustive_enums, reason = "hidden, and only for our own crates")]
+pub enum QueueScript {
+    Add,
+    Update,
+    Claim,
+    Prolong,
+    Complete,
+    GiveBack,
+    Backlog,
+    Counts,
+    List,
+    Revive,
+    Remove,
+}
+
 /// What all queues of a manager have done.
 #[derive(Debug, Default)]
 pub(crate) struct QueueCounters {
@@ -114,12 +132,12 @@ pub(crate) struct QueueCounters {
 
 impl QueueCounters {
     /// Counts what a script has done, by its reply.
-    pub(crate) fn count(&self, script: Option<QueueScript>, reply: &Reply) {
+    pub(crate) fn count(&self, script: QueueScript, reply: &Reply) {
         let counter = match (script, reply) {
-            (Some(QueueScript::Add | QueueScript::Update), Reply::Int(1)) => &self.added,
-            (Some(QueueScript::Claim), Reply::Array(_)) => &self.claimed,
-            (Some(QueueScript::Complete), Reply::Int(1..)) => &self.completed,
-            (Some(QueueScript::GiveBack), Reply::Int(1..)) => &self.given_back,
+            (QueueScript::Add | QueueScript::Update, Reply::Int(1)) => &self.added,
+            (QueueScript::Claim, Reply::Array(_)) => &self.claimed,
+            (QueueScript::Complete, Reply::Int(1..)) => &self.completed,
+            (QueueScript::GiveBack, Reply::Int(1..)) => &self.given_back,
             _ => return,
         };
         counter.fetch_add(1, Ordering::Relaxed);

@@ -4,7 +4,7 @@ use std::fmt;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::{Duration, SystemTime};
 
-use redlock_core::{HolderInfo, StoredValue, printable};
+use redlock_core::{HolderInfo, printable};
 
 /// The holder of a resource. It has details only if the lease has a [`label`](crate::Lock::label).
 ///
@@ -16,7 +16,6 @@ pub struct Holder {
     digest: u64,
     info: Option<HolderInfo>,
     is_released: bool,
-    is_lease: bool,
 }
 
 impl Holder {
@@ -27,17 +26,9 @@ impl Holder {
         let (info, is_released) = HolderInfo::parse(value).unzip();
         Self {
             digest: BuildHasherDefault::<DefaultHasher>::new().hash_one(value),
-            is_lease: info.is_some() || StoredValue::behind_token(value).is_some_and(<[u8]>::is_empty),
             is_released: is_released == Some(true),
             info,
         }
-    }
-
-    /// Whether the value has a form that this library writes.
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn is_lease(&self) -> bool {
-        self.is_lease
     }
 
     /// The label of the lease.

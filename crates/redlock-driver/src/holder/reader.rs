@@ -13,7 +13,7 @@ use super::details::Holder;
 use crate::drive::Context;
 use crate::node::Node;
 use crate::runtime::{Runtime, fork, timeout};
-use crate::transport::Request;
+use crate::transport::{Request, script_fault};
 
 pub(super) type HolderResult = Result<Option<Holder>, Error>;
 
@@ -93,7 +93,7 @@ impl<R: Runtime> HolderReader<R> {
             Reply::Text(value) => Ok(Some(Holder::from_value(&value))),
             // Some libraries lock with a hash, which excludes leases as any key does.
             Reply::Error(error) if error.code() == "WRONGTYPE" => Ok(Some(Holder::from_value(&[]))),
-            Reply::Error(error) => Err(error.into_script_fault().cause().clone()),
+            Reply::Error(error) => Err(script_fault(error).cause().clone()),
             _ => Err(Cause::new(CauseKind::UnexpectedReply)),
         }
     }

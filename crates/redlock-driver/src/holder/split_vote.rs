@@ -13,7 +13,7 @@ use redlock_core::{CauseKind, Error, LeaseSpec, NotAcquired, NotAcquiredReason, 
 use super::reader::{HolderReader, HolderResult};
 use crate::contention::{MOMENT, random_pause};
 use crate::drive::Context;
-use crate::runtime::{Runtime, timeout};
+use crate::runtime::{Runtime, random_seed, timeout};
 
 /// Repeats `attempt` after random pauses while nodes refuse it and no client has a majority. Any other failure is
 /// returned as it is.
@@ -56,7 +56,7 @@ pub(crate) async fn settle_split_vote<R: Runtime, T, F: Future<Output = Result<T
             .saturating_mul(4 << repetition)
             .min(timeout.min(LONGEST_PAUSE))
             .min(end.saturating_since(now));
-        let pause = random_pause(runtime.random_seed()?, now, longest);
+        let pause = random_pause(random_seed(runtime)?, now, longest);
         timeout::sleep_in_task(runtime, now.saturating_add(pause)).await.map_err(|_| Error::NoRuntime)?;
         match attempt().await {
             Err(Error::NotAcquired(next)) => failure = next,

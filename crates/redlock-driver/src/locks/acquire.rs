@@ -17,7 +17,7 @@ use super::leases::Leases;
 use crate::contention::AcquireMode;
 use crate::lease::Lease;
 use crate::lock::Lock;
-use crate::runtime::{Runtime, timeout};
+use crate::runtime::{Runtime, random_seed, timeout};
 
 /// Acquires the leases of all locks, of which there must be at least one.
 ///
@@ -34,7 +34,7 @@ pub(super) async fn acquire_all<R: Runtime>(
     let failed = |part: usize, error| PartError::new(part, locks.get(part).map_or("", Lock::resource), error);
     let Some(clock) = locks.first().map(Lock::runtime) else { return Err(failed(0, Error::NoRuntime)) };
     let begun = clock.now();
-    let seed = clock.random_seed().map_err(|error| failed(0, error))?;
+    let seed = random_seed(clock).map_err(|error| failed(0, error))?;
     let end = begun.saturating_add(patience);
     let mut settlement = settlement(locks, &order, end, seed);
     let mut leases: Vec<_> = locks.iter().map(|_| None).collect();

@@ -12,7 +12,7 @@ use crate::contention::{AcquireMode, PoolKey};
 use crate::lease::{Lease, RunError};
 use crate::lock::Lock;
 use crate::lock::failover::across_failover;
-use crate::runtime::Runtime;
+use crate::runtime::{Runtime, random_seed};
 
 /// Acquires a lease on one of several resources, whichever is free. [`Lease::resource`] says which. Cheap to clone.
 ///
@@ -213,7 +213,7 @@ impl<R: Runtime> AnyLock<R> {
         let (config, first) = (self.config()?, self.locks.first().ok_or_else(no_resource)?);
         first.acquirer().context().check_process()?;
         let (locks, key, runtime) = (&*self.locks, &self.key, first.runtime());
-        let (begun, seed) = (runtime.now(), runtime.random_seed()?);
+        let (begun, seed) = (runtime.now(), random_seed(runtime)?);
         let acquired = Choice { locks, key, config, runtime, mode, begun, seed }.acquire().await;
         first.count_wait(begun, acquired.as_ref().err());
         acquired.map(Lease::part_into_use)

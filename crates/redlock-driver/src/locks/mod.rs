@@ -5,7 +5,6 @@ mod any;
 mod choice;
 mod error;
 mod leases;
-#[doc(hidden)]
 pub mod parts;
 
 use std::collections::BTreeMap;

@@ -120,32 +120,22 @@ impl Address {
         Self { certificates_provider: Some(Arc::new(move || Box::pin(provide()))), ..self }
     }
 
-    /// Returns the user for the servers that have the keys. Not part of the API.
+    /// Returns the user and the password for the servers that have the keys. Not part of the API.
     #[doc(hidden)]
     #[must_use]
-    pub fn user(&self) -> Option<String> {
-        self.login()?.username().map(str::to_owned)
-    }
-
-    /// Whether there is a password for the servers that have the keys. Not part of the API.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn has_password(&self) -> bool {
-        self.login().is_some_and(|login| login.password().is_some())
+    pub fn login(&self) -> Option<redis::RedisConnectionInfo> {
+        Some(self.deployment().ok()?.primary()?.get_connection_info().redis_settings().clone())
     }
 
     /// Whether there is any password. Not part of the API.
     #[doc(hidden)]
     #[must_use]
     pub fn has_secret(&self) -> bool {
-        let Form::Url(url) = &self.form else { return self.has_password() };
+        let has_password = |address: &Self| address.login().is_some_and(|login| login.password().is_some());
+        let Form::Url(url) = &self.form else { return has_password(self) };
         // An option may be why the URL cannot be parsed.
         let without_options = Self::from(url.split('?').next().unwrap_or_default());
-        self.has_password() || without_options.has_password() || has_password_option(url)
-    }
-
-    fn login(&self) -> Option<redis::RedisConnectionInfo> {
-        Some(self.deployment().ok()?.primary()?.get_connection_info().redis_settings().clone())
+        has_password(self) || has_password(&without_options) || has_password_option(url)
     }
 
     /// Checks the address.

@@ -43,9 +43,9 @@ impl<T: Transport> FutureNode for UserTransport<T> {
             supports_several_resources: self.0.supports_several_resources(),
             supports_overrides: false,
             is_managed: false,
-            supports_holders: self.0.supports_holders(),
+            supports_holders: self.0.is_etcd(),
             always_fences: self.0.always_fences(),
-            refuses_fencing_by_clock: self.0.refuses_fencing_by_clock(),
+            refuses_fencing_by_clock: self.0.is_etcd(),
             min_ttl: self.0.min_ttl(),
         }
     }

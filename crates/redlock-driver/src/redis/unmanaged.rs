@@ -14,7 +14,7 @@ use redlock_core::{Cause, CauseKind, Fault, Instant, Reply};
 use super::io::Connection;
 use super::machine::{NodeMachine, UNMANAGED_TIMEOUT};
 use super::pipeline::{Batch, CallResult};
-use crate::runtime::{AnyRuntime, OnDrop, Runtime as _, fork, lock, timeout};
+use crate::runtime::{AnyRuntime, OnDrop, Runtime as _, fork, lock, random_seed, timeout};
 use crate::transport::{Request, SendOptions};
 
 /// Runs a [`NodeMachine`] on a user's connection: a connection manager, a cluster's connection, or anything else that
@@ -34,7 +34,7 @@ impl<C: Connection> UnmanagedConnection<C> {
     /// Makes a node of this connection, without I/O.
     pub(crate) fn new(connection: C, runtime: Option<AnyRuntime>) -> Arc<Self> {
         let mut machine = Machine::unmanaged();
-        machine.seed(runtime.as_ref().and_then(|runtime| runtime.random_seed().ok()).unwrap_or_default());
+        machine.seed(runtime.as_ref().and_then(|runtime| random_seed(runtime).ok()).unwrap_or_default());
         Arc::new(Self { connection, runtime, machine: Mutex::new(machine) })
     }
 

@@ -51,13 +51,6 @@ pub trait Runtime: Clone + Send + Sync + 'static {
         getrandom::fill(bytes).map_err(|_| redlock_core::Error::NoRandomness)
     }
 
-    /// Returns a number from [`fill_with_random`](Self::fill_with_random). Not part of the API.
-    #[doc(hidden)]
-    fn random_seed(&self) -> Result<u64, redlock_core::Error> {
-        let mut bytes = [0; size_of::<u64>()];
-        self.fill_with_random(&mut bytes).map(|()| u64::from_le_bytes(bytes))
-    }
-
     /// Returns the wall clock in microseconds since 1970. Not part of the API: only a simulation replaces it.
     #[doc(hidden)]
     fn wall_clock_micros(&self) -> u64 {
@@ -80,6 +73,12 @@ pub trait Runtime: Clone + Send + Sync + 'static {
     fn runs_on_caller(&self) -> bool {
         false
     }
+}
+
+/// Returns a number from the random bytes of the runtime.
+pub(crate) fn random_seed(runtime: &impl Runtime) -> Result<u64, redlock_core::Error> {
+    let mut bytes = [0; size_of::<u64>()];
+    runtime.fill_with_random(&mut bytes).map(|()| u64::from_le_bytes(bytes))
 }
 
 /// No async runtime is running here, so a task could not be spawned.

@@ -11,7 +11,7 @@ mod timer;
 
 pub(crate) use self::cancel::CancelSignal;
 pub use self::clock::SuspendAwareClock;
-pub(crate) use self::interface::AnyRuntime;
+pub(crate) use self::interface::{AnyRuntime, random_seed};
 pub use self::interface::{NotRunning, Runtime, catch_panic};
 pub(crate) use self::random::{LeaseSeed, RandomPool};
 pub(crate) use self::sync::{Clock, OnDrop, WakeOnDrop, lock};

@@ -3,7 +3,7 @@
 use std::ptr;
 use std::sync::OnceLock;
 
-use redlock_core::{QueueScript, Reply, script};
+use redlock_core::{ModelCall, Reply, ServerError, script};
 
 /// A script, the ways to send it, and its reply if a key is taken.
 #[derive(Debug)]
@@ -16,9 +16,12 @@ pub(crate) struct Description {
     /// Whether replicas must confirm it in any role.
     pub(crate) is_replicated: bool,
     /// What a server in memory runs in place of the script of a queue.
-    pub(crate) model: Option<QueueScript>,
+    pub(crate) model: Option<Model>,
     digest: OnceLock<String>,
 }
+
+/// A function that does on a server in memory what a script does.
+pub(crate) type Model = fn(&mut ModelCall<'_>) -> Result<Reply, ServerError>;
 
 /// A way to write a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,6 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use redlock_core::{Cause, ErrorClass, Instant, Intent, Quarantine, Reply, Ttl};
+
+use super::request::script_fault;
 use tracing::{debug, warn};
 
 use super::request::NO_TOKEN;
@@ -66,10 +68,10 @@ impl HealthTracker {
         match reply {
             // Errors that only writes get are not among these: each read would end the outage, and each write begin one.
             Reply::Error(error)
-                if matches!(error.class(), ErrorClass::Unavailable | ErrorClass::NoLogin)
+                if matches!(ErrorClass::of(error.code()), ErrorClass::Unavailable | ErrorClass::NoLogin)
                     || error.code() == "MASTERDOWN" =>
             {
-                self.on_down(now, error.clone().into_script_fault().cause().clone())
+                self.on_down(now, script_fault(error.clone()).cause().clone())
             }
             _ => self.on_connected(now),
         }

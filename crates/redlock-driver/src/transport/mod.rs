@@ -23,7 +23,7 @@ pub(crate) use self::health::{HealthEvent, HealthTracker};
 pub(crate) use self::key_watch::{KeyState, KeyWatch, MANAGER_LEN, ManagerDigest, ValueDigest};
 pub(crate) use self::node_features::NodeFeatures;
 pub(crate) use self::reply_sink::{ReplySink, RequestId, SendOptions};
-pub(crate) use self::request::{Request, Role};
+pub(crate) use self::request::{Request, Role, script_fault};
 pub(crate) use self::slot::{SLOTS, hash_slot};
 
 /// Sends commands to nodes and returns their replies.
@@ -124,9 +124,11 @@ pub trait Transport: Send + Sync + 'static {
         None::<Empty<_>>
     }
 
-    /// Whether the node implements [`send_labelled`](Self::send_labelled) and [`read_key`](Self::read_key).
+    /// Whether this is the transport of `redlock-etcd`. Only that one implements [`send_labelled`](Self::send_labelled)
+    /// and [`read_key`](Self::read_key), and refuses a lock with
+    /// [`fencing_by_clock`](redlock_core::ConfigBuilder::fencing_by_clock).
     #[doc(hidden)]
-    fn supports_holders(&self) -> bool {
+    fn is_etcd(&self) -> bool {
         false
     }
 
@@ -166,13 +168,6 @@ pub trait Transport: Send + Sync + 'static {
     ///
     /// With [`fencing_by_clock`](redlock_core::ConfigBuilder::fencing_by_clock), leases have no such token.
     fn always_fences(&self) -> bool {
-        false
-    }
-
-    /// Whether a lock with [`fencing_by_clock`](redlock_core::ConfigBuilder::fencing_by_clock) is refused, instead of
-    /// losing the token of [`always_fences`](Self::always_fences).
-    #[doc(hidden)]
-    fn refuses_fencing_by_clock(&self) -> bool {
         false
     }
 

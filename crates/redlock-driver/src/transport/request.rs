@@ -4,8 +4,8 @@ use std::slice;
 use std::sync::Arc;
 
 use redlock_core::{
-    Command, CommandExtras, CommandId, DelayedRelease, Fault, HolderInfo, Instant, Intent, NodeId, Override,
-    Quarantine, QueueCall, StoredValue, Token, Ttl,
+    Command, CommandExtras, CommandId, DelayedRelease, Fault, HolderInfo, Instant, Intent, MemoryScript,
+    NodeId, Override, Quarantine, ServerError, StoredValue, Token, Ttl,
 };
 
 use super::description::{self, Description};
@@ -182,12 +182,15 @@ impl Request {
         (Command { id, node, deadline, key: Arc::clone(&self.key), intent }, extras)
     }
 
-    /// Returns the script of a queue for a server in memory.
-    pub(crate) fn to_queue_call(&self) -> Option<QueueCall> {
-        let (script, last) = (self.description.model?, self.details.as_ref()?.arguments.clone()?);
+    /// Returns the script for a server in memory.
+    pub(crate) fn to_memory_script(&self) -> MemoryScript {
+        let last = self.details.as_ref().and_then(|details| details.arguments.clone());
+        let Some((model, last)) = self.description.model.zip(last) else {
+            return MemoryScript::of(self.overridden(), self.delayed());
+        };
         let token = self.token.map(|token| token.to_hex().as_bytes().to_vec());
         let ttl = self.ttl.map(|ttl| ttl.as_millis().to_string().into_bytes());
-        Some(QueueCall { script, arguments: token.into_iter().chain(ttl).chain(last).collect() })
+        MemoryScript::Model(model, token.into_iter().chain(ttl).chain(last).collect())
     }
 
     /// Returns the request that deletes the token from the same keys.
@@ -254,6 +257,11 @@ impl From<Command> for Request {
     fn from(command: Command) -> Self {
         Self::new(command, CommandExtras::default(), None)
     }
+}
+
+/// Converts the error of any script into a fault. Unlike after a plain `SET`, the script may have written before it.
+pub(crate) fn script_fault(error: ServerError) -> Fault {
+    error.into_fault(&Intent::CompareAndDelete { token: NO_TOKEN })
 }
 
 /// A token that no lease has.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redlock_core::{Instant, MemoryNode, Override, Pttl, Reply, Token, Vote, interpret};
+use redlock_core::{Instant, MemoryNode, MemoryScript, Override, Pttl, Reply, Token, Vote, interpret};
 
 use super::connection::PendingCommand;
 use crate::setup::{Clocks, FENCING_KEY, RESOURCE, Sabotage, Setup, TICK};
@@ -56,7 +56,8 @@ impl Server {
             }
             _ => {}
         }
-        self.node.execute_override(now, RESOURCE, &pending.command.intent, &pending.extras, overridden)
+        let script = MemoryScript::Override(overridden);
+        self.node.execute_script(now, RESOURCE, &pending.command.intent, &pending.extras, &script, None)
     }
 
     pub(crate) fn change_counter(&mut self, now: Instant, change: impl FnOnce(u64) -> u64) {

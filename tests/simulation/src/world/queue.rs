@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
-use redlock_core::{QueueCall, QueueScript, Reply};
+use redlock_core::Reply;
+use redlock_driver::{LuaScript, QueueScript};
 
 use super::protocol::{Script, digest, encode};
 use super::state::State;
@@ -25,14 +26,16 @@ pub(crate) struct KnownScript {
     text: &'static str,
     digest: String,
     /// `None` for the script that wakes a line.
-    model: Option<QueueScript>,
+    model: Option<&'static LuaScript>,
 }
 
 pub(crate) static SCRIPTS: LazyLock<Vec<KnownScript>> = LazyLock::new(|| {
     let wake = include_str!("../../../../crates/redlock-driver/src/contention/line/wake.lua");
     let all =
-        redlock_claims::SCRIPTS.iter().map(|script| (script.text(), script.model())).chain([(wake, None)]);
-    let name = |model: Option<_>| model.map_or_else(|| "WakeLine".to_owned(), |model| format!("{model:?}"));
+        redlock_claims::SCRIPTS.iter().map(|script| (script.text(), Some(*script))).chain([(wake, None)]);
+    let name = |model: Option<&LuaScript>| {
+        model.map_or_else(|| "WakeLine".to_owned(), |model| format!("{:?}", model.kind()))
+    };
     all.map(|(text, model)| KnownScript { name: name(model), text, digest: digest(text), model }).collect()
 });
 
@@ -60,9 +63,9 @@ impl State {
         let Some(script) = script.model else { return self.wake_line(node, keys[0], arguments) };
 
         let before = server.memory.get(now, ADDED).map(str::to_owned);
-        let call = QueueCall { script, arguments: arguments.iter().copied().map(Vec::from).collect() };
-        let reply = server.memory.execute_on_queue(now, keys[0], &call);
-        let has_written = match (script, &reply) {
+        let arguments: Vec<_> = arguments.iter().map(|argument| argument.as_bytes()).collect();
+        let reply = script.execute(&mut server.memory, now, keys[0], &arguments);
+        let has_written = match (script.kind(), &reply) {
             (_, Reply::Error(_)) | (QueueScript::Backlog | QueueScript::Counts | QueueScript::List, _) => {
                 false
             }

@@ -3,9 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use redlock_core::{
-    Command, CommandExtras, CommandId, DelayedRelease, HolderInfo, Intent, NodeId, Override, Pttl, Reply, Ttl,
-};
+use redlock_core::{CommandExtras, HolderInfo, Intent, MemoryScript, Override, Pttl, Reply, Ttl};
 use redlock_driver::Holder;
 use redlock_tests::harness::bulk;
 
@@ -213,26 +211,20 @@ impl State {
         let (client, node) = (*client, *node);
         let before: Vec<_> = keys.iter().map(|key| self.lock_at(node, key)).collect();
         self.check_value(token, arguments[0]);
-        let holder = HolderInfo::parse(arguments[0].as_bytes()).map(|(holder, _)| Arc::new(holder));
-        let reply = self.servers[node].memory.with_holder(holder, |memory| {
-            if script == Script::DelayedRelease {
-                let replacement = parse_token(arguments[2]).unwrap();
-                self.history.replaced.insert(replacement, token);
-                let release = DelayedRelease::new(replacement, now.saturating_add(ttl().as_duration()));
-                let key = Arc::clone(&keys[0]);
-                let command =
-                    Command { id: CommandId::new(0), node: NodeId::new(0), deadline: now, key, intent };
-                memory.execute_delayed_release(now, &command, &extras, release)
-            } else if let Some(overridden) = script.overridden(arguments) {
-                if let Override::TakeOver(ticket) = overridden {
-                    // A take-over that fails may free the resource.
-                    self.history.leases.get_mut(&ticket).unwrap().kept_until = 0;
-                }
-                memory.execute_override(now, &keys[0], &intent, &extras, overridden)
-            } else {
-                memory.execute_with_extras(now, &keys[0], &intent, &extras)
-            }
-        });
+        let holder = HolderInfo::parse(arguments[0].as_bytes()).map(|(holder, _)| holder);
+        let in_memory = if script == Script::DelayedRelease {
+            let replacement = parse_token(arguments[2]).unwrap();
+            self.history.replaced.insert(replacement, token);
+            MemoryScript::DelayedRelease(replacement)
+        } else {
+            MemoryScript::of(script.overridden(arguments), None)
+        };
+        if let MemoryScript::Override(Override::TakeOver(ticket)) = in_memory {
+            // A take-over that fails may free the resource.
+            self.history.leases.get_mut(&ticket).unwrap().kept_until = 0;
+        }
+        let memory = &mut self.servers[node].memory;
+        let reply = memory.execute_script(now, &keys[0], &intent, &extras, &in_memory, holder.as_ref());
         if matches!(reply, Reply::Error(_)) {
             return reply;
         }

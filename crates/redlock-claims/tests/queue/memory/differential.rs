@@ -9,7 +9,8 @@ use proptest::sample::select;
 use proptest::test_runner::TestRunner;
 use redis::{Value, cmd};
 use redlock_claims::{MAX_PAYLOAD, SCRIPTS};
-use redlock_core::{Instant, MemoryNode, QueueCall, QueueScript, Reply};
+use redlock_core::{Instant, MemoryNode, Reply};
+use redlock_driver::QueueScript;
 
 use crate::support::{Fixture, ms};
 
@@ -52,7 +53,8 @@ fn compare(steps: &[Step]) -> Vec<Reply> {
     let (mut connection, added) = (fixture.node.connection(), fixture.key("added"));
     let run = |(pause, script, arguments): &Step| {
         now += pause;
-        let text = SCRIPTS.iter().find(|it| it.model() == Some(*script)).unwrap().text();
+        let lua = SCRIPTS.iter().find(|it| it.kind() == *script).unwrap();
+        let text = lua.text();
         let names =
             text.lines().find_map(|line| line.strip_prefix("local _, ")?.strip_suffix(" = unpack(KEYS)"));
         let keys: Vec<_> =
@@ -70,10 +72,9 @@ fn compare(steps: &[Step]) -> Vec<Reply> {
             .arg(now * 1_000)
             .query(&mut connection);
 
-        let call =
-            QueueCall { script: *script, arguments: arguments.iter().cloned().map(Vec::from).collect() };
+        let bytes: Vec<_> = arguments.iter().map(String::as_bytes).collect();
         let now = Instant::from_epoch(ms(now));
-        let reply = model.execute_on_queue(now, &keys[0], &call);
+        let reply = lua.execute(&mut model, now, &keys[0], &bytes);
         match (real, &reply) {
             (Err(real), Reply::Error(error)) => assert!(real.to_string().contains(error.message()), "{real}"),
             (real, reply) => assert_eq!(&convert(real.unwrap()), reply, "{script:?} {arguments:?}"),

@@ -19,7 +19,7 @@ use super::place::PositionSender;
 use crate::contention::times::{RENEWAL, place_ttl, reply_timeout};
 use crate::node::Node;
 use crate::runtime::{Runtime, fork, timeout};
-use crate::transport::{Description, KeyState, KeyWatch, Request, SendOptions};
+use crate::transport::{Description, KeyState, KeyWatch, Request, SendOptions, script_fault};
 
 /// A place at one server.
 pub(super) struct ScriptPlace<R> {
@@ -124,7 +124,7 @@ impl<R: Runtime> ScriptPlace<R> {
                 [Reply::Int(number), Reply::Int(first), Reply::Int(left)] => Ok([number, first, left]),
                 _ => Err(Cause::new(CauseKind::UnexpectedReply)),
             },
-            Reply::Error(error) => Err(error.into_script_fault().cause().clone()),
+            Reply::Error(error) => Err(script_fault(error).cause().clone()),
             _ => Err(Cause::new(CauseKind::UnexpectedReply)),
         }
     }

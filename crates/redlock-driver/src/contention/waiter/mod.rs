@@ -24,7 +24,7 @@ use super::line::{Lines, Place};
 use super::recent::{Contention, Start};
 use super::times::MOMENT;
 use crate::node::Node;
-use crate::runtime::{Runtime, timeout};
+use crate::runtime::{Runtime, random_seed, timeout};
 
 /// Carries out the steps of a [`WaitMachine`]. It must be polled within a task of the runtime.
 pub(crate) struct Waiter<R> {
@@ -65,7 +65,7 @@ impl<R: Runtime> Waiter<R> {
         trigger: Trigger,
         has_permit: bool,
     ) -> Self {
-        let (wakes, seed) = (config.wake_on_release(), runtime.random_seed().unwrap_or_default());
+        let (wakes, seed) = (config.wake_on_release(), random_seed(runtime).unwrap_or_default());
         Self {
             runtime: runtime.clone(),
             lines: Arc::clone(lines),

@@ -243,20 +243,8 @@ impl State {
     fn submit(&mut self, now: Instant, request: &Request) -> u64 {
         self.last_number += 1;
         let (command, extras) = request.to_command();
-        let submitted = self.node.with_holder(request.holder().cloned(), |node| {
-            if let Some(call) = request.to_queue_call() {
-                return node.submit_to_queue(now, self.last_number, &command, call);
-            }
-            match (request.overridden(), request.delayed()) {
-                (Some(overridden), _) => {
-                    node.submit_override(now, self.last_number, &command, &extras, overridden)
-                }
-                (None, Some(release)) => {
-                    node.submit_delayed_release(now, self.last_number, &command, &extras, release)
-                }
-                (None, None) => node.submit_with_extras(now, self.last_number, &command, &extras),
-            }
-        });
+        let (script, holder) = (request.to_memory_script(), request.holder().cloned());
+        let submitted = self.node.submit_script(now, self.last_number, &command, &extras, script, holder);
         let waiting = match submitted {
             Ok(()) => Waiting::ForAnswer(None),
             Err(fault) => Waiting::Answered(Err(fault)),

@@ -9,7 +9,7 @@ use super::reply;
 use super::role::{monitored, sentinel_cause};
 use super::syntax::Capabilities;
 use crate::transport::description::{DELETE, SET};
-use crate::transport::{Request, Role, Syntax};
+use crate::transport::{Request, Role, Syntax, script_fault};
 
 /// Chooses what to send for one command: its most promising syntax, and the others as long as the server rejects them.
 /// It knows no connection: the caller sends [`pack`](Self::pack) and passes the reply to [`on_reply`](Self::on_reply).
@@ -106,7 +106,7 @@ impl SyntaxFallback {
         };
         let fault = fault_of(rejection, &reply);
         let is_missing_script =
-            matches!(&reply, Reply::Error(error) if error.class() == ErrorClass::NoScript);
+            matches!(&reply, Reply::Error(error) if ErrorClass::of(error.code()) == ErrorClass::NoScript);
         self.tried |= syntax as u8;
         if self.rejected.as_ref().is_none_or(|known| known.0 < rejection) {
             self.rejected = Some(Box::new((rejection, reply)));
@@ -131,7 +131,7 @@ impl SyntaxFallback {
         let is_check = self.step == Step::Check(syntax);
         let rejection = match &reply {
             Ok(Reply::Error(error))
-                if error.class() == ErrorClass::Forbidden && is_about_key(error.message()) =>
+                if ErrorClass::of(error.code()) == ErrorClass::Forbidden && is_about_key(error.message()) =>
             {
                 None
             }
@@ -218,7 +218,7 @@ pub(crate) const NOT_EXECUTED: Fault = Fault::NotExecuted(Cause::new(CauseKind::
 fn fault_of(rejection: Rejection, reply: &Reply) -> Fault {
     match (rejection, reply) {
         (Rejection::Unknown | Rejection::Forbidden, _) => NOT_EXECUTED,
-        (Rejection::Unclear, Reply::Error(error)) => error.clone().into_script_fault(),
+        (Rejection::Unclear, Reply::Error(error)) => script_fault(error.clone()),
         (Rejection::Unclear, _) => Fault::Unknown(Cause::new(CauseKind::UnexpectedReply)),
     }
 }

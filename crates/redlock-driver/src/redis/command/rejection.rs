@@ -28,7 +28,7 @@ impl Rejection {
             Ok(_) => return unclear,
         };
         let says = |text| begins(error.message(), text);
-        match error.class() {
+        match ErrorClass::of(error.code()) {
             // A user may have the right to a lock, and none to its waiting line. That says nothing about scripts.
             ErrorClass::Forbidden if role == Role::Other && is_about_key(error.message()) => None,
             ErrorClass::Forbidden => Some(Self::Forbidden),
@@ -51,7 +51,7 @@ pub(crate) fn is_about_key(message: &str) -> bool {
 /// Whether the server cannot write at the moment, and may later.
 pub(crate) fn is_passing(error: &ServerError) -> bool {
     matches!(
-        error.class(),
+        ErrorClass::of(error.code()),
         ErrorClass::Unavailable
             | ErrorClass::Passing
             | ErrorClass::Redirect

@@ -102,7 +102,9 @@ impl Capabilities {
                     self.reject(syntax);
                 }
             }
-            (Ok(Reply::Error(error)), _) if error.class() == ErrorClass::NoScript => self.scripts.clear(),
+            (Ok(Reply::Error(error)), _) if ErrorClass::of(error.code()) == ErrorClass::NoScript => {
+                self.scripts.clear();
+            }
             // An error with an unknown meaning says little about a syntax that has worked before.
             (Ok(_), Some(Rejection::Unclear)) if self.accepts(syntax) => {}
             (Ok(_), Some(rejection)) => {

@@ -107,7 +107,6 @@ fn server_error(error: redis::RedisError) -> redis::RedisResult<redis::Value> {
 }
 
 /// A connection without its type. For the program, and not part of the API.
-#[doc(hidden)]
 #[derive(Clone)]
 pub struct AnyConnection(Arc<dyn Erased>);
 

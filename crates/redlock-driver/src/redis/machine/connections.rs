@@ -165,7 +165,9 @@ impl<S> NodeMachine<S> {
         self.report(self.health.on_reply(now, reply));
         match reply {
             Reply::Error(error) if self.is_up() && self.dial == Dial::None => {
-                let class @ (ErrorClass::Replica | ErrorClass::NoLogin) = error.class() else { return };
+                let class @ (ErrorClass::Replica | ErrorClass::NoLogin) = ErrorClass::of(error.code()) else {
+                    return;
+                };
                 let pause = self.pause(self.redials, backoff::NEEDED);
                 self.redials = self.redials.saturating_add(1);
                 self.outputs.push_back(Output::Redial { class, count: self.redials });

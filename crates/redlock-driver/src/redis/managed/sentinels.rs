@@ -19,7 +19,7 @@ use crate::redis::connect::{
 };
 use crate::redis::io::{Connect, PushSender};
 use crate::redis::machine::LIFETIME;
-use crate::runtime::timeout;
+use crate::runtime::{random_seed, timeout};
 
 /// Follows all sentinels. Never returns.
 pub(super) async fn follow<R: Connect>(shared: Arc<Shared<R>>, sentinels: Sentinels) {
@@ -59,7 +59,7 @@ impl<R: Connect> Follower<'_, R> {
             self.input(|machine| machine.on_failure(self.index, cause));
             failures =
                 if runtime.now().saturating_since(began) > INTERVAL { 1 } else { failures.saturating_add(1) };
-            let random = runtime.random_seed().unwrap_or(u64::MAX);
+            let random = random_seed(runtime).unwrap_or(u64::MAX);
             timeout::sleep(runtime, backoff::pause(failures, backoff::NEEDED, random)).await;
         }
     }

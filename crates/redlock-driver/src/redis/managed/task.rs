@@ -20,7 +20,7 @@ use crate::redis::connect::{Endpoint, Uptime};
 use crate::redis::io::Connect;
 use crate::redis::machine::{NodeMachine, Output, Reason};
 use crate::redis::pipeline::{BatchId, CallResult, Delivery};
-use crate::runtime::fork;
+use crate::runtime::{fork, random_seed};
 
 /// Starts the task. If there is no runtime here, the state has no task afterwards.
 pub(super) fn start<'a, R: Connect>(shared: &'a Arc<Shared<R>>, mut state: Locked<'a, R>) -> Locked<'a, R> {
@@ -33,7 +33,7 @@ pub(super) fn start<'a, R: Connect>(shared: &'a Arc<Shared<R>>, mut state: Locke
         wakes_at: None,
         waker: None,
     });
-    state.machine.seed(shared.runtime.random_seed().unwrap_or_default());
+    state.machine.seed(random_seed(&shared.runtime).unwrap_or_default());
     let sentinels = match &shared.endpoint {
         Endpoint::Sentinel(sentinels) => {
             state.machine.follow_sentinels(sentinels.count());

@@ -8,7 +8,7 @@ use std::time::Duration;
 use redlock_core::{Cause, CauseKind, CommandId, Fault, Instant, Reply};
 
 use crate::redis::command::SyntaxFallback;
-use crate::transport::{Request, RequestId, Role};
+use crate::transport::{Request, RequestId, Role, script_fault};
 
 /// A request that waits, or is written and not answered. `S` receives its reply.
 pub(crate) struct Entry<S> {
@@ -196,7 +196,7 @@ impl<S> Answer<S> {
     #[inline]
     fn fault(&self) -> Option<Fault> {
         match &self.reply {
-            Ok(Reply::Error(error)) => Some(error.clone().into_script_fault()),
+            Ok(Reply::Error(error)) => Some(script_fault(error.clone())),
             Ok(_) => None,
             Err(fault) => Some(fault.clone()),
         }

@@ -13,7 +13,7 @@ use redlock_core::{Cause, CauseKind, ErrorClass, Fault, Reply};
 use super::entry::Entry;
 use crate::redis::command::{Capabilities, NOT_EXECUTED, Next, PackedPipeline, SyntaxFallback, begin_script};
 use crate::transport::description::DELETE;
-use crate::transport::{Description, Syntax};
+use crate::transport::{Description, Syntax, script_fault};
 
 /// Encodes a batch, and notes in each entry where its reply will be. With `may_join`, deletes are joined at the place
 /// of the last of them. A delete stays behind the acquire with the same token, and ahead of any later command on the
@@ -95,7 +95,7 @@ pub(super) fn read<S>(
         }
         Ok(Reply::Error(error)) => {
             *may_join &= matches!(
-                error.class(),
+                ErrorClass::of(error.code()),
                 ErrorClass::NoScript
                     | ErrorClass::Unavailable
                     | ErrorClass::Passing
@@ -104,7 +104,7 @@ pub(super) fn read<S>(
                     | ErrorClass::NoLogin
             );
             // The text of the error may have the tokens of other leases.
-            let may_have_run = matches!(error.into_script_fault(), Fault::Unknown(_));
+            let may_have_run = matches!(script_fault(error), Fault::Unknown(_));
             return Next::Again(if may_have_run { UNEXPECTED } else { NOT_EXECUTED });
         }
         Ok(_) => {

@@ -11,7 +11,7 @@ use tracing::debug;
 use super::state::{Phase, State, Subscriber};
 use crate::redis::connect::{CONNECT_TIMEOUT, Endpoint};
 use crate::redis::io::Connect;
-use crate::runtime::lock;
+use crate::runtime::{lock, random_seed};
 
 /// The watched keys of one server, and the connection on which the server reports their changes.
 ///
@@ -134,7 +134,7 @@ impl<R: Connect> TrackingConnection<R> {
             if state.generation != generation {
                 return None;
             }
-            state.back_off(now, cause, self.runtime.random_seed().unwrap_or(u64::MAX)).map(Phase::BackingOff)
+            state.back_off(now, cause, random_seed(&self.runtime).unwrap_or(u64::MAX)).map(Phase::BackingOff)
         });
         if let Some(Phase::BackingOff(until)) = phase {
             let pause = until.saturating_since(now);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redlock_core::{Fault, Instant, MemoryNode, Pttl, Reply};
+use redlock_core::{Fault, Instant, MemoryNode, MemoryScript, Pttl, Reply};
 
 use crate::clock::{MS, true_span};
 use crate::mode::Mode;
@@ -61,13 +61,8 @@ impl Server {
             Some(Ok(command)) => command,
             Some(Err(fault)) => return Err(Box::new((request, fault.clone()))),
         };
-        let (now, id, extras) = (instant(now), self.last_id, &request.extras);
-        let submitted = match (request.overridden, request.delayed_release) {
-            (Some(overridden), _) => self.node.submit_override(now, id, command, extras, overridden),
-            (None, Some(release)) => self.node.submit_delayed_release(now, id, command, extras, release),
-            (None, None) => self.node.submit_with_extras(now, id, command, extras),
-        };
-        match submitted {
+        let script = MemoryScript::of(request.overridden, request.delayed_release);
+        match self.node.submit_script(instant(now), self.last_id, command, &request.extras, script, None) {
             Ok(()) => {
                 self.requests.push((self.last_id, request));
                 Ok(())

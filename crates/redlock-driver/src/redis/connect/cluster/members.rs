@@ -15,7 +15,7 @@ use crate::redis::connect::attempts::{detail, summary};
 use crate::redis::connect::server::{Server, no_connection};
 use crate::redis::connect::url::node_name;
 use crate::redis::io::{Connect, Connection as _, PushSender};
-use crate::runtime::{Runtime, lock, timeout};
+use crate::runtime::{Runtime, lock, random_seed, timeout};
 
 /// The members of one cluster. The nodes of a manager, of its queues and of `verify` share them.
 #[derive(Debug)]
@@ -223,7 +223,7 @@ impl Members {
 
 /// Returns the members from a random one on.
 fn rotated(runtime: &impl Runtime, mut members: Vec<Arc<str>>) -> Vec<Arc<str>> {
-    let start = runtime.random_seed().unwrap_or_default() as usize % members.len().max(1);
+    let start = random_seed(runtime).unwrap_or_default() as usize % members.len().max(1);
     members.rotate_left(start);
     members
 }

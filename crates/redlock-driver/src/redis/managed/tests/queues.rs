@@ -6,9 +6,9 @@ use super::*;
 use crate::manager::Manager;
 use crate::node::{IntoNode, Node};
 use crate::redis::io::Connect as _;
-use crate::scripts::{LuaScript, ScriptRunner};
+use crate::scripts::{LuaScript, QueueScript, ScriptRunner};
 
-static SCRIPT: LuaScript = LuaScript::new(redlock_core::QueueScript::Counts, "return 1");
+static SCRIPT: LuaScript = LuaScript::new(QueueScript::Counts, "return 1", |_| Ok(Reply::Int(1)));
 
 fn runner(server: &FakeServer, node: impl IntoNode<FakeServer>) -> ScriptRunner<FakeServer> {
     Manager::single_on(server.clone(), node, Config::default()).unwrap().script_runner().unwrap()

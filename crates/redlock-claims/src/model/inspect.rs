@@ -1,10 +1,10 @@
 //! Models the scripts that only read a queue.
 
-use alloc::vec::Vec;
-use core::ops::Bound;
+use std::ops::Bound;
+
+use redlock_core::Reply;
 
 use super::items::{Bytes, Place, Queue, SortedSet, entry};
-use crate::command::Reply;
 
 impl Queue {
     pub(super) fn backlog(&self, now: i64) -> Reply {

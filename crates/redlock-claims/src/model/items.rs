@@ -1,12 +1,9 @@
 //! Keeps the items of one queue. Unlike on a server, a script is never executed in part, so each item is in one place.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
-use alloc::string::ToString as _;
-use alloc::sync::Arc;
-use alloc::vec;
-use alloc::vec::Vec;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
-use crate::command::{Reply, ServerError};
+use redlock_core::{Reply, ServerError};
 
 pub(super) type Bytes = Arc<[u8]>;
 
@@ -14,8 +11,8 @@ pub(super) type Bytes = Arc<[u8]>;
 pub(super) type SortedSet = BTreeSet<(i64, Bytes)>;
 
 /// The keys of a queue.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(in crate::memory) struct Queue {
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Queue {
     pub(super) items: BTreeMap<Bytes, Item>,
     /// The id that each token has.
     pub(super) tokens: BTreeMap<Bytes, Bytes>,
@@ -32,7 +29,7 @@ pub(in crate::memory) struct Queue {
     pub(super) is_used: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Item {
     pub(super) payload: Bytes,
     /// `None` until this payload is claimed.
@@ -42,7 +39,7 @@ pub(super) struct Item {
     has_crashed: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Place {
     /// Since this time.
     Ready(i64),

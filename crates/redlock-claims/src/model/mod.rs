@@ -1,0 +1,55 @@
+//! Models the scripts for a server in memory. `tests/queue/memory/differential.rs` compares both.
+
+mod inspect;
+mod items;
+
+use redlock_core::{ModelCall, Reply, ServerError};
+use redlock_driver::QueueScript;
+
+use self::items::{Queue, Step};
+
+/// Runs a script on the queue that has the key of the call.
+pub(crate) fn execute(script: QueueScript, call: &mut ModelCall<'_>) -> Result<Reply, ServerError> {
+    let ModelCall { key, arguments, .. } = *call;
+    let name = key.rsplit_once(':').map_or(key, |(name, _)| name);
+    let mut step = Step { now: call.now(), writable: call.check_writable(), wakes: false };
+    let reply = run(call.data(name)?, &mut step, script, arguments);
+    if step.wakes {
+        call.increment(&format!("{name}:added"));
+    }
+    reply
+}
+
+fn run(
+    queue: &mut Queue,
+    step: &mut Step,
+    script: QueueScript,
+    arguments: &[Vec<u8>],
+) -> Result<Reply, ServerError> {
+    let invalid = || ServerError::new("ERR", "invalid arguments for a script of a queue");
+    let number =
+        |text: &[u8]| str::from_utf8(text).ok().and_then(|text| text.parse::<i64>().ok()).ok_or_else(invalid);
+    let is_done = match (script, arguments) {
+        (QueueScript::Add, [id, payload, delay, ..]) => queue.add(step, id, payload, number(delay)?),
+        (QueueScript::Update, [id, payload, ..]) => queue.update(step, id, payload),
+        (QueueScript::Claim, [token, ttl, most, proposal]) => {
+            return queue.claim(step, token, number(ttl)?, number(most)?, number(proposal)?);
+        }
+        (QueueScript::Prolong, [token, ttl]) => queue.prolong(step, token, number(ttl)?),
+        (QueueScript::Complete, [token]) => queue.complete(step, token),
+        (QueueScript::GiveBack, [token, delay, attempt, most, reason]) => {
+            queue.give_back(step, token, number(delay)?, attempt, number(most)?, reason)
+        }
+        (QueueScript::Backlog, []) => return Ok(queue.backlog(step.now)),
+        (QueueScript::Counts, []) => return Ok(Reply::Array(queue.counts())),
+        (QueueScript::Counts, [_]) => return Ok(queue.status(step.now)),
+        (QueueScript::List, [set, most]) => return Ok(queue.list(set, number(most)?, None)),
+        (QueueScript::List, [set, most, time, member]) => {
+            return Ok(queue.list(set, number(most)?, Some((number(time)?, member.as_slice().into()))));
+        }
+        (QueueScript::Revive, [id, ..]) => queue.revive(step, id),
+        (QueueScript::Remove, [id, ..]) => queue.remove(step, id),
+        _ => Err(invalid()),
+    };
+    is_done.map(|is_done| Reply::Int(is_done.into()))
+}
