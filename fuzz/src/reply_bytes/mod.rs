@@ -16,7 +16,7 @@ use redlock_core::{
 };
 use redlock_driver::{Connection, Node, Transport};
 
-use crate::meaning::Meaning;
+use crate::lease_events::meaning::Meaning;
 
 use oracle::{ErrorClass, Shape};
 

@@ -12,7 +12,7 @@ use std::str;
 
 use redlock_core::Intent;
 
-use crate::meaning::Meaning;
+use crate::lease_events::meaning::Meaning;
 
 /// The kind of a reply, as far as it matters.
 #[derive(Clone, Debug, PartialEq, Eq)]

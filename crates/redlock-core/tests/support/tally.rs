@@ -1,103 +1,98 @@
-//! Counts the events in a world, so that a test can check that they occur.
+//! Counts the situations in scenarios, so that a test can check that they occur.
 
-use redlock_core::{Command, Event, Intent, NotAcquiredReason, ReleaseOutcome, Token};
+use std::collections::{BTreeMap, BTreeSet};
 
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Tally {
-    acquired: u64,
-    /// Acquired by a contender that was not the last holder.
-    handed_over: u64,
-    /// Attempts that hints have caused.
-    hinted: u64,
-    /// Hinted attempts that succeeded.
-    acquired_by_hint: u64,
-    not_acquired: u64,
-    /// Attempts in which the nodes gave different fencing numbers.
-    pub(crate) numbers_differed: u64,
-    extended: u64,
-    renewed: u64,
-    not_extended: u64,
-    lost: u64,
-    released: u64,
-    /// Commands that were executed after a later one to the same node.
-    overtaken: u64,
-    /// Extensions that were executed after a later command to the same node.
-    overtaken_extensions: u64,
-    /// Commands that were executed when their sender already used another token.
-    outdated: u64,
-    /// Steps after which a contender held the lease.
-    held: u64,
-    last_holder: Option<usize>,
-    last_hinted: Option<Token>,
-}
+use redlock_core::{Event, Intent, NotAcquiredReason, ReleaseOutcome};
+
+use crate::lease_events::choices::step::Kind;
+use crate::scenario::{Nodes, Scenario};
+
+/// The situations, and how often each must occur in 300 scenarios.
+const SITUATIONS: [(&str, u32); 11] = [
+    ("acquired", 50),
+    ("acquired after another client", 50),
+    ("hinted", 50),
+    ("acquired by a hint", 50),
+    ("not acquired", 50),
+    ("numbers differed", 5),
+    ("extended", 50),
+    ("renewed", 50),
+    ("not extended", 50),
+    ("lost", 50),
+    ("released", 50),
+];
+
+/// Those that need honest nodes: a command is executed after a later one to the same node, or after its attempt.
+const LATE_EXECUTIONS: [(&str, u32); 3] = [("overtaken", 50), ("extension overtaken", 50), ("outdated", 50)];
+
+#[derive(Debug, Default)]
+pub(crate) struct Tally(BTreeMap<&'static str, u32>);
 
 impl Tally {
-    /// Counts an attempt with this token that hints have caused.
-    pub(crate) fn hint(&mut self, token: Token) {
-        self.hinted += 1;
-        self.last_hinted = Some(token);
+    pub(crate) fn play(&mut self, scenario: &Scenario) {
+        let (mut tokens, mut told, mut last_holder) = ([None; 3], [0; 3], None);
+        let (mut hinted, mut late) = (Vec::new(), BTreeSet::new());
+        scenario.play(|kind, world| {
+            for (index, client) in world.clients.iter().enumerate() {
+                let (token, sent) = (client.machine().token(), client.sent.all());
+                if tokens[index].replace(token) != Some(token) && kind == Kind::Hint {
+                    self.count("hinted", true);
+                    hinted.push(token);
+                }
+                for (event, token) in &client.events[told[index]..] {
+                    self.count_event(event);
+                    if matches!(event, Event::Acquired { .. }) {
+                        self.count("acquired by a hint", hinted.contains(token));
+                        let last = last_holder.replace(index);
+                        self.count("acquired after another client", last.is_some_and(|last| last != index));
+                    }
+                }
+                told[index] = client.events.len();
+
+                late.retain(|&(of, position, name): &(usize, usize, _)| {
+                    let is_executed = of == index && sent[position].reply.is_some();
+                    self.count(name, is_executed);
+                    !is_executed
+                });
+                for command in client.sent.on_the_way() {
+                    let position = command.id.get() as usize;
+                    let mut later = sent[position..].iter();
+                    let overtaken = later.any(|it| it.command.node == command.node && it.reply.is_some());
+                    let extends = matches!(command.intent, Intent::CompareAndPexpire { .. });
+                    let applies = [overtaken, overtaken && extends, command.intent.token() != token];
+                    let names = LATE_EXECUTIONS.iter().zip(applies).filter(|(_, applies)| *applies);
+                    late.extend(names.map(|((name, _), _)| (index, position, *name)));
+                }
+            }
+        });
     }
 
-    /// Counts an event of `contender`, whose current token this is.
-    pub(crate) fn event(&mut self, contender: usize, event: &Event, token: Token) {
-        match event {
-            Event::Acquired { .. } => {
-                self.acquired += 1;
-                self.acquired_by_hint += u64::from(self.last_hinted == Some(token));
-                self.handed_over += u64::from(self.last_holder.is_some_and(|last| last != contender));
-                self.last_holder = Some(contender);
-            }
-            Event::AcquireFailed(_) => self.not_acquired += 1,
+    pub(crate) fn assert_all_occurred(&self, nodes: Nodes) {
+        for (name, least) in
+            SITUATIONS.iter().chain(LATE_EXECUTIONS.iter().filter(|_| nodes != Nodes::Arbitrary))
+        {
+            assert!(self.0.get(name) >= Some(least), "{nodes:?}: too seldom \"{name}\": {self:?}");
+        }
+    }
+
+    fn count_event(&mut self, event: &Event) {
+        let name = match event {
+            Event::Acquired { .. } => "acquired",
+            Event::AcquireFailed(_) => "not acquired",
             Event::AttemptFailed { cause, .. } if cause.reason == NotAcquiredReason::FencingDisagreement => {
-                self.numbers_differed += 1;
+                "numbers differed"
             }
-            Event::Extended { .. } => self.extended += 1,
-            Event::Renewed { .. } => self.renewed += 1,
-            Event::ExtendFailed(_) | Event::RenewFailed { .. } => self.not_extended += 1,
-            Event::Lost { .. } => self.lost += 1,
-            Event::Released(ReleaseOutcome::Released) => self.released += 1,
-            _ => {}
-        }
+            Event::Extended { .. } => "extended",
+            Event::Renewed { .. } => "renewed",
+            Event::ExtendFailed(_) | Event::RenewFailed { .. } => "not extended",
+            Event::Lost { .. } => "lost",
+            Event::Released(ReleaseOutcome::Released) => "released",
+            _ => return,
+        };
+        self.count(name, true);
     }
 
-    pub(crate) fn execution(&mut self, command: &Command, overtaken: bool, outdated: bool) {
-        let extension = matches!(command.intent, Intent::CompareAndPexpire { .. });
-        self.overtaken += u64::from(overtaken);
-        self.overtaken_extensions += u64::from(overtaken && extension);
-        self.outdated += u64::from(outdated);
-    }
-
-    pub(crate) fn moment(&mut self, holders: usize) {
-        self.held += u64::from(holders > 0);
-    }
-
-    pub(crate) fn add(&mut self, other: &Self) {
-        self.numbers_differed += other.numbers_differed;
-        for (sum, count) in self.counts().into_iter().zip(other.to_owned().counts()) {
-            *sum += *count;
-        }
-    }
-
-    pub(crate) fn smallest(&mut self) -> u64 {
-        self.counts().map(|count| *count).into_iter().min().unwrap_or_default()
-    }
-
-    fn counts(&mut self) -> [&mut u64; 14] {
-        [
-            &mut self.acquired,
-            &mut self.handed_over,
-            &mut self.hinted,
-            &mut self.acquired_by_hint,
-            &mut self.not_acquired,
-            &mut self.extended,
-            &mut self.renewed,
-            &mut self.not_extended,
-            &mut self.lost,
-            &mut self.released,
-            &mut self.overtaken,
-            &mut self.overtaken_extensions,
-            &mut self.outdated,
-            &mut self.held,
-        ]
+    fn count(&mut self, name: &'static str, has_occurred: bool) {
+        *self.0.entry(name).or_default() += u32::from(has_occurred);
     }
 }

@@ -3,8 +3,8 @@
 use redlock_core::{Command, DelayedRelease, Intent, ReleaseOutcome};
 
 use super::{Promises, Span};
+use crate::lease_events::meaning::Meaning;
 use crate::lease_events::sent::SentLog;
-use crate::meaning::Meaning;
 
 impl Promises {
     pub(crate) fn spans(&self) -> &[Span] {

@@ -1,17 +1,17 @@
 //! The commands of one client, with their replies.
 
-use crate::meaning::Meaning;
+use super::meaning::Meaning;
 use redlock_core::{Command, CommandExtras, CommandId, DelayedRelease, Reply};
 
 /// All commands that were ever sent, in the order of their ids.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct SentLog {
     all: Vec<SentCommand>,
     /// The positions of the commands in flight.
     in_flight: Vec<usize>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct SentCommand {
     pub(crate) command: Command,
     /// The number that the command proposes to the fencing counter.
@@ -27,23 +27,21 @@ impl SentLog {
     /// Adds a command.
     ///
     /// # Panics
-    /// If its id is not higher than all before.
+    /// If its id does not follow the last one.
     pub(crate) fn push(
         &mut self,
         command: Command,
         extras: CommandExtras,
         delayed_release: Option<DelayedRelease>,
     ) {
-        let last = self.all.last().map(|sent| sent.command.id);
-        assert!(last.is_none_or(|last| last < command.id), "{:?} after {last:?}", command.id);
+        assert_eq!(command.id.get(), self.all.len() as u64, "an id is left out or used again");
         self.in_flight.push(self.all.len());
         self.all.push(SentCommand { command, extras, delayed_release, meaning: None, reply: None });
         assert!(self.in_flight.len() <= MAX_IN_FLIGHT, "too many commands in flight");
     }
 
     pub(crate) fn find(&mut self, id: CommandId) -> Option<&mut SentCommand> {
-        let position = self.all.binary_search_by_key(&id, |sent| sent.command.id).ok()?;
-        self.all.get_mut(position)
+        self.all.get_mut(usize::try_from(id.get()).ok()?)
     }
 
     pub(crate) fn get(&mut self, position: usize) -> &mut SentCommand {
@@ -66,6 +64,12 @@ impl SentLog {
     pub(crate) fn oldest(&self, nodes: u8) -> Option<usize> {
         let to = |position: &usize| 1 << self.all[*position].command.node.index() & nodes != 0;
         self.in_flight.iter().copied().find(to)
+    }
+
+    /// Returns the commands in flight that their nodes have not executed.
+    pub(crate) fn on_the_way(&self) -> impl Iterator<Item = &Command> {
+        let in_flight = self.in_flight.iter().map(|position| &self.all[*position]);
+        in_flight.filter(|sent| sent.reply.is_none()).map(|sent| &sent.command)
     }
 
     /// Removes a command from those in flight.

@@ -3,8 +3,8 @@
 use redlock_core::{Command, FencingToken, Instant, Intent};
 
 use super::Promises;
+use crate::lease_events::meaning::Meaning;
 use crate::lease_events::sent::SentLog;
-use crate::meaning::Meaning;
 
 impl Promises {
     pub(super) fn check_fencing(&self, fencing: Option<FencingToken>, sent: &mut SentLog) {
@@ -41,9 +41,5 @@ impl Promises {
         let fenced = matches!(command.intent, Intent::FencedAcquire { .. });
         assert_eq!(proposal.is_some(), fenced && proposes);
         assert!(proposal.is_none_or(|proposal| proposal <= 1 << 52), "{proposal:?}");
-    }
-
-    pub(crate) const fn take_new_token(&mut self) -> Option<FencingToken> {
-        self.new_token.take()
     }
 }

@@ -4,33 +4,81 @@ use std::time::Duration;
 
 use redlock_core::{Command, CommandId, Fault, Instant, NodeId, Patience, Reply, Ttl};
 
+use super::bytes::Bytes;
 use super::reply;
 use super::setup::ms;
-use super::world::World;
-use crate::bytes::Bytes;
+use crate::lease_events::world::World;
 
-pub(crate) fn run(world: &mut World, bytes: &mut Bytes<'_>) {
-    let kind = bytes.below(32);
+/// What a step does. Its bytes choose the client, and then the details.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Acquire,
+    Extend,
+    Release,
+    Abandon,
+    ReplyToOldest,
+    ReplyToOne,
+    Execute,
+    LoseRequest,
+    LoseReply,
+    RepeatReply,
+    DrainTwin,
+    PassMicros,
+    PassMillis,
+    Timeout,
+    PassToTimer,
+    Hint,
+    JumpClock,
+}
+
+impl Kind {
+    /// Returns `None` if no byte is left. The corpus of the fuzzer depends on these numbers.
+    pub(crate) fn decode(bytes: &mut Bytes<'_>) -> Option<Self> {
+        (!bytes.is_empty()).then(|| match bytes.below(32) {
+            0..=2 => Self::Acquire,
+            3..=5 => Self::Extend,
+            6..=7 => Self::Release,
+            8 => Self::Abandon,
+            9..=14 => Self::ReplyToOldest,
+            15..=18 => Self::ReplyToOne,
+            19..=20 => Self::Execute,
+            21 => Self::LoseRequest,
+            22 => Self::LoseReply,
+            23 => Self::RepeatReply,
+            24 => Self::DrainTwin,
+            25 => Self::PassMicros,
+            26..=27 => Self::PassMillis,
+            28 => Self::Timeout,
+            29 => Self::PassToTimer,
+            30 => Self::Hint,
+            _ => Self::JumpClock,
+        })
+    }
+}
+
+/// Runs one step, and checks the world.
+pub(crate) fn run(world: &mut World, kind: Kind, bytes: &mut Bytes<'_>) {
     let client = usize::from(bytes.byte()) % world.clients.len();
     match kind {
-        0..=2 => acquire(world, client, bytes),
-        3..=5 => extend(world, client, bytes),
-        6..=7 => world.clients[client].release(world.now),
-        8 => world.clients[client].abandon(world.now),
-        9..=14 => reply_to_oldest(world, client, bytes),
-        15..=18 => reply_to_one(world, client, bytes),
-        19..=20 => execute(world, client, bytes.byte()),
-        21 => lose_request(world, client, bytes),
-        22 => lose_reply(world, client, bytes),
-        23 => repeat_reply(world, client, bytes),
-        24 => world.clients[client].drain_twin(),
-        25 => world.advance(Duration::from_micros(u64::from(bytes.byte()))),
-        26..=27 => world.advance(ms(u64::from(bytes.byte()))),
-        28 => world.clients[client].timeout(world.now),
-        29 => advance_to_timer(world, client),
-        30 => hint(world, client, bytes.byte()),
-        _ => jump_clock(world, bytes),
+        Kind::Acquire => acquire(world, client, bytes),
+        Kind::Extend => extend(world, client, bytes),
+        Kind::Release => world.clients[client].release(world.now),
+        Kind::Abandon => world.clients[client].abandon(world.now),
+        Kind::ReplyToOldest => reply_to_oldest(world, client, bytes),
+        Kind::ReplyToOne => reply_to_one(world, client, bytes),
+        Kind::Execute => execute(world, client, bytes.byte()),
+        Kind::LoseRequest => lose_request(world, client, bytes),
+        Kind::LoseReply => lose_reply(world, client, bytes),
+        Kind::RepeatReply => repeat_reply(world, client, bytes),
+        Kind::DrainTwin => world.clients[client].drain_twin(),
+        Kind::PassMicros => world.advance(Duration::from_micros(u64::from(bytes.byte()))),
+        Kind::PassMillis => world.advance(ms(u64::from(bytes.byte()))),
+        Kind::Timeout => world.clients[client].timeout(world.now),
+        Kind::PassToTimer => advance_to_timer(world, client),
+        Kind::Hint => hint(world, client, bytes.byte()),
+        Kind::JumpClock => jump_clock(world, client, bytes),
     }
+    world.check();
 }
 
 fn acquire(world: &mut World, client: usize, bytes: &mut Bytes<'_>) {
@@ -95,10 +143,11 @@ fn deliver(world: &mut World, client: usize, position: usize, reply: Result<Repl
     let id = world.clients[client].sent.get(position).command.id;
     world.clients[client].sent.close(position);
     world.clients[client].reply(world.now, id, reply);
+    world.check_events();
 }
 
 /// Lets the node execute a command. The reply stays in flight.
-fn execute(world: &mut World, client: usize, number: u8) {
+pub(crate) fn execute(world: &mut World, client: usize, number: u8) {
     if let Some(position) = world.clients[client].sent.pick(number) {
         carry_out(world, client, position);
     }
@@ -173,13 +222,14 @@ fn hint(world: &mut World, client: usize, nodes: u8) {
     }
 }
 
-/// Lets the clock jump. It jumps back only if the nodes are not honest.
-fn jump_clock(world: &mut World, bytes: &mut Bytes<'_>) {
+/// Lets the clock jump, or the wall clock of the client. The clock jumps back only if the nodes are not honest.
+fn jump_clock(world: &mut World, client: usize, bytes: &mut Bytes<'_>) {
     let (kind, byte) = (bytes.below(4), bytes.byte());
     match kind {
         0 => world.advance(ms(u64::from(byte)) * 64),
         1 => world.advance(ms(1) * (1 << (byte % 31)) * (1 << (byte / 16))),
         2 if world.nodes.is_none() => world.now = world.now.saturating_sub(ms(u64::from(byte))),
+        3 if byte >= 192 => world.clients[client].set_wall_clock(world.now, u64::MAX >> (byte - 192)),
         3 if world.nodes.is_none() => world.now = Instant::EPOCH,
         _ => world.advance(Duration::from_nanos(1)),
     }

@@ -4,8 +4,8 @@ use std::str;
 
 use redlock_core::{Cause, CauseKind, Fault, Intent, Reply, ServerError};
 
-use crate::bytes::Bytes;
-use crate::meaning::Meaning;
+use super::bytes::Bytes;
+use crate::lease_events::meaning::Meaning;
 
 pub(crate) fn meaning(intent: &Intent, reply: &Result<Reply, Fault>) -> Meaning {
     let reply = match reply {

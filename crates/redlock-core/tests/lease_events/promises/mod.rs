@@ -2,22 +2,22 @@
 //! may report.
 
 mod conclusions;
+mod events;
 mod fencing;
 mod span;
 
-use redlock_core::{
-    Command, CommandId, Event, FencingToken, Instant, Intent, LeaseMachine, LeaseState, LossReason,
-    NotAcquiredReason, Patience, Token, Ttl,
-};
+use redlock_core::{Command, CommandId, FencingToken, Instant, Intent, Patience, Token, Ttl};
 
+use super::choices::setup::{Drift, Settings};
+use super::meaning::Meaning;
 use super::sent::SentLog;
-use super::setup::{Drift, Settings};
-use crate::meaning::Meaning;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Promises {
     settings: Settings,
     drift: Drift,
+    /// The token from which those of the attempts are made.
+    base: Token,
     now: Instant,
     /// The requests that have not ended.
     acquiring: Option<Patience>,
@@ -30,7 +30,6 @@ pub(crate) struct Promises {
     /// The time at which the lease was acquired.
     acquired_at: Instant,
     fencing: Option<FencingToken>,
-    new_token: Option<FencingToken>,
     /// The number of attempts of the last acquire.
     attempts: u32,
     /// The end of the current pause between two attempts.
@@ -59,7 +58,7 @@ pub(crate) struct Promises {
 }
 
 /// The `hold_at_least` of one lease.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Span {
     token: Token,
     pub(crate) begin: Instant,
@@ -71,7 +70,7 @@ pub(crate) struct Span {
 }
 
 /// The same command to every node.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Broadcast {
     started: Instant,
     ttl: Option<Ttl>,
@@ -80,10 +79,11 @@ struct Broadcast {
 
 /// Requests.
 impl Promises {
-    pub(crate) fn new(settings: Settings, drift: Drift) -> Self {
+    pub(crate) fn new(settings: Settings, drift: Drift, base: Token) -> Self {
         Self {
             settings,
             drift,
+            base,
             now: Instant::EPOCH,
             acquiring: None,
             extending: false,
@@ -92,7 +92,6 @@ impl Promises {
             valid_until: None,
             acquired_at: Instant::EPOCH,
             fencing: None,
-            new_token: None,
             attempts: 0,
             pause_until: None,
             hint_pause: None,
@@ -142,9 +141,9 @@ impl Promises {
         self.hints += 1;
     }
 
-    /// Returns whether an attempt has failed and the next one has not begun.
-    pub(crate) const fn is_pausing(&self) -> bool {
-        self.pause_until.is_some()
+    /// Returns the end of the pause, if an attempt has failed and the next one has not begun.
+    pub(crate) const fn pause_until(&self) -> Option<Instant> {
+        self.pause_until
     }
 
     pub(crate) const fn acquiring(&self) -> Option<Patience> {
@@ -189,6 +188,7 @@ impl Promises {
                 assert_eq!(fenced, self.settings.spec.fencing_key().is_some());
                 if node.index() == 0 {
                     assert!(!known, "two attempts with the same token");
+                    assert_eq!(*token, self.base.for_attempt(self.tokens.len() as u32 + 1));
                     self.tokens.push((*token, 0));
                     self.attempts += 1;
                     if std::mem::take(&mut self.repeating) {
@@ -199,6 +199,7 @@ impl Promises {
                         self.repeated_in_a_row = 0;
                         self.pause_until = None;
                         self.attempt_pause = self.hint_pause;
+                        assert!(self.hint_pause.is_none_or(|end| end > self.now), "a hint after the pause");
                         self.hinted_attempts += u32::from(self.hint_pause.is_some());
                     }
                 }
@@ -222,6 +223,10 @@ impl Promises {
                 told.expect("a known token").1 |= 1 << node.index();
             }
         }
+    }
+
+    const fn scheduled_attempts(&self) -> u32 {
+        self.attempts - self.hinted_attempts - self.repetitions
     }
 
     /// Returns whether the token is that of the last attempt.
@@ -260,151 +265,5 @@ impl Broadcast {
             .iter()
             .filter(|id| sent.find(**id).and_then(|sent| sent.meaning).is_some_and(&matches))
             .count()
-    }
-}
-
-/// Events.
-impl Promises {
-    pub(crate) fn event(&mut self, event: &Event, sent: &mut SentLog) {
-        match event {
-            Event::Acquired { valid_until, fencing, attempt } => {
-                assert!(self.acquiring.take().is_some(), "acquired without a request");
-                assert_eq!((self.valid_until, *attempt), (None, self.attempts));
-                self.check_quorum(&self.attempt, sent);
-                let longest = self.max_valid_until(&self.attempt);
-                assert!(self.now < longest, "acquired at {:?}, after {longest:?}", self.now);
-                self.acquired_at = self.now;
-                self.begin_span();
-                let capped = self.cap_hold(longest);
-                assert!(*valid_until <= capped, "acquired until {valid_until:?}, not {capped:?}");
-                self.check_fencing(*fencing, sent);
-                self.fencing = *fencing;
-                self.new_token = *fencing;
-                self.valid_until = Some(*valid_until);
-            }
-            Event::AcquireFailed(failed) => {
-                self.pause_until = None;
-                let patience = self.acquiring.take().expect("failed without a request");
-                // The last attempt of a wait, and a repetition, may be cut short. Then the reason is that of an earlier one.
-                let may_be_earlier = self.has_disagreed
-                    && (self.repeated_in_a_row > 0 || matches!(patience, Patience::Until(_)));
-                if failed.reason == NotAcquiredReason::FencingDisagreement && !may_be_earlier {
-                    self.check_disagreement(sent);
-                }
-                if failed.reason == NotAcquiredReason::Taken {
-                    let refused = self.attempt.count(sent, |meaning| meaning == Meaning::No);
-                    assert!(refused > self.nodes() - self.quorum(), "taken at {refused} nodes");
-                }
-                assert_eq!(failed.reason == NotAcquiredReason::Cancelled, self.abandoned);
-            }
-            Event::AttemptFailed { attempt, retry_at, cause } => {
-                assert!(self.acquiring.is_some() && *attempt == self.attempts);
-                let disagreed = cause.reason == NotAcquiredReason::FencingDisagreement;
-                if disagreed {
-                    self.has_disagreed = true;
-                    self.check_disagreement(sent);
-                }
-                self.repeating = disagreed
-                    && *retry_at == self.now
-                    && self.attempt_pause.is_none_or(|planned| planned > self.now);
-                if self.repeating {
-                    return;
-                }
-                match self.attempt_pause.take() {
-                    Some(planned) => assert_eq!(*retry_at, planned, "a hint has moved the next attempt"),
-                    None => assert!(*retry_at > self.now),
-                }
-                self.pause_until = Some(*retry_at);
-                let yes = self.attempt.count(sent, |meaning| matches!(meaning, Meaning::Yes(_)));
-                assert!(
-                    disagreed || yes < self.quorum() || self.now >= self.max_valid_until(&self.attempt),
-                    "given up too early"
-                );
-            }
-            Event::Extended { valid_until } => {
-                assert!(self.extending, "extended without a request");
-                self.extending = false;
-                self.extended(*valid_until, sent);
-            }
-            Event::Renewed { valid_until } => {
-                assert!(self.settings.renews, "renewed although renewal is off");
-                self.extended(*valid_until, sent);
-            }
-            Event::ExtendFailed(_) => {
-                assert!(self.extending, "extension failed without a request");
-                self.extending = false;
-            }
-            Event::RenewFailed { retry_at, .. } => {
-                assert!(self.settings.renews && self.valid_until.is_some() && *retry_at > self.now);
-            }
-            Event::Lost { reason } => self.lost(*reason, sent),
-            Event::Released(outcome) => {
-                assert!(self.releasing, "released without a request");
-                self.releasing = false;
-                self.check_released(*outcome, sent);
-                self.promise_span(*outcome, sent);
-            }
-            Event::ReleaseFailed(_) => {
-                assert!(self.releasing, "release failed without a request");
-                self.releasing = false;
-            }
-            other => panic!("unknown: {other:?}"),
-        }
-    }
-
-    fn extended(&mut self, valid_until: Instant, sent: &mut SentLog) {
-        self.check_quorum(&self.extension, sent);
-        let end = self.valid_until.expect("a lease to extend");
-        let longest = self.cap_hold(self.max_valid_until(&self.extension)).max(end);
-        assert!(valid_until <= longest, "extended until {valid_until:?}, not {longest:?}");
-        assert!(valid_until > self.now, "extended until {valid_until:?}, at {:?}", self.now);
-        self.valid_until = Some(valid_until);
-    }
-
-    fn lost(&mut self, reason: LossReason, sent: &SentLog) {
-        let end = self.valid_until.take().expect("a lease to lose");
-        let config = self.settings.spec.config();
-        match reason {
-            LossReason::Expired => assert!(self.now >= end, "expired at {:?}, not {end:?}", self.now),
-            LossReason::MaxHold => assert!(self.now >= end && config.max_hold().is_some()),
-            LossReason::RenewalFailed => {
-                assert!(self.settings.renews && self.settings.renew_attempts.is_some());
-            }
-            LossReason::Refused => {
-                let without =
-                    self.nodes_that(sent, |meaning| matches!(meaning, Meaning::No | Meaning::NotExecuted));
-                assert!(without > self.nodes() - self.quorum(), "refused by {without} nodes");
-            }
-            LossReason::Closed => assert!(self.abandoned, "closed, but not abandoned"),
-            other => panic!("unknown: {other:?}"),
-        }
-    }
-
-    /// Checks after each input that the state of the machine agrees with its events.
-    pub(crate) fn end_input(&mut self, machine: &LeaseMachine) {
-        let state = machine.state();
-        self.hint_pause = None;
-        assert!(self.hinted_attempts <= self.hints, "more attempts than hints");
-        if let Some(Patience::Attempts(attempts)) = self.acquiring {
-            assert!(
-                self.attempts - self.hinted_attempts - self.repetitions <= attempts.max(1),
-                "more attempts than were asked for"
-            );
-        }
-        assert_eq!(state == LeaseState::Acquiring, self.acquiring.is_some(), "{state:?}");
-        assert_eq!(state == LeaseState::Releasing, self.releasing, "{state:?}");
-        assert_eq!(state == LeaseState::Held, self.valid_until.is_some(), "{state:?}");
-        assert!(!self.extending || state == LeaseState::Held, "an open extension without a lease");
-        for broadcast in [&self.attempt, &self.extension] {
-            assert!(
-                broadcast.ids.is_empty() || broadcast.ids.len() == self.nodes(),
-                "not every node was sent the command"
-            );
-        }
-        let end = machine.valid_until();
-        assert!(end <= self.valid_until, "{end:?} is later than reported");
-        assert!(end.is_none_or(|end| self.now < end), "expired, but not reported as lost");
-        assert_eq!(machine.fencing_token(), self.fencing.filter(|_| end.is_some()));
-        self.valid_until = end;
     }
 }

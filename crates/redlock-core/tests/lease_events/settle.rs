@@ -2,19 +2,45 @@
 
 use std::time::Duration;
 
-use redlock_core::{Instant, Patience};
+use redlock_core::{Instant, LeaseState, Patience};
 
+use super::choices::setup::ms;
+use super::choices::step;
 use super::client::Client;
-use super::setup::ms;
 use super::world::World;
 
-pub(crate) fn settle(world: &mut World) {
-    end_requests(world);
-    abandon(world);
+/// Tries two ends: one in which the leases are released at once, and one in which the open requests go on.
+pub(crate) fn settle(mut world: World) {
+    release_at_once(world.clone());
+    end_requests(&mut world);
+    abandon(&mut world);
     if world.nodes.is_some() {
-        deliver_all(world);
+        deliver_all(&mut world);
     }
-    run_out_timers(world);
+    come_to_rest(world);
+}
+
+/// Releases or abandons each lease. If no message was lost, the replies alone must settle all machines.
+fn release_at_once(mut world: World) {
+    for client in &mut world.clients {
+        match client.machine().state() {
+            LeaseState::Held | LeaseState::Lost(_) => client.release(world.now),
+            _ => client.abandon(world.now),
+        }
+    }
+    if world.nodes.is_some() && !world.lossy {
+        deliver_all(&mut world);
+        assert!(
+            world.clients.iter().all(|client| client.machine().is_settled()),
+            "a machine waits for nothing"
+        );
+    }
+    end_requests(&mut world);
+    come_to_rest(world);
+}
+
+fn come_to_rest(mut world: World) {
+    run_out_timers(&mut world);
     for client in &mut world.clients {
         client.drain_twin();
         client.promises().check_all_deleted();
@@ -68,11 +94,14 @@ fn abandon(world: &mut World) {
     world.check();
 }
 
-/// Delivers all commands, the oldest first, and all their replies.
+/// Delivers all commands and all their replies, in an order that looks random.
 fn deliver_all(world: &mut World) {
     for client in 0..world.clients.len() {
-        while let Some(position) = world.clients[client].sent.oldest(u8::MAX) {
-            super::step::execute_and_reply(world, client, position);
+        let mut number = world.clients[client].sent.all().len() as u8;
+        while let Some(position) = world.clients[client].sent.pick(number) {
+            step::execute(world, client, number / 3);
+            step::execute_and_reply(world, client, position);
+            number = number.wrapping_mul(37).wrapping_add(11);
         }
     }
     world.check();

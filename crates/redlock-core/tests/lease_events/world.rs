@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use redlock_core::{FencingToken, Instant, LeaseMachine, MemoryNode, Pttl, Token};
+use redlock_core::{Event, FencingToken, Instant, LeaseMachine, MemoryNode, Pttl, ReleaseOutcome, Token};
 
+use super::choices::setup::{Drift, NodeClock, Setup};
 use super::client::Client;
 use super::promises::Span;
-use super::setup::{Drift, NodeClock, Setup};
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct World {
     pub(crate) now: Instant,
     pub(crate) clients: Vec<Client>,
@@ -21,7 +21,7 @@ pub(crate) struct World {
 }
 
 /// A real node in memory.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct HonestNode {
     pub(crate) node: MemoryNode,
     pub(crate) parts_per_million: i32,
@@ -47,14 +47,8 @@ impl World {
 
     /// Checks all that must hold between two steps.
     pub(crate) fn check(&mut self) {
-        for client in &mut self.clients {
-            client.check(self.now);
-            let token = client.take_new_token();
-            if self.nodes.is_some() && token.is_some() {
-                assert!(token > self.last_token, "fencing token {token:?} after {:?}", self.last_token);
-                self.last_token = token;
-            }
-        }
+        self.clients.iter().for_each(|client| client.check(self.now));
+        self.check_events();
         if self.nodes.is_some() {
             self.check_holder();
             self.check_spans();
@@ -63,6 +57,35 @@ impl World {
 }
 
 impl World {
+    /// Checks new events against what honest nodes have.
+    pub(crate) fn check_events(&mut self) {
+        let Some(nodes) = &self.nodes else { return };
+        for client in &mut self.clients {
+            let first = std::mem::replace(&mut client.checked, client.events.len());
+            for (event, token) in &client.events[first..] {
+                match event {
+                    Event::Acquired { fencing: fencing @ Some(_), .. } => {
+                        assert!(*fencing > self.last_token, "{fencing:?} after {:?}", self.last_token);
+                        self.last_token = *fencing;
+                    }
+                    Event::Released(ReleaseOutcome::Released) => {
+                        let may_get = |index| {
+                            let mut here =
+                                client.sent.on_the_way().filter(|command| command.node.index() == index);
+                            here.any(|command| command.intent.acquires() && command.intent.token() == *token)
+                        };
+                        let is_free = |index: &usize| {
+                            !nodes[*index].keeps(*token, self.now, self.now) && !may_get(*index)
+                        };
+                        let free = (0..nodes.len()).filter(is_free).count();
+                        assert!(2 * free > nodes.len(), "released, but only {free} nodes are free for good");
+                    }
+                    _ => {}
+                }
+            }
+        }
+    }
+
     /// Checks that there is at most one holder, and that a quorum holds its token until the lease ends.
     pub(crate) fn check_holder(&self) {
         let now = self.now;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use redlock_core::{Config, LeaseSpec, Renewal, Ttl};
 
-use crate::bytes::Bytes;
+use super::bytes::Bytes;
 
 #[derive(Debug)]
 pub(crate) struct Setup {

@@ -1,19 +1,17 @@
 //! A client: a lease machine with the checks on its inputs and outputs.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use redlock_core::{
-    CommandId, Fault, FencingToken, Instant, LeaseMachine, LeaseState, NodeId, Output, Patience, Reply,
-    Token, Ttl,
+    CommandId, Event, Fault, Instant, LeaseMachine, LeaseState, NodeId, Output, Patience, Reply, Token, Ttl,
 };
 
+use super::choices::reply;
+use super::choices::setup::{Drift, Settings};
 use super::promises::Promises;
-use super::reply;
 use super::sent::SentLog;
-use super::setup::{Drift, Settings};
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Client {
     machine: LeaseMachine,
     twin: Option<Twin>,
@@ -21,29 +19,36 @@ pub(crate) struct Client {
     /// The latest time that was passed to the machine.
     now: Instant,
     pub(crate) sent: SentLog,
+    /// All events so far, each with the token that the machine had.
+    pub(crate) events: Vec<(Event, Token)>,
+    /// How many of `events` the world has checked.
+    pub(crate) checked: usize,
     promises: Promises,
 }
 
 /// A copy of the machine that gets the same inputs but is drained only now and then. Its outputs must be the same.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Twin {
     machine: LeaseMachine,
     /// The outputs that the copy must still return.
-    outputs: VecDeque<Output>,
+    outputs: Vec<Output>,
 }
 
 /// Requests and inputs. Each may come at any time. Whether the machine must accept it follows from its earlier outputs.
 impl Client {
     pub(crate) fn new(settings: &Settings, number: u8, drift: Drift, twin: bool) -> Self {
-        let base = Token::from_bytes([number; Token::LEN]);
+        // With the number 1, the last four bytes overflow at the first attempt.
+        let base = Token::from_bytes([number.wrapping_neg(); Token::LEN]);
         let machine = LeaseMachine::new(settings.spec.clone(), base, u64::from(number));
         Self {
-            twin: twin.then(|| Twin { machine: machine.clone(), outputs: VecDeque::new() }),
+            twin: twin.then(|| Twin { machine: machine.clone(), outputs: Vec::new() }),
             machine,
             drift,
             now: Instant::EPOCH,
             sent: SentLog::default(),
-            promises: Promises::new(settings.clone(), drift),
+            events: Vec::new(),
+            checked: 0,
+            promises: Promises::new(settings.clone(), drift, base),
         }
     }
 
@@ -107,13 +112,20 @@ impl Client {
     }
 
     pub(crate) fn hint(&mut self, now: Instant, node: NodeId) {
-        let pausing = self.promises.is_pausing();
+        let pausing = self.promises.pause_until().is_some();
         assert!(pausing || self.machine.watched().next().is_none(), "keys are watched outside a pause");
         let over = self.is_over(now);
-        let ((), outputs) = self.input(now, pausing || over, |machine| machine.handle_hint(now, node));
+        let ((), outputs) = self.input(now, pausing, |machine| machine.handle_hint(now, node));
         let has_event = outputs.iter().any(|output| matches!(output, Output::Event(_)));
         assert!(over || !has_event, "a hint has caused an event");
+        let nodes = self.machine.spec().nodes().len();
+        assert!(!pausing || [0, nodes].contains(&outputs.len()), "a hint has sent more than an attempt");
         self.promises.hinted();
+        self.process(outputs);
+    }
+
+    pub(crate) fn set_wall_clock(&mut self, now: Instant, micros: u64) {
+        let ((), outputs) = self.input(now, true, |machine| machine.set_wall_clock(now, micros));
         self.process(outputs);
     }
 
@@ -124,29 +136,30 @@ impl Client {
         assert!(next.is_none_or(|(at, _)| at > self.now), "{next:?} at {:?}", self.now);
     }
 
-    /// Passes an input to both machines and drains this one. If the input is not `allowed`, nothing may change, unless
-    /// time has passed.
+    /// Passes an input to both machines and drains this one. If the input is not `allowed`, only its time may
+    /// have an effect.
     fn input<T: PartialEq + std::fmt::Debug>(
         &mut self,
         now: Instant,
         allowed: bool,
         act: impl Fn(&mut LeaseMachine) -> T,
     ) -> (T, Vec<Output>) {
-        let unchanged = (!allowed && now <= self.now).then(|| self.machine.clone());
+        let idle = (!allowed).then(|| self.machine.clone());
+        let has_time_passed = now > self.now;
         self.now = self.now.max(now);
         let outcome = act(&mut self.machine);
-        let mut outputs = Vec::new();
-        let next = loop {
-            match self.machine.poll_output() {
-                Output::Wait(next) => break next,
-                output => outputs.push(output),
-            }
-        };
-        assert_eq!(next, self.machine.next_timeout().map(|(at, _)| at));
+        let outputs = drain(&mut self.machine);
         let nodes = self.machine.spec().nodes().len();
         assert!(outputs.len() <= LeaseMachine::max_outputs(nodes), "{} outputs", outputs.len());
-        if let Some(before) = unchanged {
-            assert!(outputs.is_empty() && before == self.machine, "a refused input has changed something");
+        if let Some(mut idle) = idle {
+            if has_time_passed {
+                // A reply to no command shows the effect of the time alone.
+                idle.handle_reply(now, CommandId::new(u64::MAX), Ok(Reply::Nil));
+            }
+            assert!(
+                drain(&mut idle) == outputs && idle == self.machine,
+                "a refused input has changed something"
+            );
         }
         if let Some(twin) = &mut self.twin {
             assert_eq!(act(&mut twin.machine), outcome);
@@ -157,6 +170,8 @@ impl Client {
 
     fn process(&mut self, outputs: Vec<Output>) {
         self.promises.begin_input(self.now);
+        let has_failed =
+            outputs.iter().any(|output| matches!(output, Output::Event(Event::AttemptFailed { .. })));
         for output in outputs {
             match output {
                 Output::Send(command) => {
@@ -169,23 +184,26 @@ impl Client {
                     self.promises.check_proposal(&command, extras.proposal);
                     self.sent.push(command, extras, delayed_release);
                 }
-                Output::Event(event) => self.promises.event(&event, &mut self.sent),
+                Output::Event(event) => {
+                    self.promises.event(&event, &mut self.sent);
+                    if let Event::Acquired { valid_until, .. } = event {
+                        assert_eq!(self.machine.valid_until(), Some(valid_until));
+                    }
+                    self.events.push((event, self.machine.token()));
+                }
                 Output::Wait(_) => {}
             }
         }
         self.promises.end_input(&self.machine);
+        let is_due = self.promises.pause_until().is_some_and(|end| end <= self.now);
+        assert!(!has_failed || !is_due, "the next attempt is due, and has not begun");
     }
 
     /// Drains the copy and compares its outputs.
     pub(crate) fn drain_twin(&mut self) {
         let Some(twin) = &mut self.twin else { return };
-        loop {
-            match twin.machine.poll_output() {
-                Output::Wait(_) => break,
-                output => assert_eq!(Some(output), twin.outputs.pop_front(), "the copy differs"),
-            }
-        }
-        assert!(twin.outputs.is_empty() && twin.machine == self.machine, "the copy differs");
+        assert_eq!(drain(&mut twin.machine), std::mem::take(&mut twin.outputs), "the copy differs");
+        assert!(twin.machine == self.machine, "the copy differs");
     }
 }
 
@@ -197,11 +215,6 @@ impl Client {
 
     pub(crate) const fn promises(&self) -> &Promises {
         &self.promises
-    }
-
-    /// Returns the fencing token of a lease that was acquired since the last call.
-    pub(crate) const fn take_new_token(&mut self) -> Option<FencingToken> {
-        self.promises.take_new_token()
     }
 
     pub(crate) const fn now(&self) -> Instant {
@@ -216,5 +229,21 @@ impl Client {
     pub(crate) fn check(&self, now: Instant) {
         let held = self.promises.end().is_some_and(|end| self.now.max(now) < end);
         assert_eq!(self.machine.is_held(now), held, "at {now:?}");
+        let end = self.promises.end();
+        assert_eq!(self.machine.is_held(Instant::EPOCH), end.is_some(), "an earlier time counts");
+        assert!(end.is_none_or(|end| !self.machine.is_held(end)), "held at its end");
+    }
+}
+
+fn drain(machine: &mut LeaseMachine) -> Vec<Output> {
+    let mut outputs = Vec::new();
+    loop {
+        match machine.poll_output() {
+            Output::Wait(next) => {
+                assert_eq!(next, machine.next_timeout().map(|(at, _)| at));
+                return outputs;
+            }
+            output => outputs.push(output),
+        }
     }
 }

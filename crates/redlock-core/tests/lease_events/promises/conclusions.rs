@@ -1,8 +1,10 @@
 //! What must follow from the replies that the machine has seen.
 
-use redlock_core::ReleaseOutcome;
+use redlock_core::{Instant, ReleaseOutcome};
 
-use super::*;
+use super::{Broadcast, Promises};
+use crate::lease_events::meaning::Meaning;
+use crate::lease_events::sent::SentLog;
 
 impl Promises {
     pub(super) fn quorum(&self) -> usize {

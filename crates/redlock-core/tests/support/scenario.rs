@@ -1,0 +1,93 @@
+//! Generates the steps of a world, as values that proptest can shrink.
+//!
+//! A fuzzer learns which bytes lead somewhere. Here weights do that: most replies say yes, and little time passes.
+
+use std::iter::repeat_n;
+
+use proptest::array::uniform;
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::sample::select;
+
+use crate::lease_events::choices::bytes::Bytes;
+use crate::lease_events::choices::setup::{self, Setup};
+use crate::lease_events::choices::step::{self, Kind};
+use crate::lease_events::settle::settle;
+use crate::lease_events::world::World;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Nodes {
+    /// Honest, and messages are late or reordered.
+    BehindDelays,
+    /// Honest, and messages may also be lost.
+    BehindLosses,
+    /// Any reply may come.
+    Arbitrary,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Scenario {
+    nodes: Nodes,
+    setup: [u8; 32],
+    steps: Vec<Step>,
+}
+
+/// A kind, and the bytes for its client, its first detail and its replies.
+type Step = (Kind, [u8; 2], [u8; 10]);
+
+impl Scenario {
+    /// Plays the scenario with all checks, and calls `observe` after each step.
+    pub(crate) fn play(&self, mut observe: impl FnMut(Kind, &World)) {
+        let setup = setup::decode(&mut Bytes::new(&self.setup));
+        let mut world = World::new(&Setup { honest: self.nodes != Nodes::Arbitrary, ..setup });
+        // Different counters make it more likely that the nodes give different numbers.
+        for (honest, counter) in world.nodes.iter_mut().flatten().zip(["1", "2", "3", "4", "5"]) {
+            honest.node.set(world.now, "fence", counter, None);
+        }
+        // If there is a node with this bit, its commands pile up, so that they can overtake each other.
+        let slow_node = 2 << (self.setup[31] % 3);
+        for &(kind, [client, detail], replies) in &self.steps {
+            let (mask, most_nodes) = (replies[9], 0xe0 | ((replies[8] | replies[9]) & !slow_node));
+            let replies = replies.map(|byte| if byte < 176 { byte % 2 } else { byte });
+            let mut run = |kind, client: u8, detail| {
+                // Most requests and hints get their replies at once, from most nodes.
+                let asks = matches!(kind, Kind::Acquire | Kind::Extend | Kind::Release | Kind::Hint);
+                let sweeps =
+                    repeat_n((Kind::ReplyToOldest, most_nodes), if asks && client >= 64 { 3 } else { 0 });
+                for (kind, detail) in [(kind, detail)].into_iter().chain(sweeps) {
+                    step::run(&mut world, kind, &mut Bytes::new(&[&[client, detail][..], &replies].concat()));
+                    observe(kind, &world);
+                }
+            };
+            match kind {
+                Kind::LoseRequest | Kind::LoseReply if self.nodes == Nodes::BehindDelays => {}
+                Kind::ReplyToOldest | Kind::Hint => run(kind, client, detail | mask),
+                Kind::PassMillis if detail < 240 => run(kind, client, detail % 8),
+                Kind::Release if detail >= 128 => {
+                    run(kind, client, detail);
+                    (1..3).for_each(|other| run(Kind::Hint, client.wrapping_add(other), u8::MAX));
+                }
+                _ => run(kind, client, detail),
+            }
+        }
+        settle(world);
+    }
+}
+
+pub(crate) fn scenario(nodes: Nodes) -> impl Strategy<Value = Scenario> {
+    // Each kind is as frequent as for the fuzzer, and these come on top.
+    let frequent = [
+        (Kind::Acquire, 3),
+        (Kind::Extend, 3),
+        (Kind::Release, 1),
+        (Kind::Hint, 3),
+        (Kind::ReplyToOldest, 1),
+        (Kind::ReplyToOne, 3),
+        (Kind::PassToTimer, 1),
+    ];
+    let frequent: Vec<_> = frequent.into_iter().flat_map(|(kind, weight)| repeat_n(kind, weight)).collect();
+    let usual = any::<u8>().prop_map(|byte| Kind::decode(&mut Bytes::new(&[byte])).unwrap());
+    let kind = prop_oneof![1 => usual, 2 => select(frequent)];
+    let steps = vec((kind, uniform(any::<u8>()), uniform(any::<u8>())), 20..200);
+    (uniform(any::<u8>()), steps).prop_map(move |(setup, steps)| Scenario { nodes, setup, steps })
+}
