@@ -1,4 +1,6 @@
-//! `GET /health`: whether this process can get leases, with a line for each node.
+//! `GET /health`: whether this process reaches enough nodes, with a line for each.
+//!
+//! It only reads, so that probes do not count in the metrics of leases. A Redis that refuses writes fires `RedlockCallsFail`.
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -12,9 +14,8 @@ pub(crate) async fn health(State(manager): State<Manager>) -> (StatusCode, Strin
     (status, health.nodes().iter().map(line).collect())
 }
 
-/// Asks the nodes, because a manager without requests learns nothing. Takes one operation timeout at most.
+/// Asks the nodes, because an idle manager learns nothing.
 pub(crate) async fn probe(manager: &Manager) -> Health {
-    // A failure shows in the states.
     let _ = manager.holder("health").await;
     manager.health()
 }

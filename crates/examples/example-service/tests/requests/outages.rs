@@ -50,6 +50,7 @@ fn one_redis_is_busy_stopped_frozen_and_full() {
     assert_eq!(["taken", "unreachable"].map(|it| service.metric(&format!("redlock_{it}_total"))), [5.0, 2.0]);
 
     server.config_set("maxmemory", "1");
+    expect_health(&service, "full", 200, &[": connected"]);
     for firing in [&[][..], &[], &[], &[], &["RedlockCallsFail"]] {
         assert_eq!(service.ship(2).status, 503);
         scrapes.take(&service, 1, firing);

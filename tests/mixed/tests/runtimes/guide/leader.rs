@@ -42,7 +42,8 @@ fn leader_outlasts_a_restart_and_finishes_its_round_before_the_standby_begins() 
     leader.stop();
     await_leader(&site, &standby);
     site.await_next("importing");
-    standby.stop();
+    standby.signal(Signal::INT);
+    assert_eq!(standby.finish(), 0);
     assert_eq!(site.server.get("importer"), None);
     let log = site.log();
     let rounds: Vec<_> = log.lines().filter(|line| line.starts_with("import")).collect();
@@ -67,7 +68,7 @@ fn paused_leader_stands_by_and_a_stop_succeeds_while_redis_is_down() {
 fn wrong_password_and_a_failed_round_end_the_program() {
     let Some((site, leader)) = start() else { return };
     assert_eq!(site.spawn_with_password("wrong").finish(), 1);
-    assert_eq!(site.count("connection rejected"), 1);
+    assert_eq!((site.count("cannot use Redis"), site.count("connection rejected")), (1, 1));
 
     fs::remove_dir(site.folder.join("inbox")).unwrap();
     assert_eq!(leader.finish(), 1);

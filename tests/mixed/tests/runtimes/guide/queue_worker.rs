@@ -72,7 +72,8 @@ fn failures_are_told_apart_and_a_restart_and_a_stop_lose_nothing() {
     let before = site.count("resizing");
     producer.upload(&site, 4, Some(PNG));
     wait_until("it works", HANG_LIMIT, || site.count("resizing") > before);
-    worker.stop();
+    worker.signal(Signal::INT);
+    assert_eq!(worker.finish(), 0);
     assert_eq!(producer.runtime.block_on(producer.images.counts()).unwrap().completed, 2);
 }
 

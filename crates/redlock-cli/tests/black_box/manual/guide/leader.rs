@@ -4,6 +4,7 @@ use redlock_tests::harness::{HANG_LIMIT, wait_until};
 use rustix::process::Signal;
 
 use super::{Site, blocks};
+use crate::support::ms;
 
 /// After SIGTERM it works until there is a file `done`.
 const IMPORTER: &str = "#!/bin/sh
@@ -11,8 +12,13 @@ trap 'echo stopping >>steps; until [ -e done ]; do sleep 0.02; done; echo stoppe
 echo leading >>steps
 while [ -e steps ]; do sleep 0.02; done";
 
+/// Returns the command, and the importer that is a script.
+fn scripts() -> [&'static str; 2] {
+    blocks(include_str!("../../../../../../docs/guide/leader.md"), "sh")
+}
+
 fn script() -> &'static str {
-    blocks::<1>(include_str!("../../../../../../docs/guide/leader.md"), "sh")[0]
+    scripts()[0]
 }
 
 #[track_caller]
@@ -42,6 +48,35 @@ fn leader_outlasts_a_restart_and_finishes_before_the_standby_begins() {
     standby.signal(Signal::CONT);
     standby.finish().assert(76, "lost");
     assert_eq!(site.steps(), "leading stopping stopped leading stopping stopped");
+}
+
+#[test]
+fn script_finishes_its_round_after_a_stop_but_not_after_a_loss() {
+    let Some(site) = Site::start() else { return };
+    site.install("importer", scripts()[1]);
+    let round = "echo begun >>steps; while [ -e waits ]; do sleep 0.02; done; echo ended >>steps";
+    site.install("round", &format!("#!/bin/sh -e\n{round}"));
+    for signal in [Signal::TERM, Signal::INT] {
+        site.write("steps", "");
+        site.write("waits", "");
+        let mut leader = site.spawn(script());
+        await_steps(&site, "begun");
+        leader.signal(signal);
+        // A round that the signal ends would be over by then.
+        std::thread::sleep(ms(300));
+        assert_eq!(site.holder("importer"), leader.pid());
+        site.remove("waits");
+        leader.finish().succeeded();
+        assert!(site.steps().ends_with("begun ended") && site.server.get("importer").is_none());
+    }
+
+    site.write("steps", "");
+    site.write("waits", "");
+    let mut leader = site.spawn(script());
+    await_steps(&site, "begun");
+    site.server.del("importer");
+    leader.finish().assert(76, "lost");
+    assert_eq!(site.steps(), "begun");
 }
 
 #[test]

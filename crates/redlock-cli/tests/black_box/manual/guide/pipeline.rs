@@ -47,6 +47,7 @@ fn second_pipeline_waits_for_the_first() {
     site.run(release).succeeded();
     second.finish().assert(0, "build 88");
     assert_eq!(site.steps(), "upload switch upload switch");
+    site.run(release).assert(76, "had ended before");
 }
 
 #[test]

@@ -20,7 +20,9 @@ fn dead_letters_are_listed_revived_and_removed() {
         }
     });
 
-    site.run(script).assert(0, "the file is no image");
+    let finished = site.run(script);
+    finished.assert(0, "the file is no image");
+    finished.assert(0, r#""oldest_age_ms":null"#);
     let counts = runtime.block_on(images.counts()).unwrap();
     assert_eq!((counts.ready, counts.failed), (1, 0));
     site.run(script).assert(1, "image-17");
