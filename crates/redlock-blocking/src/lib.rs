@@ -51,8 +51,9 @@
 //!
 //! # In async programs
 //!
-//! A task of tokio, smol or async-std may call this crate. The calls neither panic nor hang, but they block the
-//! runtime's thread. Use `spawn_blocking`, or the crate for that runtime.
+//! A task of tokio, smol or async-std may call this crate. The calls do not panic, but they block the runtime's thread.
+//! Use `spawn_blocking`, or the crate for that runtime. A node with TLS is connected by a task on smol's global executor, so
+//! do not call this crate from a task there.
 //!
 //! # After a fork
 //!
