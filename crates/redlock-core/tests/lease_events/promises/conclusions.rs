@@ -46,6 +46,19 @@ impl Promises {
         }
     }
 
+    /// Returns the number of nodes that have refused the last attempt. A repetition has less time, so the machine adds
+    /// the refusals of the attempts that it repeats.
+    pub(super) fn nodes_that_refused(&self, sent: &SentLog) -> usize {
+        let tokens = self.tokens.iter().rev().take(1 + self.repeated_in_a_row as usize);
+        let refusals = sent.all().iter().filter(|sent| {
+            let intent = &sent.command.intent;
+            intent.acquires()
+                && sent.meaning == Some(Meaning::No)
+                && tokens.clone().any(|(token, _)| *token == intent.token())
+        });
+        refusals.fold(0_u8, |nodes, sent| nodes | 1 << sent.command.node.index()).count_ones() as usize
+    }
+
     /// Returns the number of nodes with such a reply to any command with the current token.
     pub(super) fn nodes_that(&self, sent: &SentLog, matches: impl Fn(Meaning) -> bool) -> usize {
         let token = self.tokens.last().map(|(token, _)| *token);

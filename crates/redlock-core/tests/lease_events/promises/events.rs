@@ -39,7 +39,7 @@ impl Promises {
                     self.check_disagreement(sent);
                 }
                 if failed.reason == NotAcquiredReason::Taken {
-                    let refused = self.attempt.count(sent, |meaning| meaning == Meaning::No);
+                    let refused = self.nodes_that_refused(sent);
                     assert!(refused > self.nodes() - self.quorum(), "taken at {refused} nodes");
                 }
                 assert_eq!(failed.reason == NotAcquiredReason::Cancelled, self.abandoned);
