@@ -1,17 +1,14 @@
 //! The nodes of a lease: Redis servers, user connections, and servers in memory.
 
-mod address;
+mod as_transport;
 mod cluster;
 mod connection;
-mod function;
+mod into_node;
 mod memory;
-mod observer;
 mod per_runtime;
 mod queries;
-mod sentinel;
 mod task;
 mod timeouts;
-mod user_transport;
 
 use std::fmt;
 use std::future::Future;
@@ -19,28 +16,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::BoxStream;
-use redlock_core::{
-    Cause, CauseKind, Command, CommandExtras, ConfigError, DelayedRelease, Fault, Instant, Reply, printable,
-};
+use redlock_core::{Cause, CauseKind, ConfigError, Fault, Instant, Reply, printable};
 
-pub use self::address::Address;
-use self::address::Target;
 use self::connection::NodeConnection;
-pub use self::function::FnNode;
-use self::function::{BoxError, FnRuntime};
+pub use self::into_node::{Address, FnNode, IntoNode, SentinelNode};
 pub use self::memory::MemoryServer;
-use self::per_runtime::PerRuntime;
-pub use self::sentinel::SentinelNode;
-use self::task::TaskNode;
+use self::task::{TaskNode, UserTransport};
 pub(crate) use self::timeouts::explain_timeouts;
-use self::user_transport::UserTransport;
-
-use crate::redis::{
-    ClusterConnection, Connect, Connection, Endpoint, ManagedConnection, UnmanagedConnection, node_name,
-};
+use crate::redis::{Connection, Endpoint, UnmanagedConnection};
+use crate::runtime::AnyRuntime;
 use crate::runtime::fork::{ProcessLocal, in_this_process};
-use crate::runtime::{AnyRuntime, Runtime};
-
 use crate::transport::{
     KeyWatch, NodeFeatures, NodeState, ReplySink, Request, RequestId, SendOptions, Transport,
 };
@@ -68,24 +53,6 @@ enum Kind {
     /// need not hold for the next.
     Function,
     Other,
-}
-
-/// Converts into a [`Node`]: a URL, a `redis::Client`, an [`Address`], a [`SentinelNode`], a [`FnNode`], a
-/// [`MemoryServer`] or a [`Node`].
-///
-/// The `redis::Client` must be of version 1 of that crate. With another version, pass the URL. For a pool, see
-/// [`Node::from_fn`].
-#[diagnostic::on_unimplemented(
-    message = "`{Self}` cannot be used as a node",
-    note = "pass a URL (`redis://`, `redis+sentinel://`, `redis+cluster://`), or a `Client` of version 1 of `redis`",
-    note = "for a connection use `Node::connection(name, AioConnection::from(connection))`, for a pool `Node::from_fn`"
-)]
-pub trait IntoNode<R> {
-    /// Makes the node. Does no I/O.
-    ///
-    /// # Errors
-    /// [`ConfigError::InvalidNode`] for an address that cannot be used.
-    fn into_node(self, runtime: &R) -> Result<Node, ConfigError>;
 }
 
 impl Node {
@@ -162,29 +129,6 @@ impl Node {
     pub fn transport(name: impl Into<Arc<str>>, transport: impl Transport) -> Self {
         let name: Arc<str> = printable(&name.into()).into();
         Self::new(Arc::clone(&name), TaskNode::new(Some(name), UserTransport::new(transport)))
-    }
-
-    fn managed(runtime: impl Connect, target: Target) -> Self {
-        let (name, endpoint) = match target {
-            Target::Server(server) => (node_name(server.client()), server.into()),
-            Target::Sentinel(sentinels) => (sentinels.name(), Endpoint::Sentinel(sentinels)),
-            Target::Cluster(members) => {
-                let members = Arc::new(members);
-                let connection = ClusterConnection::new(runtime.clone(), Arc::clone(&members));
-                let node = Self::per_runtime(members.name(), runtime, connection);
-                return Self {
-                    kind: Kind::Cluster,
-                    endpoint: Some(Endpoint::Cluster(members, None)),
-                    ..node
-                };
-            }
-        };
-        let connection = ManagedConnection::new(runtime.clone(), endpoint.clone(), Arc::clone(&name));
-        Self { endpoint: Some(endpoint), ..Self::per_runtime(name, runtime, connection) }
-    }
-
-    fn per_runtime(name: Arc<str>, runtime: impl Runtime, connection: impl NodeConnection + 'static) -> Self {
-        Self::new(name, PerRuntime::new(runtime, Arc::new(connection)))
     }
 
     fn new(name: Arc<str>, connection: impl NodeConnection + 'static) -> Self {
@@ -350,120 +294,5 @@ impl Node {
 impl fmt::Debug for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Node").field("name", &self.name).finish_non_exhaustive()
-    }
-}
-
-impl<R> IntoNode<R> for Node {
-    fn into_node(self, _: &R) -> Result<Node, ConfigError> {
-        Ok(self)
-    }
-}
-
-impl<R: Connect> IntoNode<R> for Address {
-    fn into_node(self, runtime: &R) -> Result<Node, ConfigError> {
-        Ok(Node::managed(runtime.clone(), self.resolve()?))
-    }
-}
-
-impl<R, F, T, C> IntoNode<R> for FnNode<F>
-where
-    R: Runtime,
-    F: Fn() -> T + Send + Sync + 'static,
-    T: Future<Output = Result<C, BoxError>> + Send + 'static,
-    C: Connection,
-{
-    fn into_node(self, runtime: &R) -> Result<Node, ConfigError> {
-        let connector = FnRuntime(runtime.clone(), Arc::new(self.connect));
-        let unused = Address::from("redis://unused").server()?;
-        let connection = ManagedConnection::new(connector, unused, Arc::clone(&self.name));
-        Ok(Node { kind: Kind::Function, ..Node::per_runtime(self.name, runtime.clone(), connection) })
-    }
-}
-
-impl<R: Connect> IntoNode<R> for redis::Client {
-    fn into_node(self, runtime: &R) -> Result<Node, ConfigError> {
-        Address::from(self).into_node(runtime)
-    }
-}
-
-impl<R: Connect> IntoNode<R> for SentinelNode {
-    fn into_node(self, runtime: &R) -> Result<Node, ConfigError> {
-        Ok(Node::managed(runtime.clone(), Target::Sentinel(self.resolve()?)))
-    }
-}
-
-impl<R: Connect> IntoNode<R> for &str {
-    fn into_node(self, runtime: &R) -> Result<Node, ConfigError> {
-        Address::from(self).into_node(runtime)
-    }
-}
-
-impl<R: Connect> IntoNode<R> for String {
-    fn into_node(self, runtime: &R) -> Result<Node, ConfigError> {
-        self.as_str().into_node(runtime)
-    }
-}
-
-impl<R: Connect> IntoNode<R> for &String {
-    fn into_node(self, runtime: &R) -> Result<Node, ConfigError> {
-        self.as_str().into_node(runtime)
-    }
-}
-
-impl<R: Runtime> IntoNode<R> for MemoryServer {
-    fn into_node(self, runtime: &R) -> Result<Node, ConfigError> {
-        let name: Arc<str> = self.name().into();
-        Ok(Node::new(Arc::clone(&name), TaskNode::new(Some(name), (runtime.clone(), self))))
-    }
-}
-
-impl<R: Runtime> IntoNode<R> for &MemoryServer {
-    fn into_node(self, runtime: &R) -> Result<Node, ConfigError> {
-        self.clone().into_node(runtime)
-    }
-}
-
-/// Sends each command to the node with its index.
-impl Transport for Arc<[Node]> {
-    fn send(&self, command: &Command) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
-        send_to_one(self, command.clone().into())
-    }
-
-    fn supports_extras(&self) -> bool {
-        self.iter().all(Node::supports_extras)
-    }
-
-    fn supports_several_resources(&self) -> bool {
-        self.iter().all(|node| node.features().supports_several_resources)
-    }
-
-    fn send_with_extras(
-        &self,
-        command: &Command,
-        extras: &CommandExtras,
-    ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
-        send_to_one(self, Request::new(command.clone(), extras.clone(), None))
-    }
-
-    fn send_delayed_release(
-        &self,
-        command: &Command,
-        extras: &CommandExtras,
-        release: DelayedRelease,
-    ) -> Option<impl Future<Output = Result<Reply, Fault>> + Send + 'static> {
-        Some(send_to_one(self, Request::new(command.clone(), extras.clone(), Some(release))))
-    }
-}
-
-fn send_to_one(
-    nodes: &[Node],
-    command: Request,
-) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static + use<> {
-    let reply = nodes.get(command.node.index()).map(|node| node.send_and_wait(&command));
-    async move {
-        match reply {
-            Some(reply) => reply.await,
-            None => Err(Fault::NotExecuted(Cause::new(CauseKind::Unreachable))),
-        }
     }
 }

@@ -9,14 +9,14 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, Stream as _};
 use redlock_core::{Cause, CommandExtras, Fault, Reply};
 
-use super::task::FutureNode;
+use super::FutureNode;
 use crate::transport::{KeyState, KeyWatch, NodeFeatures, Request, Transport, ValueDigest};
 
 /// Passes commands to a user's transport.
-pub(super) struct UserTransport<T>(Arc<T>);
+pub(in crate::node) struct UserTransport<T>(Arc<T>);
 
 impl<T> UserTransport<T> {
-    pub(super) fn new(transport: T) -> Self {
+    pub(in crate::node) fn new(transport: T) -> Self {
         Self(Arc::new(transport))
     }
 }

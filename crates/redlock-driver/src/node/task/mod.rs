@@ -1,5 +1,9 @@
 //! Sends commands to nodes that reply through a future: a user's connection or transport, or a server in memory.
 
+mod in_memory;
+mod observer;
+mod user_transport;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Waker};
@@ -10,9 +14,10 @@ use futures_util::future::{AbortHandle, Abortable, BoxFuture};
 use futures_util::stream::BoxStream;
 use redlock_core::{Cause, Fault, Instant, Quarantine, Reply};
 
+pub(super) use self::in_memory::InMemory;
+use self::observer::Observer;
+pub(super) use self::user_transport::UserTransport;
 use super::connection::NodeConnection;
-use super::memory::{GuardedMemory, MemoryServer};
-use super::observer::Observer;
 use crate::redis::io::AnyConnection;
 use crate::redis::{Connection, UnmanagedConnection};
 use crate::runtime::{AnyRuntime, Runtime, fork, lock};
@@ -255,60 +260,5 @@ impl<C: Connection> FutureNode for Arc<UnmanagedConnection<C>> {
 
     fn close(&self) {
         UnmanagedConnection::close(self);
-    }
-}
-
-impl<R: Runtime> FutureNode for (R, MemoryServer) {
-    fn send(&self, command: &Request) -> BoxFuture<'static, Result<Reply, Fault>> {
-        Box::pin(self.1.send(&self.0, command))
-    }
-
-    fn is_ordered_by_polls(&self) -> bool {
-        false
-    }
-
-    fn watch(&self, key: &Arc<str>) -> Option<Box<dyn KeyWatch>> {
-        Some(Box::new(self.1.watch(&self.0, key)))
-    }
-
-    fn join_line(&self, key: &Arc<str>) -> Option<BoxStream<'static, bool>> {
-        Some(Box::pin(self.1.join_line(key)))
-    }
-
-    fn guarded(&self, guard: Duration) -> Option<Arc<dyn FutureNode>> {
-        Some(Arc::new(GuardedMemory::new(self.0.clone(), self.1.clone(), guard)))
-    }
-
-    fn ignores_replicas(&self) -> bool {
-        true
-    }
-}
-
-impl<R: Runtime> FutureNode for GuardedMemory<R> {
-    fn send(&self, command: &Request) -> BoxFuture<'static, Result<Reply, Fault>> {
-        match self.check(command) {
-            Ok(()) => Box::pin(self.server().send(self.runtime(), command)),
-            Err(fault) => Box::pin(std::future::ready(Err(fault))),
-        }
-    }
-
-    fn is_ordered_by_polls(&self) -> bool {
-        false
-    }
-
-    fn watch(&self, key: &Arc<str>) -> Option<Box<dyn KeyWatch>> {
-        Some(Box::new(self.server().watch(self.runtime(), key)))
-    }
-
-    fn join_line(&self, key: &Arc<str>) -> Option<BoxStream<'static, bool>> {
-        Some(Box::pin(self.server().join_line(key)))
-    }
-
-    fn guarded(&self, guard: Duration) -> Option<Arc<dyn FutureNode>> {
-        Some(Arc::new(Self::new(self.runtime().clone(), self.server().clone(), guard)))
-    }
-
-    fn quarantine(&self) -> Option<Quarantine> {
-        Self::quarantine(self)
     }
 }

@@ -13,8 +13,8 @@ use crate::runtime::{NotRunning, Runtime};
 /// A node that calls a function for each connection. Made by [`Node::from_fn`](crate::Node::from_fn).
 #[derive(Clone)]
 pub struct FnNode<F> {
-    pub(super) name: Arc<str>,
-    pub(super) connect: F,
+    pub(in crate::node) name: Arc<str>,
+    pub(in crate::node) connect: F,
 }
 
 impl<F> fmt::Debug for FnNode<F> {
