@@ -114,6 +114,7 @@ const GETTERS: &[&str] = &[
     "fencing_token",
     "is_valid",
     "iter",
+    "require_fencing_token",
     "resource",
     "resources",
     "stats",

@@ -180,7 +180,8 @@ impl State {
         if (is_troubled || !self.has_line(call)) && rivals().next().is_some() {
             delays.push(("lost race", (8 * retry_delay(call)).min(LONGEST_BACKOFF)));
         }
-        delays.extend(rivals().filter_map(|it| self.reservation(it, wait)).max().map(|it| ("reserved", it)));
+        // Two `lock_all`s in one line reserve the resource one after the other.
+        delays.extend(rivals().filter_map(|it| self.reservation(it, wait)).map(|it| ("reserved", it)));
         delays
     }
 
