@@ -52,11 +52,9 @@ pub(crate) enum Start {
     InLine(Arc<str>),
     /// It pauses as between two attempts, so that clients that poll can acquire the resource.
     AfterPause,
-    /// It pauses for a moment, so that clients nearby that are woken can acquire the resource.
-    AfterMoment {
-        /// It also looks whether distant ones wait in the line, for the next caller.
-        checks_line: bool,
-    },
+    /// It pauses for a moment, so that clients nearby that are woken can acquire the resource. It also looks whether
+    /// distant ones wait in the line, for the next caller.
+    AfterMoment,
 }
 
 impl RecentLeases {
@@ -115,12 +113,13 @@ impl Series {
     }
 
     fn give_chance(&mut self, lasted: Duration) -> Option<Start> {
-        // It differs between resources. If callers that began together paused together, the server would be idle.
-        let shortest = Duration::from_micros(10_000 + self.resource % 10_000);
+        // The first interval differs between resources, because the server would be idle if callers that began together
+        // paused together. A pause takes up to 2 ms, so a shorter interval would cost a lone caller over 2 % of its leases.
+        let shortest = Duration::from_micros(100_000 + self.resource % 100_000);
         let interval = self.yielded.saturating_mul(3).clamp(shortest, LONGEST_INTERVAL);
         (lasted.saturating_sub(self.yielded) >= interval).then(|| {
             self.yielded = lasted;
-            Start::AfterMoment { checks_line: lasted >= FIRST_CHECK }
+            Start::AfterMoment
         })
     }
 
@@ -136,9 +135,6 @@ const RECENT: Duration = Duration::from_millis(100);
 
 /// For how long after a release the line is expected to be still there.
 const LINE_MEMORY: Duration = Duration::from_secs(1);
-
-/// A shorter series sends nothing but the commands of its leases.
-const FIRST_CHECK: Duration = Duration::from_millis(40);
 
 /// The longest time for which a series goes on without a chance for others.
 const LONGEST_INTERVAL: Duration = Duration::from_secs(1);
@@ -169,8 +165,8 @@ mod tests {
     #[test]
     fn lone_manager_gives_a_chance_each_second() {
         let all = starts(None, 0..10_000, 0);
-        assert!((12..=13).contains(&all.len()) && all[0].0 <= 20, "{all:?}");
-        assert!(all.iter().all(|(at, start)| *start == Start::AfterMoment { checks_line: *at >= 40 }));
+        assert!((11..=12).contains(&all.len()) && (100..=200).contains(&all[0].0), "{all:?}");
+        assert!(all.iter().all(|(_, start)| *start == Start::AfterMoment));
         assert_eq!(starts(None, 0..10_000, 101), []);
     }
 

@@ -83,10 +83,8 @@ pub(super) async fn run<R: Runtime>(lease: Arc<LeaseInner<R>>) {
     }
     match start {
         Some(Start::InLine(_) | Start::AfterPause) => lease.pass_on_other_permits(),
-        Some(Start::AfterMoment { checks_line: true }) if lease.spec.config().wake_on_release() => {
-            lease.check_line();
-        }
-        Some(Start::AfterMoment { .. }) | None => {}
+        Some(Start::AfterMoment) if lease.spec.config().wake_on_release() => lease.check_line(),
+        Some(Start::AfterMoment) | None => {}
     }
     // The waiters for the resources that the lease reserves. They keep their places in the lines.
     let mut reserved: Vec<Waiter<R>> = Vec::new();

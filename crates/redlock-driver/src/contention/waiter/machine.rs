@@ -157,7 +157,7 @@ impl WaitMachine {
         (self.since, self.owes_attempt) = (now, *start != Start::AfterPause);
         match start {
             Start::InLine(_) => self.join(),
-            Start::AfterMoment { .. } => self.backoff_until = now.saturating_add(MOMENT),
+            Start::AfterMoment => self.backoff_until = now.saturating_add(MOMENT),
             Start::AfterPause => {}
         }
     }

@@ -105,7 +105,7 @@ fn only_votes_that_change_cause_a_backoff() {
 fn each_silence_has_a_bound_and_an_event_that_ends_it() {
     for seed in 0..500 {
         let (mut machine, mut now) = (WaitMachine::new(seed % 4 > 0, &Config::default(), seed), NOW);
-        let starts = [Start::InLine("a".into()), Start::AfterPause, Start::AfterMoment { checks_line: true }];
+        let starts = [Start::InLine("a".into()), Start::AfterPause, Start::AfterMoment];
         starts.get(seed as usize % 5).inspect(|start| machine.start(now, start));
         for number in 0..200 {
             let [time, input, a, b, c, ..] = FixedState::with_seed(seed).hash_one(number).to_le_bytes();
