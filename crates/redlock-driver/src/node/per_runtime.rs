@@ -4,7 +4,7 @@
 //! fail the requests of all, and while it is not driven no other would get a reply.
 
 use std::any::Any;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -22,6 +22,8 @@ pub(super) struct PerRuntime<R> {
     runtime: R,
     /// The same as the first of the instances.
     first: Arc<dyn NodeConnection>,
+    /// Identifies the runtime that got `first` before any other. Its requests need no lock.
+    first_runtime: OnceLock<RuntimeId>,
     state: Mutex<State>,
 }
 
@@ -33,14 +35,17 @@ struct State {
 
 struct Instance {
     /// Identifies its runtime.
-    here: Option<Box<dyn Any + Send + Sync>>,
+    here: Option<RuntimeId>,
     connection: Arc<dyn NodeConnection>,
 }
+
+type RuntimeId = Arc<dyn Any + Send + Sync>;
 
 impl<R: Runtime> PerRuntime<R> {
     pub(super) fn new(runtime: R, first: Arc<dyn NodeConnection>) -> Arc<Self> {
         let instances = vec![Instance { here: None, connection: Arc::clone(&first) }];
-        Arc::new(Self { runtime, first, state: Mutex::new(State { instances, is_closed: false }) })
+        let state = Mutex::new(State { instances, is_closed: false });
+        Arc::new(Self { runtime, first, first_runtime: OnceLock::new(), state })
     }
 
     /// Returns the instance for the runtime that is running here, with its index. Outside of a runtime, any that has a task
@@ -49,9 +54,16 @@ impl<R: Runtime> PerRuntime<R> {
     fn instance(&self) -> (usize, Arc<dyn NodeConnection>) {
         let (here, mut state) = (self.runtime.here(), lock(&self.state));
         let index = match here {
-            Some(here) => match state.instances.iter().position(|instance| instance.is_on(&here)) {
+            Some(here) => match state.instances.iter().position(|it| is_same(it.here.as_ref(), &here)) {
                 Some(index) => index,
-                None => state.assign(Box::new(here)),
+                None => {
+                    let here: RuntimeId = Arc::new(here);
+                    let index = state.assign(Arc::clone(&here));
+                    if index == 0 {
+                        self.first_runtime.get_or_init(|| here);
+                    }
+                    index
+                }
             },
             None => state.instances.iter().position(|it| it.connection.has_task()).unwrap_or(0),
         };
@@ -69,7 +81,7 @@ impl<R: Runtime> PerRuntime<R> {
 
 impl State {
     /// Gives an instance to the runtime that is running here, and returns its index.
-    fn assign(&mut self, here: Box<dyn Any + Send + Sync>) -> usize {
+    fn assign(&mut self, here: RuntimeId) -> usize {
         let unused = self.instances.iter().position(|instance| !instance.connection.has_task());
         let index = unused.unwrap_or(self.instances.len());
         if unused.is_none() {
@@ -87,10 +99,8 @@ impl State {
     }
 }
 
-impl Instance {
-    fn is_on<T: Eq + 'static>(&self, here: &T) -> bool {
-        self.here.as_deref().and_then(<dyn Any + Send + Sync>::downcast_ref::<T>) == Some(here)
-    }
+fn is_same<T: Eq + 'static>(known: Option<&RuntimeId>, here: &T) -> bool {
+    known.and_then(|known| known.downcast_ref::<T>()) == Some(here)
 }
 
 impl<R: Runtime> NodeConnection for Arc<PerRuntime<R>> {
@@ -102,8 +112,12 @@ impl<R: Runtime> NodeConnection for Arc<PerRuntime<R>> {
         sink: Arc<dyn ReplySink>,
         options: SendOptions,
     ) -> Result<RequestId, Box<Request>> {
-        let (index, connection) = self.instance();
-        let id = connection.send(now, request, sink, options)?;
+        let (id, index) = if self.runtime.here().is_some_and(|it| is_same(self.first_runtime.get(), &it)) {
+            (self.first.send(now, request, sink, options)?, 0)
+        } else {
+            let (index, connection) = self.instance();
+            (connection.send(now, request, sink, options)?, index)
+        };
         Ok(RequestId(id.0 * MOST_RUNTIMES as u64 + index as u64))
     }
 
