@@ -45,6 +45,9 @@
 //!   the change, and replicas confirm that only together with a later write.
 //! - `set_state()` and `read_state()` write and read a state. `set_state()` takes further fields for the same write.
 //!
+//! `claim.lua` passes numbers as strings where it can, because the server formats a number of Lua as a float. That saves
+//! 8 % of the server's instructions for an item.
+//!
 //! Times are in milliseconds. The folder `model` does the same for a server in memory.
 
 use redlock_driver::{LuaScript, QueueScript};

@@ -1,5 +1,5 @@
 local _, ready, later, claimed, failed = unpack(KEYS)
-local token, ttl, most, proposal = ARGV[1], ARGV[2], tonumber(ARGV[3]), tonumber(ARGV[4])
+local token, ttl, most, proposal = ARGV[1], ARGV[2], tonumber(ARGV[3]), ARGV[4]
 if redis.call('HEXISTS', items, 't:' .. token) == 1 then
   return redis.error_reply('ERR the token has an item')
 end
@@ -14,14 +14,14 @@ end
 local function is_running(other) return other and (tonumber(redis.call('ZSCORE', claimed, other)) or 0) > now end
 local wait
 for _ = 1, 64 do
-  local claim = redis.call('ZRANGE', claimed, 0, 0, 'WITHSCORES')
-  local delayed = redis.call('ZRANGE', later, 0, 0, 'WITHSCORES')
+  local claim = redis.call('ZRANGE', claimed, '0', '0', 'WITHSCORES')
+  local delayed = redis.call('ZRANGE', later, '0', '0', 'WITHSCORES')
   local ends, due = tonumber(claim[2]) or math.huge, tonumber(delayed[2]) or math.huge
   local old, id, is_delayed, has_ready = ends <= now and claim[1], nil, false, false
   if old then
     id = redis.call('HGET', items, 't:' .. old)
   else
-    id = redis.call('LINDEX', ready, 0)
+    id = redis.call('LINDEX', ready, '0')
     has_ready = id
     if due <= now and not (id and goes_before_delayed(id)) then
       id, is_delayed = delayed[1], true
@@ -56,9 +56,10 @@ for _ = 1, 64 do
     set_state(id, attempts, CRASHED, now)
     redis.call('HDEL', items, 'h:' .. id)
   else
-    fence = string.format('%.0f', math.max((tonumber(fence) or 0) + 1, proposal))
+    fence = (tonumber(fence) or 0) + 1
+    fence = tonumber(proposal) >= fence and proposal or string.format('%.0f', fence)
     redis.call('ZADD', claimed, now + ttl, token)
-    redis.call('HSET', items, 't:' .. token, id, 'h:' .. id, token, 'a:' .. id, attempts + 1, 'fence', fence)
+    redis.call('HSET', items, 't:' .. token, id, 'h:' .. id, token, 'a:' .. id, attempts == 0 and '1' or attempts + 1, 'fence', fence)
     if goes_alone then
       alone = token
       redis.call('HSET', items, 'alone', token)
@@ -70,7 +71,7 @@ for _ = 1, 64 do
     if alone == old then redis.call('HDEL', items, 'alone') end
     redis.call('ZREM', claimed, old)
   elseif not is_delayed then
-    redis.call('LREM', ready, 1, id)
+    redis.call('LREM', ready, '1', id)
   elseif not is_put_off then
     redis.call('ZREM', later, id)
   end
