@@ -17,6 +17,10 @@ const LONGEST_BACKOFF: Millis = 1_600;
 /// How long after reading a key a waiter looks up when it expires.
 const FIRST_TOUCH: Millis = 200;
 
+/// For how long after a release the next call begins in the same line. That counts as a wait for the resource, so a holder
+/// that has come meanwhile can cause one reservation.
+const LINE_MEMORY: Millis = 1_000;
+
 #[derive(Default)]
 pub(crate) struct Waits {
     open: Vec<Wait>,
@@ -192,7 +196,7 @@ impl State {
         let is_used_in_turns = |resource| {
             self.waits.holders.get(resource).is_some_and(|(granted_at, reserved_at)| {
                 // Several nodes may name different resources as taken, and so send a caller back to an earlier holder.
-                (*granted_at >= rival.begun || self.scenario.nodes > 1)
+                (*granted_at + LINE_MEMORY >= rival.begun || self.scenario.nodes > 1)
                     && reserved_at.is_none_or(|at| since <= at + ttl)
             })
         };
