@@ -19,7 +19,7 @@
 //! let images = Claims::new(&manager, "thumbnails")?;
 //! images.add("image-17", "s3://in/17.png").await?;
 //!
-//! // Waits through restarts and failovers. Fails only for a lasting reason, such as `images.close()`.
+//! // Waits through restarts and failovers. Fails only for a lasting reason.
 //! while let Some(claim) = images.claim_within(Duration::MAX).await? {
 //!     let ended = match claim.run(resize(claim.payload())).await {
 //!         Ok(Ok(())) => claim.complete().await,

@@ -16,8 +16,8 @@
 //! use redlock_tokio::{Config, Manager};
 //!
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! let etcd = EtcdNode::new(["http://10.0.0.1:2379", "http://10.0.0.2:2379", "http://10.0.0.3:2379"]);
-//! let manager = Manager::single(etcd, Config::default())?;
+//! let members = ["http://etcd-a:2379", "http://etcd-b:2379", "http://etcd-c:2379"];
+//! let manager = Manager::single(EtcdNode::new(members), Config::default())?;
 //!
 //! let lease = manager.lock("orders:42").acquire().await?;
 //! println!("{}", lease.require_fencing_token()?); // every lease has one
