@@ -1,4 +1,4 @@
-//! The plots of `docs/performance.md`.
+//! The plots of `docs/internals/benchmarks.md`.
 
 pub(crate) mod cycles;
 pub(crate) mod svg;
