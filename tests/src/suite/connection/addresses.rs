@@ -2,7 +2,9 @@
 
 use redlock_driver::{Config, Error, Manager};
 
-use crate::harness::{HANG_LIMIT, Primary, Relay, Server, may_own_servers, own_servers, url_encoded};
+use crate::harness::{
+    HANG_LIMIT, Primary, Relay, Server, Stopwatch, may_own_servers, own_servers, url_encoded,
+};
 use crate::suite::support::{Adapter, LONG, eventually, key, long_timeouts, ms, sleep};
 
 fn config() -> Config {
@@ -118,7 +120,7 @@ pub async fn reconnects_to_a_replica_are_limited<R: Adapter>() {
     let relay = Relay::start(servers[0].address());
     let manager: Manager<R> = Manager::single(relay.url(), config()).unwrap();
     let lock = manager.lock("replica");
-    let mut asked = 0;
+    let (mut asked, watch) = (0, Stopwatch::start());
     // The address is looked up again, because the primary may have moved.
     while asked < 300 || relay.connections() < 2 {
         let refused = lock.acquire().await.unwrap_err().to_string();
@@ -127,7 +129,9 @@ pub async fn reconnects_to_a_replica_are_limited<R: Adapter>() {
         sleep::<R>(ms(2)).await;
     }
     let dials = relay.connections();
-    assert!(dials <= 30, "{dials} connections for {asked} questions");
+    // The pauses grow to a random time below 500 ms, so a run that takes longer has four more dials a second.
+    let seconds = watch.elapsed().as_secs();
+    assert!(dials as u64 <= 20 + 8 * seconds, "{dials} connections for {asked} questions in {seconds} s");
 
     // After its promotion the same connection is used.
     replicaof(["NO", "ONE"]);

@@ -13,6 +13,15 @@ fn max_hold_stops_a_job_that_hangs() {
 }
 
 #[test]
+fn at_least_keeps_the_resource_locked_after_max_hold() {
+    let ((nodes, urls), resource) = (shared(1), unique("cli:hung"));
+    let mut job = run(&urls, &resource, &["--ttl", "10m", "--max-hold", "1s", "--at-least", "1h"]);
+    Finished::of(job.args(["sleep", "600"])).assert(76, "--max-hold is over");
+    assert!(nodes[0].pttl(&resource) > 3_000_000);
+    nodes[0].del(&resource);
+}
+
+#[test]
 fn a_new_server_without_replicas_gives_no_guarded_or_replicated_lease() {
     let Some(nodes) = own_servers(1) else { return };
     for (options, code, words) in [
