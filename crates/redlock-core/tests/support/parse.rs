@@ -14,6 +14,8 @@ const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
 pub(crate) struct Settings {
     nodes: usize,
     fencing: bool,
+    shared_counter: bool,
+    several_resources: bool,
     seed: u64,
     config: redlock_core::ConfigBuilder,
 }
@@ -29,6 +31,10 @@ pub(crate) enum InputKind {
     /// What the wall clock shows, in microseconds since 1970.
     Clock(u64),
     Extend(Duration),
+    PrepareHandOver(Duration),
+    HandOver,
+    /// With the ticket of the last hand-over.
+    TakeOver,
     Release,
     Abandon,
     Timeout,
@@ -45,12 +51,21 @@ pub(crate) enum ReplyKind {
     Fence(u64),
     Fault(Fault),
     Error(String),
+    /// The first of several keys is taken.
+    FirstTaken,
     Odd,
 }
 
 impl Default for Settings {
     fn default() -> Self {
-        Self { nodes: 3, fencing: false, seed: 1, config: Config::builder().ttl(Duration::from_secs(10)) }
+        Self {
+            nodes: 3,
+            fencing: false,
+            shared_counter: false,
+            several_resources: false,
+            seed: 1,
+            config: Config::builder().ttl(Duration::from_secs(10)),
+        }
     }
 }
 
@@ -59,6 +74,12 @@ impl Settings {
         let names = NAMES.map(Into::into)[..self.nodes].to_vec();
         let spec = LeaseSpec::new("lock", names, self.config.clone().build().unwrap()).unwrap();
         let spec = if self.fencing { spec.with_fencing("fence").unwrap() } else { spec };
+        let spec = if self.shared_counter { spec.with_shared_counter() } else { spec };
+        let spec = if self.several_resources {
+            spec.for_resources(["a", "b"].map(Into::into)).unwrap()
+        } else {
+            spec
+        };
         let base = Token::from_bytes([7; Token::LEN]);
         (LeaseMachine::new(spec, base, self.seed), Renderer::new(base))
     }
@@ -86,6 +107,8 @@ pub(crate) fn settings(line: &str, into: &mut Settings) -> Result<(), String> {
         match name {
             "nodes" => into.nodes = number(value)?,
             "fencing" => into.fencing = true,
+            "shared_counter" => into.shared_counter = true,
+            "several_resources" => into.several_resources = true,
             "seed" => into.seed = number(value)?,
             "ttl" | "retry_delay" | "drift" | "operation_timeout" | "auto_renew" | "renew_attempts"
             | "max_hold" | "hold_at_least" | "repair" | "fencing_by_clock" => {}
@@ -112,6 +135,9 @@ fn input_kind(input: &str) -> Result<InputKind, String> {
         }),
         "clock" => InputKind::Clock(number(rest)?),
         "extend" => InputKind::Extend(span(rest)?),
+        "prepare_hand_over" => InputKind::PrepareHandOver(span(rest)?),
+        "hand_over" => InputKind::HandOver,
+        "take_over" => InputKind::TakeOver,
         "release" => InputKind::Release,
         "abandon" => InputKind::Abandon,
         "timeout" => InputKind::Timeout,
@@ -140,6 +166,8 @@ fn reply_kind(text: &str) -> Result<ReplyKind, String> {
         ("timeout", _) => unknown(CauseKind::Timeout),
         ("broken", _) => unknown(CauseKind::Disconnected),
         ("error", code) => ReplyKind::Error(code.into()),
+        ("stale", _) => unknown(CauseKind::Stale),
+        ("first_taken", _) => ReplyKind::FirstTaken,
         ("odd", _) => ReplyKind::Odd,
         _ => return Err(format!("unknown reply {text:?}")),
     })

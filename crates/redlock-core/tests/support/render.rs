@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use redlock_core::{
-    Command, CommandId, Error, Event, Instant, Intent, LeaseMachine, Output, ReleaseOutcome, Reply,
-    ServerError, Token,
+    Command, CommandId, Error, Event, Instant, Intent, LeaseMachine, Output, Override, ReleaseOutcome, Reply,
+    ServerError, Ticket, Token,
 };
 
 use super::notation;
@@ -14,15 +14,16 @@ use super::parse::{Input, InputKind, ReplyKind};
 pub(crate) struct Renderer {
     base: Token,
     sent: BTreeMap<CommandId, Intent>,
+    ticket: Option<Ticket>,
 }
 
 impl Renderer {
     pub(crate) const fn new(base: Token) -> Self {
-        Self { base, sent: BTreeMap::new() }
+        Self { base, sent: BTreeMap::new(), ticket: None }
     }
 
     pub(crate) fn play(
-        &self,
+        &mut self,
         machine: &mut LeaseMachine,
         input: &Input,
         text: &mut String,
@@ -35,6 +36,9 @@ impl Renderer {
                 Ok(())
             }
             InputKind::Extend(ttl) => machine.extend(now, *ttl),
+            InputKind::PrepareHandOver(span) => machine.prepare_hand_over(now, *span),
+            InputKind::HandOver => machine.hand_over(now).map(|ticket| self.ticket = Some(ticket)),
+            InputKind::TakeOver => machine.take_over(now, self.ticket.as_ref().ok_or("there is no ticket")?),
             InputKind::Release => machine.release(now).map_err(Error::from),
             InputKind::Abandon => {
                 machine.abandon(now);
@@ -67,9 +71,14 @@ impl Renderer {
     pub(crate) fn drain(&mut self, machine: &mut LeaseMachine, text: &mut String) {
         let mut group: Vec<(Command, Option<u64>)> = Vec::new();
         loop {
+            let has_output = machine.has_output();
             let output = machine.poll_output();
+            assert_eq!(has_output, !matches!(output, Output::Wait(_)));
             if let Output::Send(command) = output {
-                self.sent.insert(command.id, command.intent.clone());
+                // A raise of the counter has the intent of an acquire, but the replies of a delete.
+                if !matches!(machine.override_of(&command), Some(Override::RaiseCounter(_))) {
+                    self.sent.insert(command.id, command.intent.clone());
+                }
                 let proposal = machine.extras(&command).proposal;
                 let sent = (command, proposal);
                 if group.first().is_some_and(|first| !same_except_target(first, &sent)) {
@@ -107,6 +116,11 @@ impl Renderer {
             }
             Intent::CompareAndPexpire { ttl, .. } => format!("extend {token} to {:?}", ttl.as_duration()),
         };
+        let what = match machine.override_of(first) {
+            Some(Override::RaiseCounter(number)) => format!("raise the counter to {number} for {token}"),
+            Some(Override::TakeOver(ticket)) => format!("in place of {}: {what}", self.attempt(ticket)),
+            None => what,
+        };
         let to: Vec<_> =
             group.iter().map(|(command, _)| format!("{} to {}", command.id, command.node)).collect();
         line(text, &format!("{what} by {}: {}", time(first.deadline), to.join(", ")));
@@ -135,6 +149,7 @@ impl Renderer {
             (stats.unknown_replies, "unknown replies"),
             (stats.clock_regressions, "clock regressions"),
             (stats.forgotten_cleanups, "forgotten clean-ups"),
+            (stats.fencing_disagreements, "fencing disagreements"),
         ] {
             if count > 0 {
                 let _ = write!(state, ", {count} {what}");
@@ -156,6 +171,7 @@ impl Renderer {
             (ReplyKind::Fault(fault), _) => return Ok(Err(fault.clone())),
             (ReplyKind::Fence(number), _) => Reply::Text(number.to_string().into_bytes().into()),
             (ReplyKind::Error(code), _) => Reply::Error(ServerError::new(code.as_str(), "why")),
+            (ReplyKind::FirstTaken, _) => Reply::Array(vec![Reply::Int(1)]),
             (ReplyKind::Odd, _) => Reply::Array(Vec::new()),
             (ReplyKind::Yes, Some(Intent::SetNxPx { .. })) => Reply::Ok,
             (ReplyKind::No, Some(Intent::SetNxPx { .. })) => Reply::Nil,
