@@ -51,6 +51,30 @@ fn second_pipeline_waits_for_the_first() {
 }
 
 #[test]
+fn cancelled_job_stops_its_steps_and_frees_the_lock() {
+    let Some(site) = site() else { return };
+    site.write("upload.waits", "");
+    let mut job = site.spawn(scripts()[0]);
+    site.files.await_line("steps");
+    job.signal(Signal::TERM);
+    assert_eq!(job.finish().code, 143);
+    assert_eq!((site.steps().as_str(), site.server.get("deploy")), ("upload", None));
+}
+
+#[test]
+fn failed_second_run_keeps_the_ticket() {
+    let Some(site) = site() else { return };
+    let [_, acquire, _, release] = scripts();
+    site.run(acquire).succeeded();
+    let password = site.files.read("password");
+    site.write("password", "wrong");
+    site.run(acquire).assert(69, "password");
+    site.write("password", &password);
+    site.run(release).succeeded();
+    assert_eq!(site.server.get("deploy"), None);
+}
+
+#[test]
 fn wrong_password_fails_at_once() {
     let Some(site) = site() else { return };
     let [one_job, acquire, _, release] = scripts();
