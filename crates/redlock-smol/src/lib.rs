@@ -53,6 +53,8 @@
 
 #[cfg(feature = "claims")]
 pub mod claims;
+#[cfg(all(debug_assertions, not(test)))]
+mod precompiled;
 mod runtime;
 
 #[doc(inline)]
