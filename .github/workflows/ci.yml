@@ -26,6 +26,16 @@ jobs:
       - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
       - run: .ci/run
 
+  # Builds that share nothing with that of the tests.
+  builds:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - run: cargo xtask fuzz --seconds 5
+      - run: cargo xtask packages
+
   long:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-24.04

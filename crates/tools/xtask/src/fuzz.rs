@@ -4,9 +4,8 @@
 //! cargo-fuzz would pass.
 
 use std::io::{BufRead, BufReader};
-use std::panic::resume_unwind;
 use std::process::{Command, Stdio};
-use std::{env, fs, io, thread};
+use std::{env, fs, io};
 
 use crate::cargo::{Workspace, cargo, execute, output, show, workspace_root};
 
@@ -19,9 +18,15 @@ pub(crate) struct Options {
     seconds: u32,
 }
 
+impl Default for Options {
+    fn default() -> Self {
+        Self { target: None, seconds: 60 }
+    }
+}
+
 impl Options {
     pub(crate) fn parse(words: &[&str]) -> Result<Self, String> {
-        let mut options = Self { target: None, seconds: 60 };
+        let mut options = Self::default();
         let mut words = words.iter();
         while let Some(word) = words.next() {
             let mut value = || words.next().ok_or_else(|| format!("{word} needs a value"));
@@ -49,43 +54,12 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
         targets.retain(|target| target == chosen);
     }
     if !has_compiler() {
-        return Err(format!("{NO_COMPILER}; install g++ or clang, or name one in CXX"));
+        return Err(
+            "no C++ compiler to build libFuzzer with; install g++ or clang, or name one in CXX".to_owned()
+        );
     }
     execute(&mut build(&targets)?)?;
     targets.iter().try_for_each(|target| fuzz(target, options.seconds))
-}
-
-/// Builds every target and runs it for [`SMOKE_SECONDS`]. This finds severe faults, and targets that no longer build.
-pub(crate) fn smoke() -> Result<Smoke, String> {
-    if !has_compiler() {
-        println!("not run: {NO_COMPILER}");
-        return Ok(Smoke::NotRun(NO_COMPILER));
-    }
-    let targets = targets()?;
-    execute(&mut build(&targets)?)?;
-    // All at once, because a target uses only one processor.
-    thread::scope(|scope| {
-        let mut runs = Vec::new();
-        for target in &targets {
-            runs.push(scope.spawn(|| fuzz(target, SMOKE_SECONDS)));
-        }
-        runs.into_iter().try_for_each(|run| run.join().unwrap_or_else(|panic| resume_unwind(panic)))
-    })?;
-    Ok(Smoke::Ran(format!("{} for {SMOKE_SECONDS} s each", targets.join(", "))))
-}
-
-/// Returns the command with which [`smoke`] builds, so that it can run earlier. `None` without a compiler.
-pub(crate) fn smoke_build() -> Result<Option<Command>, String> {
-    has_compiler().then(|| build(&targets()?)).transpose()
-}
-
-/// The result of [`smoke`].
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Smoke {
-    /// The targets, and how long each ran.
-    Ran(String),
-    /// No target ran, for this reason.
-    NotRun(&'static str),
 }
 
 /// Returns the names of the targets, sorted.
@@ -175,11 +149,6 @@ fn has_compiler() -> bool {
     version.arg("--version").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     version.status().is_ok_and(|status| status.success())
 }
-
-const NO_COMPILER: &str = "no C++ compiler to build libFuzzer with";
-
-/// How long each target runs in `cargo xtask test`, in seconds.
-const SMOKE_SECONDS: u32 = 5;
 
 /// Changes to the `dev` profile. Targets run at 70 to 90 % of their speed in the release profile, and take half of the
 /// time to build.

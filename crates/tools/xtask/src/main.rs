@@ -61,10 +61,9 @@ Tasks:
   test [--long] [--servers all|NAME,...]
                   everything that must hold before a change goes in: formatting, lints, dependency rules,
                   the listing of the API, the files of the packages, documentation, examples, all tests against real
-                  servers, those that depend on the server against Valkey too, and each fuzz target for a moment.
-                  Provides a redis-server if there is none. --long also runs the tests that take minutes, api,
-                  packages and upgrade. With --servers, runs only the tests that depend on the server, on each of
-                  those that are named
+                  servers, and those that depend on the server against Valkey too. Provides a redis-server if there
+                  is none. --long also runs the tests that take minutes, fuzz, api, packages and upgrade. With
+                  --servers, runs only the tests that depend on the server, on each of those that are named
   test --quick    a first look: formatting, dependency rules, the listing of the API, and the tests that take seconds
                   and no server
   upgrade [COMMIT]

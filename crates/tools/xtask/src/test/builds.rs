@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::environment::TestEnvironment;
 use super::side_by_side::{Job, Kind};
-use crate::cargo::{cargo, execute, output_alone, show, workspace_root};
+use crate::cargo::{cargo, output_alone, show, workspace_root};
 
 /// Packages that are built together, as arguments for cargo.
 #[derive(Clone, Copy, Debug)]
@@ -51,41 +51,40 @@ pub(super) const CENTRAL: Build =
 /// All packages.
 pub(super) const BUILDS: [Build; 2] = [COMMON, APART];
 
-/// Builds all tests and examples, and returns the tests.
+/// Builds and lints all targets, checks their documentation, and returns the tests.
 pub(super) fn all_test_programs() -> Result<Vec<TestProgram>, String> {
-    let programs: Result<Vec<_>, _> = BUILDS.into_iter().map(|build| build.test_programs(&[])).collect();
-    Ok(programs?.concat())
+    let build = |build: Build| test_programs(with_lints(&mut cargo(&BUILD_ALL)).args(build.0));
+    Ok(BUILDS.into_iter().map(build).collect::<Result<Vec<_>, _>>()?.concat())
+}
+
+/// Unlike `cargo test --no-run`, this also builds the libraries and programs that no test uses.
+const BUILD_ALL: [&str; 7] =
+    ["build", "--locked", "--profile=test", "--lib", "--bins", "--tests", "--examples"];
+
+/// Makes cargo compile the crates of the workspace with `lint.sh`.
+fn with_lints(command: &mut Command) -> &mut Command {
+    command.env("RUSTC_WORKSPACE_WRAPPER", workspace_root().join("crates/tools/xtask/lint.sh"))
+}
+
+/// Runs a build, and returns the tests that it has built.
+fn test_programs(command: &mut Command) -> Result<Vec<TestProgram>, String> {
+    println!("$ {}", show(command));
+    // With this format, errors of the compiler are still printed as text.
+    let messages = output_alone(command.arg("--message-format=json-render-diagnostics"))?;
+    messages.lines().filter_map(|line| TestProgram::parse(line).transpose()).collect()
 }
 
 impl Build {
-    /// Runs clippy on all code, with tests and examples, and denies warnings.
-    pub(super) fn lint(self) -> Result<(), String> {
-        execute(cargo(&["clippy", "--locked", "--all-targets"]).args(self.0).args(["--", "-D", "warnings"]))
-    }
-
-    /// Builds the documentation, also of private items, and denies broken links.
-    pub(super) fn document(self) -> Job {
-        let mut command = cargo(&["doc", "--locked", "--no-deps", "--document-private-items"]);
-        // With the examples, dependencies have the same features as for the lints, and are not built again.
-        command.args(["--lib", "--bins", "--examples"]).args(self.0);
-        command.env("RUSTDOCFLAGS", "-D warnings");
-        Job::build(&command)
-    }
-
-    /// Builds and returns the tests. If `targets` is empty, builds the examples too.
+    /// Builds and returns these tests, without lints.
     pub(super) fn test_programs(self, targets: &[&str]) -> Result<Vec<TestProgram>, String> {
-        let mut command = cargo(&["test", "--locked", "--no-run"]);
-        command.args(self.0).args(targets);
-        println!("$ {}", show(&command));
-        // With this format, errors of the compiler are still printed as text.
-        let messages = output_alone(command.arg("--message-format=json-render-diagnostics"))?;
-        messages.lines().filter_map(|line| TestProgram::parse(line).transpose()).collect()
+        test_programs(cargo(&["test", "--locked", "--no-run"]).args(self.0).args(targets))
     }
 
     /// Runs the examples in the documentation.
     pub(super) fn doc_tests(self, environment: &TestEnvironment) -> Job {
         let mut command = cargo(&["test", "--locked", "--doc"]);
-        command.args(self.0);
+        // Without the lints, cargo would build the libraries again.
+        with_lints(&mut command).args(self.0);
         environment.set_variables(&mut command);
         // Examples run in real time, so they must not have the low priority of a build.
         Job { name: show(&command), command, kind: Kind::Tests }
@@ -134,7 +133,32 @@ impl TestProgram {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
+    use crate::cargo::output;
+    use crate::cleanup::temporary_folder;
+
+    #[test]
+    fn build_fails_on_warnings_of_rustc_clippy_and_rustdoc() {
+        let build = |source: &str| {
+            let folder = temporary_folder().unwrap();
+            let manifest = "[package]\nname = 'a'\nedition = '2024'\n[lib]\npath = 'a.rs'\n[workspace]";
+            fs::write(folder.join("Cargo.toml"), manifest).unwrap();
+            fs::write(folder.join("a.rs"), source).unwrap();
+            let mut command = cargo(&["build", "--lib", "--tests", "--target-dir=target"]);
+            output(with_lints(&mut command).current_dir(folder))
+        };
+        build("pub fn a() {}").unwrap();
+        for (source, lint) in [
+            ("fn a() {}", "dead_code"),
+            ("#[test] fn a() { return; }", "needless_return"),
+            ("pub fn a() { b() }\n/// [`c`]\nfn b() {}", "broken_intra_doc_links"),
+        ] {
+            let error = build(source).unwrap_err();
+            assert!(error.contains(lint), "{error}");
+        }
+    }
 
     #[test]
     fn only_a_long_run_includes_ignored_tests_and_only_those_of_the_model() {

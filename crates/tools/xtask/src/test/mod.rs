@@ -8,24 +8,24 @@ mod output;
 mod quick;
 mod quiet;
 mod side_by_side;
+mod suite;
 mod upgrade;
 mod valkey;
 
 use std::panic::resume_unwind;
 use std::thread;
 
-use self::builds::{BUILDS, Build};
+use self::builds::BUILDS;
 use self::environment::TestEnvironment;
 pub(crate) use self::options::Options;
 use self::output::Count;
 use self::side_by_side::{Job, Kind};
 pub(crate) use self::upgrade::run as upgrade;
 use self::valkey::Valkey;
-use crate::cargo::{Workspace, cargo, execute, output};
-use crate::fuzz::{self, Smoke};
+use crate::cargo::{cargo, execute, output};
 use crate::servers::{self, Servers};
 use crate::steps::Steps;
-use crate::{api, dependencies, imports, links, packages};
+use crate::{api, dependencies, fuzz, imports, links, packages};
 
 /// Runs all steps until one fails, and prints a summary. With `--servers`, runs only the tests that depend on the
 /// server.
@@ -44,9 +44,9 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     let (servers, valkey) =
         steps.run("servers", || fetch.join().unwrap_or_else(|panic| resume_unwind(panic)))?;
     let Tested { count, not_run } = run_tests(&mut steps, &servers, &valkey, options.long)?;
-    let smoke = steps.run("fuzz targets", fuzz::smoke)?;
 
     if options.long {
+        steps.run("fuzz targets", || fuzz::run(&fuzz::Options::default()))?;
         steps.run("packages used", packages::run)?;
         steps.run("API", api::run)?;
         steps.run("upgrade", || upgrade("", servers.program.as_deref()))?;
@@ -58,7 +58,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     println!("\n==== summary");
     print!("{}", steps.summary());
     println!("servers: {}", servers.description);
-    print!("{}", last_lines(&not_run, &valkey, &smoke));
+    print!("{}", last_lines(&not_run, &valkey));
     println!("{count}");
     Ok(())
 }
@@ -70,8 +70,7 @@ fn check_sources(steps: &mut Steps) -> Result<(), String> {
     steps.run("dependency rules", || dependencies::check().and_then(|()| imports::check()))?;
     steps.run("links", links::check)?;
     steps.run("listing of the API", api::listing::check)?;
-    steps.run("packages made", packages::make)?;
-    steps.run("lints", || BUILDS.into_iter().try_for_each(Build::lint))
+    steps.run("packages made", packages::make)
 }
 
 fn find_servers() -> Result<(Servers, Valkey), String> {
@@ -97,20 +96,26 @@ fn tools() -> Result<(), String> {
     Ok(())
 }
 
-/// Lints each published crate as its users build it: without its tests, and without features that only another
-/// package turns on.
-fn lint_alone() -> Result<Vec<Job>, String> {
-    let lint = |package| {
-        let mut command = cargo(&["clippy", "--locked", "-p", package]);
-        // The output is not a terminal, and cargo would print each package that it builds.
-        command.args(["--quiet", "--", "-D", "warnings"]);
-        Job::build(&command)
+/// Published crates that need the same runtime. Together, they share one check of the `redis` crate and the driver.
+const FAMILIES: [&[&str]; 3] = [
+    &["redlock-claims", "redlock-conformance", "redlock-core", "redlock-driver"],
+    &["redlock-cli", "redlock-etcd", "redlock-tokio"],
+    &["redlock-async-std", "redlock-blocking", "redlock-smol"],
+];
+
+/// Lints the published crates as their users build them: without the features that tests or other runtimes turn on.
+/// A long run lints each crate alone, which also finds a missing feature that another crate of its family turns on.
+fn lint_published(long: bool) -> Vec<Job> {
+    let lint = |packages: &[&str]| {
+        // The output is not a terminal, and without `--quiet` cargo would print each package that it builds.
+        let mut command = cargo(&["clippy", "--locked", "--quiet"]);
+        Job::build(command.args(packages.iter().flat_map(|name| ["-p", name])).args(["--", "-D", "warnings"]))
     };
-    Ok(Workspace::read()?.published_libraries().into_iter().chain(["redlock-cli"]).map(lint).collect())
+    if long { FAMILIES.concat().chunks(1).map(lint).collect() } else { FAMILIES.map(lint).into() }
 }
 
 /// The test programs that take longest. They start first, so that none of them runs alone at the end.
-const LONGEST: [&str; 2] = ["real_servers", "black_box"];
+const LONGEST: [&str; 5] = ["simulation", "drills", "black_box", "etcd/tests", "real_servers"];
 
 /// The folders whose tests only compute: they have no server and no real clock.
 const COMPUTING: [&str; 5] =
@@ -124,27 +129,28 @@ struct Tested {
 }
 
 /// Builds all tests and examples, and runs the tests. Those that depend on the server also run on Valkey. Most tests
-/// wait for servers and timers, so the fuzz targets, the remaining lints and the documentation are built beside
-/// them.
+/// wait for servers and timers, so the remaining lints run beside them.
 fn run_tests(steps: &mut Steps, servers: &Servers, valkey: &Valkey, long: bool) -> Result<Tested, String> {
-    let programs = steps.run("tests and examples built", builds::all_test_programs)?;
+    let programs = steps.run("build, lints, documentation", builds::all_test_programs)?;
     let environment = TestEnvironment::new(servers.program.clone(), long)?;
     let second = TestEnvironment::new(valkey.program().map(|program| program.path.clone()), long)?;
-    steps.run("tests, lints of each library alone, documentation", || {
+    steps.run("tests, lints without the features of tests", || {
         let mut jobs: Vec<Job> = programs.iter().map(|program| program.job(&environment)).collect();
         if let Some(program) = valkey.program() {
             jobs.extend(matrix::jobs(&programs, program, &second)?);
         }
-        jobs.sort_by_key(|job| !LONGEST.iter().any(|name| job.name.contains(name)));
+        if !long {
+            suite::skip_repetitions(&mut jobs);
+        }
+        let rank = |job: &Job| LONGEST.iter().position(|name| job.name.contains(name));
+        jobs.sort_by_key(|job| rank(job).unwrap_or(LONGEST.len()));
         quiet::set_apart(&mut jobs)?;
         quiet::check_names(&jobs)?;
         let only_computes = |job: &&mut Job| {
             job.kind == Kind::Tests && COMPUTING.iter().any(|folder| job.name.starts_with(folder))
         };
         jobs.iter_mut().filter(only_computes).for_each(Job::set_computation);
-        jobs.extend(fuzz::smoke_build()?.as_ref().map(Job::build));
-        jobs.extend(lint_alone()?);
-        jobs.extend(BUILDS.into_iter().map(Build::document));
+        jobs.extend(lint_published(long));
         jobs.extend(BUILDS.into_iter().map(|build| build.doc_tests(&environment)));
         let count = side_by_side::run(jobs, &environment)?;
         second.finish()?;
@@ -153,16 +159,12 @@ fn run_tests(steps: &mut Steps, servers: &Servers, valkey: &Valkey, long: bool) 
 }
 
 /// Returns the last lines of the summary. They say "all passed" only if all tests ran.
-fn last_lines(not_run: &[String], valkey: &Valkey, smoke: &Smoke) -> String {
+fn last_lines(not_run: &[String], valkey: &Valkey) -> String {
     let valkey_line = match valkey {
         Valkey::Found(program) => format!("{}, the tests that depend on the server", program.version),
         Valkey::NotRun(reason) => format!("NOT RUN, {reason}"),
     };
-    let fuzz_line = match smoke {
-        Smoke::Ran(targets) => targets.clone(),
-        Smoke::NotRun(reason) => format!("NOT RUN, {reason}"),
-    };
-    let head = format!("Valkey: {valkey_line}\nfuzz targets: {fuzz_line}\n");
+    let head = format!("Valkey: {valkey_line}\n");
     if !not_run.is_empty() {
         let lines: String = not_run.iter().map(|name| format!("  {name}\n")).collect();
         return format!(
@@ -172,14 +174,24 @@ fn last_lines(not_run: &[String], valkey: &Valkey, smoke: &Smoke) -> String {
             not_run.len()
         );
     }
-    let all_ran = matches!((valkey, smoke), (Valkey::Found(_), Smoke::Ran(_)));
+    let all_ran = matches!(valkey, Valkey::Found(_));
     head + if all_ran { "all passed\n" } else { "all others passed\n" }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cargo::Workspace;
     use crate::servers::Program;
+
+    #[test]
+    fn each_published_crate_has_a_family() {
+        let workspace = Workspace::read().unwrap();
+        let (mut published, mut linted) = (workspace.published(), FAMILIES.concat());
+        published.sort_unstable();
+        linted.sort_unstable();
+        assert_eq!(published, linted);
+    }
 
     fn found() -> Valkey {
         Valkey::Found(Program { path: "/opt/valkey-server".into(), version: "Valkey 9.1.2".to_owned() })
@@ -187,24 +199,19 @@ mod tests {
 
     #[test]
     fn summary_names_what_ran() {
-        let ran = Smoke::Ran("a for 5 s each".to_owned());
         assert_eq!(
-            last_lines(&[], &found(), &ran),
-            "Valkey: Valkey 9.1.2, the tests that depend on the server\nfuzz targets: a for 5 s each\nall passed\n"
+            last_lines(&[], &found()),
+            "Valkey: Valkey 9.1.2, the tests that depend on the server\nall passed\n"
         );
     }
 
     #[test]
     fn summary_names_what_did_not_run() {
-        let ran = Smoke::Ran("a for 5 s each".to_owned());
         let names = ["a::one".to_owned(), "b::two".to_owned()];
-        let list = last_lines(&names, &found(), &ran);
+        let list = last_lines(&names, &found());
         assert!(list.ends_with(":\n  a::one\n  b::two\nall others passed, 2 not run\n"), "{list}");
 
-        let end = last_lines(&[], &found(), &Smoke::NotRun("no compiler"));
-        assert!(end.ends_with("fuzz targets: NOT RUN, no compiler\nall others passed\n"), "{end}");
-
-        let end = last_lines(&[], &Valkey::NotRun("no network".to_owned()), &ran);
+        let end = last_lines(&[], &Valkey::NotRun("no network".to_owned()));
         assert!(end.starts_with("Valkey: NOT RUN, no network\n"), "{end}");
         assert!(end.ends_with("\nall others passed\n"), "{end}");
     }

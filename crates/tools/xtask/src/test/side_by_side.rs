@@ -31,7 +31,7 @@ pub(super) enum Kind {
     Alone,
     /// No other build, because cargo locks its folder. It has a low priority.
     Build,
-    /// No other tests that only compute. It has a low priority.
+    /// One such job for each processor. It has a low priority.
     Computation,
     /// Other tests, and jobs with a low priority.
     Tests,
@@ -119,7 +119,8 @@ fn next(waiting: &mut VecDeque<Job>, running: &[Running], at_once: usize) -> Opt
     let count = |kind| running.iter().filter(|job| job.kind == kind).count();
     let place = waiting.iter().position(|job| match job.kind {
         Kind::Alone => count(Kind::Alone) + count(Kind::Tests) == 0,
-        Kind::Build | Kind::Computation => count(job.kind) == 0,
+        Kind::Build => count(Kind::Build) == 0,
+        Kind::Computation => 2 * count(Kind::Computation) < at_once,
         Kind::Tests => count(Kind::Alone) == 0 && count(Kind::Tests) < at_once,
     })?;
     waiting.remove(place)
