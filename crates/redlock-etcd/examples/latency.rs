@@ -5,7 +5,7 @@
 //! ```
 //!
 //! All servers are measured in turns, so that other load on the machine affects them equally. The last columns compare a
-//! hand-over with a release, which is one write that is on disk before its reply, and with a request that writes nothing (`PING`,
+//! change of holder with a release, which is one write that is on disk before its reply, and with a request that writes nothing (`PING`,
 //! and the status of each member of etcd).
 
 use std::time::Duration;
@@ -44,13 +44,13 @@ async fn main() -> Result<()> {
         }
     }
     println!("medians in ms of {ROUNDS} rounds\n");
-    println!("| | acquire | extend | release | hand-over | in writes | in requests |");
+    println!("| | acquire | extend | release | change of holder | in writes | in requests |");
     println!("| --- | ---: | ---: | ---: | ---: | ---: | ---: |");
     for subject in &subjects {
-        let [acquire, extend, release, hand_over, request] = [0, 1, 2, 3, 4].map(|step| subject.median(step));
-        let (name, writes, requests) = (subject.name, hand_over / release, hand_over / request);
+        let [acquire, extend, release, change, request] = [0, 1, 2, 3, 4].map(|step| subject.median(step));
+        let (name, writes, requests) = (subject.name, change / release, change / request);
         println!(
-            "| {name} | {acquire:.1} | {extend:.1} | {release:.1} | {hand_over:.1} | {writes:.1} | {requests:.0} |"
+            "| {name} | {acquire:.1} | {extend:.1} | {release:.1} | {change:.1} | {writes:.1} | {requests:.0} |"
         );
     }
     Ok(())

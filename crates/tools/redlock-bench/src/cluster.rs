@@ -10,7 +10,7 @@ use redlock_tokio::Manager;
 use tokio::task::JoinSet;
 
 use crate::failure::Failure;
-use crate::hand_over;
+use crate::holder_change;
 use crate::measure::runtime::Threads;
 use crate::measure::statistics::quantile;
 use crate::options::{Group, Options};
@@ -20,9 +20,9 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
     if options.wants(Group::Cluster, CYCLES, false) {
         compare(&Cluster::start(), options.rounds())?;
     }
-    if options.wants(Group::Cluster, HAND_OVER, false) {
-        println!("\n{}", hand_over::HEAD);
-        hand_over::on_cluster(HAND_OVER, &Cluster::start())?;
+    if options.wants(Group::Cluster, HOLDER_CHANGE, false) {
+        println!("\n{}", holder_change::HEAD);
+        holder_change::on_cluster(HOLDER_CHANGE, &Cluster::start())?;
     }
     Ok(())
 }
@@ -95,5 +95,5 @@ impl Client {
 }
 
 const CYCLES: &str = "64 tasks, cluster";
-const HAND_OVER: &str = "two processes, cluster";
+const HOLDER_CHANGE: &str = "two processes, cluster";
 const TASKS: u32 = 64;

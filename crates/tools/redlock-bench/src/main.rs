@@ -13,8 +13,8 @@ mod core_program;
 mod cycles;
 mod failure;
 mod fencing;
-mod hand_over;
 mod held;
+mod holder_change;
 mod instructions;
 mod measure;
 mod options;
@@ -30,7 +30,7 @@ use cycles::figures;
 use cycles::workload::Workload;
 use failure::Failure;
 use fencing::Fencing;
-use hand_over::HandOver;
+use holder_change::HolderChange;
 use measure::cpu_latency::CpuWakeLock;
 use measure::servers::servers;
 use options::{Group, Options};
@@ -58,7 +58,7 @@ fn run(options: &Options) -> Result<(), Failure> {
         match group {
             Group::Cycles => cycles(options)?,
             Group::Connections => cycles::connections::run(options)?,
-            Group::HandOver => hand_overs(options)?,
+            Group::HolderChange => holder_changes(options)?,
             Group::Contention => contentions(options)?,
             Group::Waiting => waiting::growth::run(options)?,
             Group::Faults => waiting::faults::run(options)?,
@@ -101,10 +101,10 @@ fn cycles(options: &Options) -> Result<(), Failure> {
     Ok(())
 }
 
-fn hand_overs(options: &Options) -> Result<(), Failure> {
-    let mut head = Head::new(hand_over::HEAD.to_owned());
-    for workload in HandOver::ALL {
-        if options.wants(Group::HandOver, workload.name, false) {
+fn holder_changes(options: &Options) -> Result<(), Failure> {
+    let mut head = Head::new(holder_change::HEAD.to_owned());
+    for workload in HolderChange::ALL {
+        if options.wants(Group::HolderChange, workload.name, false) {
             head.print();
             workload.run(&servers(workload.nodes)?)?;
         }

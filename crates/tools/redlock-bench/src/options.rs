@@ -7,7 +7,7 @@ use crate::failure::Failure;
 pub(crate) enum Group {
     Cycles,
     Connections,
-    HandOver,
+    HolderChange,
     Contention,
     Waiting,
     Faults,
@@ -25,7 +25,7 @@ impl Group {
     pub(crate) const ALL: [Self; 14] = [
         Self::Cycles,
         Self::Connections,
-        Self::HandOver,
+        Self::HolderChange,
         Self::Contention,
         Self::Waiting,
         Self::Faults,
@@ -43,7 +43,7 @@ impl Group {
         match self {
             Self::Cycles => "cycles",
             Self::Connections => "connections",
-            Self::HandOver => "hand-over",
+            Self::HolderChange => "holder-change",
             Self::Contention => "contention",
             Self::Waiting => "waiting",
             Self::Faults => "faults",
@@ -79,7 +79,8 @@ impl Options {
         while let Some(word) = words.next() {
             let mut value = || words.next().cloned().ok_or_else(|| format!("{word} needs a value"));
             match word.as_str() {
-                "--only" => options.only = Some(value()?),
+                // Scripts may name this group as released states do.
+                "--only" => options.only = Some(value()?.replace("hand-over", Group::HolderChange.name())),
                 "--long" => options.long = true,
                 "--instructions" => options.instructions = true,
                 "--check" => options.check = true,
@@ -145,6 +146,7 @@ mod tests {
         assert!(!wants("", Group::Held, "10000 leases", true));
         assert!(wants("--long", Group::Held, "10000 leases", true));
         assert!(wants("--only held", Group::Held, "10000 leases", true));
+        assert!(wants("--only hand-over", Group::HolderChange, "one process, 1 node", false));
         assert!(!wants("--only held", Group::Cycles, "alone, 1 node", false));
         assert!(wants("--only alone", Group::Cycles, "alone, 1 node", false));
         assert!(!wants("--only contention", Group::Contention, "8 tasks, 60 s", true));

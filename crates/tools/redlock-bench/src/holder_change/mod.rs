@@ -22,13 +22,13 @@ use ping::Ping;
 
 /// The number of nodes, and whether the lease goes from task to task or from process to process.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct HandOver {
+pub(crate) struct HolderChange {
     pub(crate) name: &'static str,
     pub(crate) nodes: usize,
     between_processes: bool,
 }
 
-impl HandOver {
+impl HolderChange {
     pub(crate) const ALL: [Self; 4] = [
         Self::new("one process, 1 node", 1, false),
         Self::new("one process, 5 nodes", 5, false),
@@ -52,7 +52,7 @@ impl HandOver {
     }
 }
 
-/// Measures the hand-over between two processes on a cluster.
+/// Measures the change of holder between two processes on a cluster.
 pub(crate) fn on_cluster(name: &str, cluster: &Cluster) -> Result<(), Failure> {
     // One member only, because the processes split their nodes at commas.
     let url = first(&cluster.urls())?.replace("redis:", "redis+cluster:");
@@ -63,7 +63,7 @@ pub(crate) fn on_cluster(name: &str, cluster: &Cluster) -> Result<(), Failure> {
 }
 
 pub(crate) const HEAD: &str = "\
-hand-over                | count | gap p50, us (round trips) | gap mean, us (round trips) | gap p99, us | PING p50, us | PING mean, us | commands each";
+change of holder         | count | gap p50, us (round trips) | gap mean, us (round trips) | gap p99, us | PING p50, us | PING mean, us | commands each";
 
 /// The gaps, and the round trips measured between them.
 #[derive(Debug, Default)]
@@ -101,7 +101,7 @@ impl Measured {
 async fn within_one_process(servers: &[Server]) -> Result<Measured, Failure> {
     let urls = urls(servers);
     let mut ping = Ping::connect(first(&urls)?).await?;
-    let lock = subject::manager(&urls)?.lock("bench:hand-over:one");
+    let lock = subject::manager(&urls)?.lock("bench:change:one");
     for _ in 0..WARM_UP {
         lock.acquire().await?.release().await?;
     }
@@ -134,7 +134,7 @@ fn between_processes(servers: &[Server], nodes: &[String]) -> Result<Measured, F
     let runtime = Threads::One.runtime()?;
     let urls = urls(servers);
     let mut ping = runtime.block_on(Ping::connect(first(&urls)?))?;
-    let resource = "bench:hand-over:two";
+    let resource = "bench:change:two";
     let (mut holder, mut waiter) =
         (WorkerProcess::start(nodes, resource)?, WorkerProcess::start(nodes, resource)?);
     for process in [&mut holder, &mut waiter] {
@@ -168,8 +168,8 @@ fn pause(index: usize) -> Duration {
     Duration::from_micros(5_000 + (index as u64 * 1_237) % 5_000)
 }
 
-/// A workload ends after this number of hand-overs or after [`MAX_TIME`].
+/// A workload ends after this number of changes of holder or after [`MAX_TIME`].
 const MAX_COUNT: usize = 200;
 const MAX_TIME: Duration = Duration::from_secs(10);
-/// How often the lease is acquired and released before the first hand-over.
+/// How often the lease is acquired and released before the first change of holder.
 const WARM_UP: usize = 20;

@@ -1,4 +1,4 @@
-//! Measures the round trip that hand-overs are compared with.
+//! Measures the round trip that changes of holder are compared with.
 
 use std::time::{Duration, Instant};
 
