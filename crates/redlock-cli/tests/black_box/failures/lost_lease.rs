@@ -1,7 +1,7 @@
 //! Tests of a lease that is lost while the command runs.
 
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use redlock_tests::harness::{Server, Stopwatch, may_own_servers, own_servers, servers, unique, wait_until};
 use rustix::process::Signal;
@@ -208,9 +208,13 @@ fn a_stalled_reader_of_stderr_does_not_delay_sigterm() {
     let Some(nodes) = own_servers(1) else { return };
     let files = Files::new();
     let options = ["--ttl", "2s", "--renew", "1ms", "--verbose"];
-    let mut command = run_script(&urls(&nodes), "r", &options, &ends_on_sigterm(&files));
-    // The pipe is never read. It holds some hundred lines, and then a write blocks.
-    let (reader, writer) = std::io::pipe().unwrap();
+    // When SIGTERM ends a child of the shell, the shell prints "Terminated" before it runs the trap. That must not block.
+    let script = format!("exec 2>/dev/null; {}", ends_on_sigterm(&files));
+    let mut command = run_script(&urls(&nodes), "r", &options, &script);
+    // The pipe is never read, and a thread keeps it full to the last byte. So each write of the program blocks.
+    let (reader, writer) = io::pipe().unwrap();
+    let mut filler = writer.try_clone().unwrap();
+    thread::spawn(move || io::copy(&mut io::repeat(b'x'), &mut filler));
     let mut running = Running::start(command.stderr(writer));
     files.await_pid("pid");
     thread::sleep(ms(3_000));
