@@ -40,6 +40,14 @@ pub(super) fn failed_tests(output: &str) -> BTreeSet<&str> {
     results(output).filter(|(_, result)| *result == "FAILED").map(|(test, _)| test).chain(listed).collect()
 }
 
+/// Returns the first lines of the first panic of a failed test.
+pub(super) fn panic_message<'a>(output: &'a str, test: &str) -> Vec<&'a str> {
+    let (_, rest) = output.split_once(&format!("---- {test} stdout ----\n")).unwrap_or_default();
+    let own = rest.lines().take_while(|line| !line.ends_with(" stdout ----"));
+    let panic = own.skip_while(|line| !line.contains(" panicked at "));
+    panic.take_while(|line| !line.is_empty() && !line.starts_with("note: run with")).take(6).collect()
+}
+
 /// Returns the names of the tests that are known to have begun, and have no result.
 ///
 /// On several threads, a program names a test that has run for a minute. On one thread, it names each test at its start.
@@ -68,6 +76,14 @@ mod tests {
             "test c ... FAILED\nfailures:\n\n---- a::b stdout ----\nwhy\n\nfailures:\n    a::b\n    c\n\n";
         assert_eq!(failed_tests(output), ["a::b", "c"].into());
         assert_eq!(failed_tests("test a ... ok\ntest b ... FAILED\nSegmentation fault"), ["b"].into());
+    }
+
+    #[test]
+    fn each_failed_test_has_its_own_panic() {
+        let output = "---- a stdout ----\nError: 1\n\n---- b stdout ----\nlog\n\nthread 'b' panicked at b.rs:1:\nwhy\n\n\
+                      failures:\n    a\n    b\n";
+        assert_eq!(panic_message(output, "b"), ["thread 'b' panicked at b.rs:1:", "why"]);
+        assert!(panic_message(output, "a").is_empty());
     }
 
     #[test]

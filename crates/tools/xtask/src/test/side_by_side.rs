@@ -11,7 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::environment::TestEnvironment;
-use super::output::{Count, failed_tests, unfinished_tests};
+use super::output::{Count, failed_tests, panic_message, unfinished_tests};
 use crate::cargo::show;
 use crate::cleanup::KillOnExit;
 use crate::steps::{now, seconds};
@@ -126,14 +126,18 @@ fn next(waiting: &mut VecDeque<Job>, running: &[Running], at_once: usize) -> Opt
     waiting.remove(place)
 }
 
-/// Describes how a job has failed, with a line for each test. A job without a status has not ended within the limit.
+/// Describes how a job has failed, with each test and its panic. A job without a status has not ended within the limit.
 fn failure(status: Option<ExitStatus>, limit: Duration, output: &str) -> Option<String> {
     let head = match status {
         Some(status) if status.success() => return None,
         Some(status) => status.to_string(),
         None => format!("has not ended after {}", seconds(limit)),
     };
-    let failed = failed_tests(output).into_iter().map(|test| format!("\n    failed: {test}"));
+    let failed = failed_tests(output).into_iter().map(|test| {
+        let message: String =
+            panic_message(output, test).iter().map(|line| format!("\n      {line}")).collect();
+        format!("\n    failed: {test}{message}")
+    });
     let unfinished = unfinished_tests(output).into_iter().map(|test| format!("\n    not ended: {test}"));
     Some([head].into_iter().chain(failed).chain(unfinished).collect())
 }
