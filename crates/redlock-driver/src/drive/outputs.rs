@@ -309,14 +309,19 @@ impl<R: Runtime> ReplySink for LeaseInner<R> {
             }
         }
         let (_next_callers, woke) = self.input_locked(self.lock(), now, |state, now| {
+            let mut taken = None;
             if let Some(at) = state.in_flight.iter().position(|command| command.id == id) {
                 let InFlight { node, acquires, .. } = state.in_flight.swap_remove(at);
                 let acquires = acquires.filter(|_| state.machine.state() == LeaseState::Acquiring);
+                // A delete that finds no key of ours says nothing about the keys of others.
+                if !matches!(reply, Ok(Reply::Int(0))) {
+                    let named = reply.as_ref().ok().and_then(Reply::taken_key);
+                    taken = state.waiting.on_reply(&state.machine, node, named);
+                }
                 state
                     .refused
                     .extend(acquires.filter(|_| self.is_clean_refusal(node, &reply)).map(|it| (node, it)));
             }
-            let taken = reply.as_ref().ok().and_then(Reply::taken_key).map(|it| state.waiting.on_refused(it));
             state.machine.handle_reply(now, id, reply);
             let taken = taken.filter(|_| state.machine.state() == LeaseState::Acquiring)?;
             Some(state.waiting.turn.permit.as_ref()?.on_refused(taken))

@@ -23,6 +23,8 @@ pub(super) struct Waiting {
     pub(super) taken: usize,
     /// That resource is known to be still taken.
     is_still_taken: bool,
+    /// The first taken resource at each node that has refused its last acquire of several.
+    named: Vec<(usize, NodeId)>,
     /// A failed attempt that the task does not know of.
     pub(super) failed: Option<Votes>,
     /// The permit of the awaited resource has come, and the task does not know that.
@@ -49,15 +51,28 @@ impl Waiting {
         Self { turn, start, ..Self::default() }
     }
 
-    /// Takes the first taken resource that a node has named, and returns the one to wait for.
+    /// Takes a node's reply to an acquire. If that names the first taken resource, returns the one to wait for.
+    ///
+    /// Nodes may name different resources. One that only a minority has is no obstacle: the lease would see it free at
+    /// the other nodes, and ask again without a pause. So the minority with the earliest names is passed over.
     ///
     /// While the awaited resource is still taken, the lease stays with it. If it went to an earlier name at each scheduled
     /// attempt, it would come back and reserve that one, beside a holder that has never left.
-    pub(super) const fn on_refused(&mut self, named: usize) -> usize {
-        if !self.is_still_taken {
-            self.taken = named;
+    pub(super) fn on_reply(
+        &mut self,
+        machine: &LeaseMachine,
+        node: NodeId,
+        named: Option<usize>,
+    ) -> Option<usize> {
+        self.named.retain(|(_, other)| *other != node);
+        self.named.push((named?, node));
+        self.named.sort_unstable();
+        // During a pause the task watches `taken`, so a late reply counts only for the next attempt.
+        if !self.is_still_taken && machine.watched().next().is_none() {
+            let minority = machine.spec().quorum() - 1;
+            self.taken = self.named.iter().take(minority + 1).next_back()?.0;
         }
-        self.taken
+        Some(self.taken)
     }
 
     /// Requests the task if the lease has to wait. Returns whether there is something new for a running task: a pause, a

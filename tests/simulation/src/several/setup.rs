@@ -20,6 +20,17 @@ pub(crate) fn simulate<T>(
     distance: Millis,
     scenario: impl AsyncFnOnce(&World, &[Manager<Simulated>]) -> T,
 ) -> T {
+    simulate_with(|_| (), nodes, clients, distance, scenario)
+}
+
+/// The same, after a change to the scenario.
+pub(crate) fn simulate_with<T>(
+    change: impl FnOnce(&mut Scenario),
+    nodes: usize,
+    clients: usize,
+    distance: Millis,
+    scenario: impl AsyncFnOnce(&World, &[Manager<Simulated>]) -> T,
+) -> T {
     let chosen = || Scenario::choose(0, &mut Choices::new(0));
     let client = |_| Client {
         config: Config::default(),
@@ -28,7 +39,7 @@ pub(crate) fn simulate<T>(
         shares_timer: true,
         ..chosen().clients.remove(0)
     };
-    let fixed = Scenario {
+    let mut fixed = Scenario {
         nodes,
         clients: (0..clients).map(client).collect(),
         restart_guard: None,
@@ -37,6 +48,7 @@ pub(crate) fn simulate<T>(
         faulty_nodes: Vec::new(),
         ..chosen()
     };
+    change(&mut fixed);
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(async {

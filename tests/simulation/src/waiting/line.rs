@@ -12,8 +12,8 @@ use crate::several::setup::{HOUR, assert_taken, hold, names, simulate, timed};
 use crate::world::handle::{World, pause};
 use crate::world::runtime::Simulated;
 
-/// Returns the leases that eight managers get in 4 s, if all nodes but `old` are free.
-fn leases_beside_old_key(old: usize) -> u64 {
+/// Returns the leases that up to eight managers get in 4 s, if all nodes but `old` are free.
+fn leases_beside_old_key(users: usize, old: usize) -> u64 {
     simulate(3, 9, 1, async |world, managers| {
         let _old = hold(&managers[8], &["a".to_owned()]).await;
         pause(10).await;
@@ -23,7 +23,7 @@ fn leases_beside_old_key(old: usize) -> u64 {
             state.servers[node].memory.remove(now, "a");
         }
         let (leases, end) = (Cell::new(0), world.now() + 4_000);
-        join_all(managers[..8].iter().map(async |manager| {
+        join_all(managers[..users].iter().map(async |manager| {
             while world.now() < end {
                 let lease = manager.lock("a").acquire_within(HOUR).await.unwrap();
                 pause(5).await;
@@ -38,9 +38,12 @@ fn leases_beside_old_key(old: usize) -> u64 {
 
 #[test]
 fn old_key_costs_the_same_at_each_node() {
-    let leases = [0, 1, 2].map(leases_beside_old_key);
-    println!("leases with an old key at each node: {leases:?}");
-    assert!(leases.iter().all(|one| leases.iter().all(|other| 10 * one >= 8 * other)), "{leases:?}");
+    // Of two managers, each is behind the other for less than a round trip.
+    for users in [2, 8] {
+        let leases = [0, 1, 2].map(|old| leases_beside_old_key(users, old));
+        println!("leases of {users} managers with an old key at each node: {leases:?}");
+        assert!(leases.iter().all(|one| leases.iter().all(|other| 10 * one >= 8 * other)), "{leases:?}");
+    }
 }
 
 /// Lets the managers after the first come one after the other, and returns the order in which they are served.

@@ -1,10 +1,11 @@
 //! A caller that waits behind a long holder sends few commands, and takes over at once.
 
 use futures_util::future::join;
-use redlock_driver::Error;
+use redlock_driver::{Error, Renewal};
 
 use crate::choices::duration;
-use crate::several::setup::{HOUR, hold, names, simulate, timed};
+use crate::scenario::Scenario;
+use crate::several::setup::{HOUR, attempts, hold, names, simulate, simulate_with, timed};
 use crate::world::handle::{World, pause};
 use crate::world::history::Role;
 
@@ -41,6 +42,51 @@ fn standby_is_quiet_and_takes_over_after_a_release_or_an_expiry() {
                 "{nodes} nodes: {sent} commands in 240 s, freed at {freed_at}, acquired at {acquired_at}"
             );
             assert!(sent <= 360 + 24 * (nodes as u64 - 1) && acquired_at <= freed_at + 10);
+        });
+    }
+}
+
+#[test]
+fn standby_without_a_line_is_not_held_back_by_renewals() {
+    let without_scripts = |scenario: &mut Scenario| scenario.has_scripts = false;
+    for held_for in (60_000..62_000).step_by(130) {
+        simulate_with(without_scripts, 1, 2, 1, async |world, managers| {
+            let lock = |client: usize| {
+                managers[client].lock("leader").ttl(duration(6_000)).auto_renew(Renewal::ThirdOfTtl)
+            };
+            let mut lease = lock(0).acquire().await.unwrap();
+            let holder = async {
+                // The standby loses two races first, so its next failure is followed by a backoff.
+                for _ in 0..2 {
+                    pause(1_000).await;
+                    drop(lease);
+                    lease = lock(0).try_acquire().await.unwrap();
+                }
+                pause(held_for).await;
+                lease.release().await.unwrap();
+                world.now()
+            };
+            let (released_at, acquired) = join(holder, lock(1).acquire_within(HOUR)).await;
+            let late = world.now() - released_at;
+            assert!(acquired.is_ok() && late <= 10, "{late} ms after a lease of {held_for} ms: {acquired:?}");
+        });
+    }
+}
+
+#[test]
+fn caller_of_several_resources_is_quiet_beside_an_old_key() {
+    let at_distances = |scenario: &mut Scenario| scenario.clients[1].distances = vec![1, 5, 15];
+    for old in 0..3 {
+        simulate_with(at_distances, 3, 2, 1, async |world, managers| {
+            let _held = hold(&managers[0], &["a".to_owned(), "b".to_owned()]).await;
+            pause(10).await;
+            for node in (0..3).filter(|node| *node != old) {
+                let mut state = world.state();
+                let now = state.instant();
+                state.servers[node].memory.remove(now, "a");
+            }
+            assert!(managers[1].lock_all(["a", "b"]).acquire_within(duration(10_000)).await.is_err());
+            assert!(attempts(world) < 15, "{} attempts with an old key at node {old}", attempts(world));
         });
     }
 }

@@ -78,6 +78,7 @@ impl<R: Runtime> Waiter<R> {
                 trigger: wakes.then_some(trigger),
                 watches: BTreeMap::new(),
                 remembered: None,
+                earlier_holder: None,
             },
             sleep: None,
             repeat: None,
@@ -157,7 +158,7 @@ impl<R: Runtime> Waiter<R> {
             Step::Remember(node) => self.watch.remember(node, cx),
             Step::Sleep(end) => {
                 // A change from this time would be old news at its end.
-                self.watch.watches.clear();
+                self.watch.pause();
                 ready!(self.poll_sleep(end, cx));
                 return self.poll_hints(refused, cx);
             }

@@ -31,12 +31,14 @@ pub(super) struct NodeWatch {
     pub(super) is_free: bool,
     /// The last state was a holder that is not known to renew.
     reports_next_change: bool,
+    /// What an earlier watch of the same caller has read.
+    earlier_read: Option<KeyState>,
     has_worked: bool,
 }
 
 impl NodeWatch {
-    pub(super) fn new(watch: Option<Box<dyn KeyWatch>>) -> Self {
-        Self { watch, ..Self::default() }
+    pub(super) fn new(watch: Option<Box<dyn KeyWatch>>, earlier_read: Option<KeyState>) -> Self {
+        Self { watch, earlier_read, ..Self::default() }
     }
 
     /// Returns whether the key may have been released since the last call.
@@ -52,8 +54,9 @@ impl NodeWatch {
                 (_, Trigger::Change) => !is_same,
                 (KeyState::Free, _) => true,
                 (KeyState::Held(digest), Trigger::Release(us)) => {
+                    let has_stayed = is_same || self.earlier_read == Some(state);
                     // A key of ours is left from a failed attempt and about to be deleted.
-                    self.reports_next_change = !is_same && digest.manager() != us;
+                    self.reports_next_change = !has_stayed && digest.manager() != us;
                     false
                 }
             };

@@ -1,6 +1,7 @@
 //! Watches a taken key at the nodes, to ask again as soon as it is released.
 
 use std::collections::BTreeMap;
+use std::mem;
 use std::sync::Arc;
 use std::task::Context;
 
@@ -23,6 +24,8 @@ pub(super) struct ReleaseWatch {
     pub(super) watches: BTreeMap<NodeId, NodeWatch>,
     /// The key at the node of the line while the caller was behind others.
     pub(super) remembered: Option<KeyState>,
+    /// The holder before the last backoff.
+    pub(super) earlier_holder: Option<KeyState>,
 }
 
 impl ReleaseWatch {
@@ -56,6 +59,13 @@ impl ReleaseWatch {
         held > self.nodes.len() - quorum(self.nodes.len()) || (held > 0 && held == reads().count())
     }
 
+    /// Ends all watches for a backoff. If the holder has stayed afterwards, its renewals are not taken for releases: each
+    /// would cause another failed attempt, and a longer backoff.
+    pub(super) fn pause(&mut self) {
+        let reads = mem::take(&mut self.watches).into_values().filter_map(|it| it.last_read);
+        self.earlier_holder = reads.chain(self.earlier_holder).find(|read| *read != KeyState::Free);
+    }
+
     /// Reads the key at the node of the line once, if there are other nodes, and ends all watches.
     pub(super) fn remember(&mut self, node: NodeId, cx: &mut Context<'_>) {
         if self.nodes.len() > 1 && self.remembered.is_none() {
@@ -71,14 +81,18 @@ impl ReleaseWatch {
         let remembered = self.remembered;
         let (is_event, watch) = self.poll_node(node, cx);
         // If the line has moved and this node still has the same key, the holders change at the other nodes only.
-        is_event || watch.watch.is_none() || (watch.is_taken && watch.last_read == remembered)
+        if is_event || watch.watch.is_none() || (watch.is_taken && watch.last_read == remembered) {
+            return true;
+        }
+        // If the line has moved before the first read, that comparison is not possible. So a second node is watched.
+        let second = u8::try_from((node.index() + 1) % self.nodes.len()).map_or(node, NodeId::new);
+        remembered.is_none() && second != node && self.poll_node(second, cx).0
     }
 
     /// Returns whether the key may have been released at this node, and its watch.
     fn poll_node(&mut self, node: NodeId, cx: &mut Context<'_>) -> (bool, &NodeWatch) {
-        let open =
-            || NodeWatch::new(self.trigger.and_then(|_| self.nodes.get(node.index())?.watch(&self.key)));
-        let watch = self.watches.entry(node).or_insert_with(open);
+        let open = || self.trigger.and_then(|_| self.nodes.get(node.index())?.watch(&self.key));
+        let watch = self.watches.entry(node).or_insert_with(|| NodeWatch::new(open(), self.earlier_holder));
         (self.trigger.is_some_and(|trigger| watch.poll(trigger, cx)), watch)
     }
 }
