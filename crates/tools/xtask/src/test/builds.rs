@@ -57,6 +57,14 @@ pub(super) fn all_test_programs() -> Result<Vec<TestProgram>, String> {
     Ok(BUILDS.into_iter().map(build).collect::<Result<Vec<_>, _>>()?.concat())
 }
 
+/// Replaces the simulation of the library by an optimized build, which pays for the seeds of a long run.
+pub(super) fn optimize_simulation(programs: &mut Vec<TestProgram>) -> Result<(), String> {
+    let optimized = Build(&["-p", "redlock-simulation"]).test_programs(&["--profile=optimized-test"])?;
+    programs.retain(|program| optimized.iter().all(|other| other.source != program.source));
+    programs.extend(optimized);
+    Ok(())
+}
+
 /// Unlike `cargo test --no-run`, this also builds the libraries and programs that no test uses.
 const BUILD_ALL: [&str; 7] =
     ["build", "--locked", "--profile=test", "--lib", "--bins", "--tests", "--examples"];

@@ -131,7 +131,10 @@ struct Tested {
 /// Builds all tests and examples, and runs the tests. Those that depend on the server also run on Valkey. Most tests
 /// wait for servers and timers, so the remaining lints run beside them.
 fn run_tests(steps: &mut Steps, servers: &Servers, valkey: &Valkey, long: bool) -> Result<Tested, String> {
-    let programs = steps.run("build, lints, documentation", builds::all_test_programs)?;
+    let mut programs = steps.run("build, lints, documentation", builds::all_test_programs)?;
+    if long {
+        steps.run("optimized simulation", || builds::optimize_simulation(&mut programs))?;
+    }
     let environment = TestEnvironment::new(servers.program.clone(), long)?;
     let second = TestEnvironment::new(valkey.program().map(|program| program.path.clone()), long)?;
     steps.run("tests, lints without the features of tests", || {
