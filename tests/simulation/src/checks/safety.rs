@@ -140,9 +140,12 @@ impl State {
 
     fn check_acquire_command(&mut self, token: Token, command: &Executed) {
         let (name, node) = (Short(token), command.node);
-        if let (Some(guard), Some(started_at)) = (self.scenario.restart_guard, self.servers[node].started_at)
+        let server = self.links[command.link].server;
+        if let (Some(guard), Some(started_at)) =
+            (self.scenario.restart_guard, self.servers[server].started_at)
         {
-            let message = format_args!("node {node}, started at {started_at}, is asked to vote for {name}");
+            let message =
+                format_args!("server {server}, started at {started_at}, is asked to vote for {name}");
             self.require("guard", self.now >= started_at + guard, message);
         }
         // Without scripts, a delete comes first, to find out whether the lease could be released.

@@ -103,7 +103,9 @@ impl State {
                 CauseKind::Closed => self.closed_at[client].is_some(),
                 CauseKind::Quarantined => {
                     self.count(Situation::Quarantined.name());
-                    self.servers[node].started_at.is_some() && self.is_disturbed(client, node, since)
+                    let servers =
+                        if self.scenario.is_cluster { &self.servers[..] } else { &self.servers[node..=node] };
+                    servers.iter().any(|it| it.started_at.is_some()) && self.is_disturbed(client, node, since)
                 }
                 CauseKind::NotReplicated => {
                     self.count(Situation::NotReplicated.name());

@@ -26,14 +26,20 @@ pub(crate) struct Waits {
     open: Vec<Wait>,
     /// The calls that have stopped waiting, in the order of that time.
     ended: Vec<(Arc<Call>, Millis)>,
-    /// When a majority has last granted each resource, and when that has first excused a reservation of another one.
-    holders: BTreeMap<Arc<str>, (Millis, Option<Millis>)>,
+    /// The last holder of each resource.
+    holders: BTreeMap<Arc<str>, Holder>,
     /// Until when a fault at any client or node can have an effect on lines and watches.
     pub(crate) troubled_until: Millis,
     /// When a key that was read has last expired without a report.
     pub(crate) expired_at: Option<Millis>,
     /// Until when a line can have the place of a dead waiter.
     dead_until: Millis,
+}
+
+struct Holder {
+    granted_at: Millis,
+    /// When this holder has first excused a reservation of another resource, for each call by its client and start.
+    reserved_at: BTreeMap<(usize, Millis), Millis>,
 }
 
 /// A call that waits for all of these resources. A `lock_any` has one for each of its resources.
@@ -87,7 +93,8 @@ impl State {
 
     /// Notes that a majority has granted these resources.
     pub(crate) fn on_granted(&mut self, resources: &[Arc<str>]) {
-        self.waits.holders.extend(resources.iter().map(|resource| (Arc::clone(resource), (self.now, None))));
+        let holder = || Holder { granted_at: self.now, reserved_at: BTreeMap::new() };
+        self.waits.holders.extend(resources.iter().map(|resource| (Arc::clone(resource), holder())));
         let is_calm = self.now >= self.waits.troubled_until.max(self.waits.dead_until);
         for place in 0..self.waits.open.len() {
             let wait = &mut self.waits.open[place];
@@ -140,12 +147,18 @@ impl State {
         }
         let delays = self.delays(wait);
         let bound = self.scenario.timeout + delays.iter().map(|(_, delay)| delay).sum::<Millis>();
-        if *unused <= bound && delays.iter().any(|(reason, _)| *reason == "reserved") {
-            for (_, (_, reserved_at)) in self.waits.holders.iter_mut().filter(|it| !resources.contains(it.0))
-            {
-                reserved_at.get_or_insert(*unused_since);
+        if *unused <= bound {
+            let rivals = self.rivals(call, unused_since.saturating_sub(LONGEST_BACKOFF));
+            let excused = rivals.filter(|it| self.reservation(it, wait).is_some());
+            let reserved: Millis = delays.iter().filter(|it| it.0 == "reserved").map(|it| it.1).sum();
+            // A reservation is certain only if nothing else explains the delay, and only one call can have made it.
+            let excused: Vec<_> = excused.map(|it| (it.client, it.begun)).collect();
+            if let ([key], true) = (&excused[..], *unused > bound - reserved) {
+                for (_, holder) in self.waits.holders.iter_mut().filter(|it| !resources.contains(it.0)) {
+                    holder.reserved_at.entry(*key).or_insert(*unused_since);
+                }
             }
-        } else if *unused > bound {
+        } else {
             let message = format!(
                 "from {unused_since} on, {resources:?} was free for {unused} ms while client {} waited with {:?} \
                  since {}. The bound is {bound} ms, with {delays:?}",
@@ -194,10 +207,10 @@ impl State {
     fn reservation(&self, rival: &Call, wait: &Wait) -> Option<Millis> {
         let (ttl, since) = (rival.config.ttl().as_millis(), wait.unused_since);
         let is_used_in_turns = |resource| {
-            self.waits.holders.get(resource).is_some_and(|(granted_at, reserved_at)| {
+            self.waits.holders.get(resource).is_some_and(|Holder { granted_at, reserved_at }| {
                 // Several nodes may name different resources as taken, and so send a caller back to an earlier holder.
                 (*granted_at + LINE_MEMORY >= rival.begun || self.scenario.nodes > 1)
-                    && reserved_at.is_none_or(|at| since <= at + ttl)
+                    && reserved_at.get(&(rival.client, rival.begun)).is_none_or(|at| since <= at + ttl)
             })
         };
         let mut others =

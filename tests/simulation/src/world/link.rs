@@ -17,7 +17,7 @@ pub(crate) struct Link {
     pub(crate) client: usize,
     /// The server that stores the keys. Outside of a cluster it is `server`.
     pub(crate) node: usize,
-    pub(super) server: usize,
+    pub(crate) server: usize,
     pub(crate) closed_by_client: bool,
     /// How many of its commands the server has executed.
     pub(crate) executed: u64,

@@ -80,6 +80,7 @@ impl State {
 
     fn send(&mut self, link: usize, words: Vec<String>) {
         self.check_age(link);
+        self.on_contact(self.links[link].client, self.links[link].server);
         let fault = self.choose_fault(link, &words);
         if let Some(fault) = fault {
             self.count(fault.name());
@@ -88,7 +89,8 @@ impl State {
         self.links[link].is_silent |= fault == Some(CommandFault::Silence);
         if self.links[link].is_silent {
             self.note_link(link, format_args!("{} is lost", Readable(&words)));
-            return self.disturb_link(link, self.now);
+            // A handshake that hangs ends as late as a dial that hangs, and the pause before the next dial follows.
+            return self.disturb_link(link, self.now + if self.links[link].executed == 0 { 500 } else { 0 });
         }
         let delay = match fault {
             Some(CommandFault::LateCommand | CommandFault::CutThenLate) => self.delay(link),

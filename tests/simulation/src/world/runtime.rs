@@ -133,6 +133,7 @@ impl Simulated {
             panic!("not a node")
         };
         let server = self.world.state().resolve(host, *port);
+        self.world.state().on_contact(self.client, server);
         if self.world.now() < self.world.state().servers[server].drops_connects_until {
             std::future::pending::<()>().await;
         }

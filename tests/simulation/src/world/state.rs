@@ -1,6 +1,6 @@
 //! Contains the state of a run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 use std::sync::Arc;
 use std::task::Waker;
@@ -49,6 +49,8 @@ pub(crate) struct State {
     pub(super) partitioned_until: Vec<Vec<Millis>>,
     /// For each client and server, a second and how many connections were refused in it.
     pub(super) refused: BTreeMap<(usize, usize), (u64, u64)>,
+    /// The clients that have turned to a failed member of a cluster, with that member and the end of its failure.
+    pub(super) met_failures: BTreeSet<(usize, usize, Millis)>,
     pub(super) choices: Choices,
     /// By their time, and then in the order in which they were added.
     pub(super) events: BTreeMap<(Millis, u64), Event>,
@@ -114,6 +116,7 @@ impl State {
             faults_end_at: 0,
             disturbed_until: vec![vec![0; servers]; scenario.clients.len()],
             refused: BTreeMap::new(),
+            met_failures: BTreeSet::new(),
             choices,
             events: BTreeMap::new(),
             events_added: 0,

@@ -73,6 +73,9 @@ pub(crate) async fn play(
         let mut state = world.state();
         // A replica that is promoted has all that it will get, and `replicas` does not cover the move of a key.
         state.synchronize(to);
+        if let Some((at, guard)) = state.servers[to].started_at.zip(world.scenario.restart_guard) {
+            state.disturb_node(0, at + guard + 1_000);
+        }
         let cluster = &mut state.clusters[0];
         tags.iter().for_each(|tag| cluster.owners[*tag] = to);
         (cluster.migration, cluster.views[from], cluster.views[to]) = (None, cluster.owners, cluster.owners);
@@ -113,11 +116,20 @@ impl State {
             ClusterEvent::Frozen => member.frozen_until = until,
             ClusterEvent::Gone => (member.frozen_until, member.drops_connects_until) = (until, until),
             ClusterEvent::Killed => {
-                member.down_until = until;
+                (member.down_until, member.started_at) = (until, Some(until));
                 member.scripts.clear();
                 member.memory.restart_with_data();
                 self.cut_all(server);
             }
+        }
+    }
+
+    /// Notes that a client turns to a server. A client that was idle during a failover learns of it only when the failed
+    /// member does not reply, so its time to find the new primary begins then.
+    pub(crate) fn on_contact(&mut self, client: usize, server: usize) {
+        let until = self.servers[server].frozen_until.max(self.servers[server].down_until);
+        if self.scenario.is_cluster && self.now < until && self.met_failures.insert((client, server, until)) {
+            self.disturb(client, 0, self.now + RECOVERY / 2);
         }
     }
 
