@@ -29,6 +29,8 @@ impl LeaseMachine {
     ///   undecided. With less than 1 ms to go until then, no hinted attempt starts.
     /// - Each set of hints allows one attempt: after it has failed, new hints are needed, and a node counts once. So
     ///   `n` hints cause at most `n` attempts. After an attempt without any votes, a whole quorum must be hinted at.
+    /// - If a late yes completes the quorum, the hints so far are forgotten, and their nodes are
+    ///   [`watched`](Self::watched) again.
     /// - After a split vote, which is an attempt with votes but without a quorum, hints are ignored for a random time:
     ///   up to 8 ms, up to twice as long after each further split vote in a hinted attempt, and never more than half of
     ///   the pause. All contenders delete their keys at the same moment, and each sees that as a hint. Without the
@@ -104,6 +106,14 @@ impl LeaseMachine {
         nodes.filter(move |(node, _)| taken(node)).map(|(_, number)| NodeId::new(number))
     }
 
+    /// Lets the nodes be watched again if a late yes has completed a quorum that may be free. Only a hint starts an
+    /// attempt, and a node that has one is not watched, so otherwise none would come.
+    pub(super) fn forget_sufficient_hints(&mut self) {
+        if self.possibly_free() >= self.spec.quorum() {
+            self.forget_hints();
+        }
+    }
+
     pub(in crate::lease) fn forget_hints(&mut self) {
         self.nodes.iter_mut().for_each(|node| node.hinted = false);
     }
@@ -154,6 +164,21 @@ mod tests {
         machine.handle_hint(LATER, NodeId::new(254));
         assert_eq!(machine.token(), before.for_attempt(1));
         assert_eq!(machine.watched().count(), 0);
+    }
+
+    #[test]
+    fn node_is_watched_again_if_its_hint_came_before_a_late_yes() {
+        for (late, watched) in [(Reply::Ok, [0, 1]), (Reply::Nil, [0, 2])] {
+            let spec = LeaseSpec::new("lock", ["a", "b", "c"].map(Into::into), Config::default()).unwrap();
+            let mut machine = LeaseMachine::new(spec, Token::from_bytes([7; Token::LEN]), 1);
+            machine.acquire(Instant::EPOCH, Patience::Attempts(2)).unwrap();
+            drain(&mut machine);
+            (0..2).for_each(|id| machine.handle_reply(Instant::EPOCH, CommandId::new(id), Ok(Reply::Nil)));
+            drain(&mut machine);
+            machine.handle_hint(LATER, NodeId::new(1));
+            machine.handle_reply(LATER, CommandId::new(2), Ok(late));
+            assert!(machine.watched().eq(watched.map(NodeId::new)), "{machine:?}");
+        }
     }
 
     /// In each attempt one node says yes and the others no. All nodes send a hint each millisecond.

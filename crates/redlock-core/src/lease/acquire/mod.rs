@@ -267,6 +267,7 @@ impl LeaseMachine {
         {
             node.set_vote(id, VoteState::new(vote, self.spec.config().ttl()));
         }
+        self.forget_sufficient_hints();
         self.report_when_explained();
     }
 
