@@ -342,3 +342,26 @@ fn request_that_has_its_connection_is_written_also_after_its_deadline() {
     machine.handle_timeout(at(101));
     assert!(machine.replies.is_empty() && machine.poll_write(at(101)).is_some());
 }
+
+#[test]
+fn node_that_has_stopped_dialling_dials_for_a_release_that_times_out() {
+    let at = |millis| Instant::from_epoch(Duration::from_millis(millis));
+    let mut machine = NodeMachine::new(None);
+    machine.send(at(0), extend(1, 100), (), SendOptions::default());
+    machine.send(at(0), delete(2, 20_000), (), SendOptions::default());
+    machine.on_dialled(at(0), None);
+    while let Some(batch) = machine.poll_write(at(0)) {
+        machine.on_written(batch.id);
+    }
+    // The extension has no reply, so the connection is retired with the release on it. All dials fail.
+    let mut dials = Vec::new();
+    while let Some(now) = machine.next_timeout().filter(|now| *now <= at(21_000)) {
+        machine.outputs.clear();
+        machine.handle_timeout(now);
+        if machine.outputs.iter().any(|output| matches!(output, Output::Dial)) {
+            dials.push(now);
+            machine.on_dial_failed(now, Cause::new(CauseKind::Unreachable));
+        }
+    }
+    assert!(dials[..2] == [at(100), at(20_000)], "{dials:?}");
+}

@@ -36,8 +36,11 @@ impl<S> NodeMachine<S> {
         if let Phase::Testing { until, dial_failure: Some(_), .. } = self.phase {
             self.wake_at(until);
         }
-        if let Dial::At(at) = self.dial {
-            self.dial_at(now, at);
+        match self.dial {
+            Dial::At(at) => self.dial_at(now, at),
+            // The dials have ended for lack of work, and then a release has failed on a retired connection.
+            Dial::None if self.is_down() => self.dial_at(now, now),
+            Dial::None | Dial::Running => {}
         }
         self.send_pending_releases(now);
         self.on_sentinels(now, |_| ());
@@ -86,7 +89,7 @@ impl<S> NodeMachine<S> {
         let pause = self.pause(repeat.failures.saturating_sub(1), longest);
         let not_before = now.saturating_add(pause);
         repeat.failures = repeat.failures.saturating_add(1);
-        self.wake_at(if self.is_up() { not_before } else { repeat.give_up_at });
+        self.wake_at(if self.is_up() { not_before } else { now.saturating_add(backoff::NEEDED) });
         self.releases.waiting.push_back((not_before, entry));
         // If too many releases wait, the oldest is given up: its key is the nearest to its expiry.
         if self.releases.waiting.len() > ROOM_FOR_ACQUIRES
