@@ -227,11 +227,16 @@ impl State {
     /// Whether one of several nodes has kept a key for a free resource, and got that key during this call. A caller
     /// recognises such a key only if it was there when the caller joined the line.
     fn has_new_old_key(&self, call: &Call, wait: &Wait) -> bool {
-        let is_new = |node, resource| {
-            let Some((token, _)) = self.lock_at(node, resource) else { return false };
-            let grant = self.history.grants(self.history.origin(token)).find(|grant| grant.node == node);
-            let stored_at = grant.map_or(self.servers[node].old_key_at, |grant| grant.at);
-            (call.begun..wait.unused_since).contains(&stored_at)
+        let is_new = |node, resource: &str| {
+            let grant = self.lock_at(node, resource).and_then(|(token, _)| {
+                self.history.grants(self.history.origin(token)).find(|grant| grant.node == node)
+            });
+            // It may have expired since, and so have ended the delay.
+            let server = &self.servers[node];
+            let old =
+                server.old_key_at.get(resource).filter(|_| server.has_old_keys_until > wait.unused_since);
+            let stored_at = grant.map(|grant| &grant.at).or(old);
+            stored_at.is_some_and(|at| (call.begun..wait.unused_since).contains(at))
         };
         self.count_nodes(|node| wait.resources.iter().any(|resource| is_new(node, resource))) > 0
     }

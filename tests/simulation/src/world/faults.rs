@@ -95,7 +95,7 @@ impl State {
         if left > 0 && self.expiry(node, resource).is_none() {
             let (now, value) = (self.instant(), Token::from_bytes([1; Token::LEN]).to_hex());
             self.servers[node].memory.set(now, resource, value.as_str(), Some(duration(left)));
-            self.servers[node].old_key_at = self.now;
+            self.servers[node].old_key_at.insert(resource.to_owned(), self.now);
         }
     }
 

@@ -70,8 +70,8 @@ pub(crate) struct Server {
     pub(crate) emptied_at: Option<Millis>,
     /// Until then, a key that no client holds takes the place of each lock that is deleted.
     pub(crate) has_old_keys_until: Millis,
-    /// When it has last got such a key.
-    pub(crate) old_key_at: Millis,
+    /// When it has last got such a key for each resource.
+    pub(crate) old_key_at: BTreeMap<String, Millis>,
     pub(crate) queue: QueueState,
     pub(crate) replica: Replica,
     /// Set if it is a sentinel.
