@@ -69,14 +69,14 @@ fn hinted(horizon: u8, holder: Plan, coverage: &[Coverage]) -> Setup {
 
 #[test]
 fn hints() {
-    verify(&hinted(2, Plan::once(), &[]), 84_076);
+    verify(&hinted(2, Plan::once(), &[]), 81_136);
 }
 
 #[test]
 #[ignore = "slow: cargo xtask test --long"]
 fn hints_and_release() {
     let holder = Plan { releases: true, ..Plan::once() };
-    verify(&hinted(3, holder, &[Coverage::Released]), 2_544_589);
+    verify(&hinted(3, holder, &[Coverage::Released]), 2_496_590);
 }
 
 #[test]

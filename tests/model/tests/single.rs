@@ -146,7 +146,7 @@ fn hinted(horizon: u8, hints: u8, holder: Plan, coverage: &[Coverage]) -> Setup 
 
 #[test]
 fn hints() {
-    verify(&hinted(4, 2, Plan { releases: true, ..Plan::once() }, &[Coverage::LostExpired]), 199_012);
+    verify(&hinted(4, 2, Plan { releases: true, ..Plan::once() }, &[Coverage::LostExpired]), 219_218);
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn hints_and_everything_at_once() {
     let holder = Plan { pause: 2, ..busy() };
     verify(
         &hinted(4, 2, holder, &[Coverage::Extended, Coverage::LostExpired, Coverage::Cancelled]),
-        4_138_737,
+        4_332_143,
     );
 }
 
@@ -175,7 +175,7 @@ fn reordered_hints() {
     let rival = Plan { attempts: 2, pause: 2, ..Plan::once() };
     let coverage = vec![Coverage::Hinted, Coverage::AcquiredLater, Coverage::DeletedAgain];
     let setup = Setup::new(1, 3, [rival.clone(), rival]);
-    verify(&Setup { order: Order::Any, hints: 2, coverage, ..setup }, 1_816_964);
+    verify(&Setup { order: Order::Any, hints: 2, coverage, ..setup }, 1_825_780);
 }
 
 /// A connection breaks, so that later commands overtake what was sent on it, and a node refuses a command.
