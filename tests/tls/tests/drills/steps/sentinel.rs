@@ -84,6 +84,8 @@ pub(crate) fn replace_a_certificate() {
             if deployment.sentinels().iter().any(|sentinel| sentinel.port() == server.port()) {
                 server.shut_down();
                 server.restart();
+                // Otherwise a client may have lost all sentinels before it has the first one back.
+                thread::sleep(SUBSCRIBING);
             } else {
                 reload_certificates(server);
             }
