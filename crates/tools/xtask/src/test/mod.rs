@@ -149,6 +149,11 @@ fn run_tests(steps: &mut Steps, servers: &Servers, valkey: &Valkey, long: bool) 
         jobs.sort_by_key(|job| rank(job).unwrap_or(LONGEST.len()));
         quiet::set_apart(&mut jobs)?;
         quiet::check_names(&jobs)?;
+        if long {
+            // Hundreds of failovers run with the default timeouts, which the load of other long tests would exceed.
+            let drills = jobs.iter_mut().filter(|job| job.name == "tests/tls/tests/drills/main.rs");
+            drills.for_each(|job| job.kind = Kind::Alone);
+        }
         let only_computes = |job: &&mut Job| {
             job.kind == Kind::Tests && COMPUTING.iter().any(|folder| job.name.starts_with(folder))
         };
