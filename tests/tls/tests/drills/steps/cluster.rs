@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use redlock_tests::harness::{Cluster, HANG_LIMIT, Relay, Server, wait_until};
+use redlock_tests::harness::{Cluster, HANG_LIMIT, Relay, Server, Stopwatch, wait_until};
 
 use super::one_redis::{client, restart};
 use crate::access::{Access, reload_certificates, run};
@@ -95,8 +95,19 @@ pub(crate) fn move_a_name() {
 
 /// Promotes the first replica of a shard.
 pub(crate) fn fail_over(load: &Load, cluster: &Cluster, shard: usize) {
-    load.step("the replica is promoted", || promote(&cluster.replicas()[shard], "CLUSTER FAILOVER"));
-    cluster.wait_for_replica(&cluster.shards()[shard]);
+    let old = &cluster.shards()[shard];
+    let step = || promote(&cluster.replicas()[shard], "CLUSTER FAILOVER");
+    if old.info("redis_version").unwrap().starts_with("6.2.") {
+        // Redis 6.2 pauses the old primary for 10 s, also if the failover ends earlier (redis/redis#10985). Until then
+        // it neither replies to writes nor applies those of the new primary. The pause also blocks `PUBLISH`.
+        load.outage("the replica is promoted", step);
+        let watch = Stopwatch::start();
+        run::<()>(old, "PUBLISH drill pause");
+        println!("the pause of the old primary has ended: {:.0?}", watch.elapsed());
+    } else {
+        load.step("the replica is promoted", step);
+    }
+    cluster.wait_for_replica(old);
 }
 
 /// Sends a command to a replica, and waits until it is a primary.
