@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use redlock_tokio::NotAcquiredReason;
 use tracing::field::{Field, Visit};
 use tracing::metadata::LevelFilter;
 use tracing::span::{Attributes, Id, Record};
@@ -14,8 +15,8 @@ use super::stderr::Reporter;
 
 /// Receives the library's log events and prints them.
 ///
-/// It also keeps the error of the last failed renewal. When a lease is lost, the library reports the reason, but not
-/// what the nodes replied before.
+/// It also keeps the errors of the last attempt and the last renewal. The library reports the first only when the wait
+/// ends. When a lease is lost, it reports the reason, but not what the nodes replied before.
 #[derive(Clone)]
 pub(crate) struct EventPrinter {
     reporter: Reporter,
@@ -24,8 +25,10 @@ pub(crate) struct EventPrinter {
 
 #[derive(Default)]
 struct State {
-    /// Why the last attempt to acquire failed.
-    attempt_error: String,
+    /// The reason of the last failed attempt that was printed.
+    printed_reason: String,
+    /// Why the last attempt to acquire failed. `None` if the nodes are not the cause.
+    attempt_error: Option<String>,
     /// Why the last renewal failed. `None` if it succeeded.
     renewal_error: Option<String>,
     /// Whether the lease is held. Before that, the code that waits for the lease reports unreachable nodes.
@@ -41,6 +44,11 @@ impl EventPrinter {
         // Fails only if there is a subscriber already. This is the only place that sets one.
         let _ = subscriber::set_global_default(printer.clone());
         printer
+    }
+
+    /// Returns why the last attempt to acquire failed, if too few nodes gave a usable reply.
+    pub(crate) fn attempt_error(&self) -> Option<String> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).attempt_error.clone()
     }
 
     /// Returns why the last renewal failed, if it did.
@@ -67,6 +75,10 @@ impl Subscriber for EventPrinter {
         event.record(&mut text);
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         match text.message.as_str() {
+            "attempt failed" => {
+                let is_unreachable = text.reason == NotAcquiredReason::Unreachable.to_string();
+                state.attempt_error = is_unreachable.then(|| text.cause.clone());
+            }
             "renewal failed" => state.renewal_error = Some(text.cause.clone()),
             "renewed" => state.renewal_error = None,
             "acquired" => (state.renewal_error, state.is_held) = (None, true),
@@ -87,10 +99,10 @@ impl Subscriber for EventPrinter {
         }
         if text.message == "attempt failed" {
             // While another client holds the resource, every attempt fails for the same reason. Print it once.
-            if state.attempt_error == text.reason {
+            if state.printed_reason == text.reason {
                 return;
             }
-            state.attempt_error.clone_from(&text.reason);
+            state.printed_reason.clone_from(&text.reason);
         }
         self.reporter.print(text.line());
     }

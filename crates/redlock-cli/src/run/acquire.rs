@@ -29,7 +29,7 @@ pub(crate) fn run(args: &AcquireArgs) -> Result<Code, Failure> {
     let wanted = Wanted::for_acquire(&manager, args)?;
     let store = Store::new(&target, manager.config().operation_timeout())?;
     let reporter = Reporter::new(args.lease.verbose);
-    EventPrinter::install(reporter.clone());
+    let events = EventPrinter::install(reporter.clone());
     let acquisition = Acquisition {
         manager: &manager,
         wanted: &wanted,
@@ -38,6 +38,7 @@ pub(crate) fn run(args: &AcquireArgs) -> Result<Code, Failure> {
         always_reports: true,
         store,
         reporter: &reporter,
+        events: &events,
     };
     let work = async |signals: &mut Signals| print_ticket(args, acquisition, signals).await;
     let result = block_on(wait::close_after(&manager, work, ready(())));

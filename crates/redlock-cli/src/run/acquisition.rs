@@ -13,6 +13,7 @@ use super::wait::{self, WaitResult};
 use super::wanted::Wanted;
 use crate::args::WaitLimit;
 use crate::exit::{self, Code, Failure};
+use crate::output::log_events::EventPrinter;
 use crate::output::stderr::Reporter;
 use crate::output::{holder, names};
 use crate::store::{Status, Store, Verdict};
@@ -27,6 +28,7 @@ pub(super) struct Acquisition<'a> {
     pub(super) always_reports: bool,
     pub(super) store: Store,
     pub(super) reporter: &'a Reporter,
+    pub(super) events: &'a EventPrinter,
 }
 
 impl Acquisition<'_> {
@@ -104,7 +106,7 @@ impl Acquisition<'_> {
     /// Reports who holds the resource while the program waits. Never returns.
     ///
     /// On a terminal this is a progress line. With `--verbose` it is a line for each new holder. Otherwise it prints
-    /// only a [warning](Self::warning), or that the nodes do not reply.
+    /// only a [warning](Self::warning), or that the nodes do not reply or grant no lease.
     async fn report_progress(&mut self, started: Instant) {
         let reporter = self.reporter;
         let is_watched = reporter.is_verbose() || reporter.is_terminal();
@@ -120,6 +122,8 @@ impl Acquisition<'_> {
             }
             let (resource, outage) = (&status.resource, not_acquired::outage(&status, self.store.advice));
             if !is_watched {
+                // A server that is full or read-only replies to the query, so only the attempts show the trouble.
+                let outage = outage.or_else(|| self.events.attempt_error());
                 failed_queries = if outage.is_some() { failed_queries + 1 } else { 0 };
                 // One failed query may be a short interruption.
                 if let (2, Some(outage)) = (failed_queries, outage) {

@@ -53,6 +53,7 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
         always_reports: false,
         store: store.clone(),
         reporter: &reporter,
+        events: &events,
     };
     let unconfirmed = UnconfirmedRelease::default();
     let session = Session { args, reporter: &reporter, events: &events, unconfirmed: &unconfirmed };

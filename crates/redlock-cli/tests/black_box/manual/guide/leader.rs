@@ -89,3 +89,16 @@ fn standby_names_a_wrong_password() {
     assert!(log.contains("still waiting") && log.contains("password"), "{log}");
     assert_eq!(site.steps(), "");
 }
+
+#[test]
+fn standby_names_a_server_that_allows_reads_but_grants_no_lease() {
+    let Some(site) = Site::start() else { return };
+    site.install("importer", IMPORTER);
+    site.server.set("importer", "another process");
+    let mut connection = site.server.connection();
+    redis::cmd("PEXPIRE").arg("importer").arg(600_000).exec(&mut connection).unwrap();
+    redis::cmd("CONFIG").arg(&["SET", "maxmemory", "1"]).exec(&mut connection).unwrap();
+    let _standby = site.spawn(&format!("exec 2>log\n{}", script()));
+    let log = site.files.await_line("log");
+    assert!(log.contains("still waiting for importer") && log.contains("OOM"), "{log}");
+}
