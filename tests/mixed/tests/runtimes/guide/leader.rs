@@ -9,7 +9,7 @@ use super::process::{Process, Site};
 
 mod printed {
     include_example!("leader/0");
-    pub(super) const MAIN: fn() -> ExitCode = main;
+    pub(super) const MAIN: fn() = main;
 }
 
 /// Returns a site with a leader at work.

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::path::PathBuf;
-use std::process::{Child, Command, ExitCode, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::{env, io, thread};
 
 use redlock_tests::harness::{HANG_LIMIT, Server, may_own_servers, unique, wait_until};
@@ -18,15 +18,16 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// Starts the server. In a process of [`spawn`](Self::spawn), which runs the same test, it runs `main` and exits instead.
-    pub(super) fn start(main: fn() -> ExitCode) -> Option<Self> {
+    /// Starts the server. In a process of [`spawn`](Self::spawn), which runs the same test, it runs `main` instead.
+    pub(super) fn start(main: fn()) -> Option<Self> {
         if env::var_os(IS_PROGRAM).is_some() {
             // The input is closed when the test ends, however it does.
             thread::spawn(|| {
                 io::stdin().lines().next();
                 std::process::exit(2);
             });
-            std::process::exit(i32::from(main() != ExitCode::SUCCESS));
+            main();
+            unreachable!("the printed `main` ends the process");
         }
         may_own_servers().then(|| {
             let folder = env::temp_dir().join(unique("redlock-guide"));

@@ -1,6 +1,7 @@
 //! The queue worker.
 
 use std::fs;
+use std::process::Command;
 
 use redlock_tests::harness::{HANG_LIMIT, wait_until};
 use redlock_tokio::claims::Claims;
@@ -14,7 +15,7 @@ mod printed {
     include_example!("queue-worker/0");
     include_example!("queue-worker/1");
     include_example!("testing/2");
-    pub(super) const MAIN: fn() -> ExitCode = main;
+    pub(super) const MAIN: fn() = main;
 
     pub(super) async fn request(images: &Claims, image: u64) -> Result<(), Error> {
         request_thumbnail(images, image).await
@@ -96,6 +97,22 @@ fn item_of_a_paused_worker_goes_to_another_one() {
     paused.stop();
     other.stop();
     producer.await_counts([image, 0, 0]);
+}
+
+#[test]
+fn work_that_hangs_in_a_thread_is_tried_again_and_does_not_prevent_a_stop() {
+    let Some(site) = Site::start(printed::MAIN) else { return };
+    let producer = Producer::new(&site);
+    // No process writes to the pipe, so reading it never ends.
+    assert!(Command::new("mkfifo").arg(site.folder.join("uploads/1.png")).status().unwrap().success());
+    producer.upload(&site, 1, None);
+    let worker = site.spawn();
+    wait_until("it works", HANG_LIMIT, || {
+        producer.runtime.block_on(producer.images.counts()).unwrap().claimed == 1
+    });
+    worker.stop();
+    assert_eq!(site.count("\"image-1\" is tried again in 10s: timed out"), 1);
+    producer.await_counts([0, 1, 0]);
 }
 
 #[test]
