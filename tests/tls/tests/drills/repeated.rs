@@ -24,8 +24,33 @@ fn planned_sentinel_failovers_give_no_second_holder() {
 #[test]
 fn planned_sentinel_failovers_are_followed_without_the_right_to_subscribe() {
     use Violation::{ItemLost, ItemTwice, KeyLeft, LeaseLost, SecondHolder, TokenOutOfOrder};
-    let rights = "resetchannels -@all +sentinel|master +sentinel|get-master-addr-by-name";
-    planned_failovers(rights, &[SecondHolder, TokenOutOfOrder, LeaseLost, ItemLost, ItemTwice, KeyLeft]);
+    planned_failovers(
+        NO_SUBSCRIBING,
+        &[SecondHolder, TokenOutOfOrder, LeaseLost, ItemLost, ItemTwice, KeyLeft],
+    );
+}
+
+/// The promoted replica confirms no write of the old primary, so clients need no announcement.
+#[test]
+fn planned_sentinel_failovers_give_no_second_holder_if_all_replicas_confirm() {
+    let rounds = rounds(10);
+    if rounds == 0 {
+        return;
+    }
+    let access = Access::plain();
+    let deployment = sentinel::builder(&access, NO_SUBSCRIBING).start();
+    let replicas = u32::try_from(deployment.all_servers().len() - 1).unwrap();
+    let verdict = repeat(rounds, |round| {
+        let load = Load::start(client(&access, &deployment.url(), patient().replicas(replicas)));
+        load.outage("the new primary has all replicas", || {
+            deployment.demote(deployment.promote_by(round % 3)[0]);
+            deployment.wait_until_ready();
+        });
+        load.verdict(|| keys_of(deployment.all_servers()))
+    });
+    println!("{rounds} failovers: {verdict}");
+    // The manual promises new leases within a second only while enough replicas keep running.
+    verdict.assert_only(&[Violation::Late]);
 }
 
 /// Plays 50 failovers for each of: with and without `replicas(1)`, clients near and 30 ms away.
@@ -190,6 +215,9 @@ fn side_by_side<T: Sync>(variants: &[T], play: impl Fn(&T) -> Verdict + Sync) ->
         threads.into_iter().map(|thread| thread.join().unwrap()).collect()
     })
 }
+
+/// Rights on the sentinels with which clients hear no announcement.
+const NO_SUBSCRIBING: &str = "resetchannels -@all +sentinel|master +sentinel|get-master-addr-by-name";
 
 /// How long a primary may be silent until it is replaced.
 const DETECTION: Duration = Duration::from_secs(3);
