@@ -249,7 +249,7 @@ impl SentinelDeployment {
         poll("the replica is promoted", || self.named_by_all() == Some(server) && self.is_primary(server));
     }
 
-    /// Waits until all sentinels know each other and name one primary, and all other servers are its replicas.
+    /// Waits until all sentinels know each other and name one primary, and all other servers get its writes.
     pub fn wait_until_ready(&self) {
         poll("the sentinels know all servers and each other", || {
             self.sentinels.iter().all(|sentinel| self.knows_all(sentinel))
@@ -258,8 +258,9 @@ impl SentinelDeployment {
             let Some(primary) = self.named_by_all().map(|primary| &self.servers[primary]) else {
                 return false;
             };
-            let info = replication_of(primary).unwrap_or_default();
-            info.matches("state=online").count() == self.servers.len() - 1
+            let (info, replicas) = (replication_of(primary).unwrap_or_default(), self.servers.len() - 1);
+            info.matches("state=online").count() == replicas
+                && confirming_replicas(primary, replicas) == Some(replicas)
         });
     }
 
@@ -341,6 +342,15 @@ fn state_at(sentinel: &Server) -> BTreeMap<String, String> {
 
 fn replication_of(server: &Server) -> Option<String> {
     cmd("INFO").arg("replication").query(&mut server.try_connection(HANG_LIMIT).ok()?).ok()
+}
+
+/// Returns how many replicas confirm a new write. After a full copy without a disk, a replica is `online` but gets no writes
+/// until its next `REPLCONF ACK`, which can take a second. If it is promoted meanwhile, those writes are lost.
+fn confirming_replicas(primary: &Server, wanted: usize) -> Option<usize> {
+    let mut connection = primary.try_connection(HANG_LIMIT).ok()?;
+    // Replicas get a message like a write, and it leaves no key.
+    cmd("PUBLISH").arg("ready").arg("").exec(&mut connection).ok()?;
+    cmd("WAIT").arg(wanted).arg(1_000).query(&mut connection).ok()
 }
 
 /// Waits with longer pauses than [`wait_until`], because each check connects to several servers.
