@@ -241,13 +241,15 @@ pub async fn managers_get_similar_shares<R: Adapter>() {
         let nodes = shared_primaries(count);
         let key = key("turns");
         let wins = std::array::from_fn::<_, 3, _>(|_| std::cell::Cell::new(0));
-        let contend = async |own: &std::cell::Cell<u32>| {
+        let managers = wins.each_ref().map(|_| -> Manager<R> {
             let config = long_timeouts().build().unwrap();
-            let manager: Manager<R> = match &*nodes {
+            match &*nodes {
                 [node] => Manager::single(node.url(), config).unwrap(),
                 nodes => redlock(urls(nodes), config),
-            };
-            let lock = manager.lock(key.clone());
+            }
+        });
+        let contend = async |(manager, own): (&Manager<R>, &std::cell::Cell<u32>)| {
+            let lock = manager.lock(Arc::clone(&key));
             while wins.iter().all(|wins| wins.get() < 100) {
                 let lease = lock.acquire_within(LONG).await.unwrap();
                 own.set(own.get() + 1);
@@ -256,7 +258,15 @@ pub async fn managers_get_similar_shares<R: Adapter>() {
             }
             manager.close().await;
         };
-        join_all(wins.iter().map(contend)).await;
+        // A manager that has never waited notices the others only after 100 to 200 ms, which can be 100 leases.
+        // So the resource is taken until all have been refused.
+        nodes.iter().for_each(|node| node.set(&key, "another client"));
+        let free = async {
+            let all_wait = || managers.iter().all(|manager| manager.stats().attempts_failed > 0);
+            eventually::<R>("all wait", HANG_LIMIT, all_wait).await;
+            nodes.iter().for_each(|node| assert!(node.del(&key)));
+        };
+        join(join_all(managers.iter().zip(&wins).map(contend)), free).await;
         // Usually at least 95. Without fairness, some managers get 2. The simulation checks the exact shares.
         assert!(wins.iter().all(|wins| wins.get() >= 70), "{count} nodes: {wins:?}");
     }
