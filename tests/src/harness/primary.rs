@@ -82,14 +82,14 @@ impl Primary {
 
     /// The keys that match a glob-style pattern, in order.
     pub fn keys_matching(&self, pattern: &str) -> Vec<String> {
-        let mut keys: Vec<String> = self.ask(cmd("KEYS").arg(pattern));
+        let mut keys: Vec<String> = self.ask_repeatable(cmd("KEYS").arg(pattern));
         keys.sort();
         keys
     }
 
     /// One field of `INFO`, for example `run_id` or `connected_clients`.
     pub fn info(&self, field: &str) -> Option<String> {
-        field_of(&self.ask::<String>(cmd("INFO").arg("all")), field)
+        field_of(&self.ask_repeatable::<String>(cmd("INFO").arg("all")), field)
     }
 
     /// How often a command was called since the server's start, refused calls included. The calls of this harness count
@@ -120,6 +120,19 @@ impl Primary {
             // The arguments may contain a password.
             panic!("{}: {}: {error}", self.address, name_of(command));
         })
+    }
+
+    /// Runs a command that may run twice. A sentinel that changes the role of a server closes the connections of all
+    /// clients there, and each of three sentinels can do so.
+    pub(crate) fn ask_repeatable<T: FromRedisValue>(&self, command: &Cmd) -> T {
+        for _ in 0..3 {
+            match self.try_connection(HANG_LIMIT).and_then(|mut connection| command.query(&mut connection)) {
+                Ok(reply) => return reply,
+                Err(error) if error.is_connection_dropped() => {}
+                Err(error) => panic!("{}: {}: {error}", self.address, name_of(command)),
+            }
+        }
+        self.ask(command)
     }
 }
 

@@ -143,7 +143,7 @@ impl Server {
 
     /// Makes it a replica of `primary`, and waits until it has the primary's data.
     pub fn follow(&self, primary: &Self) {
-        self.ask::<()>(cmd("REPLICAOF").arg("127.0.0.1").arg(primary.public_port()));
+        self.ask_repeatable::<()>(cmd("REPLICAOF").arg("127.0.0.1").arg(primary.public_port()));
         wait_until("the replica has the data", HANG_LIMIT, || {
             self.info("master_link_status").as_deref() == Some("up")
         });

@@ -31,6 +31,21 @@ fn started_server_replies_and_is_empty() {
 }
 
 #[test]
+fn queries_outlast_the_closing_of_all_connections() {
+    let Some(server) = own_server() else { return };
+    let mut sentinel = server.connection();
+    for _ in 0..50 {
+        thread::scope(|scope| {
+            let query = scope.spawn(|| server.info("role"));
+            // Ends after one connection is closed, as a sentinel does it when it changes the role.
+            let kill = cmd("CLIENT").arg(&["KILL", "TYPE", "normal"]).clone();
+            while !query.is_finished() && kill.query::<u32>(&mut sentinel).unwrap() == 0 {}
+            assert_eq!(query.join().unwrap().as_deref(), Some("master"));
+        });
+    }
+}
+
+#[test]
 fn thawed_server_executes_the_commands_that_arrived() {
     let Some(server) = own_server() else { return };
     let mut connection = server.connection();

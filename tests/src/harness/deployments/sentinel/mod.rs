@@ -331,8 +331,9 @@ impl SentinelDeployment {
 /// Makes a server a replica, also in its configuration file.
 fn follow_for_good(replica: &Server, primary: &Server) {
     replica.follow(primary);
-    // Fails on a server without such a file.
-    let _ = cmd("CONFIG").arg("REWRITE").exec(&mut replica.connection());
+    // Fails on a server without such a file, and if a sentinel closes the connection after its own rewrite.
+    let connection = replica.try_connection(HANG_LIMIT);
+    let _ = connection.and_then(|mut connection| cmd("CONFIG").arg("REWRITE").exec(&mut connection));
 }
 
 /// Returns the fields of `SENTINEL MASTER`. During a failover, `port` is that of the old primary until the switch.
