@@ -43,6 +43,27 @@ fn steady_users_are_served() {
     run_seeds(run, 8, [Redirect::Moved.name()].into_iter());
 }
 
+/// `CLUSTER FAILOVER` pauses the old primary, which is not the first to hear of its successor.
+#[test]
+fn call_that_a_planned_failover_has_paused_follows_its_redirect() {
+    for (seed, promoted_after) in (0..).zip((0..1_200).step_by(25)) {
+        play(seed, &[5_000], async move |world| {
+            let lease = manager(&world, 0).lock("{a}1").acquire().await.unwrap();
+            let (late_by, owners) = (150, [1, 2, 4, 1]);
+            let until = world.now() + promoted_after + late_by;
+            world.state().fail_member(0, ClusterEvent::Frozen, until);
+            let promote = async {
+                pause(promoted_after).await;
+                let cluster = &mut world.state().clusters[0];
+                cluster.owners = owners;
+                cluster.views.fill(owners);
+            };
+            let (released, ()) = join(lease.release(), promote).await;
+            assert!(released.is_ok(), "promoted after {promoted_after} ms: {released:?}");
+        });
+    }
+}
+
 #[test]
 fn waiters_are_woken_after_their_slot_has_moved() {
     play(0, &[500; 8], async |world| {

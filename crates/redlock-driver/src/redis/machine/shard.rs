@@ -23,6 +23,8 @@ pub(super) struct ShardState<S> {
     leaving: Vec<Leaving<S>>,
     /// The first check since the last reply at which a reply was missing.
     silent_since: Option<Instant>,
+    /// At the last check, the map did not have this primary.
+    was_replaced: bool,
     /// A reply since the last check has said that slots have moved or have no primary.
     doubts_map: bool,
 }
@@ -62,6 +64,7 @@ impl<S> NodeMachine<S> {
             last_id,
             leaving: Vec::new(),
             silent_since: None,
+            was_replaced: false,
             doubts_map: false,
         }));
     }
@@ -153,6 +156,11 @@ impl<S> NodeMachine<S> {
         let works = self.is_up() && self.current.as_ref().is_some_and(|it| it.has_replied || has_no_doubt);
         let is_waiting = (!works && self.phase != Phase::Idle) || self.unanswered() > 0;
         let Some(shard) = &mut self.shard else { return ShardHealth::default() };
+        // `CLUSTER FAILOVER` pauses a primary until it hears of its successor, which other members may do first. Its
+        // redirects are then about to come, so the silence of the pause does not count.
+        if !mem::replace(&mut shard.was_replaced, is_replaced) && is_replaced {
+            shard.silent_since = None;
+        }
         shard.silent_since = (is_waiting || is_replaced).then(|| shard.silent_since.unwrap_or(now));
         let is_silent = shard.silent_since.is_some_and(|since| now.saturating_since(since) >= SILENCE);
         let doubts_map = mem::take(&mut shard.doubts_map) || (is_silent && !is_replaced);
@@ -196,7 +204,8 @@ impl<S> NodeMachine<S> {
 /// How often the shards are checked while they have requests.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// After this long without a reply, the cluster is asked whether it has replaced the primary.
+/// After this long without a reply, the cluster is asked whether it has replaced the primary. If it has, the primary
+/// gets this long again.
 const SILENCE: Duration = Duration::from_millis(200);
 
 /// How many redirects in a row a request follows without a pause.
@@ -214,7 +223,7 @@ mod tests {
         let mut entry = Entry::new(RequestId(1), delete(1, 10), None);
         (entry.repeat, entry.asking) = (Some(machine.releases.first_repeat(&entry.request)), true);
         machine.adopt(now, entry);
-        machine.check_shard(now, false);
+        machine.check_shard(now, true);
         assert!(machine.take_leaving(true, |_| true).is_empty());
         machine.check_shard(now.saturating_add(SILENCE), true);
         assert_eq!(machine.take_leaving(true, |_| true).len(), 1);
