@@ -86,3 +86,31 @@ fn lease_goes_on_at_the_successor_of_a_primary_that_allows_only_reads() {
         });
     }
 }
+
+#[test]
+fn call_goes_on_at_the_successor_of_a_primary_that_knows_none() {
+    for seed in 0..8 {
+        play(seed, &[5_000], async |world| {
+            let lease = manager_at(&world, 0, URL).lock("{a}").acquire().await.unwrap();
+            {
+                let cluster = &mut world.state().clusters[0];
+                (cluster.unaware, cluster.owners) = (vec![0], [1, 2, 4, 1]);
+                cluster.views.fill(cluster.owners);
+            }
+            lease.release().await.unwrap();
+        });
+    }
+}
+
+#[test]
+fn primary_is_kept_while_other_members_know_none() {
+    play(0, &[500], async |world| {
+        let lock = manager_at(&world, 0, URL).lock("{a}");
+        cycle(&lock).await.unwrap();
+        world.state().clusters[0].unaware = (1..MEMBERS).collect();
+        for _ in 0..200 {
+            cycle(&lock).await.unwrap();
+            pause(500).await;
+        }
+    });
+}

@@ -26,6 +26,8 @@ pub(crate) struct Cluster {
     pub(crate) views: [[usize; 4]; MEMBERS],
     /// A primary that has lost the other servers, and runs with `cluster-allow-reads-when-down yes`.
     pub(crate) cut_off: Option<usize>,
+    /// The members that know no primary for the first tag.
+    pub(crate) unaware: Vec<usize>,
     /// The ports at which the host `name` leads to the second cluster, and not to this one.
     pub(crate) moved_ports: Vec<u16>,
     /// How often it has got `CLUSTER SLOTS`.
@@ -58,6 +60,7 @@ impl Default for Cluster {
             owners,
             views: [owners; MEMBERS],
             cut_off: None,
+            unaware: Vec::new(),
             moved_ports: Vec::new(),
             queries: 0,
             migration: None,
@@ -107,8 +110,10 @@ impl State {
                 let range = |((_, slot), at)| {
                     format!("*4\r\n:{slot}\r\n:{slot}\r\n{}{}", address(at), address(at ^ 1))
                 };
-                let ranges: String = TAGS.into_iter().zip(cluster.views[member]).map(range).collect();
-                return Some(format!("*{}\r\n{ranges}", TAGS.len()));
+                let unknown = usize::from(cluster.unaware.contains(&member));
+                let ranges: String =
+                    TAGS.into_iter().zip(cluster.views[member]).skip(unknown).map(range).collect();
+                return Some(format!("*{}\r\n{ranges}", TAGS.len() - unknown));
             }
             ["GET" | "PTTL" | "SET", ..] => &words[1..2],
             ["EVAL" | "EVALSHA", _, count, rest @ ..] => &rest[..count.parse().unwrap()],
@@ -116,6 +121,9 @@ impl State {
         };
         let tag = tag_of(keys.first()?);
         assert!(keys.iter().all(|key| tag_of(key) == tag), "the keys are in several slots: {keys:?}");
+        if tag == 0 && cluster.unaware.contains(&member) {
+            return Some("-CLUSTERDOWN Hash slot not served\r\n".to_owned());
+        }
         if cluster.cut_off == Some(member) {
             let error = match words[0] {
                 "SET" => "CLUSTERDOWN The cluster is down and only accepts read commands",

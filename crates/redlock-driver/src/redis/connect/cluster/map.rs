@@ -71,6 +71,16 @@ impl SlotMap {
         self.counts.contains_key(address)
     }
 
+    /// Gives each slot without a primary the one that it has in `earlier`.
+    pub(super) fn fill_gaps(&mut self, earlier: &Self) {
+        for (owner, earlier) in self.owners.iter_mut().zip(&earlier.owners) {
+            if let (None, Some(earlier)) = (&owner, earlier) {
+                *self.counts.entry(Arc::clone(earlier)).or_default() += 1;
+                *owner = Some(Arc::clone(earlier));
+            }
+        }
+    }
+
     pub(crate) fn set_owner(&mut self, slot: u16, primary: &Arc<str>) {
         let Some(owner) = self.owners.get_mut(usize::from(slot)) else { return };
         *self.counts.entry(Arc::clone(primary)).or_default() += 1;

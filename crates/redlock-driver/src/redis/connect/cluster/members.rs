@@ -133,6 +133,10 @@ impl Members {
             return;
         }
         let has_moved = !present.is_empty() && !present.is_same_cluster(&map);
+        if !has_moved {
+            // During a failover, one member may know no primary for slots whose primary works.
+            map.fill_gaps(&present);
+        }
         map.moves = moves + u64::from(has_moved);
         std::mem::swap(&mut *present, &mut map);
         drop(present);
