@@ -85,7 +85,13 @@ async fn requests_of_a_queue_show_the_state_of_the_node() {
     tokio::time::timeout(HANG_LIMIT, add_until_connected()).await.unwrap();
     nodes[0].freeze();
     queue.add("b", "").await.unwrap_err();
-    assert!(!manager.health().is_usable());
+    // The server's time to reply begins when the request is sent, so on a busy machine it ends after the call.
+    let until_down = async {
+        while manager.health().is_usable() {
+            tokio::time::sleep(ms(20)).await;
+        }
+    };
+    tokio::time::timeout(HANG_LIMIT, until_down).await.unwrap();
     nodes[0].thaw();
     tokio::time::timeout(HANG_LIMIT, add_until_connected()).await.unwrap();
 }
