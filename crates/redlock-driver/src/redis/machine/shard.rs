@@ -225,9 +225,11 @@ mod tests {
         let mut entry = Entry::new(RequestId(1), delete(1, 10), None);
         (entry.repeat, entry.asking) = (Some(machine.releases.first_repeat(&entry.request)), true);
         machine.adopt(now, entry);
-        machine.check_shard(now, true);
-        assert!(machine.take_leaving(true, |_| true).is_empty());
-        machine.check_shard(now.saturating_add(SILENCE), true);
+        for (silences, is_replaced) in [(0, false), (1, false), (2, true)] {
+            machine.check_shard(now.saturating_add(silences * SILENCE), is_replaced);
+            assert!(machine.take_leaving(true, |_| true).is_empty());
+        }
+        machine.check_shard(now.saturating_add(3 * SILENCE), true);
         assert_eq!(machine.take_leaving(true, |_| true).len(), 1);
     }
 }
