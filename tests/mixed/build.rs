@@ -21,6 +21,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     for chapter in ["leader", "queue-worker", "testing"] {
         extract(Path::new(&format!("../../docs/guide/{chapter}.md")), &out.join("guide").join(chapter))?;
+        let released = format!("../released/127be6e/docs/guide/{chapter}.md");
+        extract(Path::new(&released), &out.join("released-guide").join(chapter))?;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Released tests that are modules of larger programs: queues, etcd, several resources, labels and tickets.
+//! Released tests that are modules of larger programs: queues, etcd, several resources, labels, tickets and health.
 
 mod auto_traits;
 mod features;
@@ -37,6 +37,31 @@ mod queue_on_adapters {
     #[path = "queue/blocking.rs"]
     mod blocking;
     mod smol;
+}
+
+#[rustfmt::skip]
+#[path = "../127be6e/redlock-tokio/tests/in_memory/health.rs"]
+mod health;
+
+#[rustfmt::skip]
+#[path = "../127be6e/redlock-claims/tests/queue"]
+mod reasons_and_marks {
+    #[path = "memory/crashes.rs"]
+    mod crashes;
+    mod inspect;
+    mod stats;
+
+    // `crashes` imports the following from its parent.
+    use redlock_tokio::{Config, Manager, MemoryServer, Tokio, claims::Claims};
+
+    const HOUR: std::time::Duration = std::time::Duration::from_secs(3_600);
+
+    fn start() -> (MemoryServer, Manager, Claims) {
+        let server = MemoryServer::new(Tokio::default());
+        let manager = Manager::single(&server, Config::default()).unwrap();
+        let queue = Claims::new(&manager, "work").unwrap();
+        (server, manager, queue)
+    }
 }
 
 use redlock_etcd::EtcdNode;

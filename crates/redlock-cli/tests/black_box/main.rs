@@ -13,3 +13,9 @@ mod output;
 mod queue;
 mod run;
 mod signals;
+
+/// The tests of `redlock queue` in the last released state.
+#[rustfmt::skip]
+#[allow(clippy::all, deprecated, unused, reason = "released files are not edited")]
+#[path = "../../../../tests/released/127be6e/redlock-cli/tests/black_box/queue/mod.rs"]
+mod released_queue;

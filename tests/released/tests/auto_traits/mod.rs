@@ -36,7 +36,7 @@ check! { unwind_safe in redlock_blocking =>
 }
 
 check! { unwind_safe in redlock_claims =>
-    Added, Counts, Error, Item
+    Added, Counts, Error, Item, Status
 }
 
 check! { unwind_safe in redlock_core =>
@@ -49,7 +49,7 @@ check! { unwind_safe in redlock_core =>
 }
 
 check! { unwind_safe in redlock_driver =>
-    AdapterConnection, Address, NotRunning, PackedPipeline, PartError, SentinelNode, Stats, StreamConnection,
+    AdapterConnection, Address, Health, NodeHealth, NodeState, NotRunning, PackedPipeline, PartError, SentinelNode, Stats, StreamConnection,
     SuspendAwareClock
 }
 

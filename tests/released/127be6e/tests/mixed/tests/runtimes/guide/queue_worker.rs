@@ -1,0 +1,123 @@
+//! The queue worker.
+
+use std::fs;
+use std::process::Command;
+
+use redlock_tests::harness::{HANG_LIMIT, wait_until};
+use redlock_tokio::claims::Claims;
+use redlock_tokio::{Config, Manager};
+use rustix::process::Signal;
+use tokio::runtime::Runtime;
+
+use super::process::Site;
+
+mod printed {
+    include_example!("queue-worker/0");
+    include_example!("queue-worker/1");
+    include_example!("testing/2");
+    pub(super) const MAIN: fn() = main;
+
+    pub(super) async fn request(images: &Claims, image: u64) -> Result<(), Error> {
+        request_thumbnail(images, image).await
+    }
+}
+
+const PNG: &[u8] = b"\x89PNG";
+
+/// The process that adds items.
+struct Producer {
+    images: Claims,
+    runtime: Runtime,
+}
+
+impl Producer {
+    fn new(site: &Site) -> Self {
+        fs::create_dir(site.folder.join("uploads")).unwrap();
+        let config = Config::builder().ttl(10 * HANG_LIMIT).operation_timeout(HANG_LIMIT).build().unwrap();
+        let images = Claims::new(&Manager::single(site.server.url(), config).unwrap(), "thumbnails").unwrap();
+        Self { images, runtime: Runtime::new().unwrap() }
+    }
+
+    fn upload(&self, site: &Site, image: u64, content: Option<&[u8]>) {
+        if let Some(content) = content {
+            fs::write(site.folder.join(format!("uploads/{image}.png")), content).unwrap();
+        }
+        self.runtime.block_on(printed::request(&self.images, image)).unwrap();
+    }
+
+    /// Waits for these counts of completed, delayed and failed items.
+    #[track_caller]
+    fn await_counts(&self, expected: [u64; 3]) {
+        wait_until("the queue has the counts", HANG_LIMIT, || {
+            let counts = self.runtime.block_on(self.images.counts());
+            counts.is_ok_and(|counts| [counts.completed, counts.later, counts.failed] == expected)
+        });
+    }
+}
+
+#[test]
+fn failures_are_told_apart_and_a_restart_and_a_stop_lose_nothing() {
+    let Some(site) = Site::start(printed::MAIN) else { return };
+    let producer = Producer::new(&site);
+    for (image, content) in [(1, Some(&b"text"[..])), (2, None), (3, Some(PNG))] {
+        producer.upload(&site, image, content);
+    }
+    let worker = site.spawn();
+    site.await_text("resizing");
+    site.server.restart();
+    producer.await_counts([1, 1, 1]);
+    assert_eq!(site.count("\"image-2\" is tried again in 10s"), 1);
+    let failed = producer.runtime.block_on(producer.images.failed(9)).unwrap();
+    assert_eq!((failed[0].attempt, failed[0].reason.as_deref()), (1, Some("the file is no image")));
+
+    let before = site.count("resizing");
+    producer.upload(&site, 4, Some(PNG));
+    wait_until("it works", HANG_LIMIT, || site.count("resizing") > before);
+    worker.signal(Signal::INT);
+    assert_eq!(worker.finish(), 0);
+    assert_eq!(producer.runtime.block_on(producer.images.counts()).unwrap().completed, 2);
+}
+
+#[test]
+fn item_of_a_paused_worker_goes_to_another_one() {
+    let Some(site) = Site::start(printed::MAIN) else { return };
+    let (producer, paused) = (Producer::new(&site), site.spawn());
+    // On a busy machine, an item may be completed before the signal is sent.
+    let image = (1..).find(|&image| {
+        paused.signal(Signal::CONT);
+        producer.upload(&site, image, Some(PNG));
+        wait_until("it works", HANG_LIMIT, || site.count("resizing") as u64 >= image);
+        paused.signal(Signal::STOP);
+        producer.runtime.block_on(producer.images.counts()).unwrap().claimed == 1
+    });
+    let (image, other) = (image.unwrap(), site.spawn());
+    producer.await_counts([image, 0, 0]);
+    paused.signal(Signal::CONT);
+    site.await_text(&format!("\"image-{image}\": "));
+    paused.stop();
+    other.stop();
+    producer.await_counts([image, 0, 0]);
+}
+
+#[test]
+fn work_that_hangs_in_a_thread_is_tried_again_and_does_not_prevent_a_stop() {
+    let Some(site) = Site::start(printed::MAIN) else { return };
+    let producer = Producer::new(&site);
+    // No process writes to the pipe, so reading it never ends.
+    assert!(Command::new("mkfifo").arg(site.folder.join("uploads/1.png")).status().unwrap().success());
+    producer.upload(&site, 1, None);
+    let worker = site.spawn();
+    wait_until("it works", HANG_LIMIT, || {
+        producer.runtime.block_on(producer.images.counts()).unwrap().claimed == 1
+    });
+    worker.stop();
+    assert_eq!(site.count("\"image-1\" is tried again in 10s: timed out"), 1);
+    producer.await_counts([0, 1, 0]);
+}
+
+#[test]
+fn wrong_password_ends_the_worker() {
+    let Some(site) = Site::start(printed::MAIN) else { return };
+    assert_eq!(site.spawn_with_password("wrong").finish(), 1);
+    assert_eq!(site.count("connection rejected"), 1);
+}
