@@ -21,8 +21,11 @@ use crate::time::delay_argument;
 /// A queue whose items are claimed by one worker at a time. Cheap to clone.
 ///
 /// Any number of processes may add and claim items. A queue need not be created, and its fencing tokens go on growing
-/// when it is empty. It has connections of its own. 2,048 calls such as [`add`](Self::add) are sent at a time, and further
-/// ones wait within their operation timeout.
+/// when it is empty. It has connections of its own.
+///
+/// Any number of calls such as [`add`](Self::add) may be made at once. They wait for room, in order, for as long as the
+/// server replies, and each has the operation timeout from when it is sent. If the server stops replying, each call ends
+/// within two operation timeouts.
 ///
 /// With their feature `claims`, the adapters have this type without a parameter, such as `redlock_tokio::claims::Claims`.
 pub struct Claims<R> {
@@ -238,10 +241,8 @@ impl<R: Runtime> Claims<R> {
         keys: &[&str],
         arguments: &[&[u8]],
     ) -> Result<Reply, Error> {
-        let runtime = self.queue.scripts.runtime();
-        let deadline = runtime.now().saturating_add(self.config().operation_timeout());
-        let reply = self.queue.scripts.call(script, keys, arguments, deadline);
-        self.queue.scripts.in_task(reply).await.ok_or(LeaseError::NoRuntime)?.map_err(Error::Server)
+        let reply = self.queue.scripts.call(script, keys, arguments, self.config().operation_timeout());
+        reply.await.ok_or(LeaseError::NoRuntime)?.map_err(Error::Server)
     }
 }
 

@@ -34,6 +34,7 @@
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 mod acquire;
+mod close;
 #[cfg(feature = "conformance")]
 pub mod conformance;
 mod contention;
@@ -63,7 +64,10 @@ pub use locks::parts;
 pub use locks::{AnyLock, Leases, Locks};
 pub use manager::Manager;
 #[doc(hidden)]
-pub use redis::io::AnyConnection;
+pub use redis::connect::{CONNECT_TIMEOUT, DIAL_TIMEOUT, Resolver};
+#[doc(hidden)]
+#[cfg(feature = "aio")]
+pub use redis::io::dial_route;
 #[cfg(feature = "smol-io")]
 pub use redis::io::smol as smol_io;
 #[cfg(feature = "aio")]
@@ -71,6 +75,8 @@ pub use redis::io::{
     AdapterConnection, StreamConnection, dial, dial_settings, handshake, happy_eyeballs, listen,
     set_tcp_options,
 };
+#[doc(hidden)]
+pub use redis::io::{AnyConnection, ConnectStep, LookUp, Route};
 pub use redis::{Connect, Connection, MAX_UNANSWERED, PackedPipeline, PushSender};
 pub use redlock_core::{Command, CommandExtras, CommandId, DelayedRelease, Intent, Reply, ServerError};
 pub use renamed::*;

@@ -1,7 +1,6 @@
 //! A set of nodes and the settings for their leases.
 
 use std::fmt;
-use std::pin::pin;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -11,14 +10,14 @@ use futures_util::future::join_all;
 use redlock_core::{Config, ConfigError, Error, LeaseSpec};
 
 use crate::acquire::Acquirer;
+use crate::close;
 use crate::contention::{Lines, RecentLeases};
 use crate::drive::{Context, Counters, LeaseRegistry, Stats};
 use crate::holder::{Holder, HolderReader, HolderWatch};
-use crate::lock::failover;
 use crate::lock::{IntoResources, Lock};
 use crate::locks::AnyLock;
 use crate::node::{IntoNode, Node};
-use crate::runtime::{AnyRuntime, OnDrop, Runtime, fork, lock, timeout};
+use crate::runtime::{AnyRuntime, OnDrop, Runtime, fork, lock};
 
 /// A set of nodes and the settings for their leases. Cheap to clone; all clones share the connections.
 ///
@@ -244,9 +243,10 @@ impl<R: Runtime> Manager<R> {
     /// Releases all leases, waits until their keys are deleted, and closes the connections.
     ///
     /// It waits for the reply of each node to each delete, also to those that are sent again because their connection
-    /// broke. That takes at most one operation timeout, and at most one second for leases on a node that is down.
-    /// While sentinels replace the primary, it waits for the new one, for 15 seconds at most.
-    /// Keys that are not deleted by then expire with their ttl.
+    /// broke. It goes on while the nodes confirm deletes. It gives up one operation timeout after the last confirmation, and
+    /// after at most one second for leases on a node that is down. While sentinels replace the primary, it waits for the
+    /// new one, for 15 seconds at most. Keys that are not deleted by then expire with their ttl. On Redis, their leases count
+    /// in [`Stats::not_released`].
     ///
     /// Leases that are still held are lost with [`LossReason::Closed`](redlock_core::LossReason::Closed). Acquires in
     /// progress end as cancelled, and later ones fail with [`Error::Closed`]. All clones are closed too, and so are
@@ -258,7 +258,7 @@ impl<R: Runtime> Manager<R> {
         self.close_within(self.config().operation_timeout()).await;
     }
 
-    /// Does what [`close`](Self::close) does, and waits for at most `limit`.
+    /// Does what [`close`](Self::close) does, and gives up `limit` after the last confirmation.
     #[doc(hidden)]
     pub async fn close_within(&self, limit: Duration) {
         if self.check_process().is_err() {
@@ -273,7 +273,11 @@ impl<R: Runtime> Manager<R> {
         contexts.push(Arc::clone(&self.inner.context));
         let nodes: Vec<_> = contexts.iter().flat_map(|context| context.nodes.iter().cloned()).collect();
         let lines: Vec<_> = contexts.iter().map(|context| Arc::clone(&context.lines)).collect();
-        let stop = OnDrop::new(move || contexts.iter().for_each(|context| stop(context)));
+        let (own, stopped) = (Arc::clone(&self.inner.context), contexts.clone());
+        let stop = OnDrop::new(move || {
+            own.counters.count_unreleased(close::count_unreleased(&own.nodes));
+            stopped.iter().for_each(|context| stop(context));
+        });
         let runtime = self.runtime().clone();
         let (sender, closed) = oneshot::channel();
         let finish = async move {
@@ -285,15 +289,7 @@ impl<R: Runtime> Manager<R> {
                 join_all(nodes.iter().map(Node::settled)).await;
                 join_all(lines.iter().map(|lines| lines.left(&runtime))).await;
             };
-            let (mut settled, begun) = (pin!(settled), runtime.now());
-            // During a failover the deletes wait for the new primary, which is named later than one `limit`.
-            while timeout::timeout_at(&runtime, runtime.now().saturating_add(limit), &mut settled)
-                .await
-                .is_none()
-                && !limit.is_zero()
-                && runtime.now().saturating_since(begun) < failover::LONGEST_WAIT
-                && nodes.iter().any(|node| node.had_failover(limit))
-            {}
+            close::while_confirmed(&runtime, &contexts, limit, settled).await;
             drop(stop);
             // The caller may have stopped waiting.
             let _ = sender.send(());

@@ -1,6 +1,6 @@
 //! Checks the nodes: their settings, and whether a lease can be held on them.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_channel::oneshot;
@@ -13,8 +13,8 @@ use redlock_core::{
 use crate::lease::Lease;
 use crate::manager::Manager;
 use crate::node::Node;
-use crate::runtime::{Runtime, fork, timeout};
-use crate::topology::{self, NodeFacts, TopologyReport, Trial, Tried};
+use crate::runtime::{Runtime, fork, lock, timeout};
+use crate::topology::{self, Finding, FindingKind, NodeFacts, Severity, TopologyReport, Trial, Tried};
 
 impl<R: Runtime> Manager<R> {
     /// Checks whether the nodes are suitable for leases, and returns the problems and risks. Takes at most `limit`.
@@ -27,6 +27,9 @@ impl<R: Runtime> Manager<R> {
     /// - slots of a cluster that are being moved
     /// - clocks that differ
     /// - servers that were started less than a ttl ago
+    /// - connections that take longer than the operation timeout, with the time of each slow step: the DNS look-up, the TCP
+    ///   and TLS handshakes, and the login
+    /// - ports that speak TLS although the URL has none, and the reverse. The probe for that sends no password
     ///
     /// Use it when a program starts, and for monitoring. It has its own connections, and leases do not wait for it. The
     /// settings of the manager decide what counts as a problem, and not those of single locks. Behind
@@ -66,39 +69,69 @@ impl<R: Runtime> Manager<R> {
         }
         let leases = TrialLeases::new(&runtime, &nodes, limit, trial, by_clock && !refuses_clock)?;
         let (sender, looked) = oneshot::channel();
-        let spawner = runtime.clone();
+        let (spawner, operation_timeout) = (runtime.clone(), self.config().operation_timeout());
         // Runs in a task of the runtime, because timers work only there. The task releases the trial leases even if the
         // caller drops its future.
         let look = async move {
-            let queries = join_all(nodes.iter().map(|node| query(&runtime, node, deadline)));
+            let queries =
+                join_all(nodes.iter().map(|node| query(&runtime, node, deadline, operation_timeout)));
             // The caller may have dropped its future.
             let _ = sender.send(join(queries, leases.hold(&runtime, deadline)).await);
         };
         fork::spawn(&spawner, look).map_err(|_| Error::NoRuntime)?;
         // If the task ends without a result, its runtime has stopped.
         let (nodes, tried) = looked.await.map_err(|oneshot::Canceled| Error::NoRuntime)?;
-        Ok(TopologyReport::new(nodes, &tried, self.config(), trial.has_fencing()))
+        let (nodes, slow): (_, Vec<_>) = nodes.into_iter().unzip();
+        let mut report = TopologyReport::new(nodes, &tried, self.config(), trial.has_fencing());
+        report.findings.extend(slow.into_iter().flatten());
+        Ok(report)
     }
 }
 
-async fn query<R: Runtime>(runtime: &R, node: &Node, deadline: Instant) -> NodeFacts {
+/// Returns the facts of a node, and a finding if connecting to one of its servers takes longer than `operation_timeout`.
+async fn query<R: Runtime>(
+    runtime: &R,
+    node: &Node,
+    deadline: Instant,
+    operation_timeout: Duration,
+) -> (NodeFacts, Option<Finding>) {
+    let slowest = &Mutex::new(None);
+    let note_time = || {
+        let (time, mut slowest) = (node.time_to_connect(), lock(slowest));
+        *slowest = time.max(slowest.take());
+    };
+    let explain = |cause| node.explain_query_timeout(None, cause);
     let servers = async {
-        let primaries = within(runtime, deadline, node.primaries()).await?;
-        let queries = primaries.into_iter().map(|(name, connection)| async {
-            let clock = runtime.clone();
-            let query = async { topology::query(Arc::new(move || clock.now()), connection.await?).await };
-            let mut server =
-                within(runtime, deadline, query).await.map_err(|it| node.explain_timeout(None, it));
-            if let Ok(server) = &mut server {
-                // The reply came from one shard, but the node reaches all of them.
-                server.shard &= !node.is_cluster();
-            }
-            (name, server)
-        });
+        let primaries =
+            node.diagnose_tls(runtime, deadline, within(runtime, deadline, node.primaries())).await;
+        let queries = primaries.inspect(|_| note_time()).map_err(explain)?.into_iter().map(
+            |(name, connection)| async {
+                let clock = runtime.clone();
+                let query = async {
+                    let connection = connection.await.inspect(|_| note_time())?;
+                    topology::query(Arc::new(move || clock.now()), connection).await
+                };
+                let mut server = node
+                    .diagnose_tls(runtime, deadline, within(runtime, deadline, query))
+                    .await
+                    .map_err(explain);
+                if let Ok(server) = &mut server {
+                    // The reply came from one shard, but the node reaches all of them.
+                    server.shard &= !node.is_cluster();
+                }
+                (name, server)
+            },
+        );
         Ok(join_all(queries).await)
     };
     let (servers, check) = join(servers, within(runtime, deadline, node.check())).await;
-    NodeFacts::new(Arc::clone(node.name()), servers, check, node.features().min_ttl)
+    let slow =
+        lock(slowest).take().filter(|(time, _)| *time > operation_timeout).map(|(time, steps)| Finding {
+            severity: Severity::Warning,
+            nodes: vec![Arc::clone(node.name())],
+            kind: FindingKind::SlowConnection { time, steps },
+        });
+    (NodeFacts::new(Arc::clone(node.name()), servers, check, node.features().min_ttl), slow)
 }
 
 async fn within<T>(

@@ -4,8 +4,8 @@ use std::future::Future;
 
 use redis::{Client, RedisResult};
 use redlock_driver::{
-    AdapterConnection, Connect, Instant, NotRunning, PushSender, Runtime, SuspendAwareClock, catch_panic,
-    smol_io,
+    AdapterConnection, Connect, Instant, LookUp, NotRunning, PushSender, Route, Runtime, SuspendAwareClock,
+    catch_panic, smol_io,
 };
 
 /// smol's global executor, which starts by itself. So a lease can be acquired on any thread.
@@ -61,5 +61,17 @@ impl Connect for Smol {
         pushes: Option<PushSender>,
     ) -> impl Future<Output = RedisResult<Option<Self::Connection>>> + Send + 'static {
         smol_io::connect_via(client, host, pushes)
+    }
+
+    fn look_up_host(&self, host: &str) -> Option<LookUp> {
+        Some(smol_io::look_up_host(host))
+    }
+
+    fn connect_route(
+        &self,
+        client: &Client,
+        route: Route,
+    ) -> impl Future<Output = RedisResult<Self::Connection>> + Send + 'static {
+        smol_io::connect_route(self.clone(), client.clone(), route, |stream| stream)
     }
 }

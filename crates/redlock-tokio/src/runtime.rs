@@ -1,14 +1,11 @@
 //! The driver's runtime traits for tokio.
 
 use std::future::Future;
-use std::io;
-use std::net::SocketAddr;
 
-use redis::io::AsyncDNSResolver;
-use redis::{Client, ConnectionAddr, RedisFuture, RedisResult};
+use redis::{Client, ConnectionAddr, RedisResult};
 use redlock_driver::{
-    AdapterConnection, Connect, Instant, NotRunning, PushSender, Runtime, SuspendAwareClock, dial,
-    dial_settings, handshake, happy_eyeballs, listen, set_tcp_options,
+    AdapterConnection, Connect, ConnectStep, Instant, LookUp, NotRunning, PushSender, Route, Runtime,
+    SuspendAwareClock, dial, dial_route, dial_settings, handshake, happy_eyeballs, listen, set_tcp_options,
 };
 #[cfg(unix)]
 use tokio::net::UnixStream;
@@ -60,23 +57,7 @@ impl Connect for Tokio {
         &self,
         client: &Client,
     ) -> impl Future<Output = RedisResult<Self::Connection>> + Send + 'static {
-        let (runtime, client) = (self.clone(), client.clone());
-        async move {
-            match client.get_connection_info().addr() {
-                ConnectionAddr::Tcp(host, port) => {
-                    let stream = runtime.open_tcp(&client, host, *port).await?;
-                    Ok(handshake(&client, stream, TcpStream::into_split).await?.into())
-                }
-                #[cfg(unix)]
-                ConnectionAddr::Unix(path) => {
-                    Ok(handshake(&client, UnixStream::connect(path).await?, UnixStream::into_split)
-                        .await?
-                        .into())
-                }
-                // The client does the TLS handshake.
-                _ => Ok(dial(&client, &dial_settings()).await?.into()),
-            }
-        }
+        self.clone().open(client.clone(), None, None)
     }
 
     fn connect_listening(
@@ -84,20 +65,8 @@ impl Connect for Tokio {
         client: &Client,
         pushes: PushSender,
     ) -> impl Future<Output = RedisResult<Option<Self::Connection>>> + Send + 'static {
-        let (runtime, client) = (self.clone(), client.clone());
-        async move {
-            let connection = match client.get_connection_info().addr() {
-                ConnectionAddr::Tcp(host, port) => {
-                    listen(&runtime, &client, runtime.open_tcp(&client, host, *port).await?, pushes).await?
-                }
-                #[cfg(unix)]
-                ConnectionAddr::Unix(path) => {
-                    listen(&runtime, &client, UnixStream::connect(path).await?, pushes).await?
-                }
-                _ => dial(&client, &dial_settings().set_push_sender(pushes)).await?,
-            };
-            Ok(Some(connection.into()))
-        }
+        let opening = self.clone().open(client.clone(), None, Some(pushes));
+        async { opening.await.map(Some) }
     }
 
     fn connect_via(
@@ -106,39 +75,66 @@ impl Connect for Tokio {
         host: &str,
         pushes: Option<PushSender>,
     ) -> impl Future<Output = RedisResult<Option<Self::Connection>>> + Send + 'static {
-        let (client, mut config) =
-            (client.clone(), dial_settings().set_dns_resolver(FixedHost(host.to_owned())));
-        if let Some(pushes) = pushes {
-            config = config.set_push_sender(pushes);
-        }
-        async move { Ok(Some(dial(&client, &config).await?.into())) }
+        let opening = self.clone().open(client.clone(), Some(host.to_owned()), pushes);
+        async { opening.await.map(Some) }
+    }
+
+    fn look_up_host(&self, host: &str) -> Option<LookUp> {
+        let address = (host.to_owned(), 0);
+        Some(Box::pin(async { Ok(lookup_host(address).await?.collect()) }))
+    }
+
+    fn connect_route(
+        &self,
+        client: &Client,
+        route: Route,
+    ) -> impl Future<Output = RedisResult<Self::Connection>> + Send + 'static {
+        self.clone().open_route(client.clone(), route)
     }
 }
 
 impl Tokio {
-    async fn open_tcp(&self, client: &Client, host: &str, port: u16) -> io::Result<TcpStream> {
-        let stream = happy_eyeballs(self, lookup_host((host, port)).await?.map(TcpStream::connect)).await?;
-        set_tcp_options(&stream, client.get_connection_info().tcp_settings())?;
-        Ok(stream)
-    }
-}
-
-/// Returns the addresses of this host for any name.
-struct FixedHost(String);
-
-impl AsyncDNSResolver for FixedHost {
-    fn resolve<'a, 'b: 'a>(
-        &'a self,
-        _name: &'b str,
-        port: u16,
-    ) -> RedisFuture<'a, Box<dyn Iterator<Item = SocketAddr> + Send + 'a>> {
-        Box::pin(async move {
-            let addresses: Vec<_> = lookup_host((self.0.as_str(), port)).await?.collect();
-            if addresses.is_empty() {
-                // The `redis` crate would panic.
-                return Err(io::Error::new(io::ErrorKind::NotFound, "the host has no address").into());
+    /// Opens a connection to the server of `client`, or with its settings to `via`.
+    async fn open(
+        self,
+        client: Client,
+        via: Option<String>,
+        pushes: Option<PushSender>,
+    ) -> RedisResult<AdapterConnection> {
+        match client.get_connection_info().addr() {
+            ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } => {
+                let addresses = lookup_host((via.as_deref().unwrap_or(host), *port)).await?.collect();
+                self.open_route(client, Route::new(addresses, pushes)).await
             }
-            Ok(Box::new(addresses.into_iter()) as _)
+            #[cfg(unix)]
+            ConnectionAddr::Unix(path) => {
+                let stream = UnixStream::connect(path).await?;
+                Ok(match pushes {
+                    Some(pushes) => listen(&self, &client, stream, pushes).await?.into(),
+                    None => handshake(&client, stream, UnixStream::into_split).await?.into(),
+                })
+            }
+            _ => {
+                let config =
+                    pushes.into_iter().fold(dial_settings(), |it, pushes| it.set_push_sender(pushes));
+                Ok(dial(&client, &config).await?.into())
+            }
+        }
+    }
+
+    async fn open_route(self, client: Client, route: Route) -> RedisResult<AdapterConnection> {
+        let info = client.get_connection_info();
+        if matches!(info.addr(), ConnectionAddr::TcpTls { .. }) {
+            // The client does the TLS handshake.
+            return Ok(dial_route(&client, &route).await?.into());
+        }
+        let stream =
+            happy_eyeballs(&self, route.addresses.clone().into_iter().map(TcpStream::connect)).await?;
+        set_tcp_options(&stream, info.tcp_settings())?;
+        route.reach(ConnectStep::Login);
+        Ok(match route.pushes {
+            Some(pushes) => listen(&self, &client, stream, pushes).await?.into(),
+            None => handshake(&client, stream, TcpStream::into_split).await?.into(),
         })
     }
 }

@@ -14,6 +14,7 @@ mod scenario;
 mod seeds;
 mod sentinel;
 mod several;
+mod slow;
 mod steady;
 mod waiting;
 mod world;

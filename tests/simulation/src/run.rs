@@ -127,7 +127,7 @@ async fn close(world: &World, client: usize, manager: &Manager<Simulated>) {
     world.state().note(format_args!("client {client} closes its manager"));
     world.state().closed_at[client] = Some(begun);
     counted!(world, Manager::close(manager)).await;
-    world.state().check_duration(client, "close", begun, millis(manager.config().operation_timeout()));
+    world.state().check_close_duration(client, begun, millis(manager.config().operation_timeout()));
 }
 
 /// Ends the faults, and gives the clients the time to release what they have left.

@@ -10,6 +10,7 @@ use redlock_core::{Config, Renewal, quorum};
 use crate::choices::{Choices, Millis, duration};
 use crate::clients::steady::Habit;
 use crate::coverage::{changed_settings, listed};
+use crate::world::slowness::Slowness;
 
 /// The key of the fencing counter, which all resources share. On a cluster they have its tag.
 pub(crate) const COUNTER: &str = "{a}counter";
@@ -51,6 +52,7 @@ pub(crate) struct Scenario {
     /// One in this many commands to a faulty node has a fault.
     pub(crate) commands_per_fault: u64,
     pub(crate) focus: Option<Focus>,
+    pub(crate) slowness: Slowness,
 }
 
 /// Faults that matter only if they hit one kind of command at a majority of the nodes. By chance that is too rare, so a
@@ -213,6 +215,7 @@ impl Scenario {
             command_faults,
             commands_per_fault: choices.one_of(&[5, 12, 40]),
             focus,
+            slowness: Slowness::default(),
         };
         if seed % 8 == 3 && scenario.has(Feature::LockAny) {
             scenario.resources = LARGE_POOL;
@@ -317,6 +320,7 @@ impl fmt::Display for Scenario {
             "faults at nodes {faulty_nodes:?}: {node_faults:?} {command_faults:?}, focus {:?}",
             self.focus
         )?;
+        writeln!(f, "{:?}", self.slowness)?;
         for (number, Client { config, connection, distances, .. }) in self.clients.iter().enumerate() {
             let settings: Vec<_> =
                 changed_settings(config).map(|(name, value)| format!("{name} {value}")).collect();

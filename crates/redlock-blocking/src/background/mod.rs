@@ -12,8 +12,8 @@ use std::{process, thread};
 
 use redis::{Client, RedisResult};
 use redlock_driver::{
-    AdapterConnection, Connect, Error, Instant, NotRunning, PushSender, Runtime, SuspendAwareClock,
-    catch_panic, smol_io,
+    AdapterConnection, Connect, Error, Instant, LookUp, NotRunning, PushSender, Route, Runtime,
+    SuspendAwareClock, catch_panic, smol_io,
 };
 
 /// The runtime of this crate: one thread per process, named `redlock`, which starts with the first lease.
@@ -148,5 +148,20 @@ impl Connect for BackgroundThread {
         pushes: Option<PushSender>,
     ) -> impl Future<Output = RedisResult<Option<Self::Connection>>> + Send + 'static {
         smol_io::connect_via(client, host, pushes)
+    }
+
+    fn look_up_host(&self, host: &str) -> Option<LookUp> {
+        Some(smol_io::look_up_host(host))
+    }
+
+    fn connect_route(
+        &self,
+        client: &Client,
+        route: Route,
+    ) -> impl Future<Output = RedisResult<Self::Connection>> + Send + 'static {
+        #[cfg(unix)]
+        return smol_io::connect_route(self.clone(), client.clone(), route, reader::Socket::new);
+        #[cfg(not(unix))]
+        smol_io::connect_route(self.clone(), client.clone(), route, |stream| stream)
     }
 }

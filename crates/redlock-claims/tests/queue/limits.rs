@@ -106,3 +106,15 @@ async fn workers_alone_drain_a_full_server() {
     next(&queue).await.complete().await.unwrap();
     assert_eq!((numbers(&queue).await, queue.counts().await.unwrap().completed), ([0; 4], added));
 }
+
+#[tokio::test]
+async fn burst_of_adds_succeeds_with_the_default_timeout() {
+    let Some(servers) = redlock_tests::harness::own_servers(1) else { return };
+    let manager = redlock_tokio::Manager::single(servers[0].url(), redlock_tokio::Config::default()).unwrap();
+    let queue = redlock_claims::Claims::new(&manager, "burst").unwrap();
+    let count = if std::env::var_os("REDLOCK_LONG").is_some() { 100_000 } else { 20_000 };
+    let ids: Vec<_> = (0..count).map(|id: u64| id.to_string()).collect();
+    let added = join_all(ids.iter().map(|id| queue.add(id, "payload"))).await;
+    assert_eq!(added.into_iter().find_map(Result::err), None);
+    assert_eq!(numbers(&queue).await, [count, 0, 0, 0]);
+}

@@ -100,6 +100,7 @@ impl<R: Runtime> LeaseInner<R> {
         request.is_repair = self.spec.config().repair()
             && request.role == Role::Acquire
             && state.machine.state() != LeaseState::Acquiring;
+        request.is_abandoned = state.waiters.abandoned;
         let is_plain = overridden.is_none() && state.machine.state() == LeaseState::Acquiring;
         let acquires = request.token_of(Role::Acquire).filter(|_| is_plain);
         state.in_flight.iter_mut().filter(|it| it.node == node).for_each(|it| it.acquires = None);

@@ -43,7 +43,7 @@ pub struct Stats {
     pub released: u64,
     /// Releases of a lease that had already ended.
     pub already_expired: u64,
-    /// Releases that too few nodes have confirmed.
+    /// Releases that too few nodes have confirmed, also those that [`close`](crate::Manager::close) has given up.
     pub not_released: u64,
     /// Replies that came too late to be used.
     pub stale_replies: u64,
@@ -203,6 +203,10 @@ impl Counters {
             }
             _ => {}
         }
+    }
+
+    pub(crate) fn count_unreleased(&self, leases: usize) {
+        self.not_released.fetch_add(leases as u64, Ordering::Relaxed);
     }
 
     pub(crate) fn count_hand_over(&self) {

@@ -9,7 +9,7 @@ use redlock_core::{Cause, Fault, Instant, Reply};
 use super::connection::{NodeConnection, Primaries, Shards};
 use crate::redis::io::AnyConnection;
 use crate::redis::{ClusterConnection, Connect};
-use crate::transport::{KeyWatch, NodeState, ReplySink, Request, RequestId, SendOptions};
+use crate::transport::{KeyWatch, NodeState, OpenRelease, ReplySink, Request, RequestId, SendOptions};
 
 impl<R: Connect> NodeConnection for Arc<ClusterConnection<R>> {
     fn send(
@@ -40,6 +40,10 @@ impl<R: Connect> NodeConnection for Arc<ClusterConnection<R>> {
 
     fn settled(&self) -> BoxFuture<'static, ()> {
         Box::pin(ClusterConnection::settled(Self::clone(self)))
+    }
+
+    fn open_releases(&self) -> Vec<OpenRelease> {
+        ClusterConnection::open_releases(self)
     }
 
     fn close(&self) {

@@ -10,7 +10,9 @@ use redlock_core::{Cause, Fault, Instant, Reply};
 use crate::redis::io::AnyConnection;
 use crate::redis::{Connect, ManagedConnection};
 use crate::runtime::AnyRuntime;
-use crate::transport::{KeyWatch, NodeFeatures, NodeState, ReplySink, Request, RequestId, SendOptions};
+use crate::transport::{
+    KeyWatch, NodeFeatures, NodeState, OpenRelease, ReplySink, Request, RequestId, SendOptions,
+};
 
 /// Sends commands to one node. [`Node`](super::Node) documents the methods.
 pub(super) trait NodeConnection: Send + Sync {
@@ -36,6 +38,8 @@ pub(super) trait NodeConnection: Send + Sync {
     fn cancel(&self, request: RequestId);
 
     fn settled(&self) -> BoxFuture<'static, ()>;
+
+    fn open_releases(&self) -> Vec<OpenRelease>;
 
     fn close(&self);
 
@@ -130,6 +134,10 @@ impl<R: Connect> NodeConnection for Arc<ManagedConnection<R>> {
 
     fn settled(&self) -> BoxFuture<'static, ()> {
         Box::pin(ManagedConnection::settled(self))
+    }
+
+    fn open_releases(&self) -> Vec<OpenRelease> {
+        ManagedConnection::open_releases(self)
     }
 
     fn close(&self) {

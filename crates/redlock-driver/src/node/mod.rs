@@ -3,6 +3,7 @@
 mod as_transport;
 mod cluster;
 mod connection;
+mod diagnosis;
 mod into_node;
 mod memory;
 mod per_runtime;
@@ -27,7 +28,7 @@ use crate::redis::{Connection, Endpoint, UnmanagedConnection};
 use crate::runtime::AnyRuntime;
 use crate::runtime::fork::{ProcessLocal, in_this_process};
 use crate::transport::{
-    KeyWatch, NodeFeatures, NodeState, ReplySink, Request, RequestId, SendOptions, Transport,
+    KeyWatch, NodeFeatures, NodeState, OpenRelease, ReplySink, Request, RequestId, SendOptions, Transport,
 };
 
 /// One node of a lease: a Redis server, a logical Redis behind your own connection, or a server in memory.
@@ -259,6 +260,11 @@ impl Node {
         if let Some(connection) = self.connection.peek() {
             connection.settled().await;
         }
+    }
+
+    /// Returns the releases that have no final reply, if the node is a Redis server.
+    pub(crate) fn open_releases(&self) -> Vec<OpenRelease> {
+        self.connection.peek().map(|connection| connection.open_releases()).unwrap_or_default()
     }
 
     pub(crate) fn close(&self) {

@@ -6,7 +6,7 @@
 use redlock_core::{Cause, CauseKind, Event, ExtendError, Fault, Outcome};
 
 use super::Node;
-use crate::redis::command::{NO_REPLY, STILL_CONNECTING};
+use crate::redis::command::{NO_CONNECTION, NO_REPLY, STILL_CONNECTING};
 
 impl Node {
     /// Completes the cause of a request for `key` that had no reply in time. Returns other causes as they are. For the
@@ -19,16 +19,13 @@ impl Node {
 
     /// Returns `None` if there is nothing to add. `is_write` says that replicas must confirm the request, if the node has any.
     fn completed(&self, key: Option<&str>, cause: &Cause, is_write: bool) -> Option<Cause> {
-        // In a forked child, the locks of the endpoint may be held for ever.
-        let endpoint = self.endpoint.as_ref().filter(|_| self.connection.peek().is_some())?;
+        let endpoint = self.usable_endpoint()?;
+        let begins = |start| cause.detail().is_some_and(|detail| detail.starts_with(start));
+        let is_connecting = begins(STILL_CONNECTING) || begins(NO_CONNECTION);
         let step = match cause.detail() {
-            _ if cause.kind() != CauseKind::Timeout && cause.detail() != Some(NO_REPLY) => return None,
-            Some(STILL_CONNECTING) if endpoint.waits_for_provider() => {
-                let step = "still waiting for the provider of credentials or certificates";
-                return Some(Cause::with_detail(cause.kind(), step));
-            }
+            _ if cause.kind() != CauseKind::Timeout && !begins(NO_REPLY) && !is_connecting => return None,
             // A server looks at the limit of `WAIT` only every 100 ms, so its reply may come after a short timeout.
-            step if is_write && self.replicas > 0 && step != Some(STILL_CONNECTING) => Some(format!(
+            step if is_write && self.replicas > 0 && !is_connecting => Some(format!(
                 "{}; it may be waiting for its replicas, of which {} must confirm",
                 step.unwrap_or("no reply"),
                 self.replicas

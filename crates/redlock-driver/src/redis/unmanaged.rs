@@ -15,7 +15,7 @@ use super::io::Connection;
 use super::machine::{NodeMachine, UNMANAGED_TIMEOUT};
 use super::pipeline::{Batch, CallResult};
 use crate::runtime::{AnyRuntime, OnDrop, Runtime as _, fork, lock, random_seed, timeout};
-use crate::transport::{Request, SendOptions};
+use crate::transport::{OpenRelease, Request, SendOptions};
 
 /// Runs a [`NodeMachine`] on a user's connection: a connection manager, a cluster's connection, or anything else that
 /// is a [`Connection`].
@@ -64,6 +64,11 @@ impl<C: Connection> UnmanagedConnection<C> {
         if let Some(runtime) = &self.runtime {
             timeout::poll_until(runtime, || !lock(&self.machine).has_pending_releases()).await;
         }
+    }
+
+    /// Returns the releases that have no final reply.
+    pub(crate) fn open_releases(&self) -> Vec<OpenRelease> {
+        lock(&self.machine).open_releases()
     }
 
     /// Fails all requests, also later ones. The user's connection stays open.

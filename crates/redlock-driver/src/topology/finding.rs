@@ -149,6 +149,14 @@ pub enum FindingKind {
         /// Why the client does not hear that sentinel.
         cause: Cause,
     },
+    /// Connecting takes longer than the operation timeout. So the first attempt of a new manager fails.
+    #[non_exhaustive]
+    SlowConnection {
+        /// How long it has taken.
+        time: Duration,
+        /// The steps that were slow, with their times, as a text for people.
+        steps: String,
+    },
 }
 
 impl FindingKind {
@@ -180,6 +188,7 @@ impl FindingKind {
             Self::Young { .. } => "young",
             Self::CheckFailed { .. } => "check-failed",
             Self::ShortTtl { .. } => "short-ttl",
+            Self::SlowConnection { .. } => "slow-connection",
         }
     }
 
@@ -241,6 +250,9 @@ impl FindingKind {
             Self::Young { .. } => {
                 "after a restart without all data, keep the node away until a full ttl has passed".to_owned()
             }
+            Self::SlowConnection { .. } => {
+                "speed up that step, or let the first call wait: with acquire_within, --wait, or a longer timeout".to_owned()
+            }
             Self::CheckFailed { .. } => "see the documentation of its transport".to_owned(),
             Self::ShortTtl { .. } => "choose a longer ttl, or accept that a resource stays locked for longer after a \
                                       crash of its holder"
@@ -267,8 +279,14 @@ pub fn remedy(cause: &Cause) -> &'static str {
         CauseKind::Unreachable | CauseKind::Timeout if has("waiting for its replicas") => {
             "check that the primary has enough replicas (INFO replication)"
         }
-        CauseKind::Timeout if has("waiting for the provider") => {
+        CauseKind::Unreachable | CauseKind::Timeout if has("waiting for the provider") => {
             "check where the password and the certificates come from"
+        }
+        CauseKind::Unreachable | CauseKind::Timeout if has("waiting for the DNS look-up") => {
+            "check the resolver and its search domains; a host name that ends with a dot skips them"
+        }
+        CauseKind::Unreachable | CauseKind::Timeout if has("waiting for the TLS handshake") => {
+            "check that the server is not overloaded, and that this port speaks TLS, which `redlock check` finds out"
         }
         CauseKind::Unreachable if has("is not a primary") => "wait until the sentinels name a primary",
         CauseKind::Unreachable | CauseKind::Timeout if begins(NAMED_PRIMARY) => {
@@ -358,6 +376,7 @@ impl fmt::Display for FindingKind {
             Self::Young { uptime, ttl } => {
                 write!(f, "was started {}s ago, less than the ttl of {ttl:?}", uptime.as_secs())
             }
+            Self::SlowConnection { time, steps } => write!(f, "takes {} ms to connect ({steps})", time.as_millis()),
             Self::CheckFailed { cause } => write!(f, "has a problem: {cause}"),
             Self::ShortTtl { ttl, min_ttl } => {
                 write!(f, "keeps keys for at least {min_ttl:?}, longer than the ttl of {ttl:?}")

@@ -23,6 +23,8 @@ pub(crate) struct Request {
     pub(crate) role: Role,
     /// An earlier acquire may have stored the token of this one.
     pub(crate) is_repair: bool,
+    /// The handle of its lease is gone, so no caller learns the result.
+    pub(crate) is_abandoned: bool,
     pub(crate) description: &'static Description,
     /// The first of the keys.
     pub(crate) key: Arc<str>,
@@ -44,6 +46,13 @@ pub(crate) struct Details {
     pub(crate) arguments: Option<Vec<Vec<u8>>>,
     /// How such a script is sent. A lease passes this beside its request.
     pub(crate) options: SendOptions,
+}
+
+/// A release that has no final reply yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct OpenRelease {
+    pub(crate) token: Token,
+    pub(crate) is_abandoned: bool,
 }
 
 /// What a request does with its token.
@@ -82,7 +91,19 @@ impl Request {
         let details = (is_several || fence.is_some() || delayed.is_some())
             .then(|| Arc::new(Details { fence, extras, delayed, ..Details::default() }));
         let description = if is_several { several } else { one };
-        Self { id, node, deadline, role, is_repair: false, description, key, token, ttl, details }
+        Self {
+            id,
+            node,
+            deadline,
+            role,
+            is_repair: false,
+            is_abandoned: false,
+            description,
+            key,
+            token,
+            ttl,
+            details,
+        }
     }
 
     /// Turns the request for an acquire into that for its override.
@@ -122,6 +143,7 @@ impl Request {
             deadline,
             role: Role::Other,
             is_repair: false,
+            is_abandoned: false,
             description,
             key,
             token: None,
@@ -199,6 +221,7 @@ impl Request {
         let intent = Intent::CompareAndDelete { token: command.intent.token() };
         let mut delete = Self::new(Command { intent, ..command }, extras, None);
         delete.set_holder(self.holder().cloned());
+        delete.is_abandoned = self.is_abandoned;
         delete
     }
 
@@ -240,6 +263,22 @@ impl Request {
     /// Whether this runs the script of another crate.
     pub(crate) fn is_script(&self) -> bool {
         self.details.as_ref().is_some_and(|details| details.arguments.is_some())
+    }
+
+    /// Whether this script hands out an item of a queue, whose payload is in the reply.
+    #[inline]
+    pub(crate) fn is_claim(&self) -> bool {
+        self.role == Role::Acquire && self.is_script()
+    }
+
+    /// Returns the size of the arguments for the script of another crate.
+    #[inline]
+    pub(crate) fn argument_bytes(&self) -> usize {
+        self.details.iter().flat_map(|details| &details.arguments).flatten().map(Vec::len).sum()
+    }
+
+    pub(crate) fn to_open_release(&self) -> Option<OpenRelease> {
+        Some(OpenRelease { token: self.token_of(Role::Release)?, is_abandoned: self.is_abandoned })
     }
 
     /// Returns the token, if the request has this role.

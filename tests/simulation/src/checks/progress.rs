@@ -15,6 +15,14 @@ impl State {
         self.require("deadline", is_in_time, message);
     }
 
+    /// Checks a `close` that has just ended. It goes on while replies come, which it looks for ten times in a timeout.
+    pub(crate) fn check_close_duration(&mut self, client: usize, begun: Millis, timeout: Millis) {
+        let last_reply =
+            self.links.iter().filter(|link| link.client == client).map(|link| link.read_at).max();
+        let since = last_reply.filter(|at| *at >= begun).map_or(0, |at| at - begun + timeout / 10);
+        self.check_duration(client, "close", begun, since + timeout);
+    }
+
     /// Checks an acquire that has just ended.
     pub(crate) fn check_acquire_duration(&mut self, call: &Call) {
         let attempt = millis(call.config.operation_timeout());

@@ -100,7 +100,7 @@ async fn run_client(
         } else {
             queue.close().await;
         }
-        world.state().check_duration(client, "close", begun, scenario.timeout);
+        world.state().check_close_duration(client, begun, scenario.timeout);
     }
     callers.await;
     (!closes).then(|| worker(choices))

@@ -23,7 +23,10 @@ impl State {
         let (reply, woken) =
             run(&mut self.servers[node].lines, now, line, ttl, number, arguments[2] == "stay");
         woken.inspect(|key| self.invalidate(node, key));
-        encode(&Reply::Array(reply.map(|number| Reply::Int(number as i64)).into()))
+        let is_missing = |key: &&str| self.servers[node].memory.get(now, key).is_none();
+        let is_free = reply[0] == reply[1] && arguments.get(3).is_some_and(is_missing);
+        let numbers = reply.into_iter().chain([is_free.into()]);
+        encode(&Reply::Array(numbers.map(|number| Reply::Int(number as i64)).collect()))
     }
 
     /// Adds a place to each line, for a waiter that dies at once.
@@ -89,9 +92,12 @@ fn model_agrees_with_the_script() {
             assert_eq!(model.remove(now, &expired), servers[0].del(&expired));
         }
         let stays = choices.one_in(2);
-        let arguments = (ttl, *number, if stays { "stay" } else { "leave" });
-        let real: [u64; 3] = script.key("line").arg(arguments).invoke(&mut server).unwrap();
+        // The line itself stands for a resource that is taken.
+        let resource = choices.one_of(&["free", "line"]);
+        let arguments = (ttl, *number, if stays { "stay" } else { "leave" }, resource);
+        let real: [u64; 4] = script.key("line").arg(arguments).invoke(&mut server).unwrap();
         assert_eq!(real[..2], run(&mut model, now, "line", ttl, *number, stays).0[..2], "step {step}");
+        assert_eq!(real[3] == 1, real[0] == real[1] && model.get(now, resource).is_none(), "step {step}");
         let mut keys: Vec<String> = redis::cmd("KEYS").arg("*").query(&mut server).unwrap();
         keys.sort();
         assert_eq!(keys, model.keys(now).collect::<Vec<_>>(), "step {step}");

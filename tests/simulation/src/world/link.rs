@@ -21,6 +21,8 @@ pub(crate) struct Link {
     pub(crate) closed_by_client: bool,
     /// How many of its commands the server has executed.
     pub(crate) executed: u64,
+    /// When the client has last read bytes from it.
+    pub(crate) read_at: Millis,
     pub(super) kind: LinkKind,
     pub(super) opened_at: Millis,
     /// When it first carried a command after its lifetime.

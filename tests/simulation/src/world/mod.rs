@@ -14,5 +14,6 @@ mod replica;
 pub(crate) mod runtime;
 pub(crate) mod sentinel;
 mod server;
+pub(crate) mod slowness;
 mod socket;
 pub(crate) mod state;

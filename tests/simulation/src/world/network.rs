@@ -96,7 +96,8 @@ impl State {
             Some(CommandFault::LateCommand | CommandFault::CutThenLate) => self.delay(link),
             _ => 0,
         };
-        let arrives_at = (self.now + self.distance(link) + delay).max(self.links[link].last_command_at);
+        let arrives_at = self.now + self.distance(link) + delay;
+        let arrives_at = self.behind_backlog(link, &words, arrives_at).max(self.links[link].last_command_at);
         self.links[link].last_command_at = arrives_at;
         self.links[link].commands.push_back(SentCommand { words, written_at: self.now, arrives_at, fault });
         self.schedule(arrives_at, Event::Serve(link));

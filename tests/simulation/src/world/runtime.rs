@@ -1,18 +1,24 @@
 //! Gives a manager the simulated clock, random bytes and connections.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
+use futures_util::TryFutureExt as _;
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, Client, Cmd, ConnectionAddr, RedisResult, Value};
 use redlock_driver::{
-    AdapterConnection, Connect, Connection, Error, Instant, IntoNode as _, Manager, Node, NotRunning,
-    PushSender, Runtime, StreamConnection, dial_settings,
+    AdapterConnection, Connect, ConnectStep, Connection, Error, Instant, IntoNode as _, LookUp, Manager,
+    Node, NotRunning, PushSender, Route, Runtime, StreamConnection, dial_settings,
 };
 
 use super::handle::{World, pause};
 use super::link::LinkKind;
 use super::socket::Socket;
+use crate::choices::duration;
 use crate::scenario::{self, ConnectionKind};
+
+/// Longer than any run.
+const YEAR: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// The runtime of one client.
 #[derive(Clone)]
@@ -47,21 +53,27 @@ pub(crate) fn manager_at(world: &World, client: usize, url: &str) -> Manager<Sim
 
 impl Runtime for Simulated {
     fn now(&self) -> Instant {
-        Instant::from_epoch(self.world.epoch.elapsed())
+        Instant::from_epoch(self.world.scenario.slowness.on_clock(self.client, self.world.epoch.elapsed()))
     }
 
     fn sleep_until(&self, deadline: Instant) -> impl Future<Output = ()> + Send + 'static {
-        tokio::time::sleep(deadline.saturating_since(self.now()))
+        let slowness = &self.world.scenario.slowness;
+        let delay = match slowness.timer_delay {
+            0 => 0,
+            longest => self.world.state().choices.within(0..=longest),
+        };
+        let span = deadline.saturating_since(self.now()).min(YEAR);
+        tokio::time::sleep(slowness.really(self.client, span) + duration(delay))
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> Result<(), NotRunning> {
         tokio::runtime::Handle::try_current().map_err(|_| NotRunning)?;
         let world = self.world.clone();
         world.state().tasks += 1;
-        self.world.spawn(async move {
+        self.world.spawn(self.world.unless_paused(self.client, async move {
             task.await;
             world.state().tasks -= 1;
-        });
+        }));
         Ok(())
     }
 
@@ -90,15 +102,7 @@ impl Connect for Simulated {
         &self,
         client: &Client,
     ) -> impl Future<Output = RedisResult<AdapterConnection>> + Send + 'static {
-        let (this, client) = (self.clone(), client.clone());
-        async move {
-            if this.plan().connection == ConnectionKind::Multiplexed {
-                let socket = this.dial(&client, LinkKind::Multiplexed).await?;
-                return this.multiplex(&client, socket, dial_settings()).await;
-            }
-            let socket = this.dial(&client, LinkKind::Stream).await?;
-            Ok(StreamConnection::new(socket.clone(), socket).into())
-        }
+        self.clone().open(client.clone(), Route::new(Vec::new(), None))
     }
 
     fn connect_listening(
@@ -106,11 +110,21 @@ impl Connect for Simulated {
         client: &Client,
         pushes: PushSender,
     ) -> impl Future<Output = RedisResult<Option<AdapterConnection>>> + Send + 'static {
-        let (this, client) = (self.clone(), client.clone());
-        async move {
-            let socket = this.dial(&client, LinkKind::Tracking).await?;
-            this.multiplex(&client, socket, dial_settings().set_push_sender(pushes)).await.map(Some)
-        }
+        self.clone().open(client.clone(), Route::new(Vec::new(), Some(pushes))).map_ok(Some)
+    }
+
+    fn look_up_host(&self, _: &str) -> Option<LookUp> {
+        let (world, span) = (self.world.clone(), self.world.scenario.slowness.look_up?);
+        // `dial` finds the server by its name.
+        Some(Box::pin(async move { world.ask_resolver(span).await.map(|()| vec![([0; 4], 0).into()]) }))
+    }
+
+    fn connect_route(
+        &self,
+        client: &Client,
+        route: Route,
+    ) -> impl Future<Output = RedisResult<AdapterConnection>> + Send + 'static {
+        self.clone().open(client.clone(), route)
     }
 }
 
@@ -124,12 +138,32 @@ impl Simulated {
             let connection = OwnConnection { runtime: self.clone(), node, current: Arc::default() };
             return Node::connection(format!("node{node}"), connection);
         }
-        // The name is never resolved: `dial` reads the number from it.
-        format!("redis://node{node}").into_node(self).unwrap()
+        // `dial` reads the number from the name.
+        let host = format!("node{node}");
+        if self.world.scenario.slowness.handshake.is_none() {
+            return format!("redis://{host}").into_node(self).unwrap();
+        }
+        let address = ConnectionAddr::TcpTls { host, port: 6379, insecure: false, tls_params: None };
+        Client::open(address).unwrap().into_node(self).unwrap()
     }
 
-    async fn dial(&self, client: &Client, kind: LinkKind) -> RedisResult<Socket> {
-        let ConnectionAddr::Tcp(host, port) = client.get_connection_info().addr() else {
+    async fn open(self, client: Client, route: Route) -> RedisResult<AdapterConnection> {
+        let (kind, config) = match (route.pushes.clone(), self.plan().connection) {
+            (Some(pushes), _) => (LinkKind::Tracking, dial_settings().set_push_sender(pushes)),
+            (None, ConnectionKind::Multiplexed) => (LinkKind::Multiplexed, dial_settings()),
+            (None, _) => (LinkKind::Stream, dial_settings()),
+        };
+        let socket = self.dial(&client, kind, &route).await?;
+        if kind == LinkKind::Stream {
+            return Ok(StreamConnection::new(socket.clone(), socket).into());
+        }
+        self.multiplex(&client, socket, config).await
+    }
+
+    async fn dial(&self, client: &Client, kind: LinkKind, route: &Route) -> RedisResult<Socket> {
+        let (ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. }) =
+            client.get_connection_info().addr()
+        else {
             panic!("not a node")
         };
         let server = self.world.state().resolve(host, *port);
@@ -138,7 +172,11 @@ impl Simulated {
             std::future::pending::<()>().await;
         }
         pause(2 * self.plan().distances[server]).await;
-        Ok(Socket::open(&self.world, self.client, server, kind)?)
+        let socket = Socket::open(&self.world, self.client, server, kind)?;
+        route.reach(ConnectStep::Tls);
+        self.world.shake_hands(self.client, server).await;
+        route.reach(ConnectStep::Login);
+        Ok(socket)
     }
 
     async fn multiplex(
@@ -149,7 +187,7 @@ impl Simulated {
     ) -> RedisResult<AdapterConnection> {
         let settings = client.get_connection_info().redis_settings().clone().set_skip_set_lib_name();
         let (connection, task) = MultiplexedConnection::new_with_config(&settings, socket, config).await?;
-        self.world.spawn(task);
+        self.world.spawn(self.world.unless_paused(self.client, task));
         Ok(connection.into())
     }
 }

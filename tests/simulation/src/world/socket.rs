@@ -45,6 +45,9 @@ impl AsyncRead for Socket {
         if count > 0 && state.scenario.splits_bytes {
             count = count.min(1 + state.choices.below(2 * count));
         }
+        if count > 0 {
+            link.read_at = state.now;
+        }
         room.put_slice(link.unread.drain(..count).as_slice());
         Poll::Ready(Ok(()))
     }

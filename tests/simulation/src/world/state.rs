@@ -14,6 +14,7 @@ use super::protocol::{Script, parse_token};
 use super::queue::QueueState;
 use super::replica::Replica;
 use super::sentinel::Sentinel;
+use super::slowness::Backlog;
 use crate::checks::waits::Waits;
 use crate::choices::{Choices, Millis, duration, millis};
 use crate::coverage::Coverage;
@@ -32,6 +33,7 @@ pub(crate) struct State {
     /// Empty, unless the servers form clusters.
     pub(crate) clusters: Vec<Cluster>,
     pub(crate) links: Vec<Link>,
+    pub(crate) backlog: Backlog,
     pub(crate) waits: Waits,
     pub(crate) history: History,
     pub(crate) report: Report,
@@ -105,6 +107,7 @@ impl State {
             now: 0,
             servers: (0..servers).map(|_| Server::default()).collect(),
             clusters: (0..clusters).map(|_| Cluster::default()).collect(),
+            backlog: Backlog::default(),
             waits: Waits::default(),
             partitioned_until: vec![vec![0; servers]; scenario.clients.len()],
             links: Vec::new(),

@@ -36,4 +36,6 @@ else
   if value ~= stored or number == first then redis.call('SET', line, value, 'PX', string.format('%d', 2 * ttl)) end
   if first ~= before then redis.call('SET', place(first) .. ':first', 1, 'PX', ARGV[1]) end
 end
-return {number, first, left}
+-- The first learns here of a release that its tracking connection has not reported. ARGV[4] is the resource.
+local is_free = number == first and ARGV[4] and redis.pcall('PTTL', ARGV[4]) == -2
+return {number, first, left, is_free and 1 or 0}

@@ -1,6 +1,7 @@
 //! Passes the position in a line from the task that keeps it to the caller that waits.
 
 use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
@@ -37,6 +38,7 @@ pub(super) struct PositionSender {
 #[derive(Default)]
 struct Latest {
     position: Mutex<Option<Position>>,
+    is_free: AtomicBool,
     waker: AtomicWaker,
 }
 
@@ -51,6 +53,12 @@ impl PositionSender {
         self.latest.waker.wake();
     }
 
+    /// Reports that the place is still the first, and that the resource is free at its node.
+    pub(super) fn send_free(&self) {
+        self.latest.is_free.store(true, Ordering::Release);
+        self.latest.waker.wake();
+    }
+
     pub(super) fn is_dropped(&self) -> bool {
         self.alive.is_canceled()
     }
@@ -61,6 +69,13 @@ impl PositionSender {
             Either::Left(_) => None,
             Either::Right((output, _)) => Some(output),
         }
+    }
+}
+
+impl Place {
+    /// Whether a renewal of the place has found the resource free since the last call.
+    pub(crate) fn take_free(&self) -> bool {
+        self.latest.is_free.swap(false, Ordering::AcqRel)
     }
 }
 

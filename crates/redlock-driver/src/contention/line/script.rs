@@ -25,6 +25,7 @@ use crate::transport::{Description, KeyState, KeyWatch, Request, SendOptions, sc
 pub(super) struct ScriptPlace<R> {
     runtime: R,
     node: Node,
+    resource: String,
     line: String,
     /// That of the leases on the same connection.
     operation_timeout: Duration,
@@ -37,6 +38,7 @@ impl<R: Runtime> ScriptPlace<R> {
         Self {
             runtime: runtime.clone(),
             node: node.clone(),
+            resource: resource.to_owned(),
             line: line_key(resource, node.is_cluster()),
             operation_timeout,
             number: 0,
@@ -67,7 +69,7 @@ impl<R: Runtime> ScriptPlace<R> {
         loop {
             let sent = self.runtime.now();
             // Not cancelled, because leaving needs the number.
-            let [number, first, left] = self.call("stay").await?;
+            let [number, first, left, is_free] = self.call("stay").await?;
             if number == first {
                 watch = None;
             } else if number != self.number || watch.is_none() {
@@ -76,6 +78,8 @@ impl<R: Runtime> ScriptPlace<R> {
             self.number = number;
             if known.replace((number, first)) != Some((number, first)) {
                 positions.send(number == first);
+            } else if is_free == 1 {
+                positions.send_free();
             }
             // If the owner of the first place is dead, the next call must come right after its expiry.
             let expires_in = Duration::from_millis(left.unsigned_abs().saturating_add(10));
@@ -111,17 +115,20 @@ impl<R: Runtime> ScriptPlace<R> {
         self.node.watch(&format!("{}:{number}:first", self.line).into())
     }
 
-    /// Returns the number of this place, that of the first one, and the milliseconds until that one expires.
-    async fn call(&self, action: &str) -> Result<[i64; 3], Cause> {
+    /// Returns the number of this place, that of the first one, the milliseconds until that one expires, and 1 if this is
+    /// the first and the resource is free.
+    async fn call(&self, action: &str) -> Result<[i64; 4], Cause> {
         let deadline = self.runtime.now().saturating_add(reply_timeout(self.operation_timeout));
         let (ttl, number) = (self.ttl().as_millis().to_string(), self.number.to_string());
-        let arguments = [&*ttl, &number, action].map(str::as_bytes);
+        let arguments = [&*ttl, &number, action, &self.resource].map(str::as_bytes);
         let options = SendOptions { reply_timeout: self.operation_timeout, ..SendOptions::default() };
         let request = Request::script(&SCRIPT, &[&self.line], &arguments, deadline, options);
         let reply = timeout::timeout_at(&self.runtime, deadline, self.node.send_and_wait(&request)).await;
         match reply.ok_or_else(|| Cause::new(CauseKind::Timeout))?.map_err(|fault| fault.cause().clone())? {
             Reply::Array(numbers) => match numbers[..] {
-                [Reply::Int(number), Reply::Int(first), Reply::Int(left)] => Ok([number, first, left]),
+                [Reply::Int(number), Reply::Int(first), Reply::Int(left), Reply::Int(is_free)] => {
+                    Ok([number, first, left, is_free])
+                }
                 _ => Err(Cause::new(CauseKind::UnexpectedReply)),
             },
             Reply::Error(error) => Err(script_fault(error).cause().clone()),

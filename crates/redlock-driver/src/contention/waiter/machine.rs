@@ -9,6 +9,7 @@
 //! | has just become the first | when the key is released, or after half a `retry_delay` |
 //! | is told of a release by the nodes | when the key is released or expires |
 //! | lets others go first, or has lost a race outside of a line | after its backoff |
+//! | has had late replies among other waiters | when a read shows that replies are back, or after its backoff |
 //! | is one of thousands in its manager | after its share of a second, or when it is woken |
 
 use std::mem;
@@ -33,6 +34,8 @@ pub(super) struct WaitMachine {
     /// The caller has let others go first, and asks as soon as it may.
     owes_attempt: bool,
     backoff_until: Instant,
+    /// The end of the last backoff after late replies.
+    overloaded_until: Instant,
     paced_until: Instant,
     watches: Watches,
     /// The last attempt was caused by a release.
@@ -83,6 +86,8 @@ pub(super) enum Step {
     Remember(NodeId),
     /// It watches nothing until this instant.
     Sleep(Instant),
+    /// The same, and it finds out whether the nodes reply in time again.
+    Probe(Instant),
     /// It watches the key at the node of the line, to which it has a tracking connection already.
     WatchLine(NodeId),
     /// It watches the key at the nodes that refused it.
@@ -99,6 +104,7 @@ impl WaitMachine {
             may_join,
             owes_attempt: false,
             backoff_until: Instant::EPOCH,
+            overloaded_until: Instant::EPOCH,
             paced_until: Instant::EPOCH,
             watches: Watches::Open,
             was_woken: false,
@@ -146,6 +152,7 @@ impl WaitMachine {
             Stage::Joining => Step::Wait,
             Stage::Behind(node) => Step::Remember(node),
             Stage::Next(node) => Step::WatchLine(node),
+            _ if now < self.backoff_until && now < self.overloaded_until => Step::Probe(self.backoff_until),
             _ if now < self.backoff_until => Step::Sleep(self.backoff_until),
             _ if self.owes_attempt => Step::Ask,
             Stage::Outside | Stage::First => Step::WatchRefusals,
@@ -177,6 +184,12 @@ impl WaitMachine {
         self.owes_attempt |= self.stage == Stage::Outside;
     }
 
+    /// Ends a backoff after late replies.
+    pub(super) const fn on_replies_back(&mut self) {
+        (self.backoff_until, self.overloaded_until, self.owes_attempt) =
+            (Instant::EPOCH, Instant::EPOCH, true);
+    }
+
     pub(super) fn on_watches(&mut self, watches: Watches) {
         self.watches = watches;
         // A first in line that no release wakes would leave a free resource unused for all behind it.
@@ -192,7 +205,7 @@ impl WaitMachine {
         let backoff = match (position, self.stage) {
             // A node that has no line says so at once. If the join has taken long, the nodes may be overloaded.
             (None, Stage::Joining) if waited >= SHORTEST_REPLY && !self.owes_attempt => {
-                self.after_random_pause(now, OVERLOAD_BACKOFF)
+                self.after_late_reply(now)
             }
             (None, Stage::Joining) => self.backoff_until,
             // When a line ends, all its waiters come here at the same time.
@@ -237,7 +250,7 @@ impl WaitMachine {
                 }
             }
             Stage::Outside if votes.is_late && self.has_met_others && !was_woken => {
-                self.backoff_until = self.after_random_pause(now, OVERLOAD_BACKOFF);
+                self.backoff_until = self.after_late_reply(now);
             }
             Stage::Outside | Stage::Joining => {}
         }
@@ -256,6 +269,12 @@ impl WaitMachine {
         let longest = (8 * MOMENT).saturating_mul(4_u32.saturating_pow(self.lost_races) - 1);
         self.lost_races = self.lost_races.saturating_add(1);
         self.backoff_until = self.after_random_pause(now, longest.min(self.longest_backoff()));
+    }
+
+    /// Returns the end of a backoff that lasts only while replies are late.
+    fn after_late_reply(&mut self, now: Instant) -> Instant {
+        self.overloaded_until = self.after_random_pause(now, OVERLOAD_BACKOFF);
+        self.overloaded_until
     }
 
     fn longest_backoff(&self) -> Duration {

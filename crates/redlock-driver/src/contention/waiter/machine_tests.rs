@@ -129,7 +129,7 @@ fn each_silence_has_a_bound_and_an_event_that_ends_it() {
             let longest = match machine.step(now) {
                 Step::Wait => LONGEST_BACKOFF,
                 Step::Remember(_) => QUIET_BEHIND,
-                Step::Sleep(_) => OVERLOAD_BACKOFF,
+                Step::Sleep(_) | Step::Probe(_) => OVERLOAD_BACKOFF,
                 Step::WatchRefusals if machine.watches == Watches::Taken => QUIET,
                 Step::WatchLine(_) => machine.retry_delay / 2,
                 Step::WatchRefusals | Step::Ask => Duration::ZERO,

@@ -3,6 +3,7 @@
 mod idle;
 mod machine;
 mod node_watch;
+mod probe;
 mod release_watch;
 mod votes;
 
@@ -35,6 +36,10 @@ pub(crate) struct Waiter<R> {
     place: Option<Place>,
     watch: ReleaseWatch,
     sleep: Option<(Instant, BoxFuture<'static, ()>)>,
+    /// Ends a backoff after late replies.
+    probe: Option<BoxFuture<'static, ()>>,
+    /// The node of the line.
+    line_node: Option<NodeId>,
     /// When a free key was first reported since the last attempt, and when it is reported again.
     repeat: Option<(Instant, Instant)>,
     /// What the caller was told last.
@@ -81,6 +86,8 @@ impl<R: Runtime> Waiter<R> {
                 earlier_holder: None,
             },
             sleep: None,
+            probe: None,
+            line_node: None,
             repeat: None,
             skip_until: None,
             _counted: Arc::clone(&lines.waiters),
@@ -147,28 +154,55 @@ impl<R: Runtime> Waiter<R> {
             let Poll::Ready(position) = self.place.get_or_insert_with(join).poll_next_unpin(cx) else {
                 return;
             };
+            self.line_node = position.map(|position| position.node);
             self.machine.on_position(self.runtime.now(), position);
         }
         self.place = None;
     }
 
     fn poll_hints(&mut self, refused: &[NodeId], cx: &mut Context<'_>) -> Poll<Vec<NodeId>> {
-        match self.machine.step(self.runtime.now()) {
+        let step = self.machine.step(self.runtime.now());
+        self.probe.take_if(|_| !matches!(step, Step::Probe(_)));
+        // A firewall may have dropped the tracking connection without closing it. A node that lacked the key at the last attempt
+        // says nothing new, and a queue has no key that is released.
+        let is_free = self.place.as_ref().is_some_and(Place::take_free)
+            && self.watch.trigger != Some(Trigger::Change)
+            && self.line_node.is_some_and(|node| refused.contains(&node) || step == Step::WatchLine(node));
+        match step {
+            Step::WatchLine(_) | Step::WatchRefusals if is_free => return Poll::Ready(self.all_nodes()),
             Step::Wait => {}
             Step::Remember(node) => self.watch.remember(node, cx),
-            Step::Sleep(end) => {
-                // A change from this time would be old news at its end.
+            Step::Probe(_) if self.poll_probe(cx).is_ready() => {
+                self.machine.on_replies_back();
+                return self.poll_hints(refused, cx);
+            }
+            Step::Sleep(end) | Step::Probe(end) => {
+                // The caller cannot act on a change during the pause, and the key may change again by its end.
                 self.watch.pause();
                 ready!(self.poll_sleep(end, cx));
                 return self.poll_hints(refused, cx);
             }
             Step::WatchLine(node) if !self.watch.poll_line(node, cx) => {}
-            Step::WatchLine(_) | Step::Ask => {
-                return Poll::Ready((0..=u8::MAX).take(self.watch.nodes.len()).map(NodeId::new).collect());
-            }
+            Step::WatchLine(_) | Step::Ask => return Poll::Ready(self.all_nodes()),
             Step::WatchRefusals => return self.poll_refusals(refused, cx),
         }
         Poll::Pending
+    }
+
+    fn all_nodes(&self) -> Vec<NodeId> {
+        (0..=u8::MAX).take(self.watch.nodes.len()).map(NodeId::new).collect()
+    }
+
+    fn poll_probe(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let ReleaseWatch { nodes, key, .. } = &self.watch;
+        // A `Transport` of the user's has no reads.
+        if !nodes.iter().all(|node| node.features().supports_holders) {
+            return Poll::Pending;
+        }
+        let (runtime, limit) = (&self.runtime, self.operation_timeout);
+        let probe =
+            || probe::replies_are_back(runtime.clone(), Arc::clone(nodes), Arc::clone(key), limit).boxed();
+        self.probe.get_or_insert_with(probe).poll_unpin(cx)
     }
 
     fn poll_refusals(&mut self, refused: &[NodeId], cx: &mut Context<'_>) -> Poll<Vec<NodeId>> {

@@ -21,7 +21,9 @@ use super::connection::NodeConnection;
 use crate::redis::io::AnyConnection;
 use crate::redis::{Connection, UnmanagedConnection};
 use crate::runtime::{AnyRuntime, Runtime, fork, lock};
-use crate::transport::{KeyWatch, NodeFeatures, NodeState, ReplySink, Request, RequestId, SendOptions};
+use crate::transport::{
+    KeyWatch, NodeFeatures, NodeState, OpenRelease, ReplySink, Request, RequestId, SendOptions,
+};
 
 /// A node that replies to a command through a future.
 pub(super) trait FutureNode: Send + Sync + 'static {
@@ -76,6 +78,10 @@ pub(super) trait FutureNode: Send + Sync + 'static {
 
     fn check(&self) -> BoxFuture<'static, Result<(), Cause>> {
         Box::pin(std::future::ready(Ok(())))
+    }
+
+    fn open_releases(&self) -> Vec<OpenRelease> {
+        Vec::new()
     }
 
     fn close(&self) {}
@@ -207,6 +213,10 @@ impl NodeConnection for TaskNode {
         self.node.settled()
     }
 
+    fn open_releases(&self) -> Vec<OpenRelease> {
+        self.node.open_releases()
+    }
+
     fn close(&self) {
         self.node.close();
     }
@@ -256,6 +266,10 @@ impl<C: Connection> FutureNode for Arc<UnmanagedConnection<C>> {
 
     fn connection(&self) -> Option<AnyConnection> {
         Some(AnyConnection::new(self.connection.clone()))
+    }
+
+    fn open_releases(&self) -> Vec<OpenRelease> {
+        UnmanagedConnection::open_releases(self)
     }
 
     fn close(&self) {

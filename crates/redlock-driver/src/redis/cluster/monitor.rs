@@ -75,12 +75,11 @@ impl<R: Connect> ClusterConnection<R> {
             let is_needed = health.has_requests || unused < FAILOVER_TIMEOUT;
             doubts_map |= health.doubts_map && is_needed;
             if is_needed && self.members.begin_check(now) {
-                url_query =
-                    Some(Box::pin(self.members.follow_url(runtime, now.saturating_add(REFRESH_TIMEOUT))));
+                url_query = Some(Box::pin(self.members.follow_url(runtime, now.saturating_add(URL_TIMEOUT))));
                 doubts_map = true;
             }
             if doubts_map && refresh.is_none() && now >= refresh_at {
-                (refresh, doubts_map) = (Some(Box::pin(self.refresh(REFRESH_TIMEOUT))), false);
+                (refresh, doubts_map) = (Some(Box::pin(self.refresh())), false);
             }
             let is_busy = unused.is_zero() || health.has_requests || (health.is_waiting && is_needed);
             if !is_busy && !doubts_map && refresh.is_none() && url_query.is_none() {
@@ -133,7 +132,8 @@ impl<R: Connect> ClusterConnection<R> {
 /// The time from one query for the map to the next.
 const REFRESH_PAUSE: Duration = Duration::from_millis(400);
 
-const REFRESH_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the hosts of the URL may take to reply.
+const URL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long after the last request a failover is waited for. With the settings of Redis it takes about 20 seconds.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);

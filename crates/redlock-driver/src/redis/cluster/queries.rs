@@ -2,7 +2,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use redis::{Cmd, RedisResult, Value, cmd};
 use redlock_core::Cause;
@@ -13,16 +12,15 @@ use crate::redis::io::{AnyConnection, Connect, Connection};
 use crate::redis::machine::MOST_REDIRECTS;
 
 impl<R: Connect> ClusterConnection<R> {
-    /// Gets a new map of slots within `limit`.
-    pub(super) async fn refresh(&self, limit: Duration) -> Result<(), Cause> {
-        let runtime = self.template.runtime();
-        self.members.refresh(runtime, runtime.now().saturating_add(limit)).await.map(drop)
+    /// Gets a new map of slots.
+    pub(super) async fn refresh(&self) -> Result<(), Cause> {
+        self.template.dial().await.map(drop)
     }
 
     /// Connects to the primary that has `key`.
     pub(crate) async fn connect_for(self: Arc<Self>, key: Arc<str>) -> Result<AnyConnection, Cause> {
         if self.owner(&key).is_none() {
-            self.refresh(Duration::MAX).await?;
+            self.refresh().await?;
         }
         let primary = self.owner(&key);
         self.connect(primary).await
@@ -30,7 +28,7 @@ impl<R: Connect> ClusterConnection<R> {
 
     /// Asks the cluster for its primaries.
     pub(crate) async fn primaries(&self) -> Result<Vec<Arc<str>>, Cause> {
-        self.refresh(Duration::MAX).await?;
+        self.refresh().await?;
         Ok(self.members.map().primaries().cloned().collect())
     }
 

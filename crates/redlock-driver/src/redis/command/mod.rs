@@ -13,7 +13,10 @@ mod syntax;
 pub(super) use encode::begin_script;
 #[cfg(feature = "aio")]
 pub(super) use error::{MAX_CLIENTS, unexpected_message};
-pub(crate) use error::{NAMED_PRIMARY, NO_CREDENTIALS, NO_REPLY, SHARD, STILL_CONNECTING, disconnected};
+pub(crate) use error::{
+    NAMED_PRIMARY, NO_CONNECTION, NO_CREDENTIALS, NO_REPLY, SHARD, STILL_CONNECTING, USE_NO_TLS, USE_TLS,
+    disconnected,
+};
 pub(super) use error::{breaks_connection, connect_cause, error_reply, io_error};
 pub(super) use fallback::{NOT_EXECUTED, Next, SyntaxFallback};
 pub(crate) use info::{InfoFields, RUN_ID, UPTIME, uptime};

@@ -3,13 +3,16 @@
 use std::sync::Arc;
 
 use redis::Client;
-use redlock_core::{Cause, Instant};
+use redlock_core::Cause;
 
 use super::cluster::Members;
+use super::dial::{Attempt, Steps};
 use super::sentinel::Sentinels;
 use super::server::Server;
+use super::url::is_tls;
 use crate::redis::command::{NAMED_PRIMARY, SHARD};
 use crate::redis::io::{Connect, PushSender};
+use crate::runtime::lock;
 use crate::transport::hash_slot;
 
 /// The server to which a node opens its connections.
@@ -24,19 +27,19 @@ pub(crate) enum Endpoint {
 }
 
 impl Endpoint {
-    /// Opens one connection. The caller must stop the attempt at `deadline`. With `pushes`, the connection is in RESP3,
+    /// Opens one connection. The caller must stop the attempt at its deadline. With `pushes`, the connection is in RESP3,
     /// and passes on the server's push messages.
     pub(crate) async fn connect<R: Connect>(
         &self,
         runtime: &R,
-        deadline: Instant,
+        attempt: &Attempt,
         pushes: Option<&PushSender>,
     ) -> Result<R::Connection, Cause> {
         match self {
-            Self::Server(server) => server.connect(runtime, deadline, pushes).await,
-            Self::Sentinel(sentinels) => Box::pin(sentinels.connect(runtime, deadline, pushes)).await,
+            Self::Server(server) => server.connect(runtime, attempt, pushes).await,
+            Self::Sentinel(sentinels) => Box::pin(sentinels.connect(runtime, attempt, pushes)).await,
             Self::Cluster(members, primary) => {
-                members.connect(runtime, primary.as_deref(), deadline, pushes).await
+                members.connect(runtime, primary.as_deref(), attempt, pushes).await
             }
         }
     }
@@ -53,12 +56,36 @@ impl Endpoint {
         }
     }
 
-    /// Whether an attempt to connect waits for the provider of credentials or certificates.
-    pub(crate) fn waits_for_provider(&self) -> bool {
+    /// Whether the servers that get requests are reached with TLS.
+    pub(crate) fn is_tls(&self) -> bool {
+        is_tls(self.settings().client())
+    }
+
+    /// Returns the first server that the address names, and whether it is reached with TLS. `None` for a Unix socket.
+    pub(crate) fn first_named(&self) -> Option<((String, u16), bool)> {
+        let server = match self {
+            Self::Server(server) => Server::clone(server),
+            Self::Sentinel(sentinels) => sentinels.first()?,
+            Self::Cluster(members, _) => members.first_seed()?,
+        };
+        server.host_and_port().map(|(host, port)| ((host.to_owned(), port), is_tls(server.client())))
+    }
+
+    /// Keeps the steps of a dial for a query that has ended or was dropped, for [`take_steps`](Self::take_steps).
+    pub(crate) fn note_steps(&self, steps: Steps, is_connected: bool) {
+        *lock(&self.settings().last_query) = Some((steps, is_connected));
+    }
+
+    /// Returns the steps of the last dial for a query, and whether they have led to a connection.
+    pub(crate) fn take_steps(&self) -> Option<(Steps, bool)> {
+        lock(&self.settings().last_query).take()
+    }
+
+    fn settings(&self) -> &Server {
         match self {
-            Self::Server(server) => server.waits_for_provider(),
-            Self::Sentinel(sentinels) => sentinels.settings().waits_for_provider(),
-            Self::Cluster(members, _) => members.settings.waits_for_provider(),
+            Self::Server(server) => server,
+            Self::Sentinel(sentinels) => sentinels.settings(),
+            Self::Cluster(members, _) => &members.settings,
         }
     }
 }

@@ -1,9 +1,8 @@
-//! Finds the address of a server, and makes single attempts to connect to it.
+//! Finds the address of a server, and connects to it.
 
-mod attempts;
-pub(crate) mod backoff;
 mod cluster;
 mod credentials;
+mod dial;
 mod endpoint;
 mod sentinel;
 mod server;
@@ -11,16 +10,17 @@ mod tls;
 mod uptime;
 mod url;
 
-pub(crate) use attempts::within;
 pub(crate) use cluster::{Members, Redirect};
 pub use credentials::{CredentialsFn, credentials_fn};
+pub(crate) use dial::{Attempt, Progress, backoff, no_connection, speaks_resp, speaks_tls, within};
+pub use dial::{CONNECT_TIMEOUT, DIAL_TIMEOUT, Resolver};
 pub(crate) use endpoint::Endpoint;
 pub(crate) use sentinel::{
     Event, Primary, SentinelConnection, SentinelMachine, Sentinels, Verdict, failover_cause,
 };
 #[cfg(test)]
 pub(crate) use sentinel::{Report, Stage};
-pub(crate) use server::{CONNECT_TIMEOUT, Server, no_connection};
+pub(crate) use server::Server;
 #[cfg(feature = "certificates")]
 pub(crate) use tls::{Certificates, CertificatesFn};
 pub(crate) use uptime::{Uptime, query_uptime};

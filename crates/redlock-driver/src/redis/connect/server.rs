@@ -2,21 +2,20 @@
 
 use std::borrow::Cow;
 use std::fmt;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
 
 use redis::{Client, ConnectionAddr, RedisError, RedisResult, StreamingCredentialsProvider};
-use redlock_core::{Cause, CauseKind, Instant};
+use redlock_core::{Cause, CauseKind};
 
 use super::credentials::Login;
+use super::dial::{Attempt, Path, Resolver, Steps};
 #[cfg(feature = "certificates")]
 use super::tls::Certificates;
 use super::tls::{OtherNames, is_for_another_name};
 use super::url::{client_at, is_tls, node_name};
 use crate::redis::command;
-use crate::redis::io::{Connect, PushSender};
-use crate::runtime::OnDrop;
+use crate::redis::io::{Connect, ConnectStep, PushSender, Route};
 
 /// One server: its address, and perhaps providers of credentials and certificates. Clones share their state.
 #[derive(Clone)]
@@ -26,8 +25,9 @@ pub(crate) struct Server {
     #[cfg(feature = "certificates")]
     certificates: Option<Arc<Certificates>>,
     other_names: OtherNames,
-    /// How many attempts to connect wait for a provider.
-    at_provider: Arc<AtomicUsize>,
+    resolver: Arc<Resolver>,
+    /// The steps of the last dial for a query, and whether they have led to a connection.
+    pub(super) last_query: Arc<Mutex<Option<(Steps, bool)>>>,
 }
 
 impl Server {
@@ -50,7 +50,8 @@ impl Server {
             #[cfg(feature = "certificates")]
             certificates: self.certificates.clone(),
             other_names: self.other_names.for_host("", []),
-            at_provider: Arc::clone(&self.at_provider),
+            resolver: Arc::clone(&self.resolver),
+            last_query: Arc::clone(&self.last_query),
         }
     }
 
@@ -71,39 +72,80 @@ impl Server {
         &self.client
     }
 
-    pub(super) fn waits_for_provider(&self) -> bool {
-        self.at_provider.load(Ordering::Relaxed) > 0
+    /// Returns the host and the port, unless the server has a Unix socket.
+    pub(super) fn host_and_port(&self) -> Option<(&str, u16)> {
+        match self.client.get_connection_info().addr() {
+            ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } => {
+                Some((host, *port))
+            }
+            _ => None,
+        }
     }
 
     /// Opens one connection. With `pushes`, it passes on the server's push messages.
     pub(super) async fn connect<R: Connect>(
         &self,
         runtime: &R,
-        deadline: Instant,
+        attempt: &Attempt,
         pushes: Option<&PushSender>,
     ) -> Result<R::Connection, Cause> {
-        self.at_provider.fetch_add(1, Ordering::Relaxed);
-        let at_provider = OnDrop::new(|| _ = self.at_provider.fetch_sub(1, Ordering::Relaxed));
-        let client = match &self.login {
-            None => Cow::Borrowed(&self.client),
-            Some(login) => Cow::Owned(login.client(runtime, deadline, &self.client).await?),
+        let path = attempt.begin(runtime, node_name(&self.client), is_tls(&self.client));
+        let steps = async {
+            let addresses = self.look_up(runtime, &path).await?;
+            path.wait_for_turn(runtime, addresses.as_deref().unwrap_or_default()).await;
+            let client = self.ask_providers(runtime, attempt, &path).await?;
+            path.reach(runtime.now(), addresses.as_ref().map(|_| ConnectStep::Tcp));
+            let (clock, reported) = (runtime.clone(), path.clone());
+            let report = move |step| reported.reach(clock.now(), Some(step));
+            let route =
+                addresses.map(|addresses| Route::new(addresses, pushes.cloned()).reporting_to(report));
+            self.open(runtime, &client, route.as_ref(), pushes).await
         };
+        let connected = steps.await;
+        match connected {
+            Ok(_) => path.reach(runtime.now(), Some(ConnectStep::Reply)),
+            Err(_) => path.fail(),
+        }
+        connected
+    }
+
+    /// Returns the addresses of the host. `None` for a Unix socket, and if the runtime looks hosts up while it connects.
+    async fn look_up(&self, runtime: &impl Connect, path: &Path) -> Result<Option<Vec<SocketAddr>>, Cause> {
+        let Some(address) = self.host_and_port() else { return Ok(None) };
+        let Some(look_up) = runtime.look_up_host(address.0) else { return Ok(None) };
+        path.reach(runtime.now(), Some(ConnectStep::LookUp));
+        let addresses = self.resolver.resolve(runtime, address, look_up).await;
+        addresses.map(Some).map_err(|error| self.explain(&error.into()))
+    }
+
+    /// Returns the client with the current credentials and certificates.
+    async fn ask_providers(
+        &self,
+        runtime: &impl Connect,
+        attempt: &Attempt,
+        path: &Path,
+    ) -> Result<Cow<'_, Client>, Cause> {
+        let mut client = Cow::Borrowed(&self.client);
+        if let Some(login) = &self.login {
+            path.reach(runtime.now(), Some(ConnectStep::Provider));
+            client = Cow::Owned(login.client(runtime, attempt.deadline, &client).await?);
+        }
         #[cfg(feature = "certificates")]
-        let client = match &self.certificates {
-            None => client,
-            Some(certificates) => Cow::Owned(certificates.client(runtime, deadline, &client).await?),
-        };
-        drop(at_provider);
-        self.open(runtime, &client, pushes).await
+        if let Some(certificates) = &self.certificates {
+            path.reach(runtime.now(), Some(ConnectStep::Provider));
+            client = Cow::Owned(certificates.client(runtime, attempt.deadline, &client).await?);
+        }
+        Ok(client)
     }
 
     async fn open<R: Connect>(
         &self,
         runtime: &R,
         client: &Client,
+        route: Option<&Route>,
         pushes: Option<&PushSender>,
     ) -> Result<R::Connection, Cause> {
-        let attempt = |name| Box::pin(open_as(runtime, client, name, pushes)) as _;
+        let attempt = |name| Box::pin(open_as(runtime, client, name, route, pushes)) as _;
         let others = self.other_names.all();
         match self.other_names.connect(node_name(client), attempt).await {
             Ok(Some(connection)) => Ok(connection),
@@ -138,7 +180,8 @@ impl From<Client> for Server {
             #[cfg(feature = "certificates")]
             certificates: None,
             other_names: OtherNames::default(),
-            at_provider: Arc::default(),
+            resolver: Arc::default(),
+            last_query: Arc::default(),
         }
     }
 }
@@ -155,6 +198,7 @@ async fn open_as<R: Connect>(
     runtime: &R,
     client: &Client,
     name: Option<&str>,
+    route: Option<&Route>,
     pushes: Option<&PushSender>,
 ) -> RedisResult<Option<R::Connection>> {
     let mut client = Cow::Borrowed(client);
@@ -163,19 +207,16 @@ async fn open_as<R: Connect>(
         let settings = info.redis_settings().clone().set_protocol(redis::ProtocolVersion::RESP3);
         client = Cow::Owned(Client::open(info.set_redis_settings(settings))?);
     }
-    match (name, client.get_connection_info().addr(), pushes) {
-        (Some(name), ConnectionAddr::TcpTls { host, port, .. }, _) => {
-            runtime.connect_via(&client_at(&client, name.to_owned(), *port)?, host, pushes.cloned()).await
-        }
-        (.., Some(pushes)) => runtime.connect_listening(&client, pushes.clone()).await,
-        (.., None) => runtime.connect(&client).await.map(Some),
+    let mut via = None;
+    if let (Some(name), ConnectionAddr::TcpTls { host, port, .. }) =
+        (name, client.get_connection_info().addr())
+    {
+        (via, client) = (Some(host.clone()), Cow::Owned(client_at(&client, name.to_owned(), *port)?));
+    }
+    match (route, via, pushes) {
+        (Some(route), ..) => runtime.connect_route(&client, route.clone()).await.map(Some),
+        (None, Some(host), _) => runtime.connect_via(&client, &host, pushes.cloned()).await,
+        (None, None, Some(pushes)) => runtime.connect_listening(&client, pushes.clone()).await,
+        (None, None, None) => runtime.connect(&client).await.map(Some),
     }
 }
-
-/// The cause when no connection was opened in time.
-pub(crate) fn no_connection() -> Cause {
-    Cause::with_detail(CauseKind::Unreachable, "no connection in time")
-}
-
-/// How long one attempt to connect may take, including the handshake, unless the operation timeout is longer.
-pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);

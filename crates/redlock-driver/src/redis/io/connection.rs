@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures_util::future::{BoxFuture, join_all};
 
 use super::push::PushSender;
+use super::route::{LookUp, Route};
 use crate::redis::command::PackedPipeline;
 use crate::runtime::Runtime;
 
@@ -64,6 +65,24 @@ pub trait Connect: Runtime {
         _pushes: Option<PushSender>,
     ) -> impl Future<Output = redis::RedisResult<Option<Self::Connection>>> + Send + 'static {
         std::future::ready(Ok(None))
+    }
+
+    /// Returns a future that asks the system for the addresses of `host`. With one, all connections over TCP are opened by
+    /// [`connect_route`](Self::connect_route). For the adapters of this workspace, and not part of the API.
+    #[doc(hidden)]
+    fn look_up_host(&self, _host: &str) -> Option<LookUp> {
+        None
+    }
+
+    /// Opens a connection to one of the addresses of `route`, with the settings of `client`, and reports its steps. For the
+    /// adapters of this workspace, and not part of the API.
+    #[doc(hidden)]
+    fn connect_route(
+        &self,
+        client: &redis::Client,
+        _route: Route,
+    ) -> impl Future<Output = redis::RedisResult<Self::Connection>> + Send + 'static {
+        self.connect(client)
     }
 }
 

@@ -1,14 +1,23 @@
 //! Opens connections with the `redis` crate, for adapters.
 
-use std::future::Future;
+use std::future::{Future, poll_fn};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Wake, Waker};
 
-use futures_util::future::Either;
+use futures_util::future::{Either, join, select_ok};
+use futures_util::task::AtomicWaker;
 use redis::aio::MultiplexedConnection;
+use redis::io::AsyncDNSResolver;
 use redis::{
-    AsyncConnectionConfig, Client, Cmd, ConnectionAddr, RedisConnectionInfo, RedisResult, Value, cmd,
+    AsyncConnectionConfig, Client, Cmd, ConnectionAddr, ErrorKind, RedisConnectionInfo, RedisFuture,
+    RedisResult, Value, cmd,
 };
 
 use super::connection::{AioConnection, Connection, MAX_UNANSWERED};
+use super::route::{ConnectStep, Route};
 use super::stream::StreamConnection;
 use crate::redis::command::PackedPipeline;
 
@@ -31,23 +40,124 @@ pub fn dial_settings() -> AsyncConnectionConfig {
 /// # Errors
 /// The error of the server or the network.
 pub async fn dial(client: &Client, config: &AsyncConnectionConfig) -> RedisResult<MultiplexedConnection> {
+    dial_in_steps(client, config, &Route::new(Vec::new(), None)).await
+}
+
+/// Opens a TLS connection to the address of `route` that is ready first. For the adapters of this workspace, and not part of
+/// the API.
+///
+/// # Errors
+/// The error of the address that has failed last.
+pub async fn dial_route(client: &Client, route: &Route) -> RedisResult<MultiplexedConnection> {
+    if route.addresses.is_empty() {
+        return Err(io::Error::new(io::ErrorKind::NotFound, "the host has no address").into());
+    }
+    let dials = route.addresses.iter().map(|address| {
+        let mut config = dial_settings().set_dns_resolver(FixedAddress(*address));
+        if let Some(pushes) = &route.pushes {
+            config = config.set_push_sender(pushes.clone());
+        }
+        Box::pin(async move { dial_in_steps(client, &config, route).await })
+    });
+    Ok(select_ok(dials).await?.0)
+}
+
+async fn dial_in_steps(
+    client: &Client,
+    config: &AsyncConnectionConfig,
+    route: &Route,
+) -> RedisResult<MultiplexedConnection> {
     let info = client.get_connection_info().clone();
     let settings = without_names(info.redis_settings());
-    let is_tls = matches!(info.addr(), ConnectionAddr::TcpTls { .. });
-    let is_silent =
-        settings.password().is_none() && settings.db() == 0 && !settings.protocol().supports_resp3();
-    let client = Client::open(info.set_redis_settings(settings))?;
-    let mut connection = client.get_multiplexed_async_connection_with_config(config).await?;
-    if is_tls && is_silent {
-        // In TLS 1.3 the server rejects a client's certificate after the handshake has ended for the client. Only a read
-        // returns the reason, and the first command of a lease might fail with a broken pipe instead.
-        match connection.send_packed_command(&cmd("PING")).await {
-            Err(error) if error.code().is_none() => return Err(error),
-            // Any reply will do, also a refusal.
-            _ => {}
-        }
+    // The crate does not tell where its TLS handshake ends, so the login follows here. That needs no `HELLO` in RESP2.
+    let logs_in = matches!(info.addr(), ConnectionAddr::TcpTls { .. })
+        && !settings.protocol().supports_resp3()
+        && settings.lib_name().is_none();
+    let sent = if logs_in { without_names(&RedisConnectionInfo::default()) } else { settings.clone() };
+    let client = Client::open(info.set_redis_settings(sent))?;
+    let connecting = client.get_multiplexed_async_connection_with_config(config);
+    let connection = report_tcp_handshake(connecting, route).await?;
+    if logs_in {
+        route.reach(if settings.password().is_some() { ConnectStep::Login } else { ConnectStep::Reply });
+        log_in(&connection.clone().into(), &settings).await?;
     }
     Ok(connection)
+}
+
+/// Reports the end of the TCP handshake within a future of the `redis` crate.
+///
+/// That future also does the TLS handshake, and tells nothing in between. But with its address known, the first event that it
+/// waits for is the end of the TCP handshake. So that has succeeded if the future is woken, and goes on waiting.
+async fn report_tcp_handshake<F: Future>(connecting: F, route: &Route) -> F::Output {
+    #[derive(Default)]
+    struct Events(AtomicBool, AtomicWaker);
+
+    impl Wake for Events {
+        fn wake(self: Arc<Self>) {
+            self.0.store(true, Ordering::Release);
+            self.1.wake();
+        }
+    }
+
+    let (mut connecting, events) = (Box::pin(connecting), Arc::<Events>::default());
+    let waker = Waker::from(Arc::clone(&events));
+    poll_fn(|cx| {
+        events.1.register(cx.waker());
+        let was_woken = events.0.load(Ordering::Acquire);
+        let polled = connecting.as_mut().poll(&mut Context::from_waker(&waker));
+        if was_woken && polled.is_pending() {
+            route.reach(ConnectStep::Tls);
+        }
+        polled
+    })
+    .await
+}
+
+/// Sends `AUTH` and `SELECT` as the `redis` crate does, and with its errors.
+///
+/// With neither it sends `PING`. In TLS 1.3 the server rejects a client's certificate after the handshake has ended for the
+/// client. Only a read returns the reason, and the first command of a lease might fail with a broken pipe instead.
+async fn log_in(
+    connection: &AioConnection<MultiplexedConnection>,
+    settings: &RedisConnectionInfo,
+) -> RedisResult<()> {
+    let send = async |command: Option<Cmd>| match command {
+        Some(command) => connection.call(command).await.and_then(Value::extract_error).map(drop),
+        None => Ok(()),
+    };
+    let auth = |user| Some(cmd("AUTH").arg::<Option<&str>>(user).arg(settings.password()?).to_owned());
+    let select = || (settings.db() != 0).then(|| cmd("SELECT").arg(settings.db()).to_owned());
+    let first = auth(settings.username()).or_else(|| select().is_none().then(|| cmd("PING")));
+    let mut replies = join(send(first), send(select())).await;
+    // A server without users, such as a proxy, takes only a password.
+    if replies
+        .0
+        .as_ref()
+        .is_err_and(|it| it.detail().is_some_and(|text| text.contains("wrong number of arguments")))
+    {
+        replies = join(send(auth(None)), send(select())).await;
+    }
+    match replies.0 {
+        Err(error) if error.code().is_none() => Err(error),
+        Err(_) if settings.password().is_some() => {
+            Err((ErrorKind::AuthenticationFailed, "Password authentication failed").into())
+        }
+        // To `PING` any reply will do, also a refusal.
+        _ => replies.1,
+    }
+}
+
+/// Returns one address for any name.
+struct FixedAddress(SocketAddr);
+
+impl AsyncDNSResolver for FixedAddress {
+    fn resolve<'a, 'b: 'a>(
+        &'a self,
+        _name: &'b str,
+        _port: u16,
+    ) -> RedisFuture<'a, Box<dyn Iterator<Item = SocketAddr> + Send + 'a>> {
+        Box::pin(async { Ok(Box::new([self.0].into_iter()) as _) })
+    }
 }
 
 /// Returns the settings without the name of the library, unless the client sets one. No lease needs that name

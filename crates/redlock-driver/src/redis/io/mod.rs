@@ -2,14 +2,11 @@
 
 mod connection;
 #[cfg(feature = "aio")]
-mod decoder;
-#[cfg(feature = "aio")]
 mod dial;
 #[cfg(feature = "aio")]
 mod handshake;
 mod push;
-#[cfg(feature = "aio")]
-mod requests;
+mod route;
 #[cfg(feature = "smol-io")]
 pub mod smol;
 #[cfg(feature = "aio")]
@@ -20,9 +17,10 @@ pub use connection::AioConnection;
 pub(crate) use connection::ROOM_FOR_ACQUIRES;
 pub use connection::{AnyConnection, Connect, Connection, MAX_UNANSWERED};
 #[cfg(feature = "aio")]
-pub use dial::{AdapterConnection, dial, dial_settings};
+pub use dial::{AdapterConnection, dial, dial_route, dial_settings};
 #[cfg(feature = "aio")]
 pub use handshake::{handshake, happy_eyeballs, listen, set_tcp_options};
 pub use push::PushSender;
+pub use route::{ConnectStep, LookUp, Route};
 #[cfg(feature = "aio")]
 pub use stream::StreamConnection;

@@ -4,22 +4,20 @@
 //! futures work on any executor.
 
 use std::future::Future;
-use std::io;
-use std::net::SocketAddr;
 
 use async_net::TcpStream;
 #[cfg(unix)]
 use async_net::unix::UnixStream;
 use futures_util::future::{Either, ready};
 use futures_util::io::AsyncRead;
-use redis::io::AsyncDNSResolver;
-use redis::{Client, ConnectionAddr, RedisFuture, RedisResult};
+use redis::{Client, ConnectionAddr, RedisResult};
 use redlock_core::Instant;
 use tokio_util::compat::{Compat, FuturesAsyncReadCompatExt as _};
 
-use super::dial::{AdapterConnection, dial, dial_settings};
+use super::dial::{AdapterConnection, dial, dial_route, dial_settings};
 use super::handshake::{handshake, happy_eyeballs, listen, set_tcp_options};
 use super::push::PushSender;
+use super::route::{ConnectStep, LookUp, Route};
 use crate::runtime::Runtime;
 
 /// Waits until `deadline` on the clock of `runtime`, or a little longer.
@@ -58,16 +56,7 @@ pub fn connect_with_source<R: Runtime, S: AsyncRead + Send + Unpin + 'static>(
     client: &Client,
     source: fn(Stream) -> S,
 ) -> impl Future<Output = RedisResult<AdapterConnection>> + Send + 'static + use<R, S> {
-    let (runtime, client) = (runtime.clone(), client.clone());
-    async move {
-        match open(&runtime, &client).await? {
-            Some(stream) => {
-                let halves = |stream: Compat<Stream>| (source(stream.get_ref().clone()).compat(), stream);
-                Ok(handshake(&client, stream.compat(), halves).await?.into())
-            }
-            None => Ok(dial(&client, &dial_settings()).await?.into()),
-        }
-    }
+    open(runtime.clone(), client.clone(), None, source)
 }
 
 /// Opens a connection that passes the server's push messages to `pushes`. Its driver runs as a task of
@@ -77,14 +66,8 @@ pub fn connect_listening<R: Runtime>(
     client: &Client,
     pushes: PushSender,
 ) -> impl Future<Output = RedisResult<Option<AdapterConnection>>> + Send + 'static + use<R> {
-    let (runtime, client) = (runtime.clone(), client.clone());
-    async move {
-        let connection = match open(&runtime, &client).await? {
-            Some(stream) => listen(&runtime, &client, stream.compat(), pushes).await?,
-            None => dial(&client, &dial_settings().set_push_sender(pushes)).await?,
-        };
-        Ok(Some(connection.into()))
-    }
+    let opening = open(runtime.clone(), client.clone(), Some(pushes), |stream| stream);
+    async { opening.await.map(Some) }
 }
 
 /// Opens a TLS connection to `host`, whose certificate must be for the host of `client`: see
@@ -94,11 +77,43 @@ pub fn connect_via(
     host: &str,
     pushes: Option<PushSender>,
 ) -> impl Future<Output = RedisResult<Option<AdapterConnection>>> + Send + 'static + use<> {
-    let (client, mut config) = (client.clone(), dial_settings().set_dns_resolver(FixedHost(host.to_owned())));
-    if let Some(pushes) = pushes {
-        config = config.set_push_sender(pushes);
+    let (client, host) = (client.clone(), host.to_owned());
+    async move {
+        let (ConnectionAddr::Tcp(_, port) | ConnectionAddr::TcpTls { port, .. }) =
+            client.get_connection_info().addr()
+        else {
+            return Ok(None);
+        };
+        let route = Route::new(async_net::resolve((host, *port)).await?, pushes);
+        Ok(Some(dial_route(&client, &route).await?.into()))
     }
-    async move { Ok(Some(dial(&client, &config).await?.into())) }
+}
+
+/// Asks the system for the addresses of a host. For the adapters of this workspace, and not part of the API.
+#[doc(hidden)]
+#[must_use]
+pub fn look_up_host(host: &str) -> LookUp {
+    Box::pin(async_net::resolve((host.to_owned(), 0)))
+}
+
+/// Opens a connection to an address of `route`, and reads replies from what `source` makes of the stream. For the adapters of
+/// this workspace, and not part of the API.
+#[doc(hidden)]
+pub async fn connect_route<S: AsyncRead + Send + Unpin + 'static>(
+    runtime: impl Runtime,
+    client: Client,
+    route: Route,
+    source: fn(Stream) -> S,
+) -> RedisResult<AdapterConnection> {
+    let info = client.get_connection_info();
+    if matches!(info.addr(), ConnectionAddr::TcpTls { .. }) {
+        return Ok(dial_route(&client, &route).await?.into());
+    }
+    let stream =
+        happy_eyeballs(&runtime, route.addresses.clone().into_iter().map(TcpStream::connect)).await?;
+    set_tcp_options(&stream, info.tcp_settings())?;
+    route.reach(ConnectStep::Login);
+    log_in(&runtime, &client, Either::Left(stream), route.pushes, source).await
 }
 
 #[cfg(unix)]
@@ -106,38 +121,38 @@ type Stream = Either<TcpStream, UnixStream>;
 #[cfg(not(unix))]
 type Stream = Either<TcpStream, TcpStream>;
 
-/// Opens a stream to the server of `client`. Returns `None` for TLS.
-async fn open(runtime: &impl Runtime, client: &Client) -> io::Result<Option<Stream>> {
-    let info = client.get_connection_info();
-    match info.addr() {
-        ConnectionAddr::Tcp(host, port) => {
-            let addresses = async_net::resolve((host.as_str(), *port)).await?;
-            let stream = happy_eyeballs(runtime, addresses.into_iter().map(TcpStream::connect)).await?;
-            set_tcp_options(&stream, info.tcp_settings())?;
-            Ok(Some(Either::Left(stream)))
+async fn open<S: AsyncRead + Send + Unpin + 'static>(
+    runtime: impl Runtime,
+    client: Client,
+    pushes: Option<PushSender>,
+    source: fn(Stream) -> S,
+) -> RedisResult<AdapterConnection> {
+    match client.get_connection_info().addr() {
+        ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } => {
+            let route = Route::new(async_net::resolve((host.as_str(), *port)).await?, pushes);
+            connect_route(runtime, client, route, source).await
         }
         #[cfg(unix)]
-        ConnectionAddr::Unix(path) => Ok(Some(Either::Right(UnixStream::connect(path).await?))),
-        _ => Ok(None),
+        ConnectionAddr::Unix(path) => {
+            log_in(&runtime, &client, Either::Right(UnixStream::connect(path).await?), pushes, source).await
+        }
+        _ => {
+            let config = pushes.into_iter().fold(dial_settings(), |it, pushes| it.set_push_sender(pushes));
+            Ok(dial(&client, &config).await?.into())
+        }
     }
 }
 
-/// Returns the addresses of this host for any name.
-struct FixedHost(String);
-
-impl AsyncDNSResolver for FixedHost {
-    fn resolve<'a, 'b: 'a>(
-        &'a self,
-        _name: &'b str,
-        port: u16,
-    ) -> RedisFuture<'a, Box<dyn Iterator<Item = SocketAddr> + Send + 'a>> {
-        Box::pin(async move {
-            let addresses: Vec<_> = async_net::resolve((self.0.as_str(), port)).await?;
-            if addresses.is_empty() {
-                // The `redis` crate would panic.
-                return Err(io::Error::new(io::ErrorKind::NotFound, "the host has no address").into());
-            }
-            Ok(Box::new(addresses.into_iter()) as _)
-        })
-    }
+async fn log_in<S: AsyncRead + Send + Unpin + 'static>(
+    runtime: &impl Runtime,
+    client: &Client,
+    stream: Stream,
+    pushes: Option<PushSender>,
+    source: fn(Stream) -> S,
+) -> RedisResult<AdapterConnection> {
+    let halves = |stream: Compat<Stream>| (source(stream.get_ref().clone()).compat(), stream);
+    Ok(match pushes {
+        Some(pushes) => listen(runtime, client, stream.compat(), pushes).await?.into(),
+        None => handshake(client, stream.compat(), halves).await?.into(),
+    })
 }

@@ -7,7 +7,7 @@ use redlock_core::{Cause, CauseKind, ErrorClass, Fault, Instant, Reply};
 
 use super::node::{Dial, NodeMachine, Output, Phase, Reason};
 use crate::redis::command::NO_REPLY;
-use crate::redis::connect::{Uptime, Verdict, backoff};
+use crate::redis::connect::{Progress, Uptime, Verdict, backoff};
 use crate::redis::pipeline::{Liveness, Mode, Pipeline};
 use crate::transport::{HealthEvent, Request};
 
@@ -21,6 +21,10 @@ impl<S> NodeMachine<S> {
         self.dial = Dial::None;
         self.leave(now, Reason::Replaced);
         self.last_generation += 1;
+        self.close_finished();
+        if let Some(patience) = &mut self.patience {
+            patience.note(now, now.saturating_since(self.dialled_at));
+        }
         let mode = if self.failures > 0 { Mode::Trial } else { Mode::Batches };
         let mut connection = Pipeline::new(self.last_generation, mem::take(&mut self.capabilities), mode);
         // The keys of a script must share a slot.
@@ -43,6 +47,9 @@ impl<S> NodeMachine<S> {
             return;
         }
         self.dial = Dial::None;
+        if now >= self.replace_at {
+            self.replace_at = now.saturating_add(LIFETIME);
+        }
         match self.phase {
             Phase::Up => {}
             Phase::Testing { until, has_probe, .. } if now < until => {
@@ -53,7 +60,7 @@ impl<S> NodeMachine<S> {
                 self.on_sentinels(now, |sentinels| sentinels.on_dialled(now, false));
                 // With another verdict, requests wait for the next primary.
                 if self.dial == Dial::None && self.phase != Phase::Failover {
-                    self.go_down(now, cause);
+                    self.go_down(now, cause, Duration::ZERO);
                 }
             }
         }
@@ -136,7 +143,6 @@ impl<S> NodeMachine<S> {
     fn mark_used(&mut self, now: Instant) {
         self.idle_at = self.idle_at.max(now.saturating_add(IDLE));
         if now >= self.replace_at && self.dial == Dial::None {
-            self.replace_at = now.saturating_add(LIFETIME);
             self.dial_at(now, now);
         }
     }
@@ -144,7 +150,10 @@ impl<S> NodeMachine<S> {
     /// Uses the current connection, which is new or has passed its test: for the pending releases, and then for the
     /// requests that wait.
     pub(super) fn resume(&mut self, now: Instant) {
-        self.set_dial(Dial::None);
+        // A dial that replaces an old connection goes on. It may take longer than from one test to the next.
+        if now < self.replace_at || self.dial != Dial::Running {
+            self.set_dial(Dial::None);
+        }
         self.expire_waiting(now);
         self.phase = Phase::Up;
         self.mark_used(now);
@@ -182,18 +191,22 @@ impl<S> NodeMachine<S> {
     pub(super) fn on_broken(&mut self, now: Instant, generation: u64, cause: Cause) {
         match self.retired.iter().position(|connection| connection.generation == generation) {
             Some(at) => {
+                let was_awaited = self.stalled() == Some(at) && self.phase == Phase::Connecting;
                 let connection = self.retired.remove(at);
                 self.close_connection(now, connection, &cause);
+                if was_awaited {
+                    self.need_dial(now, Duration::ZERO);
+                }
             }
             None => self.disconnect(now, Reason::Broken(cause)),
         }
     }
 
-    /// Leaves the current connection. The next dial follows at once, and requests wait for it. If several connections
-    /// in a row had no reply, the node is down.
+    /// Leaves the current connection. Requests wait for the next one, or for a reply on this one. If several
+    /// connections in a row had no reply, the node is down.
     pub(super) fn disconnect(&mut self, now: Instant, reason: Reason) {
         let has_failed =
-            self.is_up() && self.current.as_ref().is_some_and(|connection| !connection.has_replied);
+            self.is_up() && self.current.as_ref().is_some_and(|connection| connection.replied_at.is_none());
         let detail = match &reason {
             Reason::Broken(cause) => cause.to_string(),
             Reason::Stalled | Reason::Replaced => NO_REPLY.to_owned(),
@@ -205,10 +218,9 @@ impl<S> NodeMachine<S> {
         };
         self.phase = Phase::Connecting;
         self.leave(now, reason);
+        let patience = if self.stalled().is_some() { self.patience(now) } else { Duration::ZERO };
         if has_failed && self.failures > 0 {
-            // The connection was opened, and has failed without a reply. The pause counts from that failure, not from the dial.
-            self.dialled_at = now;
-            return self.go_down(now, Cause::with_detail(CauseKind::Unreachable, detail));
+            return self.go_down(now, Cause::with_detail(CauseKind::Unreachable, detail), patience);
         }
         self.failures += u32::from(has_failed);
         if let Some(cause) = failure {
@@ -217,20 +229,30 @@ impl<S> NodeMachine<S> {
         if let Some(deadline) = self.waiting.iter().map(|entry| entry.request.deadline).min() {
             self.wake_at(deadline);
         }
-        self.dial_at(now, now);
+        self.need_dial(now, patience);
     }
 
-    pub(super) fn go_down(&mut self, now: Instant, cause: Cause) {
+    /// Fails the requests that wait, and later ones. Unless a dial is running, the next follows after a random pause, and not
+    /// before `patience` is over.
+    pub(super) fn go_down(&mut self, now: Instant, cause: Cause, patience: Duration) {
         self.phase = Phase::Down(cause.clone());
         self.leave(now, Reason::Replaced);
         self.fail_waiting(now, |_| Some(Fault::NotExecuted(cause.clone())));
         self.failures = self.failures.saturating_add(1);
         // Each failed dial is logged, also if its cause is the same.
         self.report(self.health.on_down(now, cause.clone()).or(Some(HealthEvent::StillDown(cause))));
-        // A dial to a host that drops packets takes a second. If requests have come meanwhile, that counts as the pause.
-        let since = if self.is_used { self.dialled_at } else { now };
         let pause = self.pause(self.failures, backoff::NEEDED);
-        self.dial_at(now, since.saturating_add(pause));
+        self.need_dial(now, pause.max(patience));
+    }
+
+    /// Dials after a pause, unless a dial is running.
+    fn need_dial(&mut self, now: Instant, pause: Duration) {
+        if self.dial != Dial::Running {
+            self.dial_at(now, now.saturating_add(pause));
+        } else if !self.is_down() {
+            self.dialled_at = now;
+            self.wake_at(now.saturating_add(self.connect_timeout));
+        }
     }
 
     /// Sets the time of the next dial, which takes the place of one in progress.
@@ -238,7 +260,9 @@ impl<S> NodeMachine<S> {
         let is_needed = !self.is_down() || self.is_used || !self.releases.waiting.is_empty();
         if now >= at && is_needed {
             (self.dial, self.dialled_at, self.is_used) = (Dial::Running, now, false);
+            self.progress = Progress::default();
             self.outputs.push_back(Output::Dial);
+            self.wake_at(now.saturating_add(self.connect_timeout));
         } else if now >= at {
             self.set_dial(Dial::None);
         } else {
@@ -290,9 +314,11 @@ impl<S> NodeMachine<S> {
         self.leave(now, Reason::Broken(cause.clone()));
     }
 
-    /// Closes the retired connections on which no reply is missing.
+    /// Closes the retired connections on which no reply is missing, except one that may be used again.
     pub(super) fn close_finished(&mut self) {
-        for connection in self.retired.extract_if(.., |connection| connection.is_idle()) {
+        for connection in
+            self.retired.extract_if(..self.stalled().unwrap_or(self.retired.len()), |it| it.is_idle())
+        {
             self.outputs.push_back(Output::Close(connection.generation));
         }
     }

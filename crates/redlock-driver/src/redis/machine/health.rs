@@ -2,11 +2,9 @@
 //!
 //! The phase cannot tell that. A frozen server accepts connections, so its machine is up again after each dial.
 
-use redlock_core::{Cause, CauseKind, Instant};
+use redlock_core::{Cause, Instant};
 
-use super::node::{NodeMachine, Output, Phase};
-use crate::redis::command::STILL_CONNECTING;
-use crate::redis::connect::failover_cause;
+use super::node::{NodeMachine, Output};
 use crate::transport::{HealthEvent, Request, SendOptions};
 
 impl<S> NodeMachine<S> {
@@ -47,11 +45,6 @@ impl<S> NodeMachine<S> {
         if self.reply_due.take_if(|due| now >= *due).is_none() || self.unanswered() == 0 {
             return;
         }
-        let cause = match self.phase {
-            Phase::Failover => failover_cause(CauseKind::Unreachable),
-            Phase::Connecting => Cause::with_detail(CauseKind::Timeout, STILL_CONNECTING),
-            _ => Cause::new(CauseKind::Timeout),
-        };
-        self.report_down(now, cause);
+        self.report_down(now, self.why_no_reply());
     }
 }

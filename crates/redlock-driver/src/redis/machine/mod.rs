@@ -22,6 +22,7 @@ pub(super) use self::connections::MOST_RETIRED;
 pub(super) use self::node::{NodeMachine, Output, Reason};
 pub(super) use self::requests::UNMANAGED_TIMEOUT;
 pub(super) use self::shard::{CHECK_INTERVAL, MOST_REDIRECTS, ShardHealth};
+pub(super) use self::silence::Patience;
 
 #[cfg(test)]
 mod tests;

@@ -12,20 +12,21 @@ use redlock_core::{Cause, ErrorClass, Instant, Quarantine};
 use super::failover::FailoverState;
 use super::releases::PendingReleases;
 use super::shard::ShardState;
+use super::silence::Patience;
 use crate::redis::command::Capabilities;
-use crate::redis::connect::{CONNECT_TIMEOUT, backoff};
+use crate::redis::connect::{CONNECT_TIMEOUT, Progress, backoff};
 use crate::redis::pipeline::{Delivery, Entry, Liveness, Mode, Pipeline};
-use crate::transport::{HealthEvent, HealthTracker, RequestId};
+use crate::transport::{HealthEvent, HealthTracker, OpenRelease, RequestId};
 
 /// Owns all that a node knows of its connections and requests. `S` receives the reply to a request.
 ///
 /// - It dials at the first request. Meanwhile requests wait, first in, first out, each up to its deadline. If the dial
-///   fails, the node is *down*: requests fail at once with the cause.
+///   fails or is late, the node is *down*: requests fail at once with the cause. A dial that is late goes on.
 /// - A node that is down dials again after a random pause of half a second at most, if a request has come since the last
 ///   dial or a release is pending. Otherwise it leaves the dial to the next request, which waits for it.
-/// - A request without a reply at its deadline makes its connection *retired*: another one is opened, and the old one
-///   is kept for the replies that are missing. After an I/O error a connection is closed. If a second connection in a
-///   row ends without any reply, the node is down.
+/// - A connection that has not replied for the timeout of a request is *retired*: another one is opened, and the old one
+///   is kept for the replies that are missing. If it replies before the other is open, it is used again. After an I/O
+///   error a connection is closed. If a second connection in a row ends without any reply, the node is down.
 /// - A release also goes to each retired connection on which the acquire of its token is unanswered.
 /// - A release is sent again until its reply is final or its key must have expired. No other request is sent again
 ///   while its earlier try may still be executed.
@@ -53,9 +54,13 @@ pub(crate) struct NodeMachine<S> {
     pub(super) quarantine: Option<Quarantine>,
     /// How many replicas must confirm a write. Set it before the first request.
     pub(crate) replicas: u32,
-    /// How long a dial may take: as long as the most patient request so far, and at least [`CONNECT_TIMEOUT`].
+    /// After how long a dial is late: the timeout of the most patient request so far, and at least [`CONNECT_TIMEOUT`].
     pub(crate) connect_timeout: Duration,
-    /// When the last dial began.
+    /// How far the last dial has come.
+    pub(crate) progress: Progress,
+    /// Set if connections have TLS.
+    pub(crate) patience: Option<Patience>,
+    /// When the last dial began, or since when requests wait for it.
     pub(super) dialled_at: Instant,
     /// A request has come since then.
     pub(super) is_used: bool,
@@ -159,6 +164,8 @@ impl<S> NodeMachine<S> {
             quarantine: restart_guard.map(Quarantine::new),
             replicas: 0,
             connect_timeout: CONNECT_TIMEOUT,
+            progress: Progress::default(),
+            patience: None,
             dialled_at: Instant::EPOCH,
             is_used: false,
             failures: 0,
@@ -230,6 +237,17 @@ impl<S> NodeMachine<S> {
         let leaving = self.shard.iter().flat_map(|shard| shard.entries());
         let mut sent = self.current.iter().chain(retired).flat_map(Pipeline::entries).chain(leaving);
         !self.releases.waiting.is_empty() || sent.any(|entry| entry.repeat.is_some())
+    }
+
+    /// Returns the releases that have no final reply. One that is on several connections is there several times.
+    pub(crate) fn open_releases(&self) -> Vec<OpenRelease> {
+        let leaving = self.shard.iter().flat_map(|shard| shard.entries());
+        let written = self.current.iter().chain(&self.retired).flat_map(Pipeline::entries);
+        let pending = self.releases.waiting.iter().map(|(_, entry)| entry);
+        let all = written.chain(leaving).chain(&self.waiting).chain(pending);
+        all.filter(|entry| entry.is_open_release())
+            .filter_map(|entry| entry.request.to_open_release())
+            .collect()
     }
 
     /// Whether the node is down, or has been and has not replied since. A server that accepts connections and then resets

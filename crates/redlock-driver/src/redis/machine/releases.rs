@@ -14,7 +14,7 @@ use std::time::Duration;
 use redlock_core::{CauseKind, Fault, Instant, Reply, Token};
 
 use crate::redis::command::is_passing;
-use crate::redis::io::ROOM_FOR_ACQUIRES;
+use crate::redis::io::{MAX_UNANSWERED, ROOM_FOR_ACQUIRES};
 use crate::redis::pipeline::{Answer, Entry, Pipeline, Repeat};
 use crate::transport::{Request, RequestId, Role};
 
@@ -22,6 +22,8 @@ use crate::transport::{Request, RequestId, Role};
 pub(super) struct PendingReleases<S> {
     /// Each with the end of its pause.
     pub(super) waiting: VecDeque<(Instant, Entry<S>)>,
+    /// Some are due, and wait for room on the connection.
+    pub(super) lack_room: bool,
     /// The tokens whose only acquire the node has certainly not executed. A lease sends its releases to every node, but
     /// these leave nothing behind if they fail.
     refused: BTreeSet<Token>,
@@ -32,7 +34,13 @@ pub(super) struct PendingReleases<S> {
 
 impl<S> PendingReleases<S> {
     pub(super) const fn new() -> Self {
-        Self { waiting: VecDeque::new(), refused: BTreeSet::new(), longest_ttl: Duration::ZERO, recent: None }
+        Self {
+            waiting: VecDeque::new(),
+            lack_room: false,
+            refused: BTreeSet::new(),
+            longest_ttl: Duration::ZERO,
+            recent: None,
+        }
     }
 
     /// Keeps the last releases from here on, for [`repeat_recent`](Self::repeat_recent).
@@ -133,6 +141,9 @@ impl<S> PendingReleases<S> {
         }
     }
 }
+
+/// How many releases wait at most. When a manager is closed, all its leases are released at once.
+pub(super) const MOST_PENDING: usize = 8 * MAX_UNANSWERED;
 
 /// How much longer than its ttl a key can exist: a command may reach the server late, and the ttl counts from then.
 const MARGIN: Duration = Duration::from_secs(60);

@@ -145,10 +145,15 @@ impl<S> NodeMachine<S> {
     /// Takes the replies to a batch, or the error of its connection.
     pub(crate) fn on_replies(&mut self, now: Instant, batch: BatchId, result: CallResult) {
         let BatchId { generation, number } = batch;
-        let Some(mut replies) = self.connection(generation).and_then(|(it, _)| it.take_batch(number, result))
+        let is_stalled = generation == self.last_generation && self.stalled().is_some();
+        let Some(mut replies) =
+            self.connection(generation).and_then(|(it, _)| it.take_batch(now, number, result))
         else {
             return;
         };
+        if let Some(patience) = &mut self.patience {
+            patience.note(now, replies.took.saturating_mul(2));
+        }
         let is_watched = !self.is_unmanaged && self.is_current(generation);
         let is_alive = is_watched && replies.broken.is_none();
         if is_alive && matches!(self.phase, Phase::Testing { .. }) {
@@ -167,7 +172,11 @@ impl<S> NodeMachine<S> {
         }
         match replies.broken {
             Some(cause) if !self.is_unmanaged => self.on_broken(now, generation, cause),
+            None if is_stalled => self.revive(now),
             _ => self.close_finished(),
+        }
+        if self.releases.lack_room && self.unanswered() < ROOM_FOR_ACQUIRES {
+            self.send_pending_releases(now);
         }
     }
 

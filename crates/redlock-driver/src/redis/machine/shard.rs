@@ -155,7 +155,8 @@ impl<S> NodeMachine<S> {
         // A connection that has replaced a working one because of its age has no reply until its first request, which
         // may come seconds later. Only after a failure, or while a retired connection lacks replies, is that a silence.
         let has_no_doubt = self.failures == 0 && self.retired.is_empty();
-        let works = self.is_up() && self.current.as_ref().is_some_and(|it| it.has_replied || has_no_doubt);
+        let works =
+            self.is_up() && self.current.as_ref().is_some_and(|it| it.replied_at.is_some() || has_no_doubt);
         let is_waiting = (!works && self.phase != Phase::Idle) || self.unanswered() > 0;
         let Some(shard) = &mut self.shard else { return ShardHealth::default() };
         // `CLUSTER FAILOVER` pauses a primary until it hears of its successor, which other members may do first. Its

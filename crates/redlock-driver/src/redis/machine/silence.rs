@@ -1,6 +1,7 @@
-//! Uses a connection that was idle. A device on the way may have dropped it without closing it.
+//! Uses a connection that was idle, or has stalled. It may be slow, or a device on the way may have dropped it without
+//! closing it. So it is given up only when another one is open before it has replied.
 //!
-//! If its first reply takes long, another connection is opened. Requests that can go on there are written at once:
+//! If the first reply on an idle connection takes long, another connection is opened. Requests that can go on there are written at once:
 //!
 //! - An acquire fails as stale when the new connection has replied first. Its lease repeats it with a new token.
 //! - The release of a dropped lease is copied to the new connection.
@@ -13,21 +14,70 @@ use std::time::Duration;
 
 use redlock_core::Instant;
 
+use super::connections::LIFETIME;
 use super::node::{Dial, NodeMachine, Phase};
-use crate::redis::connect::CONNECT_TIMEOUT;
+use crate::redis::connect::{CONNECT_TIMEOUT, backoff};
 use crate::redis::pipeline::{Answer, Entry, Liveness, Pipeline};
 use crate::transport::{Request, RequestId, Role};
 
+/// How long a node with TLS waits for a late reply before it opens another connection: as long as its server has lately
+/// taken for a dial, or twice as long as for a reply.
+///
+/// A server that is busy with handshakes replies late. If each late reply caused a handshake, it would stay busy.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Patience {
+    /// The longest time of the last [`LIFETIME`], and when it stops counting.
+    longest: Option<(Duration, Instant)>,
+}
+
+impl Patience {
+    pub(super) fn note(&mut self, now: Instant, time: Duration) {
+        let time = time.min(backoff::BACKGROUND);
+        if time >= self.at(now) {
+            self.longest = Some((time, now.saturating_add(LIFETIME)));
+        }
+    }
+
+    fn at(&self, now: Instant) -> Duration {
+        self.longest.filter(|(_, end)| now < *end).map_or(Duration::ZERO, |(time, _)| time)
+    }
+}
+
 impl<S> NodeMachine<S> {
+    /// Returns how long a dial is put off while a reply is late.
+    pub(super) fn patience(&self, now: Instant) -> Duration {
+        self.patience.map_or(Duration::ZERO, |patience| patience.at(now))
+    }
+
+    /// Returns the place among the retired connections of the one that was in use last, if no other has taken its place
+    /// and its reply is missing.
+    pub(super) fn stalled(&self) -> Option<usize> {
+        let last = self.retired.last().filter(|_| self.current.is_none())?;
+        (last.generation == self.last_generation && last.expects_reply()).then(|| self.retired.len() - 1)
+    }
+
+    /// Uses the stalled connection again, because it has replied.
+    pub(super) fn revive(&mut self, now: Instant) {
+        self.current = self.retired.pop();
+        self.current.iter_mut().for_each(Pipeline::revive);
+        self.failures = 0;
+        self.resume(now);
+        self.on_sentinels(now, |sentinels| sentinels.on_dialled(now, true));
+    }
+
     /// Begins the test of the current connection.
     pub(super) fn begin_test(&mut self, now: Instant, request: &Request) {
+        let patience = self.patience(now);
         let Some(connection) = &mut self.current else { return };
         connection.liveness = Liveness::Untested;
         let until = now.saturating_add(CONNECT_TIMEOUT);
         self.phase = Phase::Testing { until, dial_failure: None, has_probe: false };
         if self.dial != Dial::Running {
             let lead = (request.deadline.saturating_since(now) / 4).min(LEAD);
-            self.dial_at(now, now.saturating_add(lead));
+            self.dial_at(now, now.saturating_add(lead.max(patience)));
+        } else {
+            self.dialled_at = now;
+            self.wake_at(now.saturating_add(self.connect_timeout));
         }
     }
 

@@ -9,9 +9,9 @@ use foldhash::quality::FixedState;
 use redis::Value;
 use redlock_core::{Cause, CauseKind, Fault, Instant, Reply, Token, script};
 
+use super::releases::MOST_PENDING;
 use super::{MOST_RETIRED, NodeMachine, Output};
 use crate::redis::connect::{Primary, Report, Stage};
-use crate::redis::io::ROOM_FOR_ACQUIRES;
 use crate::redis::pipeline::{BatchId, CallResult};
 use crate::redis::testing::{delayed_release, delete, extend, fenced, on_two_keys, set, words};
 use crate::transport::{Request, RequestId, Role, SendOptions};
@@ -322,11 +322,11 @@ fn pending_releases_are_bounded_and_end_when_their_keys_must_have_expired() {
     };
     send(&mut machine, extend(1, 1));
     machine.on_dial_failed(at(0), Cause::new(CauseKind::Unreachable));
-    for deadline in 999..1_000 + ROOM_FOR_ACQUIRES as u64 {
+    for deadline in 999..1_000 + MOST_PENDING as u64 {
         send(&mut machine, delete(1, deadline));
     }
     // The oldest was dropped. The next has its deadline, a ttl of a second, 1/32 of it for the clocks, and the margin.
-    for (now, left) in [(62_031, ROOM_FOR_ACQUIRES), (62_032, ROOM_FOR_ACQUIRES - 1)] {
+    for (now, left) in [(62_031, MOST_PENDING), (62_531, MOST_PENDING - 500)] {
         machine.handle_timeout(at(now));
         assert_eq!(machine.releases.waiting.len(), left);
     }

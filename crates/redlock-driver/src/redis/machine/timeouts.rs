@@ -1,15 +1,18 @@
 //! Does what is due at a time: deadlines of requests, repetitions of releases, and dials.
 
 use std::mem;
+use std::time::Duration;
 
 use redlock_core::{Cause, CauseKind, Fault, Instant};
 
 use super::node::{Dial, NodeMachine, Phase, Reason};
+use super::releases::MOST_PENDING;
 use super::requests::RELEASE_TIMEOUT;
 use crate::redis::command::STILL_CONNECTING;
 use crate::redis::connect::{backoff, failover_cause};
-use crate::redis::io::{MAX_UNANSWERED, ROOM_FOR_ACQUIRES};
+use crate::redis::io::MAX_UNANSWERED;
 use crate::redis::pipeline::{Entry, Pipeline};
+use crate::transport::{Request, Role};
 
 impl<S> NodeMachine<S> {
     /// Tells the machine the time. The call may come early or late. Afterwards the next timeout lies after `now`.
@@ -23,7 +26,11 @@ impl<S> NodeMachine<S> {
         if let Phase::Testing { until, dial_failure: Some(cause), .. } = &self.phase
             && now >= *until
         {
-            self.go_down(now, cause.clone());
+            self.go_down(now, cause.clone(), Duration::ZERO);
+        }
+        // Without an attempt, the dial waits for the sentinels, and ends by itself.
+        if self.dial_late_at().is_some_and(|late_at| now >= late_at) && self.progress.has_begun() {
+            self.go_down(now, self.progress.no_connection(), Duration::ZERO);
         }
         self.close_finished();
         // Nearly all requests are answered long before their timeout. So no order of timeouts is kept for them.
@@ -35,6 +42,9 @@ impl<S> NodeMachine<S> {
         self.timer = written.filter_map(|entry| entry.timeout).chain(waiting).chain(self.reply_due).min();
         if let Phase::Testing { until, dial_failure: Some(_), .. } = self.phase {
             self.wake_at(until);
+        }
+        if let Some(late_at) = self.dial_late_at().filter(|late_at| now < *late_at) {
+            self.wake_at(late_at);
         }
         match self.dial {
             Dial::At(at) => self.dial_at(now, at),
@@ -48,21 +58,54 @@ impl<S> NodeMachine<S> {
 
     /// Fails the requests that have no connection by their deadline.
     pub(super) fn expire_waiting(&mut self, now: Instant) {
-        if self.is_up() {
+        if self.is_up() || self.waiting.is_empty() {
             return;
         }
-        let is_failover = self.phase == Phase::Failover;
-        let cause = || match is_failover {
-            true => failover_cause(CauseKind::Unreachable),
-            false => Cause::with_detail(CauseKind::Timeout, STILL_CONNECTING),
+        let cause = self.why_no_reply();
+        self.fail_waiting(now, |request| {
+            (now >= request.deadline).then(|| Fault::NotExecuted(cause.clone()))
+        });
+    }
+
+    /// Returns what a request is waiting for.
+    pub(super) fn why_no_reply(&self) -> Cause {
+        let detail = match (&self.phase, self.dial) {
+            (Phase::Failover, _) => return failover_cause(CauseKind::Unreachable),
+            (Phase::Connecting, Dial::Running) => self.progress.explain(STILL_CONNECTING),
+            (Phase::Connecting | Phase::Testing { .. }, _) => {
+                "waiting for the reply to an earlier command".to_owned()
+            }
+            _ => return Cause::new(CauseKind::Timeout),
         };
-        self.fail_waiting(now, |request| (now >= request.deadline).then(|| Fault::NotExecuted(cause())));
+        Cause::with_detail(CauseKind::Timeout, detail)
+    }
+
+    /// Returns when requests stop waiting for the dial that is running.
+    fn dial_late_at(&self) -> Option<Instant> {
+        let is_awaited = matches!(self.phase, Phase::Connecting | Phase::Testing { .. });
+        (is_awaited && self.dial == Dial::Running)
+            .then(|| self.dialled_at.saturating_add(self.connect_timeout))
     }
 
     /// Repeats the releases that have no reply in time, and replaces the connection in use if it has stalled.
     fn expire_written(&mut self, now: Instant) {
         let is_replaceable = self.is_up() && !self.is_unmanaged;
         let is_late = |entry: &Entry<S>| entry.timeout.is_some_and(|timeout| now >= timeout);
+        if let Some(connection) = self.current.as_mut().filter(|_| is_replaceable)
+            && let Some(replied_at) = connection.replied_at
+        {
+            // A server that is behind still replies. Another connection, and copies of the releases, would add to its work.
+            let is_behind = self.waiting.iter().any(is_late);
+            for entry in connection.entries_mut().chain(&mut self.waiting).filter(|entry| is_late(entry)) {
+                entry.timeout = entry.timeout.max(Some(replied_at.saturating_add(entry.reply_timeout)));
+            }
+            if is_behind && !self.waiting.iter().any(is_late) {
+                let is_useless = |request: &Request| request.role != Role::Release && now >= request.deadline;
+                self.fail_waiting(now, |it| {
+                    is_useless(it).then(|| Fault::NotExecuted(Cause::new(CauseKind::Timeout)))
+                });
+            }
+        }
         let (mut copies, mut is_stalled) = (Vec::new(), is_replaceable && self.waiting.iter().any(is_late));
         let current = self.current.iter_mut().map(|connection| (connection, is_replaceable));
         for (connection, is_replaceable) in self.retired.iter_mut().map(|it| (it, false)).chain(current) {
@@ -92,7 +135,7 @@ impl<S> NodeMachine<S> {
         self.wake_at(if self.is_up() { not_before } else { now.saturating_add(backoff::NEEDED) });
         self.releases.waiting.push_back((not_before, entry));
         // If too many releases wait, the oldest is given up: its key is the nearest to its expiry.
-        if self.releases.waiting.len() > ROOM_FOR_ACQUIRES
+        if self.releases.waiting.len() > MOST_PENDING
             && let Some((_, oldest)) = self.releases.waiting.pop_front()
         {
             self.give_up(oldest, Cause::new(CauseKind::Overloaded));
@@ -101,6 +144,7 @@ impl<S> NodeMachine<S> {
 
     /// Puts the pending releases that are due on the connection in use, and drops those whose keys must have expired.
     pub(super) fn send_pending_releases(&mut self, now: Instant) {
+        self.releases.lack_room = false;
         for (not_before, mut entry) in mem::take(&mut self.releases.waiting) {
             let give_up_at = entry.repeat.as_ref().map_or(now, |repeat| repeat.give_up_at);
             if now >= give_up_at {
@@ -117,8 +161,12 @@ impl<S> NodeMachine<S> {
                     self.wake_at(timeout);
                     continue;
                 }
-                (Phase::Up, _) => now.saturating_add(backoff::NEEDED),
-                _ => give_up_at,
+                (Phase::Up, _) => {
+                    self.releases.lack_room = true;
+                    now.saturating_add(backoff::NEEDED)
+                }
+                // Each call goes through all releases, so those that end soon after each other share one.
+                _ => give_up_at.max(now.saturating_add(backoff::NEEDED)),
             };
             self.wake_at(next);
             self.releases.waiting.push_back((not_before, entry));

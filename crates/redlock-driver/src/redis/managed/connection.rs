@@ -6,14 +6,13 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use redlock_core::{Cause, CommandId, Fault, Instant, Reply};
 
-use super::sentinels::OPEN_TIMEOUT;
 use super::shared::{Shared, Sink};
 use super::task::{self, no_runtime};
-use crate::redis::connect::{CONNECT_TIMEOUT, Endpoint};
+use crate::redis::connect::{DIAL_TIMEOUT, Endpoint, Progress, within};
 use crate::redis::io::Connect;
 use crate::redis::machine::NodeMachine;
 use crate::runtime::{OnDrop, lock, timeout};
-use crate::transport::{HealthTracker, KeyWatch, ReplySink, Request, RequestId, SendOptions};
+use crate::transport::{HealthTracker, KeyWatch, OpenRelease, ReplySink, Request, RequestId, SendOptions};
 
 /// One Redis server, or the primary that sentinels name. It connects at the first request, and stays connected until
 /// it is closed, or dropped and has no pending releases. [`NodeMachine`] has the rules.
@@ -99,16 +98,20 @@ impl<R: Connect> ManagedConnection<R> {
         self.0.input(NodeMachine::handle_timeout);
     }
 
-    /// Opens one more connection, for queries that must not delay a lease. There is no timeout.
+    /// Opens one more connection, for queries that must not delay a lease. The endpoint keeps its steps.
     pub(crate) fn dial(
         &self,
     ) -> impl Future<Output = Result<R::Connection, Cause>> + Send + 'static + use<R> {
         let shared = Arc::clone(&self.0);
         async move {
             let Shared { runtime, endpoint, .. } = &*shared;
-            let limit =
-                if matches!(endpoint, Endpoint::Sentinel(_)) { OPEN_TIMEOUT } else { CONNECT_TIMEOUT };
-            endpoint.connect(runtime, runtime.now().saturating_add(limit), None).await
+            let progress = Progress::default();
+            let note = |is_connected| endpoint.note_steps(progress.steps(runtime.now()), is_connected);
+            let dropped = OnDrop::new(|| note(false));
+            let connect = |attempt| async move { endpoint.connect(runtime, &attempt, None).await };
+            let connected = within(runtime, Duration::ZERO, &progress, connect).await;
+            dropped.disarm();
+            connected.inspect(|_| note(true))
         }
     }
 
@@ -119,7 +122,7 @@ impl<R: Connect> ManagedConnection<R> {
             let Shared { runtime, endpoint: Endpoint::Sentinel(sentinels), .. } = &*shared else {
                 return Ok(());
             };
-            sentinels.check(runtime, runtime.now().saturating_add(OPEN_TIMEOUT)).await
+            sentinels.check(runtime, runtime.now().saturating_add(DIAL_TIMEOUT)).await
         }
     }
 
@@ -127,6 +130,11 @@ impl<R: Connect> ManagedConnection<R> {
     pub(crate) fn had_failover(&self, span: Duration) -> bool {
         let now = self.0.runtime.now();
         self.0.lock().machine.had_failover(now, span)
+    }
+
+    /// Returns the releases that have no final reply.
+    pub(crate) fn open_releases(&self) -> Vec<OpenRelease> {
+        self.0.lock().machine.open_releases()
     }
 
     /// Whether it has a task on any runtime.

@@ -12,7 +12,8 @@ use redlock_core::{Cause, CauseKind, ErrorClass};
 use super::shared::Shared;
 use crate::redis::command;
 use crate::redis::connect::{
-    CONNECT_TIMEOUT, Endpoint, Primary, Sentinels, Uptime, Verdict, no_connection, query_uptime, within,
+    CONNECT_TIMEOUT, Endpoint, Primary, Progress, Sentinels, Uptime, Verdict, backoff, no_connection,
+    query_uptime, within,
 };
 use crate::redis::io::{Connect, Connection};
 use crate::runtime::timeout;
@@ -21,32 +22,32 @@ use crate::runtime::timeout;
 pub(super) struct Dialled<C> {
     pub(super) connection: C,
     pub(super) uptime: Option<Uptime>,
-    /// How long other connections and queries of the node may take, by the time that this one took.
-    pub(super) limit: Duration,
 }
 
-/// Makes one attempt to connect.
+/// Dials, and lets the machine see how far that has come.
 pub(super) async fn dial<R: Connect>(shared: Arc<Shared<R>>) -> Result<Dialled<R::Connection>, Cause> {
     let Shared { runtime, endpoint, restart_guard, .. } = &*shared;
-    let (limit, replicas) = shared.input(|machine, _| (machine.connect_timeout, machine.replicas));
+    let progress = Progress::default();
+    let (limit, replicas) = shared.input(|machine, _| {
+        machine.progress = progress.clone();
+        (machine.connect_timeout, machine.replicas)
+    });
     let named = &match endpoint {
         Endpoint::Sentinel(sentinels) => Some((sentinels, named_primary(&shared, sentinels, limit).await?)),
         _ => None,
     };
-    let connect = |deadline| async move {
-        let started = runtime.now();
+    let connect = |attempt| async move {
         let connection = match named {
-            Some((sentinels, primary)) => sentinels.connect_to(runtime, primary, deadline, None).await?,
-            None => endpoint.connect(runtime, deadline, None).await?,
+            Some((sentinels, primary)) => sentinels.connect_to(runtime, primary, &attempt, None).await?,
+            None => endpoint.connect(runtime, &attempt, None).await?,
         };
         if replicas > 0 {
             check_not_shared(&connection).await?;
         }
         let uptime = if restart_guard.is_some() { Some(query_uptime(&connection).await?) } else { None };
-        let limit = runtime.now().saturating_since(started).saturating_mul(2).clamp(CONNECT_TIMEOUT, limit);
-        Ok(Dialled { connection, uptime, limit })
+        Ok(Dialled { connection, uptime })
     };
-    without_panic(within(runtime, limit, connect)).await
+    without_panic(within(runtime, limit, &progress, connect)).await
 }
 
 /// Turns a panic of an attempt to connect into its failure. A user's provider of credentials runs in the attempt, and its
@@ -96,13 +97,18 @@ async fn check_not_shared(connection: &impl Connection) -> Result<(), Cause> {
 }
 
 /// Ends the watches of keys, unless their connection still works and leads to the same server as this new one.
-pub(super) async fn check_tracking<R: Connect>(shared: Arc<Shared<R>>, new: R::Connection, limit: Duration) {
+pub(super) async fn check_tracking<R: Connect>(shared: Arc<Shared<R>>, new: R::Connection) {
     let Shared { runtime, tracking, .. } = &*shared;
     let Some(tracked) = tracking.connection() else { return };
-    let both = join(query_uptime(&tracked), query_uptime(&new));
-    match timeout::timeout_at(runtime, runtime.now().saturating_add(limit), both).await {
-        Some((Ok(Uptime::Known(one, _)), Ok(Uptime::Known(other, _)))) if one == other => {}
-        _ => tracking.disconnect(),
+    let ask = async |connection, limit| {
+        let uptime =
+            timeout::timeout_at(runtime, runtime.now().saturating_add(limit), query_uptime(connection));
+        if let Ok(Uptime::Known(run, _)) = uptime.await?.map_err(drop) { Some(run) } else { None }
+    };
+    // A server that is slow is slow on both connections. So the time of the old one counts from the reply on the new one.
+    let run = ask(&new, backoff::BACKGROUND).await;
+    if run.is_none() || ask(&tracked, CONNECT_TIMEOUT).await != run {
+        tracking.disconnect();
     }
 }
 
@@ -111,12 +117,11 @@ pub(super) async fn watch_uptime<R: Connect>(
     shared: Arc<Shared<R>>,
     generation: u64,
     mut connection: Option<R::Connection>,
-    limit: Duration,
 ) {
     let runtime = &shared.runtime;
     while let Some(asked) = connection.clone() {
         timeout::sleep(runtime, QUERY_INTERVAL).await;
-        let deadline = runtime.now().saturating_add(limit);
+        let deadline = runtime.now().saturating_add(backoff::BACKGROUND);
         if let Some(Ok(uptime)) = timeout::timeout_at(runtime, deadline, query_uptime(&asked)).await {
             connection.take_if(|_| matches!(uptime, Uptime::Known(..)));
             shared.input(|machine, now| machine.on_uptime(now, generation, uptime));

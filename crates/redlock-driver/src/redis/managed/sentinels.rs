@@ -15,7 +15,7 @@ use tracing::debug;
 use super::queries::without_panic;
 use super::shared::Shared;
 use crate::redis::connect::{
-    CONNECT_TIMEOUT, Event, SentinelConnection, SentinelMachine, Sentinels, backoff, within,
+    CONNECT_TIMEOUT, Event, Progress, SentinelConnection, SentinelMachine, Sentinels, backoff, within,
 };
 use crate::redis::io::{Connect, PushSender};
 use crate::redis::machine::LIFETIME;
@@ -107,9 +107,9 @@ impl<R: Connect> Follower<'_, R> {
     /// Opens a connection, and passes on its first report.
     async fn open(&self) -> Result<Opened<R>, Cause> {
         let (runtime, pushes) = (&self.shared.runtime, &self.pushes());
-        let attempt = |deadline| async move {
+        let attempt = |attempt| async move {
             let (began, version) = (runtime.now(), self.input(|machine| machine.version(self.index)));
-            let open = self.sentinels.open(runtime, self.index, deadline, Some(pushes));
+            let open = self.sentinels.open(runtime, self.index, &attempt, Some(pushes));
             let ((connection, report), now) = (open.await?, runtime.now());
             let limit = now.saturating_since(began).saturating_mul(2).max(CONNECT_TIMEOUT);
             self.shared.input(|machine, now| {
@@ -121,7 +121,7 @@ impl<R: Connect> Follower<'_, R> {
             });
             Ok((connection, limit))
         };
-        without_panic(within(runtime, OPEN_TIMEOUT, attempt)).await
+        without_panic(within(runtime, Duration::ZERO, &Progress::default(), attempt)).await
     }
 
     /// Returns the receiver of a connection's events. It stops the node at once, on the thread that has read the event.
@@ -155,7 +155,3 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// How often a sentinel is asked while it is expected to name another primary.
 const SHORT_INTERVAL: Duration = Duration::from_millis(100);
-
-/// How long the connection to a sentinel may take. With TLS and a login that is eight round trips. A silent sentinel delays
-/// no caller, so the limit can be long.
-pub(super) const OPEN_TIMEOUT: Duration = Duration::from_secs(10);

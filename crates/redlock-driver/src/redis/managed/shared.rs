@@ -10,7 +10,7 @@ use redlock_core::{Cause, CauseKind, Instant};
 use super::calls::Call;
 use crate::redis::connect::Endpoint;
 use crate::redis::io::{Connect, Connection as _};
-use crate::redis::machine::NodeMachine;
+use crate::redis::machine::{NodeMachine, Patience};
 use crate::redis::pipeline::{Batch, BatchId, CallResult, Delivery};
 use crate::redis::tracking::TrackingConnection;
 use crate::runtime::lock;
@@ -72,8 +72,9 @@ impl<R: Connect> Shared<R> {
     ) -> Self {
         let tracking =
             Arc::new(TrackingConnection::new(runtime.clone(), endpoint.clone(), Arc::clone(&name)));
-        let state =
-            Mutex::new(State { machine: NodeMachine::new(restart_guard), is_dropped: false, task: None });
+        let mut machine = NodeMachine::new(restart_guard);
+        machine.patience = endpoint.is_tls().then(Patience::default);
+        let state = Mutex::new(State { machine, is_dropped: false, task: None });
         Self { runtime, endpoint, name, restart_guard, tracking, router: None, state }
     }
 

@@ -49,6 +49,7 @@ pub(super) fn start<'a, R: Connect>(shared: &'a Arc<Shared<R>>, mut state: Locke
         replies: VecDeque::new(),
         dial: None,
         watch: None,
+        watched: 0,
         timer: None,
         has_yielded: false,
     };
@@ -69,8 +70,9 @@ struct NodeTask<R: Connect> {
     /// Replies that are not delivered yet.
     replies: VecDeque<Delivery<Sink>>,
     dial: Option<BoxFuture<'static, Result<Dialled<R::Connection>, Cause>>>,
-    /// Watches the server of the connection in use.
+    /// Watches the server of the latest connection, whose generation is `watched`.
     watch: Option<BoxFuture<'static, ()>>,
+    watched: u64,
     sentinels: Option<BoxFuture<'static, ()>>,
     timer: Option<BoxFuture<'static, ()>>,
     has_yielded: bool,
@@ -187,7 +189,7 @@ impl<R: Connect> NodeTask<R> {
     fn on_dialled(&mut self, dialled: Result<Dialled<R::Connection>, Cause>, cx: &Context<'_>) {
         let shared = Arc::clone(&self.shared);
         let node = &shared.name;
-        let Dialled { connection, uptime, limit } = match dialled {
+        let Dialled { connection, uptime } = match dialled {
             Ok(dialled) => dialled,
             Err(cause) => {
                 debug!(%node, %cause, "could not connect");
@@ -217,15 +219,11 @@ impl<R: Connect> NodeTask<R> {
         }
         Shared::<R>::unlock(state, now);
         debug!(%node, generation, "connected");
-        // The outputs of `on_dialled` end the watch of the previous connection, so they come before the new watch.
-        self.carry_out_all();
         let uptime_from = asks_uptime.then(|| open.0.clone());
-        // With sentinels, the tracking connection begins with queries to them.
-        let least = if self.sentinels.is_some() { sentinels::OPEN_TIMEOUT } else { limit };
-        shared.tracking.set_timeout(least.max(shared.lock().machine.connect_timeout));
-        let tracking = queries::check_tracking(Arc::clone(&shared), open.0.clone(), limit);
-        let server = queries::watch_uptime(shared, generation, uptime_from, limit);
-        self.watch = Some(Box::pin(join(tracking, server).map(drop)));
+        shared.tracking.set_timeout(shared.lock().machine.connect_timeout);
+        let tracking = queries::check_tracking(Arc::clone(&shared), open.0.clone());
+        let server = queries::watch_uptime(shared, generation, uptime_from);
+        (self.watch, self.watched) = (Some(join(tracking, server).map(drop).boxed()), generation);
     }
 
     fn carry_out_all(&mut self) {
@@ -238,11 +236,10 @@ impl<R: Connect> NodeTask<R> {
                 Output::Redirected => self.shared.reroute(),
                 Output::Close(generation) => self.close(generation),
                 // The next connection shows whether the watches of keys can go on.
-                Output::Left(_, Reason::Replaced) => self.watch = None,
-                Output::Left(..) | Output::Failover { .. } => {
-                    // The next server may be another one.
-                    self.watch = None;
-                    self.shared.tracking.disconnect();
+                Output::Left(_, Reason::Replaced | Reason::Stalled) => {}
+                // The next server may be another one.
+                Output::Left(_, Reason::Broken(_)) | Output::Failover { .. } => {
+                    self.shared.tracking.disconnect()
                 }
                 Output::Health(_) | Output::Redial { .. } => {}
             }
@@ -255,6 +252,7 @@ impl<R: Connect> NodeTask<R> {
             task.connections.extract_if(.., |open| open.0 == generation).next()
         });
         self.calls.retain(|(batch, _)| batch.generation != generation);
+        self.watch.take_if(|_| self.watched == generation);
     }
 }
 
@@ -287,7 +285,7 @@ fn log(node: &str, output: &Output) {
             debug!(%node, generation, %cause, "connection lost");
         }
         Output::Left(generation, Reason::Stalled) => {
-            warn!(%node, generation, "no reply in time, connection replaced");
+            warn!(%node, generation, "no reply in time: opening another connection, unless this one replies first");
         }
         Output::Failover { has_moved: false } => warn!(%node, "a failover is under way: requests wait"),
         Output::Failover { has_moved: true } => warn!(%node, "the sentinels name another primary"),

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::mem;
+use std::time::Duration;
 
 use redis::{RedisResult, Value};
 use redlock_core::{Cause, Fault, Instant, Reply, Token};
@@ -10,6 +11,7 @@ use super::entry::{Answer, Entry};
 use super::joined_deletes::{self, UNEXPECTED};
 use super::replicas;
 use super::silence::Liveness;
+use super::size::{BatchSize, LARGEST_BATCH};
 use crate::redis::command::{self, Capabilities, Next, PackedPipeline};
 use crate::transport::{Request, RequestId, Role};
 
@@ -24,8 +26,8 @@ use crate::transport::{Request, RequestId, Role};
 pub(crate) struct Pipeline<S> {
     pub(crate) generation: u64,
     pub(crate) capabilities: Capabilities,
-    /// The server has replied on this connection.
-    pub(crate) has_replied: bool,
+    /// When the server has last replied on this connection.
+    pub(crate) replied_at: Option<Instant>,
     pub(crate) liveness: Liveness,
     /// How many replicas must confirm a write.
     pub(crate) replicas: u32,
@@ -40,6 +42,7 @@ pub(crate) struct Pipeline<S> {
     /// Once the connection is retired: the tokens of its unanswered acquires.
     acquiring: BTreeSet<Token>,
     spare: VecDeque<Entry<S>>,
+    size: BatchSize,
     pub(crate) may_join: bool,
     /// The last batch had several requests, so more may follow soon.
     crowded: bool,
@@ -81,6 +84,7 @@ pub(crate) struct CallResult {
 
 struct SentBatch<S> {
     number: u64,
+    written_at: Instant,
     commands: usize,
     /// Its last command is `WAIT`.
     waits: bool,
@@ -100,6 +104,7 @@ pub(crate) struct Replies<S> {
     unconfirmed: Option<Cause>,
     /// Why the connection is closed, or its next reply may belong to another command.
     pub(crate) broken: Option<Cause>,
+    pub(crate) took: Duration,
 }
 
 /// Writing.
@@ -108,7 +113,7 @@ impl<S> Pipeline<S> {
         Self {
             generation,
             capabilities,
-            has_replied: false,
+            replied_at: None,
             liveness: Liveness::Alive,
             replicas: 0,
             mode,
@@ -119,6 +124,7 @@ impl<S> Pipeline<S> {
             rejected_releases: Vec::new(),
             acquiring: BTreeSet::new(),
             spare: VecDeque::new(),
+            size: BatchSize::new(),
             may_join: true,
             crowded: false,
             writing: false,
@@ -152,7 +158,10 @@ impl<S> Pipeline<S> {
         if !self.can_write(waiting.len()) {
             return None;
         }
-        let most = if matches!(self.mode, Mode::Trial | Mode::Singly) { 1 } else { LARGEST_BATCH };
+        let most = match self.mode {
+            Mode::Trial | Mode::Singly => 1,
+            _ => self.size.count(self.unwritten.iter().chain(waiting.iter())),
+        };
         let mut entries = mem::take(&mut self.spare);
         if self.unwritten.is_empty() && waiting.len() <= most {
             mem::swap(&mut entries, waiting);
@@ -177,7 +186,14 @@ impl<S> Pipeline<S> {
         self.last_batch += 1;
         self.in_flight_count += entries.len();
         let (number, last_id) = (self.last_batch, entries.iter().map(|entry| entry.id).max());
-        self.in_flight.push_back(SentBatch { number, commands: commands.len(), waits, last_id, entries });
+        self.in_flight.push_back(SentBatch {
+            number,
+            written_at: now,
+            commands: commands.len(),
+            waits,
+            last_id,
+            entries,
+        });
         Some(Batch { id: BatchId { generation: self.generation, number }, commands })
     }
 
@@ -190,9 +206,9 @@ impl<S> Pipeline<S> {
 /// Replies.
 impl<S> Pipeline<S> {
     /// Takes out a batch whose call has ended. Pass it to [`next_answer`](Self::next_answer) until that returns `None`.
-    pub(crate) fn take_batch(&mut self, number: u64, result: CallResult) -> Option<Replies<S>> {
+    pub(crate) fn take_batch(&mut self, now: Instant, number: u64, result: CallResult) -> Option<Replies<S>> {
         let earlier = self.in_flight.binary_search_by_key(&number, |batch| batch.number).ok()?;
-        let SentBatch { commands, waits, entries, .. } = self.in_flight.remove(earlier)?;
+        let SentBatch { written_at, commands, waits, entries, .. } = self.in_flight.remove(earlier)?;
         self.in_flight_count -= entries.len();
         let (mut values, is_broken) = match result.values {
             Ok(values) if values.len() == commands => (Ok(values), false),
@@ -213,7 +229,7 @@ impl<S> Pipeline<S> {
         if let Err(Err(fault)) = &values {
             broken = is_broken.then(|| fault.cause().clone());
         } else {
-            self.has_replied = true;
+            self.replied_at = Some(now);
             if self.liveness == Liveness::Untested {
                 self.liveness = Liveness::Alive;
             }
@@ -221,9 +237,19 @@ impl<S> Pipeline<S> {
                 self.mode = Mode::Batches;
             }
         }
+        if let Ok(values) = &values {
+            self.size.learn(&entries, values);
+        }
         let wait = values.as_mut().ok().filter(|_| waits).and_then(Vec::pop);
         let unconfirmed = wait.and_then(|value| replicas::read_wait(value, self.replicas));
-        Some(Replies { entries, values, earlier, unconfirmed, broken })
+        Some(Replies {
+            entries,
+            values,
+            earlier,
+            unconfirmed,
+            broken,
+            took: now.saturating_since(written_at),
+        })
     }
 
     /// Returns the next request of a batch that is not sent again on this connection. `waiting` are the requests of
@@ -343,6 +369,17 @@ impl<S> Pipeline<S> {
         self.acquiring = wanted.filter_map(|entry| entry.request.token_of(Role::Acquire)).collect();
     }
 
+    /// Takes new requests again.
+    pub(crate) fn revive(&mut self) {
+        self.mode = Mode::Batches;
+        self.acquiring.clear();
+    }
+
+    /// Whether a reply is missing, also one that no caller waits for.
+    pub(crate) fn expects_reply(&self) -> bool {
+        !self.in_flight.is_empty()
+    }
+
     /// Returns the tokens of the unanswered acquires of a retired connection.
     pub(crate) const fn acquiring(&self) -> &BTreeSet<Token> {
         &self.acquiring
@@ -377,9 +414,6 @@ impl<S> Pipeline<S> {
         )
     }
 }
-
-/// How many commands are written together at most. All replies to a batch are delivered when the last has come.
-pub(crate) const LARGEST_BATCH: usize = 256;
 
 /// While this many batches are in flight, new requests wait, and so make larger batches.
 const MOST_BATCHES: usize = 32;

@@ -5,7 +5,9 @@ mod entry;
 mod joined_deletes;
 mod replicas;
 mod silence;
+mod size;
 
-pub(super) use self::connection::{Batch, BatchId, CallResult, LARGEST_BATCH, Mode, Pipeline};
+pub(super) use self::connection::{Batch, BatchId, CallResult, Mode, Pipeline};
 pub(super) use self::entry::{Answer, Delivery, Entry, Repeat};
 pub(super) use self::silence::Liveness;
+pub(super) use self::size::LARGEST_BATCH;

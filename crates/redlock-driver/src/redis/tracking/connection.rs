@@ -26,7 +26,7 @@ pub(crate) struct TrackingConnection<R: Connect> {
     pub(super) runtime: R,
     pub(super) endpoint: Endpoint,
     pub(super) name: Arc<str>,
-    /// How long connecting, and each reply, may take.
+    /// How long watches wait for a connection.
     pub(super) timeout: Mutex<Duration>,
     pub(super) state: Mutex<State<R::Connection>>,
 }
@@ -91,9 +91,9 @@ impl<R: Connect> TrackingConnection<R> {
             let mut state = lock(&self.state);
             match &state.phase {
                 Phase::Up { connection, .. } => return Lookup::Found(connection.clone(), state.generation),
-                Phase::Connecting { .. } => return Lookup::Pending,
+                Phase::Connecting { is_late: false, .. } => return Lookup::Pending,
                 Phase::BackingOff(until) if now < *until => return Lookup::Unavailable,
-                Phase::Closed => return Lookup::Unavailable,
+                Phase::Connecting { .. } | Phase::Closed => return Lookup::Unavailable,
                 Phase::Idle | Phase::BackingOff(_) => {}
             }
             state.connect()

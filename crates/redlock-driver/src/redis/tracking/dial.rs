@@ -12,7 +12,7 @@ use tracing::debug;
 use super::connection::TrackingConnection;
 use super::state::Phase;
 use crate::redis::command;
-use crate::redis::connect::{Endpoint, no_connection};
+use crate::redis::connect::{Attempt, Endpoint, Progress, within};
 use crate::redis::io::{Connect, Connection as _, PushSender};
 use crate::runtime::{fork, lock, timeout};
 
@@ -22,7 +22,7 @@ impl<R: Connect> TrackingConnection<R> {
         // Made before the task runs: a runtime that stops may drop it unpolled.
         let guard = TaskGuard { tracking: Arc::downgrade(self), generation };
         let replaced = match &lock(&self.state).phase {
-            Phase::Connecting { replaced } => replaced.cancelled(),
+            Phase::Connecting { replaced, .. } => replaced.cancelled(),
             // The tracking connection was closed after the caller had decided to dial.
             _ => return,
         };
@@ -59,18 +59,26 @@ async fn run<R: Connect>(
     generation: u64,
 ) {
     let Some(limit) = tracking.upgrade().map(|tracking| *lock(&tracking.timeout)) else { return };
-    let deadline = runtime.now().saturating_add(limit);
     let receiver = Weak::clone(tracking);
     let pushes = PushSender::new(move |message| {
         if let Some(tracking) = receiver.upgrade() {
             tracking.on_push(generation, &message);
         }
     });
-    let connected = connect(&runtime, &endpoint, deadline, &pushes);
-    let connected = timeout::timeout_at(&runtime, deadline, connected).await;
+    let progress = Progress::default();
+    let mut connecting =
+        pin!(within(&runtime, limit, &progress, |attempt| connect(&runtime, &endpoint, attempt, &pushes)));
+    let connected =
+        match timeout::timeout_at(&runtime, runtime.now().saturating_add(limit), &mut connecting).await {
+            Some(connected) => connected,
+            None => {
+                tracking.upgrade().map(|tracking| tracking.change(|state| state.late(generation)));
+                connecting.await
+            }
+        };
     {
         let Some(tracking) = tracking.upgrade() else { return };
-        match connected.unwrap_or_else(|| Err(no_connection())) {
+        match connected {
             Ok(connection) => {
                 let now = runtime.now();
                 if tracking.change(|state| state.connected(generation, now, connection)).is_none() {
@@ -92,10 +100,10 @@ async fn run<R: Connect>(
 async fn connect<R: Connect>(
     runtime: &R,
     endpoint: &Endpoint,
-    deadline: Instant,
+    attempt: Attempt,
     pushes: &PushSender,
 ) -> Result<R::Connection, Cause> {
-    let connection = endpoint.connect(runtime, deadline, Some(pushes)).await?;
+    let connection = endpoint.connect(runtime, &attempt, Some(pushes)).await?;
     let reply = connection.call(cmd("CLIENT").arg("TRACKING").arg("ON").to_owned()).await;
     match reply.and_then(Value::extract_error) {
         Ok(Value::Okay) => Ok(connection),

@@ -30,6 +30,8 @@ pub(super) enum Phase<C> {
     /// A task connects. It ends when the signal is dropped.
     Connecting {
         replaced: Arc<CancelSignal>,
+        /// The task goes on, but no watch waits for it any more.
+        is_late: bool,
     },
     /// The same task closes the connection when it is not needed any more.
     Up {
@@ -56,19 +58,26 @@ impl<C> State<C> {
 
     /// Enters the phase of a new attempt, and returns its generation.
     pub(super) fn connect(&mut self) -> u64 {
-        self.phase = Phase::Connecting { replaced: Arc::new(CancelSignal::new()) };
+        self.phase = Phase::Connecting { replaced: Arc::new(CancelSignal::new()), is_late: false };
         self.generation += 1;
         self.generation
     }
 
     /// The phase after the attempt of this generation has succeeded.
     pub(super) fn connected(&mut self, generation: u64, now: Instant, connection: C) -> Option<Phase<C>> {
-        let Phase::Connecting { replaced } = &self.phase else { return None };
+        let Phase::Connecting { replaced, .. } = &self.phase else { return None };
         if self.generation != generation {
             return None;
         }
         (self.used, self.connected_at) = (now, now);
         Some(Phase::Up { connection, replaced: Arc::clone(replaced) })
+    }
+
+    /// Returns the phase when the attempt of this generation takes longer than watches wait.
+    pub(super) fn late(&self, generation: u64) -> Option<Phase<C>> {
+        let Phase::Connecting { replaced, .. } = &self.phase else { return None };
+        (self.generation == generation)
+            .then(|| Phase::Connecting { replaced: Arc::clone(replaced), is_late: true })
     }
 
     /// When to connect again after a failure; `None` if the failure is known.
@@ -98,7 +107,10 @@ impl<C> State<C> {
     /// Adds a subscriber for a key, unless there are too many, or there will be no connection soon.
     pub(super) fn subscribe(&mut self, now: Instant, key: &Arc<str>) -> Option<Arc<Subscriber>> {
         let backs_off = matches!(self.phase, Phase::BackingOff(until) if now < until);
-        if self.watches >= MOST_WATCHES || backs_off || matches!(self.phase, Phase::Closed) {
+        if self.watches >= MOST_WATCHES
+            || backs_off
+            || matches!(self.phase, Phase::Closed | Phase::Connecting { is_late: true, .. })
+        {
             return None;
         }
         self.watches += 1;
@@ -136,7 +148,9 @@ impl<C: Clone> Clone for Phase<C> {
     fn clone(&self) -> Self {
         match self {
             Self::Idle => Self::Idle,
-            Self::Connecting { replaced } => Self::Connecting { replaced: Arc::clone(replaced) },
+            Self::Connecting { replaced, is_late } => {
+                Self::Connecting { replaced: Arc::clone(replaced), is_late: *is_late }
+            }
             Self::Up { connection, replaced } => {
                 Self::Up { connection: connection.clone(), replaced: Arc::clone(replaced) }
             }

@@ -171,9 +171,26 @@ async fn failed_read_closes_the_connection() {
     let server = FakeServer::new([]);
     let tracking = tracking(&server);
     let mut watch = connected(&server, &tracking).await;
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    assert_eq!((see(&mut watch).await, server.dropped()), (None, 0), "the server may be slow");
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(see(&mut watch).await, Some(KeyState::Ended));
     assert_eq!(server.dropped(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_connection_ends_the_watches_and_may_finish() {
+    let server =
+        FakeServer::new([vec![Dial::AcceptAfter(Duration::from_secs(3))], vec![Dial::Hang; 9]].concat());
+    let tracking = tracking(&server);
+    let mut watch: Box<dyn KeyWatch> = Box::new(tracking.watch(&"k".into()).unwrap());
+    assert_eq!(see(&mut watch).await, None);
+    tokio::time::sleep(Duration::from_millis(3_001)).await;
+    assert_eq!(see(&mut watch).await, Some(KeyState::Ended));
+    assert!(tracking.watch(&"k".into()).is_none());
+    server.reply(0, 0, okay());
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    assert!(tracking.connection().is_some() && tracking.watch(&"k".into()).is_some());
 }
 
 #[tokio::test(start_paused = true)]

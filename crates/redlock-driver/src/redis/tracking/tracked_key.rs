@@ -13,6 +13,7 @@ use redlock_core::{Cause, CauseKind, ErrorClass};
 use super::connection::{Lookup, TrackingConnection};
 use super::state::Subscriber;
 use crate::redis::command;
+use crate::redis::connect::backoff;
 use crate::redis::io::{Connect, Connection as _};
 use crate::runtime::{lock, timeout};
 use crate::transport::{KeyState, KeyWatch, ValueDigest};
@@ -61,7 +62,8 @@ impl<R: Connect> TrackedKey<R> {
     fn reader(&self, connection: R::Connection) -> KeyReader<R> {
         KeyReader {
             runtime: self.tracking.runtime.clone(),
-            timeout: *lock(&self.tracking.timeout),
+            // Until a read has its reply, callers ask after each `retry_delay`. So a slow server need not cost a connection.
+            timeout: backoff::BACKGROUND.max(*lock(&self.tracking.timeout)),
             connection,
             key: Arc::clone(&self.key),
         }

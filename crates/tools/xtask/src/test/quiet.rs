@@ -19,6 +19,8 @@ const QUIET: &[&str] = &[
     "burst_of_items_reaches_many_distant_managers_at_once",
     // A sentinel must reply to the only attempt within 500 ms.
     "credentials_of_sentinels_and_primary_may_differ",
+    // The server must reply within the default timeout, and these would slow down other tests.
+    "burst_of_adds_succeeds_with_the_default_timeout",
     // A second signal counts as a repetition within 500 ms.
     "does_not_interrupt_the_clean_up",
     // A wait of a second or less must include replies, or a report of its progress.

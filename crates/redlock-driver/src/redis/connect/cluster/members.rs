@@ -11,8 +11,8 @@ use tracing::warn;
 
 use super::map::{SlotMap, UNKNOWN, host_and_port};
 use crate::redis::command::SHARD;
-use crate::redis::connect::attempts::{detail, summary};
-use crate::redis::connect::server::{Server, no_connection};
+use crate::redis::connect::dial::{Attempt, CONNECT_TIMEOUT, DIAL_TIMEOUT, detail, no_connection, summary};
+use crate::redis::connect::server::Server;
 use crate::redis::connect::url::node_name;
 use crate::redis::io::{Connect, Connection as _, PushSender};
 use crate::runtime::{Runtime, lock, random_seed, timeout};
@@ -42,6 +42,10 @@ impl Members {
         format!("cluster@{}", self.seeds.join(",")).into()
     }
 
+    pub(in crate::redis::connect) fn first_seed(&self) -> Option<Server> {
+        self.server(self.seeds.first()?).ok()
+    }
+
     #[inline]
     pub(crate) fn map(&self) -> MutexGuard<'_, SlotMap> {
         lock(&self.map)
@@ -52,17 +56,17 @@ impl Members {
         &self,
         runtime: &R,
         primary: Option<&str>,
-        deadline: Instant,
+        attempt: &Attempt,
         pushes: Option<&PushSender>,
     ) -> Result<R::Connection, Cause> {
         let primary = match (primary, pushes) {
             (Some(primary), _) => primary,
-            (None, None) => return self.refresh(runtime, deadline).await,
+            (None, None) => return self.refresh(runtime, attempt).await,
             (None, Some(_)) => {
                 return Err(Cause::with_detail(CauseKind::Unreachable, "no shard is known for the key"));
             }
         };
-        let connect = || async { self.server(primary)?.connect(runtime, deadline, pushes).await };
+        let connect = || async { self.server(primary)?.connect(runtime, attempt, pushes).await };
         let is_known = || self.map().members.contains_key(primary);
         let was_known = is_known();
         let mut cause = match connect().await {
@@ -73,8 +77,9 @@ impl Members {
         // not fail. Of a primary that only a redirect has named, the names for its certificate are missing.
         let lacks_names = cause.kind() == CauseKind::Rejected && !was_known;
         if (cause.kind() == CauseKind::Unreachable || lacks_names) && pushes.is_none() {
-            let now = runtime.now();
-            let _ = self.refresh(runtime, now.saturating_add(deadline.saturating_since(now) / 2)).await;
+            let end =
+                runtime.now().saturating_add(if lacks_names { DIAL_TIMEOUT } else { CONNECT_TIMEOUT / 2 });
+            let _ = self.refresh(runtime, &Attempt::until(end.min(attempt.deadline))).await;
         }
         if lacks_names && is_known() {
             cause = match connect().await {
@@ -89,14 +94,14 @@ impl Members {
     pub(crate) async fn refresh<R: Connect>(
         &self,
         runtime: &R,
-        deadline: Instant,
+        attempt: &Attempt,
     ) -> Result<R::Connection, Cause> {
         let moves = self.map().moves;
         let take = |map| {
             self.take(map, moves);
             true
         };
-        self.ask_until(runtime, self.candidates(runtime), deadline, take).await
+        self.ask_until(runtime, self.candidates(runtime), attempt, take).await
     }
 
     /// Returns true once in each [`MAP_LIFETIME`].
@@ -119,8 +124,9 @@ impl Members {
             other.get_or_insert(map);
             is_present
         };
-        let present =
-            self.ask_until(runtime, rotated(runtime, self.seeds.clone()), deadline, is_present).await;
+        let present = self
+            .ask_until(runtime, rotated(runtime, self.seeds.clone()), &Attempt::until(deadline), is_present)
+            .await;
         if let (Err(_), Some(map)) = (present, other) {
             self.take(map, moves);
         }
@@ -151,16 +157,16 @@ impl Members {
         &self,
         runtime: &R,
         candidates: Vec<Arc<str>>,
-        deadline: Instant,
+        attempt: &Attempt,
         mut is_last: impl FnMut(SlotMap) -> bool,
     ) -> Result<R::Connection, Cause> {
-        let mut candidates = candidates.into_iter();
+        let (mut candidates, deadline) = (candidates.into_iter(), attempt.deadline);
         let (mut running, mut failures) = (FuturesUnordered::new(), Vec::new());
         while runtime.now() < deadline {
             if let Some(member) = candidates.next() {
                 let at = failures.len();
                 failures.push((Arc::clone(&member), no_connection()));
-                running.push(async move { (at, self.ask(runtime, &member, deadline).await) });
+                running.push(async move { (at, self.ask(runtime, &member, attempt).await) });
             }
             let until = deadline.min(runtime.now().saturating_add(NEXT_MEMBER));
             match timeout::timeout_at(runtime, until, running.next()).await {
@@ -195,11 +201,11 @@ impl Members {
         &self,
         runtime: &R,
         member: &str,
-        deadline: Instant,
+        attempt: &Attempt,
     ) -> Result<(R::Connection, SlotMap), Cause> {
         let server = self.server(member)?;
         let connection =
-            server.connect(runtime, deadline, None).await.map_err(|it| explain_database(it, member))?;
+            server.connect(runtime, attempt, None).await.map_err(|it| explain_database(it, member))?;
         let reply =
             connection.call(cmd("CLUSTER").arg("SLOTS").to_owned()).await.and_then(Value::extract_error);
         let reply = reply.map_err(|error| explain_refusal(server.explain(&error), member))?;

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use futures_util::future::{join, join_all};
 use redis::{Client, FromRedisValue, PushInfo, PushKind, RedisResult, Value, cmd};
-use redlock_core::{Cause, CauseKind, Instant};
+use redlock_core::{Cause, CauseKind};
 
 use super::Sentinels;
 use super::machine::{Primary, Report, Stage, UNKNOWN_SERVICE};
-use crate::redis::connect::attempts::detail;
+use crate::redis::connect::dial::{Attempt, detail};
 use crate::redis::connect::server::Server;
 use crate::redis::io::{Connect, Connection, PushSender};
 
@@ -34,12 +34,12 @@ impl Sentinels {
         &self,
         runtime: &R,
         index: usize,
-        deadline: Instant,
+        attempt: &Attempt,
         pushes: Option<&PushSender>,
     ) -> Result<(SentinelConnection<R::Connection>, Report), Cause> {
         let (sentinel, primary) = (&self.0.sentinels[index], &self.0.primary);
         let info = sentinel.client().get_connection_info();
-        let first = Box::pin(self.open_as(runtime, sentinel.clone(), deadline, pushes)).await;
+        let first = Box::pin(self.open_as(runtime, sentinel.clone(), attempt, pushes)).await;
         let refusal = first.as_ref().map_or_else(Some, |(opened, _)| opened.not_subscribed.as_ref());
         let may_log_in = self.0.shares_login && info.redis_settings().password().is_none();
         if !may_log_in || !refusal.is_some_and(wants_login) {
@@ -48,7 +48,7 @@ impl Sentinels {
         let login = primary.client().get_connection_info().redis_settings().clone().set_db(0);
         let client = Client::open(info.clone().set_redis_settings(login));
         let sentinel = primary.at(client.map_err(|error| primary.explain(&error))?);
-        match Box::pin(self.open_as(runtime, sentinel, deadline, pushes)).await {
+        match Box::pin(self.open_as(runtime, sentinel, attempt, pushes)).await {
             Err(_) if first.is_ok() => first,
             Err(cause) if cause.kind() == CauseKind::Rejected => {
                 Err(Cause::with_detail(cause.kind(), detail(&cause) + OWN_PASSWORD))
@@ -61,16 +61,16 @@ impl Sentinels {
         &self,
         runtime: &R,
         server: Server,
-        deadline: Instant,
+        attempt: &Attempt,
         pushes: Option<&PushSender>,
     ) -> Result<(SentinelConnection<R::Connection>, Report), Cause> {
-        let (connection, not_subscribed) = match server.connect(runtime, deadline, pushes).await {
+        let (connection, not_subscribed) = match server.connect(runtime, attempt, pushes).await {
             Ok(connection) => (connection, None),
             // The sentinel has no RESP3, or the runtime no push messages. Queries need neither.
             Err(cause)
                 if pushes.is_some() && cause.kind() != CauseKind::Unreachable && !wants_login(&cause) =>
             {
-                (server.connect(runtime, deadline, None).await?, Some(cause))
+                (server.connect(runtime, attempt, None).await?, Some(cause))
             }
             Err(cause) => return Err(cause),
         };

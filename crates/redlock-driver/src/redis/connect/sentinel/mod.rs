@@ -22,8 +22,8 @@ pub(crate) use self::connection::{Event, SentinelConnection};
 pub(crate) use self::machine::{Primary, SentinelMachine, Verdict, failover_cause};
 #[cfg(test)]
 pub(crate) use self::machine::{Report, Stage};
-use super::attempts::{detail, summary};
-use super::server::{Server, no_connection};
+use super::dial::{Attempt, detail, no_connection, summary};
+use super::server::Server;
 use super::url::{is_tls, node_name};
 use crate::redis::command::NAMED_PRIMARY;
 use crate::redis::io::{Connect, Connection as _, PushSender};
@@ -90,6 +90,10 @@ impl Sentinels {
         self.0.sentinels.len()
     }
 
+    pub(super) fn first(&self) -> Option<Server> {
+        self.0.sentinels.first().cloned()
+    }
+
     /// Returns the settings and credentials for the primary.
     pub(super) fn settings(&self) -> &Server {
         &self.0.primary
@@ -105,28 +109,28 @@ impl Sentinels {
     pub(super) async fn connect<R: Connect>(
         &self,
         runtime: &R,
-        deadline: Instant,
+        attempt: &Attempt,
         pushes: Option<&PushSender>,
     ) -> Result<R::Connection, Cause> {
         if pushes.is_none() {
             // If the sentinels are silent this time, the timeout is not that of the primary.
             *lock(&self.0.last_named) = None;
         }
-        let (mut machine, _) = self.ask_all(runtime, deadline, None).await;
+        let (mut machine, _) = self.ask_all(runtime, attempt, None).await;
         let Verdict::Primary(primary) = machine.decide(runtime.now()) else {
             return Err(self.explain(&machine));
         };
         if pushes.is_none() && machine.is_replacing_primary() {
             return Err(failover_cause(CauseKind::Unreachable));
         }
-        let failure = match self.connect_to(runtime, &primary, deadline, pushes).await {
+        let failure = match self.connect_to(runtime, &primary, attempt, pushes).await {
             Ok(connection) => return Ok(connection),
             Err(cause) => cause,
         };
         machine.on_dialled(runtime.now(), false);
         match machine.decide(runtime.now()) {
             Verdict::Primary(other) if other != primary => {
-                self.connect_to(runtime, &other, deadline, pushes).await
+                self.connect_to(runtime, &other, attempt, pushes).await
             }
             _ => Err(failure),
         }
@@ -137,7 +141,7 @@ impl Sentinels {
         &self,
         runtime: &R,
         primary: &Primary,
-        deadline: Instant,
+        attempt: &Attempt,
         pushes: Option<&PushSender>,
     ) -> Result<R::Connection, Cause> {
         let Inner { sentinels, primary: settings, .. } = &*self.0;
@@ -149,7 +153,7 @@ impl Sentinels {
         let name = node_name(server.client());
         *lock(&self.0.last_named) = Some(Arc::clone(&name));
         let connect = async {
-            let connection = server.connect(runtime, deadline, pushes).await?;
+            let connection = server.connect(runtime, attempt, pushes).await?;
             match checked(connection.call(cmd("ROLE")).await, &server)? {
                 Value::Array(role) => match role.first() {
                     Some(Value::BulkString(word)) if word == b"master" => Ok(connection),
@@ -158,7 +162,7 @@ impl Sentinels {
                 _ => Err(Cause::new(CauseKind::UnexpectedReply)),
             }
         };
-        let connected = timeout::timeout_at(runtime, deadline, connect).await;
+        let connected = timeout::timeout_at(runtime, attempt.deadline, connect).await;
         connected.unwrap_or_else(|| Err(no_connection())).map_err(|cause| {
             let may_need_tls = sentinels.iter().any(|sentinel| is_tls(sentinel.client()))
                 && !is_tls(server.client())
@@ -173,7 +177,8 @@ impl Sentinels {
     /// Fails if a sentinel could begin a failover without a warning to this client. Sentinels that do not reply are
     /// left out.
     pub(crate) async fn check(&self, runtime: &impl Connect, deadline: Instant) -> Result<(), Cause> {
-        let (machine, refusal) = self.ask_all(runtime, deadline, Some(&PushSender::new(drop))).await;
+        let (machine, refusal) =
+            self.ask_all(runtime, &Attempt::until(deadline), Some(&PushSender::new(drop))).await;
         let (named, known) = (self.count(), machine.known_sentinels());
         let unnamed = || format!("the address names {named} of {known} sentinels");
         let unnamed = (known > named).then(|| Cause::with_detail(CauseKind::Unreachable, unnamed()));
@@ -190,12 +195,13 @@ impl Sentinels {
     async fn ask_all(
         &self,
         runtime: &impl Connect,
-        deadline: Instant,
+        attempt: &Attempt,
         pushes: Option<&PushSender>,
     ) -> (SentinelMachine, Option<Cause>) {
         // No sentinel is asked again, so a failover cannot be waited for.
         let (mut machine, mut refusal) = (SentinelMachine::new(self.count(), Duration::ZERO), None);
-        let open = |index| async move { (index, self.open(runtime, index, deadline, pushes).await) };
+        let open = |index| async move { (index, self.open(runtime, index, attempt, pushes).await) };
+        let deadline = attempt.deadline;
         let mut replies: FuturesUnordered<_> = (0..self.count()).map(open).collect();
         while runtime.now() < deadline && machine.decide(runtime.now()) == Verdict::Undecided {
             let until = machine.next_timeout(runtime.now()).map_or(deadline, |at| at.min(deadline));

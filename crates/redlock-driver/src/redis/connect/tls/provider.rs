@@ -13,6 +13,7 @@ use rustls::sign::CertifiedKey;
 use tracing::warn;
 
 use crate::redis::connect::credentials::reason;
+use crate::redis::connect::dial::CONNECT_TIMEOUT;
 use crate::redis::connect::url::node_name;
 use crate::runtime::{Runtime, lock, timeout};
 
@@ -46,8 +47,9 @@ impl Certificates {
         client: &Client,
     ) -> Result<Client, Cause> {
         // A provider that hangs must leave time to connect with the previous certificates.
-        let now = runtime.now();
-        let current = self.ask(runtime, now.saturating_add(deadline.saturating_since(now) / 2)).await;
+        let has_previous = lock(&self.last).usable.is_some();
+        let end = if has_previous { runtime.now().saturating_add(CONNECT_TIMEOUT / 2) } else { deadline };
+        let current = self.ask(runtime, end.min(deadline)).await;
         let (previous, had_failed) = {
             let mut last = lock(&self.last);
             let before = (last.usable.take(), last.has_provider_failed);

@@ -51,7 +51,12 @@ pub(crate) fn parse_url(url: &str) -> Result<Client, ConfigError> {
             "this URL takes one host: for several, write redis+cluster://HOSTS or redis+sentinel://HOSTS/NAME",
         ));
     }
-    let client = Client::open(url).map_err(|error| invalid(reason(&error.to_string())))?;
+    let client = Client::open(url).map_err(|error| match reason(&error.to_string()) {
+        text if text.contains("the feature is not enabled") => invalid(
+            "TLS needs the feature `rustls` of your adapter, as in features = [\"rustls\"] for redlock-tokio",
+        ),
+        text => invalid(text),
+    })?;
     if let Some(reason) = refusal(url, client.get_connection_info()) {
         return Err(invalid(&reason));
     }

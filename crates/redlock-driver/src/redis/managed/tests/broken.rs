@@ -284,3 +284,35 @@ async fn late_command_is_sent_only_if_it_deletes() {
     assert_eq!(deleted.await.unwrap(), Ok(Reply::Int(1)));
     assert_eq!(server.dialled(), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn stalled_connection_is_used_again_if_it_replies_before_another_is_open() {
+    for dial in [Dial::Hang, Dial::Refuse] {
+        let (server, node) = rig([vec![Dial::Accept], vec![dial; 99]].concat());
+        prove(&server, &node, 0).await;
+        // Its lease gives it up, and the connection is kept all the same.
+        let late = send(&node, &extend(1, 100)).await;
+        after(2_500).await;
+        late.abort();
+        settle().await;
+        server.reply(0, 1, Ok(Value::Int(1)));
+        settle().await;
+        prove(&server, &node, 0).await;
+        assert_eq!(server.dropped(), 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn connection_that_is_behind_is_not_replaced_while_it_replies() {
+    let (server, node) = rig([]);
+    let mut sent = Vec::new();
+    for number in 1..=4 {
+        sent.push(send(&node, &delete(number, 500)).await);
+    }
+    for (call, sent) in sent.into_iter().enumerate() {
+        after(400).await;
+        server.reply(0, call, Ok(Value::Int(1)));
+        assert_eq!(sent.await.unwrap(), Ok(Reply::Int(1)));
+    }
+    assert_eq!((server.dialled(), server.calls(0).len()), (1, 4));
+}

@@ -72,7 +72,7 @@ async fn node_is_down_from_a_failed_dial_to_the_next_success() {
 
 #[tokio::test(start_paused = true)]
 async fn callers_share_the_dials_and_none_waits_long_for_the_next() {
-    for (dial, longest, usual) in [(Dial::Refuse, 510, 150..350), (Dial::Hang, 1_010, 58..62)] {
+    for (dial, longest, usual) in [(Dial::Refuse, 510, 150..350), (Dial::Hang, 1_510, 58..63)] {
         let (server, node) = rig(vec![dial; 1_000]);
         let (mut dialled, mut since) = (0, 0);
         for millis in (0..60_000).step_by(10) {
@@ -108,13 +108,14 @@ async fn pending_release_keeps_a_node_dialling() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn dial_has_a_timeout() {
-    let (server, node) = rig([Dial::Hang]);
+async fn late_dial_ends_the_wait_and_goes_on() {
+    let (server, node) = rig([vec![Dial::AcceptAfter(Duration::from_secs(9))], vec![Dial::Hang; 9]].concat());
     let sent = send(&node, &set(1, 10_000)).await;
     after(999).await;
     assert!(!sent.is_finished());
     assert_eq!(sent.await.unwrap(), not_executed(CauseKind::Unreachable, "no connection in time"));
-    assert_eq!(server.dialled(), 1);
+    after(8_001).await;
+    prove(&server, &node, 0).await;
 }
 
 #[test]

@@ -64,24 +64,24 @@ async fn failed_provider_is_named_without_secrets() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn provider_has_as_long_as_a_dial() {
-    for (takes, connects) in [(900, true), (1_100, false)] {
-        let provider = credentials_fn(move || async move {
-            tokio::time::sleep(Duration::from_millis(takes)).await;
+async fn slow_provider_is_named_and_may_finish() {
+    let calls = Arc::new(Mutex::new(0));
+    let counted = Arc::clone(&calls);
+    let provider = credentials_fn(move || {
+        *lock(&counted) += 1;
+        async {
+            tokio::time::sleep(Duration::from_secs(4)).await;
             Ok(BasicAuth::default())
-        });
-        let server = FakeServer::new([]);
-        let address = Server::with_provider(FakeServer::client(), Arc::new(provider));
-        let node = ManagedConnection::new(server.clone(), address, Arc::from("node"));
-        let sent = send(&node, &set(1, 10_000)).await;
-        after(1_001).await;
-        if connects {
-            assert_eq!(server.calls(0), ["SET 01"]);
-        } else {
-            let late = "no credentials: the provider takes too long";
-            assert_eq!(sent.await.unwrap(), not_executed(CauseKind::Unreachable, late));
         }
-    }
+    });
+    let server = FakeServer::new([]);
+    let address = Server::with_provider(FakeServer::client(), Arc::new(provider));
+    let node = ManagedConnection::new(server.clone(), address, Arc::from("node"));
+    let late = "no connection in time: waiting for the provider of credentials or certificates";
+    assert_eq!(send(&node, &set(1, 10_000)).await.await.unwrap(), not_executed(CauseKind::Unreachable, late));
+    after(3_001).await;
+    served(&server, &node, 0).await;
+    assert_eq!(*lock(&calls), 1);
 }
 
 /// A file with a password may be outdated, empty or missing while it is replaced.

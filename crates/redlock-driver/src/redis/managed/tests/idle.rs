@@ -92,12 +92,15 @@ async fn late_reply_to_the_test_counts_if_it_comes_first() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn node_is_down_if_test_and_dial_fail() {
-    let (server, node) = idle([Dial::Accept, Dial::Hang]).await;
+async fn node_is_down_if_test_and_dial_are_late_until_the_test_has_its_reply() {
+    let (server, node) = idle([vec![Dial::Accept], vec![Dial::Hang; 9]].concat()).await;
     let sent = send(&node, &extend(1, 10_000)).await;
     after(1_100).await;
     assert_eq!(sent.await.unwrap(), not_executed(CauseKind::Unreachable, "no connection in time"));
-    assert_eq!(server.dropped(), 1);
+    server.reply(0, 1, Ok(Value::Int(0)));
+    settle().await;
+    prove(&server, &node, 0).await;
+    assert_eq!(server.dropped(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -237,6 +240,7 @@ async fn watches_outlast_the_replacement_of_a_connection_to_the_same_server() {
         prove(&server, &node, 0).await;
         settle().await;
         server.reply(2, 0, info("same"));
+        settle().await;
         if let Some(run) = run {
             server.reply(1, 2, info(run));
         }

@@ -75,7 +75,8 @@ async fn lasting_replica_is_dialled_with_growing_pauses() {
 
 #[tokio::test(start_paused = true)]
 async fn replica_stays_in_use_while_dials_fail() {
-    let (server, node) = rig([Dial::Accept, Dial::Refuse, Dial::Hang, Dial::Panic]);
+    let (server, node) =
+        rig([Dial::Accept, Dial::Refuse, Dial::RefuseAfter(Duration::from_millis(900)), Dial::Panic]);
     for round in 0..4 {
         ask(&server, &node, 0, error_reply(READONLY)).await.await.unwrap().unwrap();
         after(5_000).await;
@@ -93,10 +94,8 @@ async fn broken_connection_to_a_replica_is_replaced() {
     server.hang_up(0);
     settle().await;
     assert_eq!(under_way.await.unwrap(), unknown(CauseKind::Disconnected, "broken pipe"));
-    assert_eq!(server.dialled(), 3);
-    prove(&server, &node, 1).await;
-    after(600).await;
-    assert_eq!(server.dropped(), 1, "the other dial was cancelled");
+    after(500).await;
+    assert_eq!((server.dialled(), server.dropped()), (2, 1), "the dial that was running serves");
     prove(&server, &node, 1).await;
 }
 

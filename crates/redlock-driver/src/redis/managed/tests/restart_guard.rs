@@ -113,10 +113,10 @@ async fn server_that_does_not_reply_to_info_is_down() {
     assert_eq!(server.calls(0), ["INFO -"]);
     // It replies the next time.
     after(100).await;
-    let _votes = send(&node, &set(2, 1_000_000)).await;
     assert_eq!(server.calls(1), ["INFO -"]);
     server.reply(1, 0, Ok(info("a", 1_000)));
     settle().await;
+    let _votes = send(&node, &set(2, 1_000_000)).await;
     assert_eq!(server.calls(1)[1..], ["SET 02"]);
 }
 

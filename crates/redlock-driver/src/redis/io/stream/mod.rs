@@ -3,6 +3,11 @@
 //! On a connection of that client, each command passes a channel to a task, and each reply another one back. Only TLS
 //! and push messages need that. If all connections are such, 64 callers on one node get 27 % fewer leases.
 
+mod decoder;
+mod requests;
+#[cfg(test)]
+mod tests;
+
 use std::fmt;
 use std::future::Future;
 use std::io;
@@ -15,9 +20,9 @@ use futures_util::TryFutureExt as _;
 use redis::{RedisResult, Value};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use self::decoder::ReplyDecoder;
+use self::requests::Requests;
 use super::connection::Connection;
-use super::decoder::ReplyDecoder;
-use super::requests::Requests;
 use crate::redis::command::PackedPipeline;
 use crate::runtime::fork::ProcessLocal;
 use crate::runtime::lock;
@@ -261,7 +266,3 @@ impl Drop for Call {
 
 /// The most reads from the source before other tasks get to run.
 const MOST_READS: usize = 16;
-
-#[cfg(test)]
-#[path = "stream_tests.rs"]
-mod tests;

@@ -3,7 +3,9 @@
 //! The scripts go through a second node with the same address, so that large arguments do not delay leases. On a node
 //! with a connection of the user's, they share that.
 
-use std::pin::pin;
+mod calls;
+mod window;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,12 +14,13 @@ use redlock_core::{
     Cause, CauseKind, Command, Config, ConfigError, Error, Fault, Instant, MemoryNode, Reply,
 };
 
+use self::calls::Calls;
 pub use crate::contention::IdleWaiter;
 use crate::contention::{Trigger, Waiter, wake_line};
 pub use crate::drive::QueueScript;
 use crate::manager::Manager;
 use crate::node::Node;
-use crate::runtime::{Runtime, fork, timeout};
+use crate::runtime::{Runtime, fork};
 use crate::transport::description::Model;
 use crate::transport::{Description, Request, SendOptions, Transport, script_fault};
 
@@ -32,7 +35,7 @@ impl<R: Runtime> Manager<R> {
             .filter(|node| self.nodes().len() == 1 && node.features().supports_overrides)?;
         let own = self.dependent(node.with_own_connections(), Config::default()).ok()?;
         let node = own.nodes().first()?.clone();
-        Some(ScriptRunner { parent: self.clone(), own, node })
+        Some(ScriptRunner { parent: self.clone(), own, node, calls: Arc::default() })
     }
 }
 
@@ -93,6 +96,7 @@ pub struct ScriptRunner<R> {
     /// Has no leases. It closes `node` when the parent is closed.
     own: Manager<R>,
     node: Node,
+    calls: Arc<Calls>,
 }
 
 impl<R: Runtime> ScriptRunner<R> {
@@ -163,53 +167,30 @@ impl<R: Runtime> ScriptRunner<R> {
         reply.inspect_ok(move |reply| counters.count(script.1, reply))
     }
 
-    /// Runs a script once, and returns by `deadline`.
-    pub fn call(
+    /// Runs a script once, when there is room for it. It has `timeout` from then on, and fails sooner if the calls before it
+    /// have no reply in time. The future may be polled anywhere, and returns `None` as [`in_task`](Self::in_task) does.
+    pub async fn call(
         &self,
         script: &'static LuaScript,
         keys: &[&str],
         arguments: &[&[u8]],
-        deadline: Instant,
-    ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static + use<R> {
-        let options = SendOptions {
-            reply_timeout: deadline.saturating_since(self.runtime().now()),
-            ..SendOptions::default()
-        };
-        let request = Request::script(&script.0, keys, arguments, deadline, options);
-        let (runtime, node) = (self.runtime().clone(), self.node.clone());
-        let is_closed = self.own.is_closed();
-        let counters = Arc::clone(&self.parent.counters().queues);
-        let reply = async move {
-            // After `close`, a connection refuses the request. A server in memory has no connection, so this check does.
-            if is_closed {
-                return Err(Fault::NotExecuted(Cause::new(CauseKind::Closed)));
-            }
-            let explain = |cause| node.explain_timeout(Some(&request.key), cause);
-            loop {
-                let mut reply = pin!(node.send_and_wait(&request));
-                let reply = timeout::timeout_at(&runtime, deadline, &mut reply).await.or_else(|| {
-                    node.handle_timeout();
-                    reply.now_or_never()
-                });
-                let next = runtime.now().saturating_add(OVERLOAD_PAUSE);
-                match reply {
-                    // A producer may add more items at once than a node takes.
-                    Some(Err(Fault::NotExecuted(cause)))
-                        if cause.kind() == CauseKind::Overloaded && next < deadline =>
-                    {
-                        timeout::sleep_until(&runtime, next).await;
-                    }
-                    Some(Err(Fault::NotExecuted(cause))) => return Err(Fault::NotExecuted(explain(cause))),
-                    Some(reply) => return error_as_fault(reply),
-                    None => return Err(Fault::Unknown(explain(Cause::new(CauseKind::Timeout)))),
-                }
-            }
-        };
-        reply.inspect(move |reply| match reply {
+        timeout: Duration,
+    ) -> Option<Result<Reply, Fault>> {
+        self.own.check_process().ok()?;
+        // After `close`, a connection refuses the request. A server in memory has no connection, so this check does.
+        if self.own.is_closed() {
+            return Some(Err(Fault::NotExecuted(Cause::new(CauseKind::Closed))));
+        }
+        let options = SendOptions { reply_timeout: timeout, ..SendOptions::default() };
+        let request = Request::script(&script.0, keys, arguments, Instant::EPOCH, options);
+        let reply = error_as_fault(self.calls.add(self.runtime(), &self.node, request, timeout).await.ok()?);
+        let counters = &self.parent.counters().queues;
+        match &reply {
             Ok(reply) => counters.count(script.1, reply),
             Err(fault) if fault.cause().kind() == CauseKind::Closed => {}
             Err(_) => counters.count_error(),
-        })
+        }
+        Some(reply)
     }
 
     /// Prepares an idle worker to wait for a change of this key. Closing the manager waits until it has left the line.
@@ -224,9 +205,6 @@ impl<R: Runtime> ScriptRunner<R> {
         wake_line(self.runtime(), &self.node, key, count, self.parent.config().operation_timeout()).await;
     }
 }
-
-/// The pause before a script is offered again to a node that has too many.
-const OVERLOAD_PAUSE: Duration = Duration::from_millis(10);
 
 fn error_as_fault(reply: Result<Reply, Fault>) -> Result<Reply, Fault> {
     match reply? {

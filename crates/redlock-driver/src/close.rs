@@ -1,0 +1,67 @@
+//! Waits for the releases of a manager that is being closed, and counts those that it gives up.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use redlock_core::quorum;
+
+use crate::drive::Context;
+use crate::lock::failover;
+use crate::node::Node;
+use crate::runtime::{Runtime, timeout};
+use crate::transport::OpenRelease;
+
+/// Waits for `settled`, or until no release of these managers has been confirmed for `limit`.
+pub(crate) async fn while_confirmed<R: Runtime>(
+    runtime: &R,
+    contexts: &[Arc<Context<R>>],
+    limit: Duration,
+    settled: impl Future<Output = ()>,
+) {
+    let nodes = || contexts.iter().flat_map(|context| context.nodes.iter());
+    let count_all = || contexts.iter().map(|context| count_open(context)).sum::<usize>();
+    let (mut settled, begun) = (pin!(settled), runtime.now());
+    let (mut open, mut end) = (count_all(), begun.saturating_add(limit));
+    while timeout::timeout_at(runtime, end.min(runtime.now().saturating_add(limit / 10)), &mut settled)
+        .await
+        .is_none()
+    {
+        let (now, before) = (runtime.now(), std::mem::replace(&mut open, count_all()));
+        // During a failover the deletes wait for the new primary, which is named later than one `limit`.
+        let awaits_primary = now >= end
+            && now.saturating_since(begun) < failover::LONGEST_WAIT
+            && nodes().any(|node| node.had_failover(limit));
+        if (open < before || awaits_primary) && !limit.is_zero() {
+            end = now.saturating_add(limit);
+        } else if now >= end {
+            return;
+        }
+    }
+}
+
+/// Counts the leases without a handle whose release no majority has confirmed. A caller of `release` was told itself.
+pub(crate) fn count_unreleased(nodes: &[Node]) -> usize {
+    let mut unconfirmed = BTreeMap::<_, usize>::new();
+    for node in nodes {
+        for release in open_at(node).into_iter().filter(|release| release.is_abandoned) {
+            *unconfirmed.entry(release.token).or_default() += 1;
+        }
+    }
+    unconfirmed.values().filter(|count| nodes.len() - **count < quorum(nodes.len())).count()
+}
+
+/// Counts the releases that are not confirmed. Only a Redis node lists them, so on others the leases stand for them.
+fn count_open<R: Runtime>(context: &Context<R>) -> usize {
+    let count = |node: &Node| if node.is_redis() { open_at(node).len() } else { context.leases.count() };
+    context.nodes.iter().map(count).sum()
+}
+
+/// Returns each release once, although it may be on several connections.
+fn open_at(node: &Node) -> Vec<OpenRelease> {
+    let mut open = node.open_releases();
+    open.sort_unstable();
+    open.dedup();
+    open
+}

@@ -1,0 +1,187 @@
+//! Plays the incidents, and checks what the users of the managers see.
+
+use futures_util::future::{join, join_all};
+use redlock_claims::Claims;
+use redlock_driver::Manager;
+
+use super::holder::Holder;
+use crate::choices::{Choices, Millis, duration};
+use crate::coverage::listed;
+use crate::run::check_no_leak;
+use crate::scenario::NodeFault;
+use crate::world::handle::{World, pause};
+use crate::world::queue::NAME;
+use crate::world::runtime::{Simulated, manager};
+use crate::world::state::RECOVERY;
+
+listed! {
+    /// What is slow in a run.
+    Incident {
+        /// Each look-up takes longer than all timeouts.
+        SlowResolver,
+        /// The resolver stops, and then the servers stall or restart.
+        ResolverAway,
+        /// The resolver says that the names are gone, and then stops.
+        NamesGone,
+        /// Servers with expensive TLS handshakes restart under many holders.
+        RestartUnderHolders,
+        /// The servers stall while a standby waits.
+        StallBeforeTakeover,
+        /// A firewall has dropped the tracking connections of a standby.
+        DeadTracking,
+        /// The process of a holder does not run for seconds.
+        PausedHolder,
+        /// A producer adds many large items at once, over a link with a rate.
+        Import,
+    }
+}
+
+impl Incident {
+    pub(super) async fn play(self, world: World, mut choices: Choices) {
+        world.count(self.name());
+        let managers: Vec<_> = (0..world.scenario.clients.len()).map(|it| manager(&world, it)).collect();
+        let stage = Stage { world: &world, managers: &managers };
+        match self {
+            Self::SlowResolver => stage.slow_resolver().await,
+            Self::ResolverAway => stage.resolver_away(&mut choices).await,
+            Self::NamesGone => stage.names_gone().await,
+            Self::RestartUnderHolders => stage.restart_under_holders(&mut choices).await,
+            Self::StallBeforeTakeover | Self::DeadTracking => stage.takeover(self, &mut choices).await,
+            Self::PausedHolder => stage.paused_holder(&mut choices).await,
+            Self::Import => stage.import().await,
+        }
+        join_all(managers.iter().map(Manager::close)).await;
+        drop(managers);
+        check_no_leak(&world).await;
+    }
+}
+
+struct Stage<'a> {
+    world: &'a World,
+    managers: &'a [Manager<Simulated>],
+}
+
+impl Stage<'_> {
+    async fn slow_resolver(&self) {
+        let look_up = self.world.scenario.slowness.look_up.unwrap();
+        let _holder =
+            Holder::start(self.world, (0, &self.managers[0]), "a", 15_000, look_up + RECOVERY).await;
+        self.disturb(NodeFault::Restart, 2_000);
+        self.expect_lease_after(2_000).await;
+        // The connection is replaced twice because of its age.
+        pause(80_000).await;
+    }
+
+    async fn resolver_away(&self, choices: &mut Choices) {
+        let _holder = self.hold(0, "a", 15_000).await;
+        self.world.state().backlog.resolver_away_until = Millis::MAX;
+        pause(choices.within(0..=40_000)).await;
+        let span = choices.within(2_500..=7_000);
+        self.disturb(choices.one_of(&[NodeFault::Freeze, NodeFault::Restart]), span);
+        self.expect_lease_after(span).await;
+        pause(40_000).await;
+    }
+
+    async fn names_gone(&self) {
+        drop(self.hold(0, "a", 15_000).await);
+        pause(1_000).await;
+        self.world.state().backlog.are_names_gone = true;
+        self.disturb(NodeFault::KillClients, 0);
+        for _ in 0..2 {
+            let lease = self.managers[0].lock("b").acquire_within(duration(15_000)).await;
+            self.world.state().require("gone", lease.is_err(), format_args!("an old address is used"));
+            self.world.state().backlog.resolver_away_until = Millis::MAX;
+        }
+    }
+
+    async fn restart_under_holders(&self, choices: &mut Choices) {
+        let mut holders = Vec::new();
+        for client in 0..self.managers.len() {
+            holders.push(self.hold(client, &format!("leader:{client}"), 30_000).await);
+        }
+        pause(choices.within(0..=10_000)).await;
+        self.disturb(NodeFault::Restart, 10_000);
+        pause(45_000).await;
+    }
+
+    async fn takeover(&self, incident: Incident, choices: &mut Choices) {
+        let (world, holder) = (self.world, self.hold(0, "a", 30_000).await);
+        let standby = async {
+            let _lease = self.managers[1].lock("a").acquire_within(duration(120_000)).await.unwrap();
+            world.now()
+        };
+        let leader = async {
+            pause(choices.within(2_000..=12_000)).await;
+            let (token, _) = (0..world.scenario.nodes).find_map(|it| world.state().lock_at(it, "a")).unwrap();
+            if incident == Incident::DeadTracking {
+                world.state().forget_tracking_links(1);
+            } else {
+                let span = choices.one_of(&[600, 2_500, 2_500, 8_000]);
+                self.disturb(NodeFault::Freeze, span);
+                pause(span - 300).await;
+            }
+            pause(choices.within(0..=600)).await;
+            drop(holder);
+            let has_key = |node| world.state().lock_at(node, "a").is_some_and(|(held, _)| held == token);
+            while (0..world.scenario.nodes).any(has_key) {
+                pause(5).await;
+            }
+            world.now()
+        };
+        let (acquired_at, free_at) = join(standby, leader).await;
+        // The standby learns of the release from one reply, and needs another for its attempt.
+        let round_trips = 3 * (world.scenario.clients[1].distances.iter().max().unwrap() + 1);
+        let message = format_args!("the resource is free at {free_at}, and acquired at {acquired_at}");
+        world.state().require("takeover", acquired_at <= free_at + RECOVERY + round_trips, message);
+    }
+
+    async fn paused_holder(&self, choices: &mut Choices) {
+        let _holder = self.hold(0, "a", 15_000).await;
+        for _ in 0..8 {
+            // Right after a renewal has begun, so that its reply is read after its deadline.
+            pause(5_000 + choices.within(0..=40) - 20).await;
+            let span = choices.within(400..=7_000);
+            self.world.state().pause_client(0, span);
+            pause(span).await;
+        }
+    }
+
+    async fn import(&self) {
+        let (world, manager) = (self.world, &self.managers[0]);
+        let _holder = self.hold(0, "a", 3_000).await;
+        let queue = Claims::new(manager, NAME).unwrap();
+        let queue = queue.configure(|settings| settings.ttl(duration(3_000))).unwrap();
+        queue.add("claimed", "").await.unwrap();
+        let claim = queue.try_claim().await.unwrap().unwrap();
+        let (ids, payload): (Vec<_>, _) = ((0..200).map(|id| id.to_string()).collect(), "x".repeat(20_000));
+        let errors = join_all(ids.iter().map(|id| queue.add(id, &payload))).await;
+        let error = errors.into_iter().find_map(Result::err).or(claim.complete().await.err().map(Into::into));
+        let stats = manager.stats();
+        let mut state = world.state();
+        state.require("import", error.is_none(), format_args!("{error:?}"));
+        let failed = stats.renewals_failed + stats.queue_errors;
+        state.require("import", failed == 0, format_args!("{failed} renewals have failed"));
+    }
+
+    async fn hold(&self, client: usize, resource: &str, ttl: Millis) -> Holder {
+        Holder::start(self.world, (client, &self.managers[client]), resource, ttl, RECOVERY).await
+    }
+
+    /// Begins a fault at all nodes.
+    fn disturb(&self, fault: NodeFault, span: Millis) {
+        (0..self.world.scenario.nodes).for_each(|node| self.world.state().begin_fault(fault, node, span));
+    }
+
+    /// Waits for a free resource during a fault, which ends after `span`.
+    async fn expect_lease_after(&self, span: Millis) {
+        let end = self.world.now() + span + RECOVERY;
+        let lease = self.managers[0].lock("b").acquire_within(duration(span + 10_000)).await;
+        let mut state = self.world.state();
+        let is_in_time = lease.is_ok() && state.now <= end;
+        state.require(
+            "recovery",
+            is_in_time,
+            format_args!("a lease is due at {end}: {:?}", lease.as_ref().err()),
+        );
+    }
+}

@@ -1,0 +1,156 @@
+//! Makes things slow that are not down: the resolver, TLS handshakes, links, timers and whole clients.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::io;
+use std::pin::pin;
+use std::task::ready;
+use std::time::Duration;
+
+use super::handle::{World, pause};
+use super::link::LinkKind;
+use super::state::State;
+use crate::choices::{Millis, duration};
+
+/// What is slow during a whole run.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Slowness {
+    /// How long a DNS look-up takes. With `None`, the runtime leaves no step of connecting to the driver, as that of a user.
+    pub(crate) look_up: Option<Millis>,
+    /// For how long a TLS handshake keeps its server busy. With `None`, there is no TLS.
+    pub(crate) handshake: Option<Millis>,
+    /// How many bytes each client can send in a millisecond, on all its connections together.
+    pub(crate) rate: Option<u64>,
+    /// How late a timer may fire.
+    pub(crate) timer_delay: Millis,
+    /// For each client, by how many millionths its clock is faster than those of the servers.
+    pub(crate) drifts: Vec<i64>,
+    pub(crate) has_pauses: bool,
+}
+
+/// The work that is queued up, and the slow incidents.
+#[derive(Default)]
+pub(crate) struct Backlog {
+    /// Look-ups that begin before this time fail after [`RESOLVER_TIMEOUT`].
+    pub(crate) resolver_away_until: Millis,
+    /// The resolver says that no host exists.
+    pub(crate) are_names_gone: bool,
+    /// For each client, until when none of its tasks runs.
+    paused_until: BTreeMap<usize, Millis>,
+    /// For each server, when it has done the handshakes that have arrived.
+    busy_until: BTreeMap<usize, Millis>,
+    /// For each client, the microsecond in which its last byte leaves.
+    sending_until: BTreeMap<usize, u64>,
+    /// For each client and server, the handshakes since that server last had nothing to do.
+    handshakes: BTreeMap<(usize, usize), u64>,
+}
+
+impl Slowness {
+    /// Returns how long a span of the servers' clocks is on the clock of a client.
+    pub(crate) fn on_clock(&self, client: usize, span: Duration) -> Duration {
+        self.drifts.get(client).map_or(span, |drift| span.mul_f64(1.0 + *drift as f64 / 1e6))
+    }
+
+    /// The reverse of [`on_clock`](Self::on_clock).
+    pub(crate) fn really(&self, client: usize, span: Duration) -> Duration {
+        self.drifts.get(client).map_or(span, |drift| span.div_f64(1.0 + *drift as f64 / 1e6))
+    }
+}
+
+impl World {
+    /// Takes as long as a look-up, and fails as `getaddrinfo` of glibc does.
+    pub(super) async fn ask_resolver(&self, span: Millis) -> io::Result<()> {
+        let failed = |text| Err(io::Error::other(format!("failed to lookup address information: {text}")));
+        if self.now() < self.state().backlog.resolver_away_until {
+            pause(RESOLVER_TIMEOUT).await;
+            return failed("Temporary failure in name resolution");
+        }
+        pause(span).await;
+        if self.state().backlog.are_names_gone { failed("Name or service not known") } else { Ok(()) }
+    }
+
+    /// Takes as long as a TLS handshake. The server does its part also if the client has given up by then.
+    pub(super) async fn shake_hands(&self, client: usize, server: usize) {
+        let Some(cost) = self.scenario.slowness.handshake else { return };
+        let distance = self.scenario.clients[client].distances[server];
+        pause(distance).await;
+        let done_at = self.state().queue_handshake(client, server, cost);
+        pause(done_at - self.now() + distance).await;
+    }
+
+    /// Runs `task`, but not while its client is paused.
+    pub(crate) fn unless_paused<F: Future>(
+        &self,
+        client: usize,
+        task: F,
+    ) -> impl Future<Output = F::Output> + use<F> {
+        let world = self.clone();
+        async move {
+            if !world.scenario.slowness.has_pauses {
+                return task.await;
+            }
+            let (mut task, mut timer) = (pin!(task), pin!(tokio::time::sleep_until(world.epoch)));
+            poll_fn(|cx| {
+                let until = world.state().backlog.paused_until.get(&client).copied();
+                if let Some(until) = until.filter(|until| world.now() < *until) {
+                    timer.as_mut().reset(world.epoch + duration(until));
+                    ready!(timer.as_mut().poll(cx));
+                }
+                task.as_mut().poll(cx)
+            })
+            .await
+        }
+    }
+}
+
+impl State {
+    /// Returns when the server begins with a command that would arrive at `at` on a link without a rate.
+    pub(super) fn behind_backlog(&mut self, link: usize, words: &[String], mut at: Millis) -> Millis {
+        let (client, server) = (self.links[link].client, self.links[link].server);
+        if let Some(rate) = self.scenario.slowness.rate {
+            let bytes: usize = words.iter().map(String::len).sum();
+            let until = self.backlog.sending_until.entry(client).or_default();
+            *until = (*until).max(self.now * 1_000) + bytes as u64 * 1_000 / rate;
+            at += *until / 1_000 - self.now;
+        }
+        at.max(self.backlog.busy_until.get(&server).copied().unwrap_or(0))
+    }
+
+    /// Lets no task of a client run for this long.
+    pub(crate) fn pause_client(&mut self, client: usize, span: Millis) {
+        let end = self.now + span;
+        self.note(format_args!("FAULT client {client} is paused until {end}"));
+        self.backlog.paused_until.insert(client, end);
+        (0..self.scenario.nodes).for_each(|node| self.disturb(client, node, end));
+    }
+
+    /// Drops the tracking connections of a client without telling it, as a firewall does with idle ones.
+    pub(crate) fn forget_tracking_links(&mut self, client: usize) {
+        self.note(format_args!("FAULT the tracking connections of client {client} are forgotten"));
+        for link in self.links.iter_mut().filter(|it| it.client == client && it.kind == LinkKind::Tracking) {
+            (link.is_silent, link.is_cut) = (true, true);
+        }
+    }
+
+    /// Returns when the server has done this handshake.
+    fn queue_handshake(&mut self, client: usize, server: usize, cost: Millis) -> Millis {
+        let free_at = self.backlog.busy_until.get(&server).copied().unwrap_or(0);
+        let begin = free_at.max(self.servers[server].frozen_until);
+        if begin <= self.now {
+            self.backlog.handshakes.retain(|(_, other), _| *other != server);
+        }
+        let done_at = begin.max(self.now) + cost;
+        self.backlog.busy_until.insert(server, done_at);
+        let count = *self.backlog.handshakes.entry((client, server)).and_modify(|it| *it += 1).or_insert(1);
+        self.note(format_args!("    client {client} node {server}: handshake until {done_at}"));
+        let message = format_args!("client {client} begins handshake {count} while node {server} is behind");
+        self.require("overrun", count <= MOST_HANDSHAKES, message);
+        done_at
+    }
+}
+
+/// With the defaults of glibc, a resolver is asked twice for 5 s.
+const RESOLVER_TIMEOUT: Millis = 10_000;
+
+/// How many handshakes one client may add to the backlog of a server.
+const MOST_HANDSHAKES: u64 = 3;
