@@ -3,10 +3,12 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use redlock_driver::{Cause, CauseKind};
+use redlock_driver::{Cause, CauseKind, DIAL_TIMEOUT};
+use redlock_tokio::Tokio;
 use tokio::runtime::{Handle, Id};
 use tonic::transport::{Channel, Endpoint};
 
+use super::connector::Connector;
 use super::error::CallError;
 use super::executor::Executor;
 
@@ -14,7 +16,7 @@ use super::executor::Executor;
 ///
 /// tonic can also balance one channel over several members. It then goes on sending requests to a member that is down.
 pub(crate) struct Channels {
-    endpoints: Vec<Endpoint>,
+    endpoints: Vec<(Endpoint, Connector)>,
     state: Mutex<State>,
 }
 
@@ -26,12 +28,13 @@ enum State {
 }
 
 impl Channels {
-    pub(crate) fn new(endpoints: Vec<Endpoint>) -> Self {
+    pub(crate) fn new(runtime: &Tokio, endpoints: Vec<Endpoint>) -> Self {
         let endpoints = endpoints.into_iter().map(|endpoint| {
-            endpoint
-                .connect_timeout(CONNECT_TIMEOUT)
+            let endpoint = endpoint
+                .connect_timeout(DIAL_TIMEOUT)
                 .http2_keep_alive_interval(KEEP_ALIVE)
-                .keep_alive_timeout(KEEP_ALIVE)
+                .keep_alive_timeout(KEEP_ALIVE);
+            (endpoint, Connector::new(runtime.clone()))
         });
         Self { endpoints: endpoints.collect(), state: Mutex::new(State::Unused) }
     }
@@ -46,7 +49,12 @@ impl Channels {
             State::Open(id, channels) if *id == runtime.id() => return Ok(Arc::clone(channels)),
             State::Open(..) | State::Unused => {}
         }
-        let open = |endpoint: &Endpoint| endpoint.clone().executor(Executor(runtime.clone())).connect_lazy();
+        let open = |(endpoint, connector): &(Endpoint, Connector)| {
+            endpoint
+                .clone()
+                .executor(Executor(runtime.clone()))
+                .connect_with_connector_lazy(connector.clone())
+        };
         let channels: Arc<[_]> = self.endpoints.iter().map(open).collect();
         *state = State::Open(runtime.id(), Arc::clone(&channels));
         Ok(channels)
@@ -56,7 +64,16 @@ impl Channels {
     pub(crate) fn names(&self) -> impl Iterator<Item = String> + '_ {
         self.endpoints
             .iter()
-            .map(|endpoint| endpoint.uri().authority().map(ToString::to_string).unwrap_or_default())
+            .map(|(endpoint, _)| endpoint.uri().authority().map(ToString::to_string).unwrap_or_default())
+    }
+
+    /// Adds the step to a timeout, if all members are being connected to.
+    pub(crate) fn explain(&self, cause: Cause) -> Cause {
+        let steps: Option<Vec<_>> = self.endpoints.iter().map(|(_, connector)| connector.step()).collect();
+        match steps.into_iter().flatten().max().filter(|_| cause.kind() == CauseKind::Timeout) {
+            Some(step) => Cause::with_detail(cause.kind(), format!("still connecting: waiting for {step}")),
+            None => cause,
+        }
     }
 
     /// Closes the connections as soon as the last request in flight has a reply.
@@ -68,9 +85,6 @@ impl Channels {
         drop(open);
     }
 }
-
-/// How long a member may take to accept a connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How often a connection with requests in flight is tested, and how long the reply may take. Without that, a member whose
 /// machine has disappeared is noticed after many minutes only. etcd closes connections that are tested every 5 s or more often.

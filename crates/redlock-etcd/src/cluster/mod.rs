@@ -2,6 +2,7 @@
 
 mod auth;
 mod channels;
+mod connector;
 mod error;
 mod executor;
 mod logins;
@@ -38,7 +39,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) fn new(runtime: Tokio, endpoints: Vec<Endpoint>, auth: Option<Auth>) -> Self {
-        Self { runtime, channels: Channels::new(endpoints), auth, current: AtomicUsize::new(0) }
+        Self { channels: Channels::new(&runtime, endpoints), runtime, auth, current: AtomicUsize::new(0) }
     }
 
     pub(crate) const fn runtime(&self) -> &Tokio {
@@ -261,6 +262,6 @@ impl Cluster {
                 }
             }
         }
-        no.ok_or_else(|| CallError::passing(schedule.into_cause()))
+        no.ok_or_else(|| CallError::passing(self.channels.explain(schedule.into_cause())))
     }
 }

@@ -1,0 +1,69 @@
+//! Opens the TCP connection to a member, with the DNS look-ups of the driver.
+
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll};
+
+use futures_util::future::BoxFuture;
+use http::Uri;
+use hyper_util::rt::TokioIo;
+use redlock_driver::{CONNECT_TIMEOUT, Connect as _, ConnectStep, Resolver, happy_eyeballs};
+use redlock_tokio::Tokio;
+use tokio::net::TcpStream;
+
+/// Connects to one member. Clones share their state.
+#[derive(Clone)]
+pub(super) struct Connector {
+    runtime: Tokio,
+    resolver: Arc<Resolver>,
+    step: Arc<Mutex<Option<ConnectStep>>>,
+}
+
+impl Connector {
+    pub(super) fn new(runtime: Tokio) -> Self {
+        Self { runtime, resolver: Arc::default(), step: Arc::default() }
+    }
+
+    /// Returns the step that is under way.
+    pub(super) fn step(&self) -> Option<ConnectStep> {
+        *self.step.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn reach(&self, step: Option<ConnectStep>) {
+        *self.step.lock().unwrap_or_else(PoisonError::into_inner) = step;
+    }
+
+    async fn connect(&self, uri: &Uri) -> io::Result<TcpStream> {
+        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        let look_up = self.runtime.look_up_host(host).ok_or(io::ErrorKind::Unsupported)?;
+        self.reach(Some(ConnectStep::LookUp));
+        let addresses =
+            self.resolver.resolve(&self.runtime, (host, uri.port_u16().unwrap_or(0)), look_up).await?;
+        self.reach(Some(ConnectStep::Tcp));
+        // The system repeats a lost packet ever more rarely, so a new attempt finds a member that is back sooner.
+        let attempts = happy_eyeballs(&self.runtime, addresses.into_iter().map(TcpStream::connect));
+        let late = |_| io::Error::other(format!("no connection in time: waiting for {}", ConnectStep::Tcp));
+        let stream = tokio::time::timeout(CONNECT_TIMEOUT, attempts).await.map_err(late)??;
+        stream.set_nodelay(true)?;
+        Ok(stream)
+    }
+}
+
+impl tower_service::Service<Uri> for Connector {
+    type Response = TokioIo<TcpStream>;
+    type Error = io::Error;
+    type Future = BoxFuture<'static, io::Result<Self::Response>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        let this = self.clone();
+        Box::pin(async move {
+            let connected = this.connect(&uri).await;
+            this.reach(None);
+            connected.map(TokioIo::new)
+        })
+    }
+}
