@@ -2,6 +2,7 @@
 
 use std::env;
 use std::io::{self, IsTerminal as _};
+use std::time::Duration;
 
 use redlock_tokio::Renewal;
 use redlock_tokio::topology::{Finding, FindingKind, NodeFacts, Role, Severity, TopologyReport, Trial};
@@ -20,7 +21,8 @@ pub(crate) fn run(args: &CheckArgs) -> Result<Code, Failure> {
     let config =
         args.durability.config(args.ttl, args.nodes.timeout).auto_renew(Renewal::ThirdOfTtl).build()?;
     let manager = target.manager(config)?;
-    let timeout = args.nodes.query_timeout();
+    // A step that is slow gets the time to end, so that its time can be told.
+    let timeout = args.nodes.timeout.unwrap_or(Duration::from_secs(10));
     let trial = Trial::default().key_prefix(args.key_prefix.as_str()).fencing(args.fencing);
     let report = block_on(async { Ok(manager.verify_with(timeout, &trial).await?) })?;
     print(&if args.json {

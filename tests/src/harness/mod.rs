@@ -11,6 +11,7 @@
 //! | a cluster of three shards | [`Cluster`] |
 //! | one or three members of etcd | an [`EtcdCluster`] |
 //! | a fault of the network | a [`Relay`] in front of a node |
+//! | a resolver that is slow or away | [`Dns::in_namespace`] |
 //! | an error or a reply that a real server hardly ever sends | a [`FakeServer`] |
 //! | a real server that replies to some commands differently | [`FakeServer::in_front_of`] |
 //! | a server with some compare commands, and without others | a [`FakeRedis`] |
@@ -82,6 +83,7 @@ pub use primary::{Primary, url_encoded};
 pub use relay::{Cut, Relay};
 pub use server::{Server, ServerBuilder, pg_ctl, promtool, system_program};
 pub use util::clock::{HANG_LIMIT, Stopwatch, wait_until};
+pub use util::dns::{Dns, DnsAnswer};
 pub use util::ports::unused_address;
 pub use util::random::Random;
 pub use util::report::report;

@@ -100,9 +100,10 @@ pub(crate) enum OnLost {
 /// The options that `run` and `acquire` share.
 #[derive(Args, Debug)]
 pub(crate) struct LeaseArgs {
-    /// How long to wait for the lease: a duration, 0 to try once, or forever
-    #[arg(long, value_name = "DURATION", value_parser = wait_limit, default_value = "0")]
-    pub(crate) wait: WaitLimit,
+    /// How long to wait for the lease: a duration, 0 to try once, or forever [default: try once, and without --timeout
+    /// again for up to 10s while the nodes are only slow]
+    #[arg(long, value_name = "DURATION", value_parser = wait_limit)]
+    pub(crate) wait: Option<WaitLimit>,
     /// With --wait: the pause after a failed attempt. A release that the nodes report ends it early [default: 200ms]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     retry_delay: Option<Duration>,

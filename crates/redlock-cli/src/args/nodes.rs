@@ -40,8 +40,8 @@ pub(crate) struct NodeArgs {
     /// the previous certificates are used.
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     pub(crate) tls_key: Option<PathBuf>,
-    /// How long to wait for a node's reply [default: 1s; for run, acquire and bench 500ms, or a fifth of the ttl if that
-    /// is shorter]
+    /// How long to wait for a node's reply [default: 1s; for check 10s; for run, acquire and bench 500ms, or a fifth of the
+    /// ttl if that is shorter]
     #[arg(long, value_name = "DURATION", value_parser = timeout)]
     pub(crate) timeout: Option<Duration>,
 }

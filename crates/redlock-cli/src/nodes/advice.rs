@@ -44,6 +44,9 @@ impl Advice {
             }
             CauseKind::NotReplicated | CauseKind::UnexpectedReply | CauseKind::NoScripts => advice,
             _ if advice != for_the_kind || has(&["connection refused", "Connection refused"]) => advice,
+            _ if has(&["connection reset"]) => {
+                "if that happens each time, `redlock check` looks for the cause"
+            }
             _ => return None,
         })
     }
@@ -91,6 +94,7 @@ const BY_TEXT: &[(&[&str], &str)] = &[
     (&["name the port of a sentinel", "DB index is out of range"], "correct the URL"),
     (&["No such file or directory"], "check that the server runs, and the path of its socket"),
     (&["failed to lookup address"], "check the name of the host, and that this machine can resolve it"),
+    (&["this port speaks"], "correct the URL"),
     (&["InvalidContentType"], "this port has no TLS: name the one that has"),
     (&["NOAUTH"], "put the password into REDLOCK_PASSWORD, or into a file for --password-file"),
     (

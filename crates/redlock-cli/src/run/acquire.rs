@@ -34,6 +34,7 @@ pub(crate) fn run(args: &AcquireArgs) -> Result<Code, Failure> {
         manager: &manager,
         wanted: &wanted,
         wait: args.lease.wait,
+        has_timeout: args.nodes.timeout.is_some(),
         at_least: None,
         always_reports: true,
         store,

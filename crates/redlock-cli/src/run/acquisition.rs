@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::not_acquired;
 use super::process::signals::Signals;
+use super::slow_nodes::PATIENCE;
 use super::wait::{self, WaitResult};
 use super::wanted::Wanted;
 use crate::args::WaitLimit;
@@ -21,7 +22,10 @@ use crate::store::{Status, Store, Verdict};
 pub(super) struct Acquisition<'a> {
     pub(super) manager: &'a Manager,
     pub(super) wanted: &'a Wanted,
-    pub(super) wait: WaitLimit,
+    /// The value of `--wait`.
+    pub(super) wait: Option<WaitLimit>,
+    /// Whether `--timeout` is given.
+    pub(super) has_timeout: bool,
     /// The value of `--at-least`.
     pub(super) at_least: Option<Duration>,
     /// Whether a taken resource is reported also without a terminal and `--verbose`.
@@ -36,7 +40,19 @@ impl Acquisition<'_> {
     pub(super) async fn run(mut self, signals: &mut Signals) -> Result<ControlFlow<Code, Lease>, Failure> {
         let Self { wanted, wait, reporter, .. } = self;
         let started = Instant::now();
-        let result = wait::wait_for_lease(wanted, wait, signals, self.report_progress(started)).await;
+        // After the end of `--at-least`, another machine may have run the job and released the resource.
+        let patience = match (wait, self.has_timeout) {
+            (None, false) => self.at_least.map_or(PATIENCE, |span| span.min(PATIENCE)),
+            _ => Duration::ZERO,
+        };
+        let result = wait::wait_for_lease(
+            wanted,
+            wait.unwrap_or(WaitLimit::Once),
+            patience,
+            signals,
+            self.report_progress(started),
+        )
+        .await;
         reporter.clear_progress();
         Ok(match result {
             WaitResult::Acquired(lease) => {
@@ -113,7 +129,7 @@ impl Acquisition<'_> {
         let mut interval = INTERVAL;
         let (mut last_state, mut warned, mut failed_queries) = (None, false, 0_u64);
         sleep(FIRST_REPORT).await;
-        while self.wait != WaitLimit::Once
+        while self.wait.is_some_and(|wait| wait != WaitLimit::Once)
             && let Some(status) = self.find_taken().await
         {
             if !warned && let Some(reason) = self.warning(&status, started) {

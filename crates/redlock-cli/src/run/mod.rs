@@ -6,6 +6,7 @@ mod not_acquired;
 mod parent_leases;
 mod process;
 mod session;
+mod slow_nodes;
 mod supervise;
 mod unconfirmed;
 mod wait;
@@ -49,6 +50,7 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
         manager: &manager,
         wanted: &wanted,
         wait: args.lease.wait,
+        has_timeout: args.nodes.timeout.is_some(),
         at_least: args.at_least,
         always_reports: false,
         store: store.clone(),

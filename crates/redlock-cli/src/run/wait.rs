@@ -7,6 +7,7 @@ use redlock_tokio::{Error, Lease, Manager};
 use tokio::time::Instant;
 
 use super::process::signals::{REPEAT_WINDOW, Signal, Signals};
+use super::slow_nodes;
 use super::wanted::Wanted;
 use crate::args::WaitLimit;
 use crate::exit::{Code, Failure};
@@ -19,16 +20,18 @@ pub(super) enum WaitResult {
     Interrupted(Signal),
 }
 
-/// Acquires the lease within `limit`. Runs `progress` at the same time.
+/// Acquires the lease within `limit`. One attempt is repeated within `patience` while the nodes are slow. Runs
+/// `progress` at the same time.
 pub(super) async fn wait_for_lease(
     lock: &Wanted,
     limit: WaitLimit,
+    patience: Duration,
     signals: &mut Signals,
     progress: impl Future<Output = ()>,
 ) -> WaitResult {
     let acquire = async {
         match limit {
-            WaitLimit::Once => lock.acquire_once().await,
+            WaitLimit::Once => slow_nodes::acquire(lock, patience).await,
             WaitLimit::For(duration) => lock.acquire_within(duration).await,
             WaitLimit::Forever => lock.acquire_within(Duration::MAX).await,
         }

@@ -69,7 +69,9 @@ impl RedisStore {
                 action(connection).await
             };
             let result = timeout(limit, attempt).await;
-            match result.unwrap_or_else(|_| Err(self.node.explain_timeout(Some(key), late(missing, limit)))) {
+            match result
+                .unwrap_or_else(|_| Err(self.node.explain_query_timeout(Some(key), late(missing, limit))))
+            {
                 Err(cause) if cause.detail() == Some(FAILOVER) && pauses.next().is_some() => {
                     sleep(Duration::from_millis(100)).await;
                 }
@@ -117,7 +119,7 @@ impl RedisStore {
         mut found: impl AsyncFnMut(Vec<(String, Key)>) -> bool,
     ) -> Result<(), Cause> {
         let mut result = Ok(());
-        let explain = |cause| self.node.explain_timeout(None, cause);
+        let explain = |cause| self.node.explain_query_timeout(None, cause);
         let primaries = timeout(limit, self.node.connect_to_primaries()).await;
         for (name, connection) in primaries.map_err(|_| explain(late("connection", limit)))?? {
             match async { self.scan_primary(&connection?, prefix, limit, &mut found).await }.await {

@@ -1,6 +1,7 @@
-//! Clocks, ports, unique names, random numbers and logs for the whole harness.
+//! Clocks, DNS, ports, unique names, random numbers and logs for the whole harness.
 
 pub(crate) mod clock;
+pub(crate) mod dns;
 pub(crate) mod ports;
 pub(crate) mod random;
 pub(crate) mod report;

@@ -7,3 +7,4 @@ mod killed;
 mod limits;
 mod lost_lease;
 mod maintenance;
+mod slow;

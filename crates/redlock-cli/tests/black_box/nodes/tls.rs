@@ -66,6 +66,25 @@ fn redis_with_client_certificates() {
 }
 
 #[test]
+fn check_finds_out_whether_the_port_speaks_tls_and_sends_no_password_for_that() {
+    if !may_own_servers() {
+        return;
+    }
+    let authority = Authority::new();
+    let (server, redlock) =
+        (TlsServer::start(&authority, &authority.identity("127.0.0.1"), false), client(&authority));
+    let check = |url: &str, options| {
+        Finished::of(redlock(url, options, &["check"]).env("REDLOCK_PASSWORD", "sesame"))
+    };
+    let plain = format!("redis://{}", server.address());
+    check(&plain, "").assert(2, "this port speaks TLS: write rediss");
+    Finished::of(&mut redlock(&plain, "", &["check"])).assert(2, "this port speaks TLS: write rediss");
+    let not_tls = format!("rediss://{}", server.server.address());
+    check(&not_tls, "--tls-ca ca --timeout 6s").assert(2, "this port speaks no TLS");
+    assert_eq!(server.server.command_calls("auth"), 0);
+}
+
+#[test]
 fn cluster_whose_members_announce_addresses() {
     if !may_own_servers() {
         return;
