@@ -20,6 +20,7 @@ mod measure;
 mod options;
 mod plots;
 mod several;
+mod slow;
 mod subject;
 mod waiting;
 mod workers;
@@ -64,6 +65,7 @@ fn run(options: &Options) -> Result<(), Failure> {
             Group::Faults => waiting::faults::run(options)?,
             Group::Sites => waiting::sites::run(options)?,
             Group::Several => several::run(options)?,
+            Group::Slow => slow::run(options)?,
             Group::Etcd => waiting::etcd::run(options)?,
             Group::Cluster => cluster::run(options)?,
             Group::Fencing => fencing(options)?,

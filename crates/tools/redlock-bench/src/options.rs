@@ -13,6 +13,7 @@ pub(crate) enum Group {
     Faults,
     Sites,
     Several,
+    Slow,
     Etcd,
     Cluster,
     Fencing,
@@ -22,7 +23,7 @@ pub(crate) enum Group {
 }
 
 impl Group {
-    pub(crate) const ALL: [Self; 14] = [
+    pub(crate) const ALL: [Self; 15] = [
         Self::Cycles,
         Self::Connections,
         Self::HolderChange,
@@ -31,6 +32,7 @@ impl Group {
         Self::Faults,
         Self::Sites,
         Self::Several,
+        Self::Slow,
         Self::Etcd,
         Self::Cluster,
         Self::Fencing,
@@ -49,6 +51,7 @@ impl Group {
             Self::Faults => "faults",
             Self::Sites => "sites",
             Self::Several => "several",
+            Self::Slow => "slow",
             Self::Etcd => "etcd",
             Self::Cluster => "cluster",
             Self::Fencing => "fencing",
