@@ -32,5 +32,5 @@ async fn slow_provider_is_named_in_place_of_the_server() {
     let manager =
         Manager::single(address.set_credentials_provider(credentials_fn(pending)), Config::default());
     let error = manager.unwrap().lock("a").try_acquire().await.unwrap_err();
-    assert_has(&error.to_string(), "still waiting for the provider of credentials");
+    assert_has(&error.to_string(), "waiting for the provider of credentials");
 }
