@@ -28,6 +28,10 @@ impl Attempt {
         Self { deadline, number: 0, progress: Progress::default() }
     }
 
+    pub(in crate::redis::connect) const fn is_first(&self) -> bool {
+        self.number == 0
+    }
+
     /// Notes that the attempt begins to connect to this server.
     pub(in crate::redis::connect) fn begin(
         &self,

@@ -112,7 +112,7 @@ impl Sentinels {
         attempt: &Attempt,
         pushes: Option<&PushSender>,
     ) -> Result<R::Connection, Cause> {
-        if pushes.is_none() {
+        if pushes.is_none() && attempt.is_first() {
             // If the sentinels are silent this time, the timeout is not that of the primary.
             *lock(&self.0.last_named) = None;
         }
