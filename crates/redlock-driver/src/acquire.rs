@@ -129,8 +129,9 @@ impl<R: Runtime> Acquirer<R> {
         let runtime = &self.context.runtime;
         let (token, jitter_seed) =
             self.token(self.random.next(runtime.now(), |bytes| runtime.fill_with_random(bytes))?)?;
+        let (series, _) = self.context.recent.enter(spec.resource(), runtime.now(), None);
         let machine = LeaseMachine::new(spec, token, jitter_seed);
-        let lease = LeaseInner::new(Arc::clone(&self.context), machine, Turn::default(), None);
+        let lease = LeaseInner::new(Arc::clone(&self.context), machine, Turn::default(), series, None);
         lease.register()?;
         let handle = Lease::new(Arc::clone(&lease));
         lease.take_over(ticket).await?;
@@ -170,12 +171,14 @@ impl<R: Runtime> Acquirer<R> {
             self.token(self.random.next(now, |bytes| runtime.fill_with_random(bytes))?)?;
         // A caller without a permit, or with one attempt, has no time to let others go first.
         let may_wait = turn.permit.is_some() && waited < mode.max_queue_time(config);
-        let start = || self.context.recent.start(spec.resource(), now, config.retry_delay());
-        let start = may_wait.then(start).flatten();
+        // Leases on different sets of resources form a series by the one that they pass on to each other.
+        let resource = spec.resources().get(turn.passed_on).unwrap_or_else(|| spec.resource());
+        let (series, start) =
+            self.context.recent.enter(resource, now, may_wait.then(|| config.retry_delay()));
         let pauses = start.is_some();
         let machine = LeaseMachine::new(spec.clone(), token, jitter_seed);
         let several = turn.permit.as_ref().filter(|_| spec.resources().len() > 1).map(Permit::number);
-        let lease = LeaseInner::new(Arc::clone(&self.context), machine, turn, start);
+        let lease = LeaseInner::new(Arc::clone(&self.context), machine, turn, series, start);
         lease.register()?;
         // From here on, dropping this future drops the lease, which deletes its keys.
         let handle = Lease::new(Arc::clone(&lease));

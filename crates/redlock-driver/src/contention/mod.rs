@@ -19,7 +19,7 @@ mod waiter;
 pub(crate) use self::line::{Lines, wake_line};
 pub(crate) use self::pool::{Member, PoolKey, Pools};
 pub(crate) use self::queue::{AcquireMode, Permit, Turn, WaitQueue};
-pub(crate) use self::recent::{Contention, RecentLeases, Start};
+pub(crate) use self::recent::{Contention, RecentLeases, SeriesId, Start};
 pub(crate) use self::times::{MOMENT, random_pause};
 pub use self::waiter::IdleWaiter;
 pub(crate) use self::waiter::{Advice, Trigger, Votes, Waiter};

@@ -1,12 +1,17 @@
 //! Decides how a manager asks for a resource that it has just held.
 
+#![expect(clippy::disallowed_types, reason = "each lease uses the map twice, and its hasher is fixed")]
+
+use std::collections::HashMap;
 use std::hash::BuildHasher as _;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::mem;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use foldhash::fast::FixedState;
 use redlock_core::Instant;
 
+use super::line::MAX_PLACES;
 use crate::runtime::lock;
 
 /// Remembers whether the last lease on a resource had to wait.
@@ -15,18 +20,37 @@ use crate::runtime::lock;
 /// notified. So if it had to wait the last time, it joins the line before it asks. A manager that never had to wait knows
 /// of no others. It gives them a chance from time to time, and more rarely if none takes it.
 ///
-/// It covers up to [`SLOTS`] resources. The others are asked for at once.
+/// Each resource has a series of its own, which stays:
+///
+/// - while a lease is being acquired or held;
+/// - for [`LINE_MEMORY`] after that if others are known to wait, for at least [`MAX_PLACES`] resources;
+/// - otherwise until its shard has got [`SWEEP_INTERVAL`] new resources.
 #[derive(Debug, Default)]
 pub(crate) struct RecentLeases {
-    /// Allocated when the first slot is needed. Each slot has a lock of its own, because every lease comes here.
-    slots: OnceLock<Box<[Mutex<Series>]>>,
+    /// Each has a lock of its own, because every lease comes here.
+    shards: [Mutex<Shard>; SHARDS],
 }
+
+#[derive(Debug, Default)]
+struct Shard {
+    series: HashMap<SeriesId, Series, FixedState>,
+    /// How many series were added since the last sweep.
+    added: usize,
+    /// How many series the last sweep had to keep.
+    needed: usize,
+}
+
+/// Identifies the series of a resource by a hash of 64 bits, so that long names take no memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct SeriesId(u64);
 
 /// Leases of this manager on one resource that follow each other without a wait.
 #[derive(Clone, Debug, Default)]
 struct Series {
-    /// The hash of the resource.
-    resource: u64,
+    /// How many leases have entered and not left.
+    leases: u32,
+    /// A lease has left since the last sweep.
+    is_fresh: bool,
     /// When the first lease ended.
     since: Option<Instant>,
     /// When the last lease ended, until the next caller comes.
@@ -58,64 +82,108 @@ pub(crate) enum Start {
 }
 
 impl RecentLeases {
-    /// Returns `None` if a caller is to ask at once.
-    pub(crate) fn start(&self, resource: &str, now: Instant, retry_delay: Duration) -> Option<Start> {
-        self.with(resource, |series| series.start(now, retry_delay))?
+    /// Adds a lease to the series of a resource, until [`leave`](Self::leave). Also returns how its caller lets others go
+    /// first, if it does. `retry_delay` is `None` if the caller has no time for that.
+    pub(crate) fn enter(
+        &self,
+        resource: &str,
+        now: Instant,
+        retry_delay: Option<Duration>,
+    ) -> (SeriesId, Option<Start>) {
+        let id = SeriesId::of(resource);
+        let shard = &mut *self.shard(id);
+        if shard.added >= shard.needed.max(SWEEP_INTERVAL) {
+            shard.sweep(now);
+        }
+        let series = shard.series.entry(id).or_insert_with(|| {
+            shard.added += 1;
+            Series::default()
+        });
+        series.leases += 1;
+        (id, retry_delay.and_then(|retry_delay| series.start(id, now, retry_delay)))
     }
 
-    /// Whether [`start`](Self::start) would let others go first. If not, the caller makes an attempt that does not wait,
+    /// Removes a lease from its series. `ended` is `None` if it was never held.
+    pub(crate) fn leave(&self, id: SeriesId, ended: Option<Instant>) {
+        if let Some(series) = self.shard(id).series.get_mut(&id) {
+            series.leases = series.leases.saturating_sub(1);
+            (series.ended, series.is_fresh) = (ended.or(series.ended), true);
+        }
+    }
+
+    /// Whether [`enter`](Self::enter) would let others go first. If not, the caller makes an attempt that does not wait,
     /// which continues the series.
     pub(crate) fn would_wait(&self, resource: &str, now: Instant, retry_delay: Duration) -> bool {
-        let would_wait = |series: &mut Series| {
+        let id = SeriesId::of(resource);
+        self.shard(id).series.get_mut(&id).is_some_and(|series| {
             let mut next = series.clone();
-            let would_wait = next.start(now, retry_delay).is_some();
+            let would_wait = next.start(id, now, retry_delay).is_some();
             if !would_wait {
                 *series = Series { ended: series.ended, ..next };
             }
             would_wait
-        };
-        self.with(resource, would_wait).unwrap_or(false)
+        })
     }
 
-    pub(crate) fn on_contention(&self, resource: &str, contention: Contention) {
-        self.with(resource, |series| series.restart(Some(contention)));
-    }
-
-    /// Notes that a lease that was held has ended.
-    pub(crate) fn on_end(&self, resource: &str, now: Instant) {
-        self.with(resource, |series| series.ended = Some(now));
-    }
-
-    /// Calls `act` with the series of a resource, which replaces that of another resource in the same slot.
-    fn with<T>(&self, resource: &str, act: impl FnOnce(&mut Series) -> T) -> Option<T> {
-        let resource = FixedState::default().hash_one(resource);
-        let slots = self.slots.get_or_init(|| (0..SLOTS).map(|_| Mutex::default()).collect());
-        let mut series = lock(slots.get((resource >> (u64::BITS - SLOTS.ilog2())) as usize)?);
-        if series.resource != resource {
-            *series = Series { resource, ..Series::default() };
+    pub(crate) fn on_contention(&self, id: SeriesId, contention: Contention) {
+        if let Some(series) = self.shard(id).series.get_mut(&id) {
+            series.restart(Some(contention));
         }
-        Some(act(&mut series))
+    }
+
+    fn shard(&self, id: SeriesId) -> MutexGuard<'_, Shard> {
+        lock(&self.shards[(id.0 >> (u64::BITS - SHARDS.ilog2())) as usize])
+    }
+}
+
+impl SeriesId {
+    fn of(resource: &str) -> Self {
+        Self(FixedState::default().hash_one(resource))
+    }
+}
+
+impl Shard {
+    /// Removes the series that need not stay. The next sweep comes after as many new series as this one had to keep, so
+    /// the cost for each lease is constant.
+    #[cold]
+    fn sweep(&mut self, now: Instant) {
+        let (mut in_use, mut contended) = (0, 0);
+        self.series.retain(|_, series| {
+            let is_fresh = mem::take(&mut series.is_fresh);
+            let is_recent = series.ended.is_some_and(|ended| now.saturating_since(ended) <= LINE_MEMORY);
+            if series.leases > 0 {
+                in_use += 1;
+            } else if is_recent && series.contention.is_some() && contended < MAX_PLACES {
+                contended += 1;
+            } else {
+                return is_recent && is_fresh;
+            }
+            true
+        });
+        (self.added, self.needed) = (0, in_use + contended);
+        // This frees memory only after a burst, so that steady use allocates nothing.
+        self.series.shrink_to(4 * self.series.len().max(SWEEP_INTERVAL));
     }
 }
 
 impl Series {
-    fn start(&mut self, now: Instant, retry_delay: Duration) -> Option<Start> {
+    fn start(&mut self, id: SeriesId, now: Instant, retry_delay: Duration) -> Option<Start> {
         let idle = self.ended.take().map_or(Duration::MAX, |ended| now.saturating_since(ended));
         let lasted = now.saturating_since(*self.since.get_or_insert(now));
         let start = match &self.contention {
             Some(Contention::Line(key)) if idle <= LINE_MEMORY => Some(Start::InLine(Arc::clone(key))),
             _ if idle > RECENT => None,
             Some(Contention::NoLine) if lasted / 2 > retry_delay => Some(Start::AfterPause),
-            _ => return self.give_chance(lasted),
+            _ => return self.give_chance(id, lasted),
         };
         self.restart(None);
         start
     }
 
-    fn give_chance(&mut self, lasted: Duration) -> Option<Start> {
+    fn give_chance(&mut self, id: SeriesId, lasted: Duration) -> Option<Start> {
         // The first interval differs between resources, because the server would be idle if callers that began together
         // paused together. A pause takes up to 2 ms, so a shorter interval would cost a lone caller over 2 % of its leases.
-        let shortest = Duration::from_micros(100_000 + self.resource % 100_000);
+        let shortest = Duration::from_micros(100_000 + id.0 % 100_000);
         let interval = self.yielded.saturating_mul(3).clamp(shortest, LONGEST_INTERVAL);
         (lasted.saturating_sub(self.yielded) >= interval).then(|| {
             self.yielded = lasted;
@@ -128,7 +196,10 @@ impl Series {
     }
 }
 
-const SLOTS: usize = 256;
+const SHARDS: usize = 16;
+
+/// The fewest new series between two sweeps of a shard.
+const SWEEP_INTERVAL: usize = 128;
 
 /// A caller that asks this soon after a release continues the series.
 const RECENT: Duration = Duration::from_millis(100);
@@ -143,16 +214,60 @@ const LONGEST_INTERVAL: Duration = Duration::from_secs(1);
 mod tests {
     use super::*;
 
+    const RETRY_DELAY: Option<Duration> = Some(Duration::from_millis(200));
+
+    fn at(millis: u64) -> Instant {
+        Instant::EPOCH.saturating_add(Duration::from_millis(millis))
+    }
+
     /// Ends a lease at each of these milliseconds, and returns the starts of callers that come `idle` later.
     fn starts(contention: Option<Contention>, ends: std::ops::Range<u64>, idle: u64) -> Vec<(u64, Start)> {
-        let (recent, at) =
-            (RecentLeases::default(), |ms| Instant::EPOCH.saturating_add(Duration::from_millis(ms)));
-        contention.into_iter().for_each(|contention| recent.on_contention("a", contention));
+        let recent = RecentLeases::default();
+        let (id, _) = recent.enter("a", at(0), None);
+        contention.into_iter().for_each(|contention| recent.on_contention(id, contention));
         let start = |end| {
-            recent.on_end("a", at(end));
-            Some((end, recent.start("a", at(end + idle), Duration::from_millis(200))?))
+            recent.leave(id, Some(at(end)));
+            Some((end, recent.enter("a", at(end + idle), RETRY_DELAY).1?))
         };
         ends.filter_map(start).collect()
+    }
+
+    /// Begins and ends a lease on each of `count` names, all at the same instant.
+    fn use_names(recent: &RecentLeases, prefix: &str, count: usize, contention: Option<&Contention>) {
+        for number in 0..count {
+            let (id, _) = recent.enter(&format!("{prefix}:{number}"), at(0), RETRY_DELAY);
+            contention.into_iter().for_each(|contention| recent.on_contention(id, contention.clone()));
+            recent.leave(id, Some(at(0)));
+        }
+    }
+
+    fn capacity(recent: &RecentLeases) -> usize {
+        recent.shards.iter().map(|shard| lock(shard).series.capacity()).sum()
+    }
+
+    #[test]
+    fn million_other_names_erase_no_line_and_take_bounded_memory() {
+        let (recent, line) = (RecentLeases::default(), Contention::Line("b".into()));
+        use_names(&recent, "released", MAX_PLACES, Some(&line));
+        let (held, _) = recent.enter("held", at(0), RETRY_DELAY);
+        recent.on_contention(held, line);
+        use_names(&recent, "other", 1_000_000, None);
+        assert!(capacity(&recent) < 16_000, "{}", capacity(&recent));
+        recent.leave(held, Some(at(0)));
+        for name in (0..MAX_PLACES).map(|number| format!("released:{number}")).chain(["held".to_owned()]) {
+            assert_eq!(
+                recent.enter(&name, at(900), RETRY_DELAY).1,
+                Some(Start::InLine("b".into())),
+                "{name}"
+            );
+        }
+    }
+
+    #[test]
+    fn contended_names_take_bounded_memory() {
+        let recent = RecentLeases::default();
+        use_names(&recent, "contended", 200_000, Some(&Contention::NoLine));
+        assert!(capacity(&recent) < 120_000, "{}", capacity(&recent));
     }
 
     #[test]

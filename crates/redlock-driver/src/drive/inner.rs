@@ -21,7 +21,7 @@ use super::times::Stopwatch;
 use super::trace;
 use super::waiters::{Notification, Operation, Waiters};
 use super::waiting::Waiting;
-use crate::contention::{Start, Turn};
+use crate::contention::{SeriesId, Start, Turn};
 use crate::runtime::{Runtime, TimerDriver, TimerKey, lock};
 use crate::transport::Request;
 
@@ -83,6 +83,7 @@ impl<R: Runtime> LeaseInner<R> {
         context: Arc<Context<R>>,
         machine: LeaseMachine,
         turn: Turn,
+        series: SeriesId,
         start: Option<Start>,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -100,7 +101,7 @@ impl<R: Runtime> LeaseInner<R> {
                 refused: Vec::new(),
                 now: Instant::EPOCH,
                 deadline: None,
-                waiting: Waiting::new(turn, start),
+                waiting: Waiting::new(turn, series, start),
                 lost: None,
                 needs_runtime: false,
                 driving: false,
@@ -301,6 +302,9 @@ impl<R: Runtime> LeaseInner<R> {
         }
         let stats = state.machine.stats();
         self.context.counters.add(stats);
+        if let Some(series) = state.waiting.series.take() {
+            self.context.recent.leave(series, None);
+        }
         let in_flight = std::mem::take(&mut state.in_flight);
         let turn = std::mem::take(&mut state.waiting.turn);
         let notifications = state.waiters.cancel_all();

@@ -196,8 +196,11 @@ impl<R: Runtime> LeaseInner<R> {
     /// Sets the next deadline, starts the task that waits if the lease has to wait, and passes the permit on if it has ended.
     fn after_outputs(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
         let (lease_state, now) = (state.machine.state(), state.now);
-        if lease_state != LeaseState::Held && std::mem::take(&mut state.waiting.was_held) {
-            self.context.recent.on_end(self.spec.resource(), now);
+        if lease_state != LeaseState::Held
+            && state.waiting.was_held
+            && let Some(series) = state.waiting.series.take()
+        {
+            self.context.recent.leave(series, Some(now));
         }
         if state.settled || state.machine.is_settled() {
             return self.settle(state);

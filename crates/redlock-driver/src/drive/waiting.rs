@@ -9,14 +9,16 @@ use futures_util::StreamExt as _;
 use redlock_core::{LeaseMachine, LeaseState, NodeId};
 
 use super::inner::LeaseInner;
-use crate::contention::{Advice, Contention, Start, Trigger, Turn, Votes, Waiter};
-use crate::runtime::{Runtime, fork};
+use crate::contention::{Advice, Contention, SeriesId, Start, Trigger, Turn, Votes, Waiter};
+use crate::runtime::{Runtime, fork, random_seed};
 use crate::transport::ValueDigest;
 
 #[derive(Default)]
 pub(super) struct Waiting {
     /// The permit is passed on when the lease has ended.
     pub(super) turn: Turn,
+    /// `None` when the lease has left its series.
+    pub(super) series: Option<SeriesId>,
     /// How the lease lets others go first, until the task has begun that.
     pub(super) start: Option<Start>,
     /// Which of the resources prevented the last attempt.
@@ -32,7 +34,7 @@ pub(super) struct Waiting {
     /// How many nodes the task watches.
     watched: usize,
     pub(super) task: Task,
-    /// The lease was acquired, and the manager has not noted its end.
+    /// The lease was acquired.
     pub(super) was_held: bool,
 }
 
@@ -47,8 +49,8 @@ pub(super) enum Task {
 }
 
 impl Waiting {
-    pub(super) fn new(turn: Turn, start: Option<Start>) -> Self {
-        Self { turn, start, ..Self::default() }
+    pub(super) fn new(turn: Turn, series: SeriesId, start: Option<Start>) -> Self {
+        Self { turn, series: Some(series), start, ..Self::default() }
     }
 
     /// Takes a node's reply to an acquire. If that names the first taken resource, returns the one to wait for.
@@ -93,12 +95,13 @@ impl Waiting {
 /// Runs until the lease is acquired or given up.
 pub(super) async fn run<R: Runtime>(lease: Arc<LeaseInner<R>>) {
     let (mut waiter, start) = (lease.waiter(), lease.lock().waiting.start.take());
+    let series = lease.series_to_inform();
     if let Some(start) = &start {
         waiter.start(start);
     }
     match start {
         Some(Start::InLine(_) | Start::AfterPause) => lease.pass_on_other_permits(),
-        Some(Start::AfterMoment) if lease.spec.config().wake_on_release() => lease.check_line(),
+        Some(Start::AfterMoment) if lease.spec.config().wake_on_release() => lease.check_lines(),
         Some(Start::AfterMoment) | None => {}
     }
     // The waiters for the resources that the lease reserves. They keep their places in the lines.
@@ -122,8 +125,8 @@ pub(super) async fn run<R: Runtime>(lease: Arc<LeaseInner<R>>) {
                 return Poll::Ready(None);
             }
             let advice = waiter.poll(&refused, cx);
-            if let Some(contention) = waiter.contention() {
-                lease.context.recent.on_contention(lease.spec.resource(), contention);
+            if let Some((series, contention)) = series.zip(waiter.contention()) {
+                lease.context.recent.on_contention(series, contention);
             }
             advice.map(Some)
         });
@@ -196,16 +199,34 @@ impl<R: Runtime> LeaseInner<R> {
             .is_some_and(|(permit, index)| index == *taken || permit.reserves(index))
     }
 
-    /// Finds out in the background whether other managers wait in the line. The lease does not wait for that, because the
-    /// node of the line may be slow.
-    fn check_line(&self) {
-        let (context, key) = (Arc::clone(&self.context), Arc::clone(self.spec.resource()));
-        let mut place = context.lines.join(self.runtime(), &key, self.spec.config().operation_timeout());
-        // If this fails there is no runtime, and the lease ends.
-        let _ = fork::spawn(self.runtime(), async move {
-            if place.next().await.is_some_and(|position| !position.is_first) {
-                context.recent.on_contention(&key, Contention::Line(Arc::clone(&key)));
-            }
-        });
+    /// Returns the series that is to learn of other clients from this lease. A caller without a permit joins no line, and
+    /// may be refused because of its own manager, so it would replace what is known with less.
+    fn series_to_inform(&self) -> Option<SeriesId> {
+        let Waiting { turn, series, .. } = &self.lock().waiting;
+        series.filter(|_| turn.permit.is_some())
+    }
+
+    /// Finds out in the background whether other managers wait in the lines of the resources. The lease does not wait for
+    /// that, because the node of a line may be slow.
+    fn check_lines(&self) {
+        let Some(series) = self.series_to_inform() else { return };
+        let (resources, timeout) = (self.spec.resources(), self.spec.config().operation_timeout());
+        let first = match resources.len() {
+            ..=CHECKED_LINES => 0,
+            count => (random_seed(self.runtime()).unwrap_or_default() % count as u64) as usize,
+        };
+        for key in resources.iter().cycle().skip(first).take(resources.len().min(CHECKED_LINES)) {
+            let (context, key) = (Arc::clone(&self.context), Arc::clone(key));
+            let mut place = context.lines.join(self.runtime(), &key, timeout);
+            // If this fails there is no runtime, and the lease ends.
+            let _ = fork::spawn(self.runtime(), async move {
+                if place.next().await.is_some_and(|position| !position.is_first) {
+                    context.recent.on_contention(series, Contention::Line(key));
+                }
+            });
+        }
     }
 }
+
+/// The most lines that one lease looks at, because each costs two scripts. Among more, it chooses at random.
+const CHECKED_LINES: usize = 8;

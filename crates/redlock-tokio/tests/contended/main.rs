@@ -4,6 +4,7 @@
 
 mod faults;
 mod line;
+mod many_resources;
 mod replicas;
 mod stale_writes;
 mod tickets;

@@ -2,5 +2,6 @@
 
 mod bystander;
 mod line;
+mod names;
 mod shares;
 mod standby;

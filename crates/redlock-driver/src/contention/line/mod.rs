@@ -32,8 +32,16 @@ pub(crate) struct Lines {
 struct LineNode {
     id: NodeId,
     node: Node,
-    /// After a failure, the node gets no new place before this instant: for the keys of one slot, or with `None` for all.
-    avoid_until: Mutex<BTreeMap<Option<u16>, Instant>>,
+    /// After a failure, the node gets no new place for these keys before this instant.
+    avoid_until: Mutex<BTreeMap<Keys, Instant>>,
+}
+
+/// The keys that a failure concerns.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Keys {
+    All,
+    Slot(u16),
+    One(Arc<str>),
 }
 
 impl Lines {
@@ -90,18 +98,29 @@ impl Lines {
 }
 
 impl LineNode {
-    fn is_avoided(&self, now: Instant, key: &str) -> bool {
+    fn is_avoided(&self, now: Instant, key: &Arc<str>) -> bool {
         let pauses = lock(&self.avoid_until);
-        [None, Some(hash_slot(key.as_bytes()))]
+        [Keys::All, Keys::Slot(hash_slot(key.as_bytes())), Keys::One(Arc::clone(key))]
             .iter()
             .filter_map(|keys| pauses.get(keys))
             .any(|end| now < *end)
     }
 
     /// Notes a failure. That of a shard, and an error of a server, may not concern other keys.
-    fn avoid(&self, now: Instant, key: &str, cause: &Cause) {
-        let slot = (self.node.is_cluster() || cause.code().is_some()).then(|| hash_slot(key.as_bytes()));
-        lock(&self.avoid_until).insert(slot, now.saturating_add(pause_after(cause)));
+    fn avoid(&self, now: Instant, key: &Arc<str>, cause: &Cause) {
+        let keys = match cause.code() {
+            Some(_) => Keys::One(Arc::clone(key)),
+            None if self.node.is_cluster() => Keys::Slot(hash_slot(key.as_bytes())),
+            None => Keys::All,
+        };
+        let mut pauses = lock(&self.avoid_until);
+        if pauses.len() >= MAX_PLACES {
+            pauses.retain(|_, end| now < *end);
+        }
+        // Beyond the limit, the next place for the key costs another command that fails.
+        if pauses.len() < MAX_PLACES || keys == Keys::All {
+            pauses.insert(keys, now.saturating_add(pause_after(cause)));
+        }
     }
 
     /// Keeps a place until it is dropped. Returns at once if the node has no lines.
@@ -131,4 +150,4 @@ fn pause_after(cause: &Cause) -> Duration {
 }
 
 /// The most lines in which a manager waits at a time. Each costs a command a second.
-const MAX_PLACES: usize = 1_024;
+pub(super) const MAX_PLACES: usize = 1_024;

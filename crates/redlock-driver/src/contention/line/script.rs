@@ -118,7 +118,16 @@ impl<R: Runtime> ScriptPlace<R> {
         let arguments = [&*ttl, &number, action].map(str::as_bytes);
         let options = SendOptions { reply_timeout: self.operation_timeout, ..SendOptions::default() };
         let request = Request::script(&SCRIPT, &[&self.line], &arguments, deadline, options);
-        let reply = timeout::timeout_at(&self.runtime, deadline, self.node.send_and_wait(&request)).await;
+        let reply = loop {
+            let reply = timeout::timeout_at(&self.runtime, deadline, self.node.send_and_wait(&request)).await;
+            let next = self.runtime.now().saturating_add(OVERLOAD_PAUSE);
+            // A burst of other leases can fill the node's room for commands. A failure would close all of its lines.
+            let is_full = matches!(&reply, Some(Err(fault)) if fault.cause().kind() == CauseKind::Overloaded);
+            if !is_full || next >= deadline {
+                break reply;
+            }
+            timeout::sleep_until(&self.runtime, next).await;
+        };
         match reply.ok_or_else(|| Cause::new(CauseKind::Timeout))?.map_err(|fault| fault.cause().clone())? {
             Reply::Array(numbers) => match numbers[..] {
                 [Reply::Int(number), Reply::Int(first), Reply::Int(left)] => Ok([number, first, left]),
@@ -182,6 +191,9 @@ fn line_key(resource: &str, is_cluster: bool) -> String {
 }
 
 static SCRIPT: Description = Description::new(include_str!("place.lua"));
+
+/// The pause before the script is offered again to a node that has too many unanswered commands.
+const OVERLOAD_PAUSE: Duration = Duration::from_millis(20);
 
 /// Bounds the time for which one call blocks the server.
 const MOST_WOKEN: u64 = 256;

@@ -40,6 +40,8 @@ pub(super) struct Caller {
     wanted: Range<usize>,
     /// `None` if it has the permits that it needs.
     pub(super) waits_at: Option<usize>,
+    /// The resource at which it has waited last.
+    pub(super) waited_at: usize,
     pub(super) reservation: Reservation,
     /// It has moved to another resource or got its permits, and its future has not seen that yet.
     pub(super) has_changed: bool,
@@ -195,6 +197,7 @@ impl Permits {
             return;
         };
         resources.entry(Arc::clone(&names[index])).or_default().waiting.insert(number);
+        caller.waited_at = index;
         let names = Arc::clone(names);
         if self.wait_for(number, index) {
             *woken = self.serve(&names, std::mem::take(woken));

@@ -74,6 +74,8 @@ pub(crate) struct Permit {
 #[derive(Default)]
 pub(crate) struct Turn {
     pub(crate) permit: Option<Permit>,
+    /// Which of its resources the caller has got from another caller of the manager. The first if it has not waited.
+    pub(crate) passed_on: usize,
     /// Set if the caller has no permit after its wait. Other callers may wait for its result.
     pub(crate) last_attempt: Option<Box<LastAttempt>>,
 }
@@ -94,7 +96,7 @@ impl WaitQueue {
         let (permit, config) =
             (Permit { queue: Arc::clone(self), number, spec: spec.clone() }, spec.config());
         if is_granted {
-            return Ok((Turn { permit: Some(permit), last_attempt: None }, Duration::ZERO));
+            return Ok((Turn { permit: Some(permit), ..Turn::default() }, Duration::ZERO));
         }
         let max_queue_time = mode.max_queue_time(config);
         if max_queue_time.is_zero() {
@@ -113,11 +115,15 @@ impl WaitQueue {
                 }
             };
             let turn = if self.limit_reservations(runtime, number, config, granted, |_| ()).await? {
-                Turn { permit: Some(permit), last_attempt: None }
+                let passed_on = lock(&self.permits).find(number).map_or(0, |caller| caller.waited_at);
+                Turn { permit: Some(permit), passed_on, last_attempt: None }
             } else {
                 drop(permit);
                 let wanted = (spec.clone(), matches!(mode, AcquireMode::Within(_)));
-                Turn { permit: None, last_attempt: Some(Box::new(self.last_attempts.enter(wanted).await?)) }
+                Turn {
+                    last_attempt: Some(Box::new(self.last_attempts.enter(wanted).await?)),
+                    ..Turn::default()
+                }
             };
             Ok((turn, runtime.now().saturating_since(begun)))
         })
