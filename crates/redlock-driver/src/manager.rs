@@ -11,8 +11,8 @@ use futures_util::future::join_all;
 use redlock_core::{Config, ConfigError, Error, LeaseSpec};
 
 use crate::acquire::Acquirer;
-use crate::contention::{Lines, RecentLeases};
-use crate::drive::{Context, Counters, LeaseRegistry, Stats};
+use crate::contention::Lines;
+use crate::drive::{Context, Counters, Stats};
 use crate::holder::{Holder, HolderReader, HolderWatch};
 use crate::lock::failover;
 use crate::lock::{IntoResources, Lock};
@@ -114,10 +114,7 @@ impl<R: Runtime> Manager<R> {
         let nodes: Arc<[_]> = nodes.iter().map(|node| node.on(&any)).collect();
         let names: Arc<[_]> = nodes.iter().map(|node| Arc::clone(node.name())).collect();
         let spec = LeaseSpec::new("resource", names, config)?;
-        let leases = LeaseRegistry::new();
-        let (lines, recent) = (Lines::new(&nodes), RecentLeases::default());
-        let context = Context { runtime, nodes, leases, counters, lines, recent };
-        let context = Arc::new(context);
+        let context = Arc::new(Context::new(runtime, nodes, counters));
         let acquirer = Arc::new(Acquirer::new(Arc::clone(&context)));
         Ok(Self { inner: Arc::new(Inner { context, spec, acquirer, dependents: Mutex::default() }) })
     }
@@ -225,7 +222,7 @@ impl<R: Runtime> Manager<R> {
         HolderWatch::new(self.holder_reader(resource.into()))
     }
 
-    fn holder_reader(&self, key: Arc<str>) -> HolderReader<R> {
+    pub(crate) fn holder_reader(&self, key: Arc<str>) -> HolderReader<R> {
         HolderReader { context: Arc::clone(&self.inner.context), defaults: self.inner.spec.clone(), key }
     }
 

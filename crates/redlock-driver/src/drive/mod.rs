@@ -13,7 +13,7 @@ mod waiters;
 mod waiting;
 
 pub(crate) use self::inner::LeaseInner;
-pub(crate) use self::registry::{Context, LeaseRegistry};
+pub(crate) use self::registry::Context;
 pub(crate) use self::stats::Counters;
 pub use self::stats::{QueueScript, Stats};
 pub use self::times::Histogram;

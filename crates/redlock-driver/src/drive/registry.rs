@@ -31,6 +31,11 @@ impl<R> Context<R> {
 }
 
 impl<R: Runtime> Context<R> {
+    pub(crate) fn new(runtime: R, nodes: Arc<[Node]>, counters: Counters) -> Self {
+        let (leases, lines, recent) = (LeaseRegistry::new(), Lines::new(&nodes), RecentLeases::default());
+        Self { runtime, nodes, leases, counters, lines, recent }
+    }
+
     /// Counts and logs an acquire that has failed in the queue, where it has no machine to report that.
     pub(crate) fn on_queue_error(&self, spec: &LeaseSpec, mut stopwatch: Stopwatch, error: &Error) {
         let Error::NotAcquired(failure) = error else { return };
