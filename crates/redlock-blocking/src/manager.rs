@@ -107,11 +107,20 @@ impl Manager {
         self.shared.manager.config()
     }
 
-    /// Returns the state of each node, as the last requests have shown it. Does no I/O. A probe of a manager that may be idle
-    /// calls [`holder`](Self::holder) first: see [`redlock_driver::Manager::health`].
+    /// Returns the state of each node, as the last requests have shown it. Does no I/O. A health check calls
+    /// [`probe`](Self::probe) instead, because the manager may be idle.
     #[must_use]
     pub fn health(&self) -> Health {
         self.shared.manager.health()
+    }
+
+    /// Asks each node whether it would grant a lease, and then returns [`health`](Self::health). `resource` is any name that
+    /// the user may lock, and is not locked.
+    ///
+    /// # Errors
+    /// As for [`redlock_driver::Manager::probe`].
+    pub fn probe(&self, resource: impl Into<Arc<str>>) -> Result<Health, Error> {
+        wait(|| self.shared.manager.probe(resource))
     }
 
     /// Counters of all operations so far.

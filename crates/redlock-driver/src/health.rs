@@ -3,33 +3,30 @@
 use std::iter;
 use std::sync::Arc;
 
+use redlock_core::Error;
+
+use crate::holder::HolderReader;
 use crate::manager::Manager;
+use crate::node::Node;
 use crate::runtime::Runtime;
 use crate::transport::NodeState;
 
 impl<R: Runtime> Manager<R> {
     /// Returns the state of each node, as the last requests have shown it. Does no I/O, and does not wait.
     ///
-    /// A manager sends nothing by itself, so the states of an idle one are old. A probe calls [`holder`](Self::holder)
-    /// first, which costs one `GET` at each node, on the connections that leases use:
-    ///
-    /// ```
-    /// # use redlock_driver::{Manager, Runtime};
-    /// async fn is_ready<R: Runtime>(manager: &Manager<R>) -> bool {
-    ///     // Any key that the user may read will do. A failure shows in the states.
-    ///     let _ = manager.holder("lock:health").await;
-    ///     manager.health().is_usable()
-    /// }
-    /// ```
-    ///
-    /// `holder` returns when a majority has replied. A silent node among the others is down one operation timeout later.
-    /// On a Redis Cluster it asks the shard of its key, and the shards that are down. On etcd each error counts as down, so
-    /// the user must be allowed to read that key. A [`Transport`](crate::Transport) of your own has no `holder`: probe it with
-    /// `try_acquire` on a resource of its own.
+    /// A manager sends nothing by itself, so the states of an idle one are old. A health check calls
+    /// [`probe`](Self::probe) instead.
     #[must_use]
     pub fn health(&self) -> Health {
         let now = self.runtime().now();
-        let states: Option<Vec<_>> = self.nodes().iter().map(|node| node.health(now)).collect();
+        let state = |(index, node): (usize, &Node)| {
+            let (state, primary) = node.health(now)?;
+            if matches!(state, NodeState::Down { .. }) {
+                return Some((state, primary));
+            }
+            Some((self.acquirer().context().refusals.state(now, index).unwrap_or(state), primary))
+        };
+        let states: Option<Vec<_>> = self.nodes().iter().enumerate().map(state).collect();
         let states = states.filter(|_| !self.is_closed());
         let is_open = states.is_some();
         let states = states.into_iter().flatten().chain(iter::repeat((NodeState::Unused, None)));
@@ -39,6 +36,40 @@ impl<R: Runtime> Manager<R> {
             primary,
         });
         Health { nodes: nodes.collect(), is_open }
+    }
+
+    /// Asks each node whether it would grant a lease, and then returns [`health`](Self::health). Takes at most one
+    /// operation timeout.
+    ///
+    /// ```
+    /// # use redlock_driver::{Manager, Runtime};
+    /// async fn is_ready<R: Runtime>(manager: &Manager<R>) -> bool {
+    ///     manager.probe("lock:health").await.is_ok_and(|health| health.is_usable())
+    /// }
+    /// ```
+    ///
+    /// `resource` is any name that the user may lock. It is not locked: each node gets a `GET` of it, and a `SET` of a longer
+    /// name that expires after a millisecond. They use the connections of the leases, and do not count in
+    /// [`stats`](Self::stats).
+    ///
+    /// On a Redis Cluster it asks the shard of `resource`, and the shards that are down. On etcd it only reads, and each error
+    /// counts as down.
+    ///
+    /// # Cancel safety
+    /// The future may be dropped at any point.
+    ///
+    /// # Errors
+    /// A failure of a node is no error, and shows in its state.
+    /// - [`Error::Config`] for an empty resource, and for a [`Transport`](crate::Transport) of your own. Probe that with
+    ///   `try_acquire` on a resource of its own.
+    /// - [`Error::NoRuntime`] if no async runtime runs here.
+    pub async fn probe(&self, resource: impl Into<Arc<str>>) -> Result<Health, Error> {
+        let probe = async |reader: HolderReader<R>| {
+            reader.probe().await;
+            Ok(None)
+        };
+        self.holder_reader(resource.into()).in_task(probe).await?;
+        Ok(self.health())
     }
 }
 
@@ -50,7 +81,8 @@ pub struct Health {
 }
 
 impl Health {
-    /// Returns whether a majority of the nodes is not down. A node that is unused counts, because the next request tries it.
+    /// Returns whether a majority of the nodes is not down, and so grants leases. A node that is unused counts, because the
+    /// next request tries it.
     ///
     /// False if the manager is closed, and in a forked child of the process that has used it. All nodes are unused then.
     #[must_use]

@@ -21,6 +21,7 @@ macro_rules! manager_methods {
 | [`config()`](redlock_driver::Manager::config) | the settings with which locks start |
 | [`verify(limit).await`](redlock_driver::Manager::verify), [`verify_with`](redlock_driver::Manager::verify_with) | check the nodes with a trial lease, and return the problems and risks |
 | [`health()`](redlock_driver::Manager::health) | the state of each node, and whether a majority is usable; does no I/O |
+| [`probe(resource).await`](redlock_driver::Manager::probe) | asks each node whether it would grant a lease, and returns the health |
 | [`stats()`](redlock_driver::Manager::stats) | counters of all operations so far |
 | [`close().await`](redlock_driver::Manager::close) | releases all leases and closes the connections, in bounded time |
 "

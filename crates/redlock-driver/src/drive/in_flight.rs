@@ -2,6 +2,7 @@
 
 use redlock_core::{CommandId, Instant, NodeId, Token};
 
+use super::refusals::Asked;
 use crate::transport::RequestId;
 
 /// A command in flight. It is small, because each reply searches all of them, perhaps on another thread each time.
@@ -9,6 +10,7 @@ use crate::transport::RequestId;
 pub(super) struct InFlight {
     pub(super) id: CommandId,
     pub(super) node: NodeId,
+    pub(super) asked: Asked,
     /// `None` until the node has taken the command.
     pub(super) request: Option<RequestId>,
     /// The token, if this is a plain acquire and no later command went to its node.

@@ -5,6 +5,7 @@ mod in_flight;
 mod inner;
 mod labels;
 mod outputs;
+mod refusals;
 mod registry;
 mod stats;
 mod times;
@@ -13,6 +14,7 @@ mod waiters;
 mod waiting;
 
 pub(crate) use self::inner::LeaseInner;
+pub(crate) use self::refusals::Asked;
 pub(crate) use self::registry::Context;
 pub(crate) use self::stats::Counters;
 pub use self::stats::{QueueScript, Stats};

@@ -9,11 +9,13 @@ use redlock_core::{
 
 use super::in_flight::{InFlight, Traced};
 use super::inner::{LeaseInner, State};
+use super::refusals::Asked;
 use super::trace;
 use super::waiting::{self, Task};
 use crate::contention::{Permit, Votes};
 use crate::node::{Node, explain_timeouts};
 use crate::runtime::{Runtime, TimerKey, TimerTarget, fork};
+use crate::transport::description::SET;
 use crate::transport::{ReplySink, Request, RequestId, Role, SendOptions};
 
 impl<R: Runtime> LeaseInner<R> {
@@ -103,7 +105,8 @@ impl<R: Runtime> LeaseInner<R> {
         let is_plain = overridden.is_none() && state.machine.state() == LeaseState::Acquiring;
         let acquires = request.token_of(Role::Acquire).filter(|_| is_plain);
         state.in_flight.iter_mut().filter(|it| it.node == node).for_each(|it| it.acquires = None);
-        state.in_flight.push(InFlight { id, node, request: None, acquires, traced });
+        let asked = if *request.description == SET { Asked::Set } else { Asked::Other(request.role) };
+        state.in_flight.push(InFlight { id, node, asked, request: None, acquires, traced });
         if let State { labels: Some(labels), machine, in_flight, .. } = &mut *state {
             labels.apply(self.runtime(), &mut request);
             if !machine.has_output() {
@@ -309,6 +312,13 @@ impl<R: Runtime> ReplySink for LeaseInner<R> {
                 .and_then(|it| it.traced.as_deref().copied());
             if let Some(sent) = sent {
                 trace::reply(&self.spec, self.runtime().now(), id.get(), sent, &reply);
+            }
+        }
+        // Before the machine gets the reply, so that `health` agrees with the result that a caller has got.
+        if self.context.refusals.concern(&reply) {
+            let sent = self.lock().in_flight.iter().find(|it| it.id == id).map(|it| (it.node, it.asked));
+            if let Some((node, asked)) = sent {
+                self.context.refusals.on_reply(now, node.index(), self.spec.resource(), asked, &reply);
             }
         }
         let (_next_callers, woke) = self.input_locked(self.lock(), now, |state, now| {

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use futures_channel::oneshot;
 use redlock_core::{Error, Event, LeaseSpec};
 
+use super::refusals::Refusals;
 use super::stats::Counters;
 use super::times::Stopwatch;
 use super::trace;
@@ -21,6 +22,7 @@ pub(crate) struct Context<R> {
     pub(crate) counters: Counters,
     pub(crate) lines: Arc<Lines>,
     pub(crate) recent: RecentLeases,
+    pub(crate) refusals: Refusals,
 }
 
 impl<R> Context<R> {
@@ -33,7 +35,9 @@ impl<R> Context<R> {
 impl<R: Runtime> Context<R> {
     pub(crate) fn new(runtime: R, nodes: Arc<[Node]>, counters: Counters) -> Self {
         let (leases, lines, recent) = (LeaseRegistry::new(), Lines::new(&nodes), RecentLeases::default());
-        Self { runtime, nodes, leases, counters, lines, recent }
+        // A full server hands out the items of a queue, so a claim does not show whether it grants leases.
+        let refusals = Refusals::new(if counters.is_of_claims { &[] } else { &nodes });
+        Self { runtime, nodes, leases, counters, lines, recent, refusals }
     }
 
     /// Counts and logs an acquire that has failed in the queue, where it has no machine to report that.

@@ -80,7 +80,7 @@ pub(crate) struct Counters {
     pub(crate) times: Times,
     pub(crate) queues: Arc<QueueCounters>,
     /// The leases are the claims of a queue, and `queues` belongs to the manager of that.
-    is_of_claims: bool,
+    pub(super) is_of_claims: bool,
     acquired: AtomicU64,
     not_acquired: AtomicU64,
     taken: AtomicU64,

@@ -1,6 +1,7 @@
-//! Tells who holds a resource.
+//! Tells who holds a resource, and whether the nodes would grant a lease.
 
 mod details;
+mod probe;
 mod reader;
 mod split_vote;
 mod watch;

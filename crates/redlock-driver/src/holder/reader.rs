@@ -6,7 +6,8 @@ use std::sync::Arc;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use redlock_core::{
-    Cause, CauseKind, ConfigError, Error, HolderUnknown, KeyReading, LeaseSpec, Reply, Verdict,
+    Cause, CauseKind, ConfigError, Error, Fault, HolderUnknown, Instant, KeyReading, LeaseSpec, Reply,
+    Verdict,
 };
 
 use super::details::Holder;
@@ -46,8 +47,7 @@ impl<R: Runtime> HolderReader<R> {
     pub(crate) async fn read(&self) -> HolderResult {
         self.check_open()?;
         let Context { runtime, nodes, .. } = &*self.context;
-        let deadline = runtime.now().saturating_add(self.defaults.config().operation_timeout());
-        let request = Request::read(Arc::clone(&self.key), deadline);
+        let request = Request::read(Arc::clone(&self.key), self.deadline());
         let mut replies = FuturesUnordered::new();
         for (index, node) in nodes.iter().enumerate() {
             let (this, node, request) = (self.clone(), node.clone(), request.clone());
@@ -81,13 +81,21 @@ impl<R: Runtime> HolderReader<R> {
         Err(unknown.into())
     }
 
-    async fn read_at(&self, node: &Node, request: &Request) -> Result<Option<Holder>, Cause> {
+    pub(super) fn deadline(&self) -> Instant {
+        self.context.runtime.now().saturating_add(self.defaults.config().operation_timeout())
+    }
+
+    /// Sends a request. Returns `None` if there is no reply by its deadline.
+    pub(super) async fn send(&self, node: &Node, request: &Request) -> Option<Result<Reply, Fault>> {
         let mut reply = pin!(node.send_and_wait(request));
-        let reply =
-            timeout::timeout_at(&self.context.runtime, request.deadline, &mut reply).await.or_else(|| {
-                node.handle_timeout();
-                reply.now_or_never()
-            });
+        timeout::timeout_at(&self.context.runtime, request.deadline, &mut reply).await.or_else(|| {
+            node.handle_timeout();
+            reply.now_or_never()
+        })
+    }
+
+    pub(super) async fn read_at(&self, node: &Node, request: &Request) -> Result<Option<Holder>, Cause> {
+        let reply = self.send(node, request).await;
         match reply.ok_or_else(|| Cause::new(CauseKind::Timeout))?.map_err(|fault| fault.cause().clone())? {
             Reply::Nil => Ok(None),
             Reply::Text(value) => Ok(Some(Holder::from_value(&value))),

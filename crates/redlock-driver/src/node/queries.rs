@@ -44,13 +44,18 @@ impl Node {
     ) -> Result<Vec<String>, Cause> {
         let (count, mut found) = (self.primaries().await?.len(), BTreeMap::new());
         for key in keys {
-            found.entry(self.shards().and_then(|shards| shards.owner(&key))).or_insert(key);
+            found.entry(self.shard_of(&key)).or_insert(key);
             // A slot without a primary is kept too, so that its trial fails.
             if self.shards().is_none() || found.keys().flatten().count() >= count {
                 break;
             }
         }
         Ok(found.into_values().collect())
+    }
+
+    /// Returns the name of the primary that has `key`, if the node is a cluster and that is known.
+    pub(crate) fn shard_of(&self, key: &str) -> Option<Arc<str>> {
+        self.shards()?.owner(key)
     }
 
     /// Sends a command on `key`. Returns `None` if the node is not a Redis server.

@@ -17,13 +17,15 @@ use super::request::NO_TOKEN;
 pub enum NodeState {
     /// No request has had a reply or has failed yet.
     Unused,
-    /// The node has replied in time. A Redis server may still refuse leases, because it is full or a replica, or because
-    /// the user lacks a right. [`Stats::unreachable`](crate::Stats::unreachable) counts that.
+    /// The node has replied in time, and is not known to refuse leases.
     Connected,
-    /// The node grants no leases, until a request gets a reply in time again. It cannot be reached, has not replied within an
-    /// operation timeout, refuses all commands, or is being failed over. A Redis Cluster is down if one of its shards is.
+    /// The node grants no leases. A Redis Cluster is down if one of its shards is.
     ///
-    /// A node is also down while a [`restart_guard`](redlock_core::ConfigBuilder::restart_guard) keeps it from voting.
+    /// - It cannot be reached, has not replied within an operation timeout, refuses all commands, or is being failed over.
+    ///   That ends with a reply in time.
+    /// - It replies, but refuses leases on any key: it is full or a replica, cannot save, has too few replicas, or does not
+    ///   allow `SET` or any way to release. That ends when it grants a lease or passes a [`probe`](crate::Manager::probe).
+    /// - A [`restart_guard`](redlock_core::ConfigBuilder::restart_guard) keeps it from voting.
     #[non_exhaustive]
     Down {
         /// How long ago the manager has noticed it.
@@ -66,7 +68,7 @@ impl HealthTracker {
     #[inline]
     pub(crate) fn on_reply(&self, now: Instant, reply: &Reply) -> Option<HealthEvent> {
         match reply {
-            // Errors that only writes get are not among these: each read would end the outage, and each write begin one.
+            // Errors that only writes get are left to `Refusals`: here, each read would end the outage.
             Reply::Error(error)
                 if matches!(ErrorClass::of(error.code()), ErrorClass::Unavailable | ErrorClass::NoLogin)
                     || error.code() == "MASTERDOWN" =>

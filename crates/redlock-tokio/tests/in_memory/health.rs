@@ -48,6 +48,31 @@ async fn outage_keeps_its_beginning_and_is_logged_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn node_that_refuses_every_other_lease_is_logged_once_a_second() {
+    let (server, warnings) = (MemoryServer::new(Tokio::default()), Warnings::record());
+    let manager = Manager::single(&server, Config::default()).unwrap();
+    for step in 0..20 {
+        server.set_read_only(step % 2 == 0);
+        assert_eq!(manager.probe("a").await.unwrap().is_usable(), step % 2 == 1);
+        sleep(ms(100)).await;
+    }
+    let pair = ["node is refusing leases", "node is granting leases again"];
+    assert_eq!(warnings.outages_of(server.name()), pair.repeat(2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn probe_waits_for_a_silent_minority_and_locks_nothing() {
+    let servers = [(); 3].map(|()| MemoryServer::new(Tokio::default()));
+    let manager = Manager::redlock(&servers, Config::default()).unwrap();
+    servers[2].hang();
+    assert!(timeout(ms(501), manager.probe("a")).await.unwrap().unwrap().is_usable());
+    assert_eq!(outage(&manager, 2), Some((ms(0), CauseKind::Timeout)));
+    assert!(servers[0].keys().is_empty() && manager.probe("").await.is_err());
+    manager.close().await;
+    assert!(!manager.probe("a").await.unwrap().is_usable());
+}
+
+#[tokio::test(start_paused = true)]
 async fn one_probe_or_lease_finds_a_silent_minority() {
     for by_lease in [false, true] {
         let servers = [(); 3].map(|()| MemoryServer::new(Tokio::default()));

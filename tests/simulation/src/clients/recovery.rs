@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use redlock_driver::{Config, Lock, Manager, NodeState, Renewal};
+use redlock_driver::{Config, Health, Lock, Manager, NodeState, Renewal};
 
 use crate::choices::{Choices, Millis, duration};
 use crate::coverage::{Situation, counted};
@@ -32,6 +32,9 @@ pub(crate) async fn acquire_free_resource(world: &World, client: usize, manager:
                 pause(world.scenario.timeout).await;
             }
             let health = counted!(world, Manager::health(manager));
+            let probed = counted!(world, Manager::probe(manager, world.scenario.resources[0])).await;
+            let is_usable = probed.as_ref().is_ok_and(Health::is_usable);
+            world.state().require("recovery", is_usable, format_args!("client {client} probes {probed:?}"));
             let is_connected = health.nodes().iter().all(|node| *node.state() == NodeState::Connected);
             return world.state().require(
                 "recovery",
