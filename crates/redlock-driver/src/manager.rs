@@ -195,12 +195,14 @@ impl<R: Runtime> Manager<R> {
     /// Call it only for the keys of locks. It reads the whole value, and one of more than 4 MiB can end the connection,
     /// which fails the commands that are under way on it.
     ///
+    /// A node that is known to refuse leases also gets the `SET` of [`probe`](Self::probe), which shows when it is well again.
+    ///
     /// # Errors
     /// - [`Error::HolderUnknown`] if the nodes without a reply could complete a majority.
     /// - [`Error::Config`] for an empty resource, and for a transport of your own.
     /// - [`Error::Closed`] and [`Error::NoRuntime`], as for [`Lock::acquire`].
     pub async fn holder(&self, resource: impl Into<Arc<str>>) -> Result<Option<Holder>, Error> {
-        self.holder_reader(resource.into()).in_task(async |reader| reader.read().await).await
+        self.holder_reader(resource.into()).in_task(HolderReader::read_and_retry).await
     }
 
     /// Reports what [`holder`](Self::holder) returns: first the present state, and then each change. Nothing is sent yet.
