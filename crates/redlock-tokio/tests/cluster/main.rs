@@ -4,6 +4,7 @@
 
 mod health;
 mod line;
+mod refusals;
 mod runtimes;
 mod sentinels;
 mod settings;
