@@ -13,25 +13,46 @@ groups:
           summary: "{{ $labels.instance }} gets no leases, because no majority of its nodes is usable"
           description: "/health names the cause for each node."
 
+      # Short outages do not last for the minute above. If they take the process out of a load balancer, no call fails here.
+      - alert: RedlockFlapping
+        expr: resets(redlock_usable[10m]) >= 3
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has lost the majority of its nodes three times in ten minutes"
+          description: "The log names the cause of each outage."
+
+      # If the target has a label `node` of its own, Prometheus renames ours to `exported_node`.
       - alert: RedlockNodeDown
-        expr: redlock_node_state{state="down"} == 1 and ignoring (node, state) redlock_usable == 1
+        expr: redlock_node_down_seconds > 0 unless on (job, instance) redlock_usable == 0
         for: 2m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.node }} is down for {{ $labels.instance }}"
-          description: "The other nodes still grant leases. /health names the cause."
+          summary: "{{ or $labels.exported_node $labels.node }} grants no leases to {{ $labels.instance }}"
+          description: "The other nodes still do. /health and redlock_node_down_info name the cause."
 
+      # Calls that find their resource busy count on neither side.
+      - record: redlock:failed_calls:total
+        expr: redlock_unreachable_total + redlock_queue_errors_total
+
+      - record: redlock:successful_calls:total
+        expr: >
+          redlock_acquired_total + redlock_items_added_total + redlock_items_claimed_total
+          + redlock_items_completed_total + redlock_items_given_back_total
+
+      # More than 5 % of the calls fail. With little traffic, one failover would be enough for that. So calls must also
+      # have failed in three different minutes, which need not follow each other.
       - alert: RedlockCallsFail
         expr: >
-          increase(redlock_unreachable_total[1m]) + increase(redlock_queue_errors_total[1m]) > 0
-          and redlock_usable == 1
-        for: 2m
+          rate(redlock:failed_calls:total[5m])
+          / (rate(redlock:failed_calls:total[5m]) + rate(redlock:successful_calls:total[5m])) > 0.05
+          and count_over_time((redlock:failed_calls:total > redlock:failed_calls:total offset 1m)[15m:1m]) >= 3
         labels:
           severity: critical
         annotations:
-          summary: "Calls of {{ $labels.instance }} fail, although its nodes reply"
-          description: "Redis may be full or a replica, or the user may lack a right. The log names the cause."
+          summary: "{{ $value | humanizePercentage }} of the calls of {{ $labels.instance }} fail because of Redis"
+          description: "Redis may be away at times or refuse writes, or the user may lack a right. The log names the cause."
 
       - alert: RedlockLeaseLost
         expr: >
@@ -44,9 +65,9 @@ groups:
           description: "Its work may be half done, or may have run at two places. The log names the resource."
 
       - alert: RedlockPrimaryChanged
-        expr: count without (primary) (count_over_time(redlock_node_primary_info[5m])) > 1
+        expr: count without (primary, exported_primary) (count_over_time(redlock_node_primary_info[5m])) > 1
         labels:
           severity: info
         annotations:
-          summary: "The sentinels of {{ $labels.node }} name another primary"
+          summary: "The sentinels of {{ or $labels.exported_node $labels.node }} name another primary"
           description: "Unless the failover was planned, look for the server that has failed."

@@ -1,6 +1,4 @@
-//! `GET /health`: whether this process reaches enough nodes, with a line for each.
-//!
-//! It only reads, so that probes do not count in the metrics of leases. A Redis that refuses writes fires `RedlockCallsFail`.
+//! `GET /health`: whether enough nodes grant leases to this process, with a line for each.
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -16,8 +14,8 @@ pub(crate) async fn health(State(manager): State<Manager>) -> (StatusCode, Strin
 
 /// Asks the nodes, because an idle manager learns nothing.
 pub(crate) async fn probe(manager: &Manager) -> Health {
-    let _ = manager.holder("health").await;
-    manager.health()
+    // Trouble with Redis is no error here: it shows in the states.
+    manager.probe("health").await.unwrap_or_else(|_| manager.health())
 }
 
 fn line(node: &NodeHealth) -> String {

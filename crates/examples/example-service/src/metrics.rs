@@ -17,6 +17,7 @@ fn nodes(health: &Health) -> String {
         + &format!("redlock_usable {}\n", u8::from(health.is_usable()));
     let mut states = header("node_state", "gauge", "Whether a node is in this state.");
     let mut outages = header("node_down_seconds", "gauge", "For how long a node has been down.");
+    let mut reasons = header("node_down_info", "gauge", "Why a node is down.");
     let mut primaries = header("node_primary_info", "gauge", "The primary that the sentinels name.");
     for node in health.nodes() {
         let name = label("node", node.name());
@@ -30,11 +31,16 @@ fn nodes(health: &Health) -> String {
                 &format!("redlock_node_state{{{name},state=\"{state}\"}} {}\n", u8::from(state == current));
         }
         outages += &format!("redlock_node_down_seconds{{{name}}} {seconds}\n");
+        if let NodeState::Down { cause, .. } = node.state() {
+            // Not the whole text, because each different value would begin a new series.
+            let reason = cause.code().map_or_else(|| format!("{:?}", cause.kind()), str::to_owned);
+            reasons += &format!("redlock_node_down_info{{{name},{}}} 1\n", label("reason", &reason));
+        }
         if let Some(primary) = node.primary() {
             primaries += &format!("redlock_node_primary_info{{{name},{}}} 1\n", label("primary", primary));
         }
     }
-    [usable, states, outages, primaries].concat()
+    [usable, states, outages, reasons, primaries].concat()
 }
 
 fn work(stats: &Stats) -> String {

@@ -49,13 +49,17 @@ fn one_redis_is_busy_stopped_frozen_and_full() {
     }
     assert_eq!(["taken", "unreachable"].map(|it| service.metric(&format!("redlock_{it}_total"))), [5.0, 2.0]);
 
+    // Fifteen minutes later, the earlier outages count in no rule.
+    scrapes.take(&service, 27, &[]);
     server.config_set("maxmemory", "1");
-    expect_health(&service, "full", 200, &[": connected"]);
-    for firing in [&[][..], &[], &[], &[], &["RedlockCallsFail"]] {
-        assert_eq!(service.ship(2).status, 503);
-        scrapes.take(&service, 1, firing);
-    }
+    expect_health(&service, "full", 503, &["down for", "OOM"]);
+    assert!(log.next("node is refusing leases").contains("OOM"));
+    assert_eq!(service.ship(2).status, 503);
+    scrapes.take(&service, 2, &[]);
+    scrapes.take(&service, 2, &["RedlockUnusable"]);
     server.config_set("maxmemory", "0");
+    expect_health(&service, "with room again", 200, &[": connected"]);
+    assert!(log.next("node is granting leases again").contains("WARN"));
     scrapes.take(&service, 1, &[]);
 
     thread::scope(|scope| {
@@ -92,6 +96,42 @@ fn three_nodes_lose_one_and_then_their_majority() {
         &[&format!("{first}: connected"), &format!("{second}: connected")],
     );
     scrapes.take(&service, 5, &[]);
+    scrapes.check_alerts();
+}
+
+#[test]
+fn one_of_three_nodes_is_full_beside_an_idle_service() {
+    let Some(nodes) = own_servers(3) else { return };
+    let urls: Vec<_> = nodes.iter().map(|node| node.url()).collect();
+    let (service, mut scrapes) = start(&urls.join(","), &Log::new());
+    let full = nodes[0].public_address();
+
+    nodes[0].config_set("maxmemory", "1");
+    expect_health(&service, "one of three full", 200, &[&format!("{full}: down"), "OOM"]);
+    assert_eq!(service.metric(&format!(r#"redlock_node_down_info{{node="{full}",reason="OOM"}}"#)), 1.0);
+    check_metrics(&service.request("GET /metrics").body);
+    scrapes.take(&service, 4, &[]);
+    scrapes.take(&service, 2, &["RedlockNodeDown"]);
+    nodes[0].config_set("maxmemory", "0");
+    expect_health(&service, "with room again", 200, &[&format!("{full}: connected")]);
+    scrapes.take(&service, 2, &[]);
+    scrapes.check_alerts();
+}
+
+#[test]
+fn planned_failover_under_requests_fires_no_critical_alert() {
+    if !may_own_servers() {
+        return;
+    }
+    let deployment = SentinelDeployment::start();
+    let (service, mut scrapes) = start(&deployment.url(), &Log::new());
+    deployment.begin_failover(0);
+    // A request may fail, which with so little traffic is a large share.
+    println!("a request during the failover gets {}", service.ship(1).status);
+    let new = deployment.all_servers()[deployment.wait_for_another_primary(0)].address();
+    expect_health(&service, "failed over", 200, &[&format!("(primary {new}): connected")]);
+    scrapes.take(&service, 8, &["RedlockPrimaryChanged"]);
+    scrapes.take(&service, 20, &[]);
     scrapes.check_alerts();
 }
 

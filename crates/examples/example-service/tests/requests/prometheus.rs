@@ -8,7 +8,7 @@ use redlock_tests::harness::promtool;
 
 use crate::service::Service;
 
-const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/alerts.yml");
+pub(crate) const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/alerts.yml");
 
 /// The seconds that Prometheus is told lie between two scrapes. No range of a rule is a multiple of it, because versions
 /// of Prometheus differ in whether a range includes its beginning.
@@ -34,13 +34,14 @@ impl Scrapes {
         }
     }
 
-    /// Evaluates the rules at each scrape.
+    /// Evaluates the rules at each scrape, for a target that has labels with the names of ours.
     #[track_caller]
     pub(crate) fn check_alerts(self) {
         let mut test = format!("rule_files: ['{RULES}']\nevaluation_interval: {INTERVAL}s\n");
         test += &format!("tests:\n- interval: {INTERVAL}s\n  input_series:\n");
         for (series, values) in &self.values {
             let values = (0..self.firing.len()).map(|at| values.get(&at).map_or("stale", String::as_str));
+            let series = with_target_labels(series);
             test += &format!("  - {{series: '{series}', values: '{}'}}\n", Vec::from_iter(values).join(" "));
         }
         test += "  promql_expr_test:\n";
@@ -55,6 +56,19 @@ impl Scrapes {
     }
 }
 
+/// Does what Prometheus does to a series of a target with these labels: it renames those of the series that collide.
+pub(crate) fn with_target_labels(series: &str) -> String {
+    let (name, own) = series.split_once('{').unwrap_or((series, "}"));
+    let mut labels = format!(",{own}");
+    for label in ["node", "state", "primary", "reason"] {
+        labels = format!(
+            ",{label}=\"target\"{}",
+            labels.replace(&format!(",{label}="), &format!(",exported_{label}="))
+        );
+    }
+    format!("{name}{{job=\"shop\",instance=\"web-1\"{labels}")
+}
+
 #[track_caller]
 pub(crate) fn check_metrics(text: &str) {
     run(&["check", "metrics"], text);
@@ -66,7 +80,7 @@ fn rules_are_valid() {
 }
 
 #[track_caller]
-fn run(arguments: &[&str], input: &str) {
+pub(crate) fn run(arguments: &[&str], input: &str) {
     let mut command = Command::new(promtool());
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut process =
