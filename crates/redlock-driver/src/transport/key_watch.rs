@@ -9,6 +9,11 @@ pub(crate) trait KeyWatch: Send {
     ///
     /// After [`KeyState::Ended`] there are no more states.
     fn poll_state(&mut self, cx: &mut Context<'_>) -> Poll<KeyState>;
+
+    /// Whether the node has said that the key of the last state has no expiry. It is learnt while the watch is polled.
+    fn never_expires(&self) -> bool {
+        false
+    }
 }
 
 /// The state of a watched key. It is never a promise: it is old when it arrives.

@@ -118,6 +118,11 @@ impl<R: Runtime> Waiter<R> {
         })
     }
 
+    /// Whether the key is known to have no expiry, so that it is no lease.
+    pub(crate) fn never_expires(&self) -> bool {
+        self.watch.never_expires()
+    }
+
     /// Returns the next advice. `refused` are the nodes that refused the last attempt; none during an attempt.
     pub(crate) fn poll(&mut self, refused: &[NodeId], cx: &mut Context<'_>) -> Poll<Advice> {
         self.poll_place(cx);

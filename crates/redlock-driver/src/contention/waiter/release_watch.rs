@@ -59,6 +59,12 @@ impl ReleaseWatch {
         held > self.nodes.len() - quorum(self.nodes.len()) || (held > 0 && held == reads().count())
     }
 
+    /// Whether the key has no expiry at so many nodes that no attempt can succeed.
+    pub(super) fn never_expires(&self) -> bool {
+        let watches = self.watches.values().filter_map(|it| it.watch.as_ref());
+        watches.filter(|watch| watch.never_expires()).count() > self.nodes.len() - quorum(self.nodes.len())
+    }
+
     /// Ends all watches for a backoff. If the holder has stayed afterwards, its renewals are not taken for releases: each
     /// would cause another failed attempt, and a longer backoff.
     pub(super) fn pause(&mut self) {

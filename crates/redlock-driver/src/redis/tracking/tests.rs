@@ -150,8 +150,11 @@ async fn loading_server_has_not_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn key_that_cannot_be_read_ends_only_its_own_watch() {
-    for line in ["-WRONGTYPE Operation against a key\r\n", "-NOPERM No permissions to access a key\r\n"] {
+async fn key_that_cannot_be_read_ends_no_other_watch() {
+    for (line, state) in [
+        ("-WRONGTYPE Operation against a key\r\n", KeyState::Held(ValueDigest::of(&[]))),
+        ("-NOPERM No permissions to access a key\r\n", KeyState::Ended),
+    ] {
         let server = FakeServer::new([]);
         let tracking = tracking(&server);
         let mut first = connected(&server, &tracking).await;
@@ -160,7 +163,7 @@ async fn key_that_cannot_be_read_ends_only_its_own_watch() {
         let mut second = watch(&tracking, "other");
         assert_eq!(see(&mut second).await, None);
         server.reply(0, 2, error(line.as_bytes()));
-        assert_eq!(see(&mut second).await, Some(KeyState::Ended));
+        assert_eq!(see(&mut second).await, Some(state));
         server.invalidate(0, Some("k"));
         assert_eq!((see(&mut first).await, server.dropped()), (Some(KeyState::Changed), 0));
     }

@@ -27,6 +27,7 @@ pub(super) struct TrackedKey<R: Connect> {
     subscriber: Arc<Subscriber>,
     step: Step,
     has_read: bool,
+    never_expires: bool,
 }
 
 enum Step {
@@ -35,8 +36,8 @@ enum Step {
     /// The reply on the connection of this generation is on its way.
     Reading(u64, BoxFuture<'static, Result<Value, Cause>>),
     /// The server reports the next change on the connection of this generation. If the key exists, the future makes the
-    /// server notice its expiry, and resolves if the connection fails.
-    Tracking(u64, Option<BoxFuture<'static, Cause>>),
+    /// server notice its expiry, and resolves if it has none or the connection fails.
+    Tracking(u64, Option<BoxFuture<'static, Result<(), Cause>>>),
     /// The slot of the key is being moved. The key is read again after this pause, unless the move has ended.
     Redirected(BoxFuture<'static, ()>),
     Ended,
@@ -53,6 +54,7 @@ impl<R: Connect> TrackingConnection<R> {
             subscriber,
             step: Step::Read,
             has_read: false,
+            never_expires: false,
         })
     }
 }
@@ -86,16 +88,17 @@ impl<R: Connect> KeyReader<R> {
         reply.and_then(Value::extract_error).map_err(|error| command::connect_cause(&error, None))
     }
 
-    /// Touches the key when it expires, and resolves only if that fails.
+    /// Touches the key when it expires, and resolves only if that fails or the key has no expiry.
     ///
     /// A server reports an expired key when it removes it. Among many keys that can take minutes, unless a command
     /// touches the key.
-    async fn expire(self) -> Cause {
+    async fn expire(self) -> Result<(), Cause> {
         let (mut name, mut pause) = ("PTTL", PAUSE);
         loop {
             timeout::sleep(&self.runtime, pause).await;
             pause = match self.clone().send(name).await {
                 Ok(Value::Int(left @ 0..)) => Duration::from_millis(left.unsigned_abs() + 1),
+                Ok(Value::Int(-1)) => return Ok(()),
                 Ok(Value::Int(_)) => return pending().await,
                 Ok(_) => PAUSE,
                 // The user has no right to `PTTL`, so the key is read again and again.
@@ -106,7 +109,7 @@ impl<R: Connect> KeyReader<R> {
                     name = "GET";
                     Duration::ZERO
                 }
-                Err(cause) => return cause,
+                Err(cause) => return Err(cause),
             };
         }
     }
@@ -122,6 +125,10 @@ fn class(cause: &Cause) -> Option<ErrorClass> {
 const PAUSE: Duration = Duration::from_millis(200);
 
 impl<R: Connect> KeyWatch for TrackedKey<R> {
+    fn never_expires(&self) -> bool {
+        self.never_expires
+    }
+
     fn poll_state(&mut self, cx: &mut Context<'_>) -> Poll<KeyState> {
         // Before the state is read, so that no change is missed.
         self.subscriber.waker.register(cx.waker());
@@ -142,6 +149,10 @@ impl<R: Connect> KeyWatch for TrackedKey<R> {
                         Ok(Value::Nil) => Ok(KeyState::Free),
                         Ok(Value::BulkString(value)) => Ok(KeyState::Held(ValueDigest::of(&value))),
                         Ok(_) => Err(Cause::new(CauseKind::UnexpectedReply)),
+                        // A key of another type excludes leases as any key does.
+                        Err(cause) if cause.detail().is_some_and(|it| it.starts_with("WRONGTYPE")) => {
+                            Ok(KeyState::Held(ValueDigest::of(&[])))
+                        }
                         // After the first read, the end of the watch makes its caller ask and follow the redirect.
                         Err(cause) if !self.has_read && class(&cause) == Some(ErrorClass::Redirect) => {
                             let runtime = self.tracking.runtime.clone();
@@ -170,12 +181,15 @@ impl<R: Connect> KeyWatch for TrackedKey<R> {
                 }
                 Step::Tracking(generation, expiry) => {
                     if self.subscriber.take_changed() {
-                        self.step = Step::Read;
+                        (self.step, self.never_expires) = (Step::Read, false);
                         return Poll::Ready(KeyState::Changed);
                     }
                     if self.tracking.is_in_use(*generation) && !self.subscriber.has_moved() {
-                        let Some(expiry) = expiry else { return Poll::Pending };
-                        let cause = ready!(expiry.poll_unpin(cx));
+                        let Some(lookup) = expiry else { return Poll::Pending };
+                        let Err(cause) = ready!(lookup.poll_unpin(cx)) else {
+                            (*expiry, self.never_expires) = (None, true);
+                            return Poll::Pending;
+                        };
                         if !is_about_one_key(&cause) {
                             self.tracking.on_disconnect(*generation, &cause);
                         }
