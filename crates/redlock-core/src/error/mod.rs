@@ -97,7 +97,9 @@ impl NotAcquired {
     pub const fn is_taken(&self) -> bool {
         matches!(
             self.reason,
-            NotAcquiredReason::Taken | NotAcquiredReason::WaitedInVain { seen: Obstacle::Taken }
+            NotAcquiredReason::Taken
+                | NotAcquiredReason::WaitedInVain { seen: Obstacle::Taken }
+                | NotAcquiredReason::NeverExpires
         )
     }
 
@@ -185,6 +187,15 @@ pub enum NotAcquiredReason {
     /// same moments, or have crashed during an attempt.
     #[error("the vote is split: no client has a majority of the nodes")]
     SplitVote,
+    /// A wait has ended behind a key that has no expiry, and so is no lease. As a rule the application uses that name for
+    /// data. [`is_taken`](NotAcquired::is_taken) is true, because some libraries lock without an expiry.
+    ///
+    /// A caller learns this while it watches the key at Redis, after half a second or more. Otherwise the reason is
+    /// [`WaitedInVain`](Self::WaitedInVain).
+    #[error(
+        "locked by a key that never expires (remedy: lock another name, or delete the key if nothing uses it)"
+    )]
+    NeverExpires,
 }
 
 impl From<Obstacle> for NotAcquiredReason {

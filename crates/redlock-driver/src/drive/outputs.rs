@@ -64,6 +64,9 @@ impl<R: Runtime> LeaseInner<R> {
                     Output::Send(command) => state = self.send(state, command, &mut more_follows),
                     Output::Event(mut event) => {
                         explain_timeouts(&self.context.nodes, self.spec.resource(), &mut event);
+                        if let Event::AcquireFailed(failure) = &mut event {
+                            state.waiting.explain(failure, state.stopwatch.elapsed(state.now));
+                        }
                         state = self.dispatch_event(state, &event, &mut woke);
                     }
                     Output::Wait(_) => break,

@@ -100,6 +100,10 @@ impl Stopwatch {
         self.since.is_some()
     }
 
+    pub(super) fn elapsed(self, now: Instant) -> Duration {
+        self.since.map_or(Duration::ZERO, |since| now.saturating_since(since))
+    }
+
     /// Returns the time that ends with this event, and counts it.
     pub(super) fn on_event(&mut self, now: Instant, event: &Event, times: &Times) -> Option<Duration> {
         match event {

@@ -4,9 +4,11 @@ use std::future::poll_fn;
 use std::mem;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use redlock_core::{LeaseMachine, LeaseState, NodeId};
+use redlock_core::{LeaseMachine, LeaseState, NodeId, NotAcquired, NotAcquiredReason, Obstacle, printable};
+use tracing::warn;
 
 use super::inner::LeaseInner;
 use crate::contention::{Advice, Contention, SeriesId, Start, Trigger, Turn, Votes, Waiter};
@@ -25,6 +27,8 @@ pub(super) struct Waiting {
     pub(super) taken: usize,
     /// That resource is known to be still taken.
     is_still_taken: bool,
+    /// Its key is known to have no expiry.
+    never_expires: bool,
     /// The first taken resource at each node that has refused its last acquire of several.
     named: Vec<(usize, NodeId)>,
     /// A failed attempt that the task does not know of.
@@ -77,6 +81,14 @@ impl Waiting {
         Some(self.taken)
     }
 
+    /// Names a key without expiry as the reason why a wait of this length has failed.
+    pub(super) fn explain(&self, failure: &mut NotAcquired, waited: Duration) {
+        let is_taken = failure.reason == NotAcquiredReason::WaitedInVain { seen: Obstacle::Taken };
+        if self.never_expires && is_taken && waited >= SHORTEST_EXPLAINED_WAIT {
+            failure.reason = NotAcquiredReason::NeverExpires;
+        }
+    }
+
     /// Requests the task if the lease has to wait. Returns whether there is something new for a running task: a pause, a
     /// node whose refusal came during the pause, or the end of the lease. When the lease is acquired, its caller notifies
     /// the task, so that leaving the line does not delay the caller.
@@ -106,6 +118,7 @@ pub(super) async fn run<R: Runtime>(lease: Arc<LeaseInner<R>>) {
     }
     // The waiters for the resources that the lease reserves. They keep their places in the lines.
     let mut reserved: Vec<Waiter<R>> = Vec::new();
+    let (mut never_expires, mut has_warned) = (false, false);
     while let Some((refused, votes)) = lease.last_attempt() {
         if let Some(votes) = votes {
             let awaited = lease.awaited();
@@ -127,6 +140,13 @@ pub(super) async fn run<R: Runtime>(lease: Arc<LeaseInner<R>>) {
             let advice = waiter.poll(&refused, cx);
             if let Some((series, contention)) = series.zip(waiter.contention()) {
                 lease.context.recent.on_contention(series, contention);
+            }
+            if mem::replace(&mut never_expires, waiter.never_expires()) != never_expires {
+                lease.lock().waiting.never_expires = never_expires;
+                // A wait may have no end, and so no error.
+                if never_expires && !mem::replace(&mut has_warned, true) {
+                    warn!(resource = &*printable(waiter.key()), "waiting for a key that never expires");
+                }
             }
             advice.map(Some)
         });
@@ -230,3 +250,6 @@ impl<R: Runtime> LeaseInner<R> {
 
 /// The most lines that one lease looks at, because each costs two scripts. Among more, it chooses at random.
 const CHECKED_LINES: usize = 8;
+
+/// A watch looks up the expiry of a key after 200 ms. The reason of a wait of about that length would depend on chance.
+const SHORTEST_EXPLAINED_WAIT: Duration = Duration::from_millis(500);

@@ -271,7 +271,8 @@ impl<R: Runtime> Lock<R> {
     /// # Errors
     /// As for [`acquire`](Self::acquire). The reason is
     /// [`WaitedInVain`](redlock_core::NotAcquiredReason::WaitedInVain), with the last obstacle. A node that has no time
-    /// to reply to the last attempt does not count as unreachable.
+    /// to reply to the last attempt does not count as unreachable. Behind a key that is seen to have no expiry, it is
+    /// [`NeverExpires`](redlock_core::NotAcquiredReason::NeverExpires).
     pub async fn acquire_within(&self, patience: Duration) -> Result<Lease<R>, Error> {
         self.end_call(self.acquirer.acquire(self.spec.clone()?, AcquireMode::Within(patience), None).await)
     }

@@ -234,7 +234,9 @@ struct Failures {
 
 impl Failures {
     fn add(&mut self, failure: NotAcquired) {
-        if self.reported.as_ref().is_none_or(NotAcquired::is_taken) {
+        // Another resource may become free, unless all keys are without an expiry.
+        let says_less = failure.reason == NotAcquiredReason::NeverExpires;
+        if self.reported.as_ref().is_none_or(|reported| reported.is_taken() && !says_less) {
             self.reported = Some(failure);
         }
     }

@@ -88,3 +88,12 @@ fn standby_reports_a_changed_password() {
     wait_until("it names the cause", HANG_LIMIT, || site.log().lines().any(is_report));
     standby.stop();
 }
+
+#[test]
+fn standby_reports_a_key_of_the_application() {
+    let Some(site) = Site::start(printed::MAIN) else { return };
+    site.server.set("importer", "settings");
+    let standby = site.spawn();
+    site.await_text("cannot become the leader: not acquired: locked by a key that never expires");
+    standby.stop();
+}
