@@ -129,7 +129,8 @@ impl<R: Runtime> Acquirer<R> {
         let runtime = &self.context.runtime;
         let (token, jitter_seed) =
             self.token(self.random.next(runtime.now(), |bytes| runtime.fill_with_random(bytes))?)?;
-        let (series, _) = self.context.recent.enter(spec.resource(), runtime.now(), None);
+        let now = runtime.now();
+        let (series, _) = self.context.recent.enter(spec.resource(), now, now, None);
         let machine = LeaseMachine::new(spec, token, jitter_seed);
         let lease = LeaseInner::new(Arc::clone(&self.context), machine, Turn::default(), series, None);
         lease.register()?;
@@ -174,7 +175,7 @@ impl<R: Runtime> Acquirer<R> {
         // Leases on different sets of resources form a series by the one that they pass on to each other.
         let resource = spec.resources().get(turn.passed_on).unwrap_or_else(|| spec.resource());
         let (series, start) =
-            self.context.recent.enter(resource, now, may_wait.then(|| config.retry_delay()));
+            self.context.recent.enter(resource, begun, now, may_wait.then(|| config.retry_delay()));
         let pauses = start.is_some();
         let machine = LeaseMachine::new(spec.clone(), token, jitter_seed);
         let several = turn.permit.as_ref().filter(|_| spec.resources().len() > 1).map(Permit::number);

@@ -84,9 +84,13 @@ pub(crate) enum Start {
 impl RecentLeases {
     /// Adds a lease to the series of a resource, until [`leave`](Self::leave). Also returns how its caller lets others go
     /// first, if it does. `retry_delay` is `None` if the caller has no time for that.
+    ///
+    /// `came` is when the caller began to wait. One that was queued continues the series, however late a busy runtime
+    /// polls it.
     pub(crate) fn enter(
         &self,
         resource: &str,
+        came: Instant,
         now: Instant,
         retry_delay: Option<Duration>,
     ) -> (SeriesId, Option<Start>) {
@@ -100,7 +104,7 @@ impl RecentLeases {
             Series::default()
         });
         series.leases += 1;
-        (id, retry_delay.and_then(|retry_delay| series.start(id, now, retry_delay)))
+        (id, retry_delay.and_then(|retry_delay| series.start(id, came, now, retry_delay)))
     }
 
     /// Removes a lease from its series. `ended` is `None` if it was never held.
@@ -117,7 +121,7 @@ impl RecentLeases {
         let id = SeriesId::of(resource);
         self.shard(id).series.get_mut(&id).is_some_and(|series| {
             let mut next = series.clone();
-            let would_wait = next.start(id, now, retry_delay).is_some();
+            let would_wait = next.start(id, now, now, retry_delay).is_some();
             if !would_wait {
                 *series = Series { ended: series.ended, ..next };
             }
@@ -167,8 +171,8 @@ impl Shard {
 }
 
 impl Series {
-    fn start(&mut self, id: SeriesId, now: Instant, retry_delay: Duration) -> Option<Start> {
-        let idle = self.ended.take().map_or(Duration::MAX, |ended| now.saturating_since(ended));
+    fn start(&mut self, id: SeriesId, came: Instant, now: Instant, retry_delay: Duration) -> Option<Start> {
+        let idle = self.ended.take().map_or(Duration::MAX, |ended| came.saturating_since(ended));
         let lasted = now.saturating_since(*self.since.get_or_insert(now));
         let start = match &self.contention {
             Some(Contention::Line(key)) if idle <= LINE_MEMORY => Some(Start::InLine(Arc::clone(key))),
@@ -223,11 +227,11 @@ mod tests {
     /// Ends a lease at each of these milliseconds, and returns the starts of callers that come `idle` later.
     fn starts(contention: Option<Contention>, ends: std::ops::Range<u64>, idle: u64) -> Vec<(u64, Start)> {
         let recent = RecentLeases::default();
-        let (id, _) = recent.enter("a", at(0), None);
+        let (id, _) = recent.enter("a", at(0), at(0), None);
         contention.into_iter().for_each(|contention| recent.on_contention(id, contention));
         let start = |end| {
             recent.leave(id, Some(at(end)));
-            Some((end, recent.enter("a", at(end + idle), RETRY_DELAY).1?))
+            Some((end, recent.enter("a", at(end + idle), at(end + idle), RETRY_DELAY).1?))
         };
         ends.filter_map(start).collect()
     }
@@ -235,7 +239,7 @@ mod tests {
     /// Begins and ends a lease on each of `count` names, all at the same instant.
     fn use_names(recent: &RecentLeases, prefix: &str, count: usize, contention: Option<&Contention>) {
         for number in 0..count {
-            let (id, _) = recent.enter(&format!("{prefix}:{number}"), at(0), RETRY_DELAY);
+            let (id, _) = recent.enter(&format!("{prefix}:{number}"), at(0), at(0), RETRY_DELAY);
             contention.into_iter().for_each(|contention| recent.on_contention(id, contention.clone()));
             recent.leave(id, Some(at(0)));
         }
@@ -249,14 +253,14 @@ mod tests {
     fn million_other_names_erase_no_line_and_take_bounded_memory() {
         let (recent, line) = (RecentLeases::default(), Contention::Line("b".into()));
         use_names(&recent, "released", MAX_PLACES, Some(&line));
-        let (held, _) = recent.enter("held", at(0), RETRY_DELAY);
+        let (held, _) = recent.enter("held", at(0), at(0), RETRY_DELAY);
         recent.on_contention(held, line);
         use_names(&recent, "other", 1_000_000, None);
         assert!(capacity(&recent) < 16_000, "{}", capacity(&recent));
         recent.leave(held, Some(at(0)));
         for name in (0..MAX_PLACES).map(|number| format!("released:{number}")).chain(["held".to_owned()]) {
             assert_eq!(
-                recent.enter(&name, at(900), RETRY_DELAY).1,
+                recent.enter(&name, at(900), at(900), RETRY_DELAY).1,
                 Some(Start::InLine("b".into())),
                 "{name}"
             );
@@ -275,6 +279,17 @@ mod tests {
         let line = || Some(Contention::Line("b".into()));
         assert_eq!(starts(line(), 0..5, 0), [(0, Start::InLine("b".into()))]);
         assert_eq!(starts(line(), 0..5, 1_001), []);
+    }
+
+    #[test]
+    fn queued_caller_continues_the_series_however_late_it_is_polled() {
+        let recent = RecentLeases::default();
+        let starts = [0, 2_000, 4_000].map(|millis| {
+            let (id, start) = recent.enter("a", at(0), at(millis), RETRY_DELAY);
+            recent.leave(id, Some(at(millis + 1)));
+            start
+        });
+        assert_eq!(starts, [None, None, Some(Start::AfterMoment)]);
     }
 
     #[test]
