@@ -122,7 +122,7 @@ impl WaitMachine {
     /// Returns the instant before which the attempts after each `retry_delay` are left out.
     pub(super) fn skip_until(&self) -> Instant {
         let pause = match self.stage {
-            Stage::Joining if !self.owes_attempt => LONGEST_BACKOFF,
+            Stage::Joining => LONGEST_BACKOFF,
             Stage::Behind(_) => QUIET_BEHIND,
             // The manager before this one has just acquired the lease, so an attempt that is due now would fail.
             Stage::Next(_) => self.retry_delay / 2,
