@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 use futures_util::future::join_all;
-use redlock_driver::{Lock, Manager};
+use redlock_driver::{Config, Lock, Manager};
 
 use crate::choices::{Millis, duration};
 use crate::scenario::Scenario;
@@ -83,6 +83,16 @@ fn ten_waiters_for_each_of_many_resources_are_served_without_a_gap() {
         println!("{} waiters are served in {} ms: {passes} turns", 10 * resources, world.now());
         assert!(passes <= 3 && world.now() < 11 * TURN);
     });
+}
+
+#[test]
+fn turns_do_not_depend_on_a_round_trip_below_the_retry_delay() {
+    let patient = |scenario: &mut Scenario| {
+        let config = Config::builder().operation_timeout(duration(5_000)).build().unwrap();
+        scenario.clients.iter_mut().for_each(|client| client.config = config.clone());
+    };
+    let passes = simulate_with(patient, 1, 2, 200, async |_, managers| contend(managers, 10, 2, 3).await);
+    assert!(passes <= 3, "{passes} turns");
 }
 
 #[test]
