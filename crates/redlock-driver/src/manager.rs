@@ -11,8 +11,8 @@ use redlock_core::{Config, ConfigError, Error, LeaseSpec};
 
 use crate::acquire::Acquirer;
 use crate::close;
-use crate::contention::{Lines, RecentLeases};
-use crate::drive::{Context, Counters, LeaseRegistry, Stats};
+use crate::contention::Lines;
+use crate::drive::{Context, Counters, Stats};
 use crate::holder::{Holder, HolderReader, HolderWatch};
 use crate::lock::{IntoResources, Lock};
 use crate::locks::AnyLock;
@@ -113,10 +113,7 @@ impl<R: Runtime> Manager<R> {
         let nodes: Arc<[_]> = nodes.iter().map(|node| node.on(&any)).collect();
         let names: Arc<[_]> = nodes.iter().map(|node| Arc::clone(node.name())).collect();
         let spec = LeaseSpec::new("resource", names, config)?;
-        let leases = LeaseRegistry::new();
-        let (lines, recent) = (Lines::new(&nodes), RecentLeases::default());
-        let context = Context { runtime, nodes, leases, counters, lines, recent };
-        let context = Arc::new(context);
+        let context = Arc::new(Context::new(runtime, nodes, counters));
         let acquirer = Arc::new(Acquirer::new(Arc::clone(&context)));
         Ok(Self { inner: Arc::new(Inner { context, spec, acquirer, dependents: Mutex::default() }) })
     }
@@ -197,12 +194,14 @@ impl<R: Runtime> Manager<R> {
     /// Call it only for the keys of locks. It reads the whole value, and one of more than 4 MiB can end the connection,
     /// which fails the commands that are under way on it.
     ///
+    /// A node that is known to refuse leases also gets the `SET` of [`probe`](Self::probe), which shows when it is well again.
+    ///
     /// # Errors
     /// - [`Error::HolderUnknown`] if the nodes without a reply could complete a majority.
     /// - [`Error::Config`] for an empty resource, and for a transport of your own.
     /// - [`Error::Closed`] and [`Error::NoRuntime`], as for [`Lock::acquire`].
     pub async fn holder(&self, resource: impl Into<Arc<str>>) -> Result<Option<Holder>, Error> {
-        self.holder_reader(resource.into()).in_task(async |reader| reader.read().await).await
+        self.holder_reader(resource.into()).in_task(HolderReader::read_and_retry).await
     }
 
     /// Reports what [`holder`](Self::holder) returns: first the present state, and then each change. Nothing is sent yet.
@@ -224,7 +223,7 @@ impl<R: Runtime> Manager<R> {
         HolderWatch::new(self.holder_reader(resource.into()))
     }
 
-    fn holder_reader(&self, key: Arc<str>) -> HolderReader<R> {
+    pub(crate) fn holder_reader(&self, key: Arc<str>) -> HolderReader<R> {
         HolderReader { context: Arc::clone(&self.inner.context), defaults: self.inner.spec.clone(), key }
     }
 

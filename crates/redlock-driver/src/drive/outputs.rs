@@ -9,11 +9,13 @@ use redlock_core::{
 
 use super::in_flight::{InFlight, Traced};
 use super::inner::{LeaseInner, State};
+use super::refusals::Asked;
 use super::trace;
 use super::waiting::{self, Task};
 use crate::contention::{Permit, Votes};
 use crate::node::{Node, explain_timeouts};
 use crate::runtime::{Runtime, TimerKey, TimerTarget, fork};
+use crate::transport::description::SET;
 use crate::transport::{ReplySink, Request, RequestId, Role, SendOptions};
 
 impl<R: Runtime> LeaseInner<R> {
@@ -62,6 +64,9 @@ impl<R: Runtime> LeaseInner<R> {
                     Output::Send(command) => state = self.send(state, command, &mut more_follows),
                     Output::Event(mut event) => {
                         explain_timeouts(&self.context.nodes, self.spec.resource(), &mut event);
+                        if let Event::AcquireFailed(failure) = &mut event {
+                            state.waiting.explain(failure, state.stopwatch.elapsed(state.now));
+                        }
                         state = self.dispatch_event(state, &event, &mut woke);
                     }
                     Output::Wait(_) => break,
@@ -104,7 +109,8 @@ impl<R: Runtime> LeaseInner<R> {
         let is_plain = overridden.is_none() && state.machine.state() == LeaseState::Acquiring;
         let acquires = request.token_of(Role::Acquire).filter(|_| is_plain);
         state.in_flight.iter_mut().filter(|it| it.node == node).for_each(|it| it.acquires = None);
-        state.in_flight.push(InFlight { id, node, request: None, acquires, traced });
+        let asked = if *request.description == SET { Asked::Set } else { Asked::Other(request.role) };
+        state.in_flight.push(InFlight { id, node, asked, request: None, acquires, traced });
         if let State { labels: Some(labels), machine, in_flight, .. } = &mut *state {
             labels.apply(self.runtime(), &mut request);
             if !machine.has_output() {
@@ -197,8 +203,11 @@ impl<R: Runtime> LeaseInner<R> {
     /// Sets the next deadline, starts the task that waits if the lease has to wait, and passes the permit on if it has ended.
     fn after_outputs(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
         let (lease_state, now) = (state.machine.state(), state.now);
-        if lease_state != LeaseState::Held && std::mem::take(&mut state.waiting.was_held) {
-            self.context.recent.on_end(self.spec.resource(), now);
+        if lease_state != LeaseState::Held
+            && state.waiting.was_held
+            && let Some(series) = state.waiting.series.take()
+        {
+            self.context.recent.leave(series, Some(now));
         }
         if state.settled || state.machine.is_settled() {
             return self.settle(state);
@@ -307,6 +316,13 @@ impl<R: Runtime> ReplySink for LeaseInner<R> {
                 .and_then(|it| it.traced.as_deref().copied());
             if let Some(sent) = sent {
                 trace::reply(&self.spec, self.runtime().now(), id.get(), sent, &reply);
+            }
+        }
+        // Before the machine gets the reply, so that `health` agrees with the result that a caller has got.
+        if self.context.refusals.concern(&reply) {
+            let sent = self.lock().in_flight.iter().find(|it| it.id == id).map(|it| (it.node, it.asked));
+            if let Some((node, asked)) = sent {
+                self.context.refusals.on_reply(now, node.index(), self.spec.resource(), asked, &reply);
             }
         }
         let (_next_callers, woke) = self.input_locked(self.lock(), now, |state, now| {
