@@ -204,7 +204,7 @@ impl<S> NodeMachine<S> {
         }
         self.releases.remember(now, &answer);
         if self.releases.needs_repeat(&answer) && !matches!(self.phase, Phase::Idle | Phase::Closed) {
-            self.repeat_later(now, answer.copy(), answer.reply().is_ok());
+            self.repeat_later(now, answer.copy(now), answer.reply().is_ok());
         }
         if let Some(reply) = answer.finish() {
             self.replies.push_back(reply);

@@ -8,6 +8,7 @@ use std::time::Duration;
 use redlock_core::{Cause, CauseKind, CommandId, Fault, Instant, Reply};
 
 use crate::redis::command::SyntaxFallback;
+use crate::redis::connect::backoff;
 use crate::transport::{Request, RequestId, Role, script_fault};
 
 /// A request that waits, or is written and not answered. `S` receives its reply.
@@ -109,7 +110,7 @@ impl<S> Entry<S> {
     /// Returns the repetition of a release that has no reply in time. Either of the two may be executed first.
     pub(crate) fn copy_after_timeout(&mut self) -> Self {
         self.doubt.get_or_insert_with(|| Box::new(Cause::new(CauseKind::Timeout)));
-        self.copy()
+        self.copy(true)
     }
 
     /// Returns a second release without a caller, for another connection. Either of the two may be executed first.
@@ -118,10 +119,17 @@ impl<S> Entry<S> {
         Self { asking: self.asking, ..Self::new(self.id, self.request.clone(), None) }
     }
 
-    fn copy(&mut self) -> Self {
+    /// Whether a repetition is sent within the first half of the time for the reply, however long its pause is.
+    fn has_time_to_repeat(&self, now: Instant) -> bool {
+        let failures = self.repeat.as_ref().map_or(0, |repeat| repeat.failures);
+        let pause = backoff::pause(failures.saturating_sub(1), backoff::NEEDED, u64::MAX);
+        self.request.deadline.saturating_since(now) > pause.saturating_add(self.reply_timeout / 2)
+    }
+
+    fn copy(&mut self, may_wait: bool) -> Self {
         self.is_copied = true;
         // A worker must learn whether its item is completed. A lease needs the fault at once, to decide at quorum.
-        let sink = self.sink.take_if(|_| self.request.is_script());
+        let sink = self.sink.take_if(|_| may_wait && self.request.is_script());
         let (repeat, doubt) = (self.repeat.take(), self.doubt.clone());
         Self {
             repeat,
@@ -160,10 +168,11 @@ impl<S> Answer<S> {
         Entry { syntax: None, ..self.retry() }
     }
 
-    /// Returns the repetition of a release.
-    pub(crate) fn copy(&mut self) -> Entry<S> {
+    /// Returns the repetition of a release. Near its deadline the caller gets the server's refusal, which says more than a
+    /// timeout.
+    pub(crate) fn copy(&mut self, now: Instant) -> Entry<S> {
         self.keep_doubt();
-        self.entry.copy()
+        self.entry.copy(self.reply.is_err() || self.entry.has_time_to_repeat(now))
     }
 
     /// Returns what all tries together mean, if a caller waits for that.
