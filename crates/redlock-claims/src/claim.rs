@@ -126,8 +126,8 @@ impl<R: Runtime> Claim<R> {
     /// None of them is a reason for the worker to stop: at worst the item is handed out again.
     /// - [`Error::LockLost`] if another worker has got the item, or the queue was closed. Also if the claim has run out
     ///   and there is no reply in time.
-    /// - [`Error::NotReleased`] if there is no reply in time. The command is sent again in the background until the
-    ///   claim has run out. If that fails too, another worker gets the item.
+    /// - [`Error::NotReleased`] if the server refuses the command or does not reply in time. It names the cause. The
+    ///   command is sent again in the background until the claim has run out. If that fails too, another worker gets the item.
     pub async fn complete(self) -> Result<(), Error> {
         self.end(End::Complete).await
     }
@@ -176,6 +176,7 @@ impl<R: Runtime> Claim<R> {
         let accepted = queue.tokens.set_end(lease.token(), end);
         let lost = match lease.release().await {
             Err(Error::LockLost(lost)) => lost,
+            Err(Error::NotReleased(replies)) => return Err(Error::NotReleased(queue.explain(replies))),
             ended => return ended,
         };
         // The validity is over, but the server accepts the end if no other worker has got the item.

@@ -68,7 +68,7 @@ impl<R: Runtime> Claims<R> {
             Renewal::Off => settings.auto_renew(Renewal::ThirdOfTtl),
             _ => settings,
         };
-        Self::build(scripts, name.into(), settings, None)
+        Self::build(manager, scripts, name.into(), settings, None)
     }
 
     /// Changes the settings of the claims. `attempts` is how often an item is handed out before it is set aside, and
@@ -87,10 +87,11 @@ impl<R: Runtime> Claims<R> {
     /// and `repair`.
     pub fn configure(self, change: impl FnOnce(ConfigBuilder) -> ConfigBuilder) -> Result<Self, Error> {
         let settings = change(self.config().to_builder());
-        Self::build(self.queue.scripts.clone(), self.name, settings, Some(self.owner))
+        Self::build(&self.queue.parent, self.queue.scripts.clone(), self.name, settings, Some(self.owner))
     }
 
     fn build(
+        parent: &Manager<R>,
         scripts: ScriptRunner<R>,
         name: Arc<str>,
         settings: ConfigBuilder,
@@ -108,7 +109,7 @@ impl<R: Runtime> Claims<R> {
             }
         }
         let fence = Arc::clone(&keys.items);
-        let queue = Arc::new(Queue::new(scripts, keys, config.attempts().get()));
+        let queue = Arc::new(Queue::new(parent.clone(), scripts, keys, config.attempts().get()));
         let manager = queue.scripts.manager(ClaimTransport(Arc::clone(&queue)), config, owner.as_ref())?;
         let owner = owner.unwrap_or_else(|| manager.clone());
         let lock = manager.lock(Arc::clone(&name)).fencing(fence);

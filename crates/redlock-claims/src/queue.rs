@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use redlock_driver::{
-    Cause, CauseKind, Command, CommandExtras, Fault, Instant, Intent, Reply, Runtime, ScriptRunner,
-    Transport, Ttl,
+    Cause, CauseKind, Command, CommandExtras, Fault, Instant, Intent, Manager, NodeState, Outcome,
+    QuorumError, Reply, Runtime, ScriptRunner, Transport, Ttl,
 };
 
 use crate::item::Item;
@@ -17,6 +17,8 @@ use crate::tokens::{End, Ending, Tokens};
 
 /// A queue, with the settings of one [`Claims`](crate::Claims).
 pub(crate) struct Queue<R> {
+    /// The user's manager, whose health includes the connections of `scripts`.
+    pub(crate) parent: Manager<R>,
     pub(crate) scripts: ScriptRunner<R>,
     pub(crate) keys: Keys,
     /// How often an item is handed out.
@@ -29,8 +31,9 @@ pub(crate) struct Queue<R> {
 }
 
 impl<R: Runtime> Queue<R> {
-    pub(crate) fn new(scripts: ScriptRunner<R>, keys: Keys, attempts: u32) -> Self {
+    pub(crate) fn new(parent: Manager<R>, scripts: ScriptRunner<R>, keys: Keys, attempts: u32) -> Self {
         Self {
+            parent,
             scripts,
             keys,
             attempts,
@@ -46,6 +49,25 @@ impl<R: Runtime> Queue<R> {
 
     pub(crate) fn next_due(&self) -> Option<Instant> {
         *self.next_due.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Replaces a timeout with the reason why the server is down. The end of a claim waits for the next connection, so
+    /// its caller does not get the errors of the attempts to connect.
+    pub(crate) fn explain(&self, mut replies: QuorumError) -> QuorumError {
+        let is_timeout = |cause: &Cause| cause.kind() == CauseKind::Timeout;
+        for (node, health) in replies.nodes.iter_mut().zip(self.parent.health().nodes()) {
+            let is_late = match &node.outcome {
+                Outcome::Fault(fault) => is_timeout(fault.cause()),
+                outcome => matches!(outcome, Outcome::Silent { .. }),
+            };
+            if let NodeState::Down { cause, .. } = health.state()
+                && is_late
+                && !is_timeout(cause)
+            {
+                node.outcome = Outcome::Fault(Fault::Unknown(cause.clone()));
+            }
+        }
+        replies
     }
 
     /// Claims an item. To the machine of the lease, an empty queue is a key that is taken.

@@ -3,7 +3,8 @@
 use std::fs;
 use std::path::PathBuf;
 
-use redlock_tests::harness::{HANG_LIMIT, Relay, Server, may_own_servers, unique};
+use redis::cmd;
+use redlock_tests::harness::{HANG_LIMIT, Relay, Server, may_own_servers, unique, unused_address};
 use redlock_tokio::Error;
 
 use crate::support::{Fixture, claim, eventually, ms, next, queue, short};
@@ -61,6 +62,63 @@ async fn end_of_a_claim_is_sent_again_when_the_connection_breaks() {
         eventually(&fixture.queue, [0; 4]).await;
     }
     assert_eq!(fixture.queue.counts().await.unwrap().completed, 3);
+}
+
+#[tokio::test]
+async fn end_that_is_refused_names_the_cause_and_is_sent_again() {
+    if !may_own_servers() {
+        return;
+    }
+    let end = async |cause: &str, refuse: fn(&Server), accept: fn(&Server)| {
+        let server = Server::builder().direct().appendonly(true).start();
+        let queue = queue(&server.url(), "refused", |settings| settings);
+        let hurried = queue.clone().configure(|settings| settings.operation_timeout(ms(3_000))).unwrap();
+        for id in ["a", "b"] {
+            queue.add(id, "").await.unwrap();
+        }
+        let (first, second) = (next(&hurried).await, next(&hurried).await);
+        refuse(&server);
+        let ended = tokio::join!(first.complete(), second.set_aside(""));
+        for error in [ended.0.unwrap_err(), ended.1.unwrap_err()] {
+            assert!(matches!(error, Error::NotReleased(_)) && error.to_string().contains(cause), "{error}");
+        }
+        accept(&server);
+        while queue.counts().await.is_err() {
+            tokio::time::sleep(ms(20)).await;
+        }
+        eventually(&queue, [0, 0, 0, 1]).await;
+    };
+    end("READONLY", demote, promote).await;
+    end("connection refused", Server::kill, Server::restart).await;
+}
+
+/// Makes the server a replica of a primary that does not exist.
+fn demote(server: &Server) {
+    let address = unused_address();
+    cmd("REPLICAOF").arg(Vec::from_iter(address.split(':'))).exec(&mut server.connection()).unwrap();
+}
+
+fn promote(server: &Server) {
+    cmd("REPLICAOF").arg(&["NO", "ONE"]).exec(&mut server.connection()).unwrap();
+}
+
+#[tokio::test]
+async fn end_outlasts_a_short_refusal() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = Server::builder().direct().start();
+    let queue = queue(&server.url(), "refused", |settings| settings);
+    queue.add("a", "").await.unwrap();
+    let claim = claim(&queue).await;
+    demote(&server);
+    let before = server.command_calls("hmget");
+    let completing = tokio::spawn(claim.complete());
+    while server.command_calls("hmget") < before + 3 && !completing.is_finished() {
+        tokio::time::sleep(ms(5)).await;
+    }
+    promote(&server);
+    assert_eq!(completing.await.unwrap(), Ok(()));
 }
 
 #[tokio::test]
