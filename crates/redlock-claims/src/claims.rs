@@ -164,8 +164,8 @@ impl<R: Runtime> Claims<R> {
     pub async fn add_or_update(&self, id: &str, payload: impl AsRef<[u8]>) -> Result<Added, Error> {
         let payload = payload.as_ref();
         check_item(id, payload)?;
-        let Keys { items, ready, failed, added, .. } = &self.queue.keys;
-        let keys = [&**items, ready, failed, added];
+        let Keys { items, ready, later, failed, added, .. } = &self.queue.keys;
+        let keys = [&**items, ready, later, failed, added];
         let is_new = self.change(&scripts::UPDATE, &keys, &[id.as_bytes(), payload]).await?;
         Ok(if is_new { Added::New } else { Added::Known })
     }

@@ -104,9 +104,7 @@ impl<R: Runtime> Claims<R> {
     /// # Errors
     /// As for [`failed`](Self::failed).
     pub async fn remove(&self, id: &str) -> Result<bool, Error> {
-        let Keys { items, ready, later, claimed, failed, .. } = &self.queue.keys;
-        let keys = [&**items, ready, later, claimed, failed];
-        self.change(&scripts::REMOVE, &keys, &[id.as_bytes()]).await
+        self.change(&scripts::REMOVE, &self.queue.keys.all(), &[id.as_bytes()]).await
     }
 }
 

@@ -41,4 +41,9 @@ impl Keys {
             added: key("added").into(),
         })
     }
+
+    /// Returns all keys, in the order in which scripts take them.
+    pub(crate) fn all(&self) -> [&str; 6] {
+        [&self.items, &self.ready, &self.later, &self.claimed, &self.failed, &self.added]
+    }
 }

@@ -22,6 +22,8 @@
 //! | `done` | how many items were completed |
 //! | `turn` | set if a ready item comes before the next delayed one |
 //! | `alone` | the token of the claim whose item was handed out alone after crashes |
+//! | `was_alone` | set if the last item was handed out alone, so that another one comes before the next suspect |
+//! | `suspects` | a time: the entries of `later` up to it are suspects that wait for their turn |
 //!
 //! Unless the item is claimed, a zero byte, a mark and a text follow the number in its state:
 //!
@@ -36,6 +38,9 @@
 //! revive, update or remove the item, and would leave another field behind for ever. They still read the number, because
 //! `tonumber` of Lua 5.1 stops at a zero byte; with another Lua they read 0. They write no mark, so each may be missing.
 //!
+//! Suspects wait in `later`, and not in a key of their own, so that older workers count and get them. They have times in
+//! the past, before those of all delayed items. A claim thus finds the first of each kind without looking at the others.
+//!
 //! The texts are in the folder `lua`, and begin with the names of their `KEYS` and `ARGV`. The first key is `items`.
 //! `common.lua` comes before each of them, with these functions:
 //!
@@ -43,7 +48,15 @@
 //!   Scripts that store a payload do not call it.
 //! - `unchanged()` returns 0. If the last argument is 1, it writes first: an earlier call that has failed may have made
 //!   the change, and replicas confirm that only together with a later write.
+//! - `end_alone()` wakes a worker for the next suspect.
 //! - `set_state()` and `read_state()` write and read a state. `set_state()` takes further fields for the same write.
+//!
+//! Other files with functions come only before the scripts that call them, because each function costs time in each run:
+//!
+//! - `later.lua`: `count_until()` counts by a binary search, because workers need no right to `ZCOUNT`. `first_later()` returns
+//!   the first delayed item and its time, and if suspects wait, the first of these and their limit. `put_off()` adds a suspect,
+//!   and takes the time of the first delayed item.
+//! - `due.lua`: `count_due()` counts what can be claimed in `later` and `claimed`, and returns the first time of these in `later`.
 //!
 //! `claim.lua` passes numbers as strings where it can, because the server formats a number of Lua as a float. That saves
 //! 8 % of the server's instructions for an item.
@@ -55,8 +68,8 @@ use redlock_driver::{LuaScript, QueueScript};
 use crate::model;
 
 macro_rules! script {
-    ($kind:ident, $file:literal) => {{
-        let text = concat!(include_str!("lua/common.lua"), include_str!($file));
+    ($kind:ident, $($file:literal),+) => {{
+        let text = concat!(include_str!("lua/common.lua"), $(include_str!($file)),+);
         LuaScript::new(QueueScript::$kind, text, |call| model::execute(QueueScript::$kind, call))
     }};
 }
@@ -77,9 +90,9 @@ pub(crate) static UPDATE: LuaScript = script!(Update, "lua/update.lua").replicat
 /// its item belongs to another claim.
 ///
 /// A crash ends the claims of all items of a process, and does not tell which item is the cause. So an item that is back
-/// after a crash, and has had two attempts or has only one left, goes alone: it is put off for 250 ms at a time while
-/// another such item is claimed.
-pub(crate) static CLAIM: LuaScript = script!(Claim, "lua/claim.lua");
+/// after a crash, and has had two attempts or has only one left, is a suspect and goes alone: it is put off while
+/// another one is claimed. Suspects take turns with all other items, so a worker that has one task gets those too.
+pub(crate) static CLAIM: LuaScript = script!(Claim, "lua/later.lua", "lua/claim.lua");
 
 /// Sets the end of a claim, and replies 1, or 0 if the token has no item.
 pub(crate) static PROLONG: LuaScript = script!(Prolong, "lua/prolong.lua");
@@ -90,17 +103,16 @@ pub(crate) static COMPLETE: LuaScript = script!(Complete, "lua/complete.lua");
 
 /// Ends a claim without completing its item, and replies 1, or 0 if the token has no item. Without a delay, the item
 /// is the next one that is ready. Without attempts it is set aside with the reason.
-pub(crate) static GIVE_BACK: LuaScript = script!(GiveBack, "lua/give_back.lua");
+pub(crate) static GIVE_BACK: LuaScript = script!(GiveBack, "lua/later.lua", "lua/give_back.lua");
 
-/// Counts the items that can be claimed now. It finds up to 511 that are due in each set by a binary search, because
-/// workers need no right to `ZCOUNT`.
-pub(crate) static BACKLOG: LuaScript = script!(Backlog, "lua/backlog.lua");
+/// Counts the items that can be claimed now.
+pub(crate) static BACKLOG: LuaScript = script!(Backlog, "lua/later.lua", "lua/due.lua", "lua/backlog.lua");
 
-/// Counts the items that are ready, delayed, claimed and set aside, and those that were completed.
+/// Counts the items that are ready, delayed, claimed and set aside, those that were completed, and those that are due.
 ///
 /// With an argument, it adds the longest wait of an item that can be claimed, or -1. For that it reads the first 256 that
 /// are ready. Then the reply is 0 for a queue that has never had an item.
-pub(crate) static COUNTS: LuaScript = script!(Counts, "lua/counts.lua");
+pub(crate) static COUNTS: LuaScript = script!(Counts, "lua/later.lua", "lua/due.lua", "lua/counts.lua");
 
 /// Returns a page of `claimed` or `failed`, behind a time and a member if these are given. Each entry has its time as text
 /// and its member. Unless the item was deleted, its payload and its number of attempts follow, and then the id of a

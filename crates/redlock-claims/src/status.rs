@@ -6,7 +6,6 @@ use redlock_driver::{Reply, Runtime};
 
 use crate::claims::Claims;
 use crate::error::Error;
-use crate::keys::Keys;
 use crate::queue::unexpected;
 use crate::scripts;
 
@@ -16,7 +15,8 @@ use crate::scripts;
 pub struct Counts {
     /// Items that wait for a worker.
     pub ready: u64,
-    /// Items whose delay is not over, or is over and they wait for a worker.
+    /// Items whose delay is not over, or is over and they wait for a worker. Also the suspects of a crash that wait for
+    /// their turn.
     pub later: u64,
     /// Items that a worker has, or had until its claim ran out.
     pub claimed: u64,
@@ -24,6 +24,10 @@ pub struct Counts {
     pub failed: u64,
     /// Items that were completed since the queue was created.
     pub completed: u64,
+    /// Items that workers could claim at this moment, which is the number for an autoscaler: all that are ready, those whose
+    /// delay is over, and those whose claim has run out. Each also counts in its state above. The suspects in `later` go one
+    /// at a time, so they count as one at most.
+    pub due: u64,
 }
 
 /// The result of [`Claims::status`].
@@ -64,8 +68,7 @@ impl<R: Runtime> Claims<R> {
     }
 
     async fn count(&self, arguments: &[&[u8]]) -> Result<Reply, Error> {
-        let Keys { items, ready, later, claimed, failed, added } = &self.queue.keys;
-        self.call(&scripts::COUNTS, &[items, ready, later, claimed, failed, added], arguments).await
+        self.call(&scripts::COUNTS, &self.queue.keys.all(), arguments).await
     }
 }
 
@@ -75,9 +78,16 @@ fn read_status(numbers: &[Reply]) -> Option<Status> {
 }
 
 fn read_counts(numbers: &[Reply]) -> Option<Counts> {
-    let [ready, later, claimed, failed, completed] =
-        <&[Reply; 5]>::try_from(numbers).ok()?.each_ref().map(number);
-    Some(Counts { ready: ready?, later: later?, claimed: claimed?, failed: failed?, completed: completed? })
+    let [ready, later, claimed, failed, completed, due] =
+        <&[Reply; 6]>::try_from(numbers).ok()?.each_ref().map(number);
+    Some(Counts {
+        ready: ready?,
+        later: later?,
+        claimed: claimed?,
+        failed: failed?,
+        completed: completed?,
+        due: due?,
+    })
 }
 
 fn number(reply: &Reply) -> Option<u64> {

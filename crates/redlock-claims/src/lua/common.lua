@@ -11,6 +11,10 @@ local function unchanged()
   end
   return 0
 end
+local function end_alone(added)
+  redis.call('INCR', added)
+  redis.call('HDEL', items, 'alone')
+end
 local NEW, BACK, CRASHED, FAILED = 'n', 'b', 'c', 'f'
 local function set_state(id, attempts, mark, text, ...)
   return redis.call('HSET', items, 'a:' .. id, attempts .. '\0' .. mark .. text, ...)

@@ -13,6 +13,6 @@ else
   redis.call('HDEL', items, 't:' .. token, 'h:' .. id)
   set_state(id, 0, NEW, clock())
 end
-if alone == token then redis.call('HDEL', items, 'alone') end
+if alone == token then end_alone(added) end
 redis.call('ZREM', claimed, token)
 return 1

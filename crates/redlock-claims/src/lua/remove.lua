@@ -1,4 +1,4 @@
-local _, ready, later, claimed, failed = unpack(KEYS)
+local _, ready, later, claimed, failed, added = unpack(KEYS)
 local id = unpack(ARGV)
 local payload, holder, alone = unpack(redis.call('HMGET', items, 'p:' .. id, 'h:' .. id, 'alone'))
 if not payload then return unchanged() end
@@ -6,7 +6,7 @@ if not payload then return unchanged() end
 redis.call('LLEN', ready)
 for _, key in ipairs({later, claimed, failed}) do redis.call('ZCARD', key) end
 redis.call('HDEL', items, 'p:' .. id, 'a:' .. id, 'h:' .. id, 't:' .. (holder or ''))
-if alone and alone == holder then redis.call('HDEL', items, 'alone') end
+if alone and alone == holder then end_alone(added) end
 local found =
   redis.call('ZREM', claimed, holder or '') + redis.call('ZREM', later, id) + redis.call('ZREM', failed, id)
 if found == 0 then redis.call('LREM', ready, 0, id) end

@@ -4,17 +4,24 @@ use std::ops::Bound;
 
 use redlock_core::Reply;
 
-use super::items::{Bytes, Place, Queue, SortedSet, entry};
+use super::items::{Bytes, Place, Queue, entry};
 
 impl Queue {
     pub(super) fn backlog(&self, now: i64) -> Reply {
-        let due = |set: &SortedSet| set.iter().take(MOST_DUE).take_while(|(time, _)| *time <= now).count();
-        count(self.ready.len() + due(&self.later) + due(&self.claimed))
+        let delayed = self.later.range((self.first_delayed_time(now), Bytes::default())..);
+        let is_due = |(time, _): &&(i64, Bytes)| *time <= now;
+        let due = delayed.take_while(is_due).chain(self.claimed.iter().take_while(is_due)).count();
+        count(self.ready.len() + due + usize::from(self.due_suspect(now).is_some()))
     }
 
-    pub(super) fn counts(&self) -> Vec<Reply> {
+    pub(super) fn counts(&self, now: i64) -> Vec<Reply> {
         let counts = [self.ready.len(), self.later.len(), self.claimed.len(), self.failed.len()].map(count);
-        counts.into_iter().chain([Reply::Int(self.completed)]).collect()
+        counts.into_iter().chain([Reply::Int(self.completed), self.backlog(now)]).collect()
+    }
+
+    /// Returns the time of the first suspect, if it can be claimed.
+    fn due_suspect(&self, now: i64) -> Option<i64> {
+        self.first_later(now).suspect.filter(|_| !self.runs_one_alone(now)).map(|(time, _)| time)
     }
 
     pub(super) fn status(&self, now: i64) -> Reply {
@@ -25,10 +32,11 @@ impl Queue {
             Place::Ready(since) => Some(since),
             _ => None,
         });
-        let first = self.later.first().into_iter().chain(self.claimed.first()).map(|(time, _)| *time);
+        let later = self.due_suspect(now).or_else(|| self.first_later(now).due());
+        let first = later.into_iter().chain(self.claimed.first().map(|(time, _)| *time));
         let oldest = first.filter(|time| *time <= now).chain(ready).min();
         let age = oldest.map_or(-1, |since| now.saturating_sub(since).max(0));
-        Reply::Array(self.counts().into_iter().chain([Reply::Int(age)]).collect())
+        Reply::Array(self.counts(now).into_iter().chain([Reply::Int(age)]).collect())
     }
 
     pub(super) fn list(&self, set: &[u8], most: i64, after: Option<(i64, Bytes)>) -> Reply {
@@ -52,9 +60,6 @@ impl Queue {
 fn count(count: usize) -> Reply {
     Reply::Int(count.try_into().unwrap_or(i64::MAX))
 }
-
-/// How many items of one set count towards the backlog.
-const MOST_DUE: usize = 511;
 
 /// Among how many ready items the oldest is looked for.
 const MOST_READY: usize = 256;

@@ -20,11 +20,15 @@ pub(super) struct Queue {
     pub(super) later: SortedSet,
     pub(super) claimed: SortedSet,
     pub(super) failed: SortedSet,
-    fence: i64,
+    pub(super) fence: i64,
     pub(super) completed: i64,
-    is_turn_of_ready: bool,
+    pub(super) is_turn_of_ready: bool,
     /// The token of the claim whose item was handed out alone.
-    alone: Option<Bytes>,
+    pub(super) alone: Option<Bytes>,
+    /// Whether the last item was handed out alone.
+    pub(super) was_alone: bool,
+    /// The time up to which the entries of `later` are suspects.
+    pub(super) suspects: Option<i64>,
     /// Whether an item was ever added.
     pub(super) is_used: bool,
 }
@@ -36,7 +40,7 @@ pub(super) struct Item {
     pub(super) attempts: Option<i64>,
     pub(super) place: Place,
     /// Whether it waits because its claim has run out or was dropped.
-    has_crashed: bool,
+    pub(super) has_crashed: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,14 +58,14 @@ pub(super) struct Step {
     /// In milliseconds.
     pub(super) now: i64,
     pub(super) writable: Result<(), ServerError>,
-    /// Whether the script wakes workers.
-    pub(super) wakes: bool,
+    /// How often the script changes the key that wakes workers.
+    pub(super) wakes: u32,
 }
 
 impl Step {
     /// Returns the place of an item that waits for a worker, and wakes the workers.
     const fn offer(&mut self, delay: i64) -> Place {
-        self.wakes = true;
+        self.wakes += 1;
         if delay == 0 { Place::Ready(self.now) } else { Place::Later(self.now.saturating_add(delay)) }
     }
 }
@@ -87,54 +91,13 @@ impl Queue {
     pub(super) fn update(&mut self, step: &mut Step, id: &[u8], payload: &[u8]) -> Result<bool, ServerError> {
         let Some(item) = self.items.get_mut(id) else { return self.add(step, id, payload, 0) };
         step.writable.clone()?;
+        let has_waited = item.has_crashed && matches!(item.place, Place::Later(time) if time < step.now);
         (item.payload, item.attempts, item.has_crashed) = (payload.into(), None, false);
+        if has_waited && let Some((id, item)) = self.take(step, id)? {
+            step.wakes += 1;
+            self.put(id, Item { place: Place::Later(step.now), ..item });
+        }
         self.revive(step, id).map(|_| false)
-    }
-
-    pub(super) fn claim(
-        &mut self,
-        step: &Step,
-        token: &[u8],
-        ttl: i64,
-        most: i64,
-        proposal: i64,
-    ) -> Result<Reply, ServerError> {
-        if self.tokens.contains_key(token) {
-            return Err(ServerError::new("ERR", "the token has an item"));
-        }
-        let mut wait = 0;
-        for _ in 0..MOST_SKIPPED {
-            let Some((id, item)) = self.take_next(step)? else {
-                let next = self.claimed.first().into_iter().chain(self.later.first()).min();
-                return Ok(Reply::Int(next.map_or(-1, |(time, _)| time.saturating_sub(step.now))));
-            };
-            let (attempts, has_run_out) =
-                (item.attempts.unwrap_or(0), matches!(item.place, Place::Claimed(..)));
-            let goes_alone = (has_run_out || item.has_crashed) && attempts >= if most > 2 { 2 } else { 1 };
-            wait = 0;
-            if attempts >= most {
-                let reason = if has_run_out { RAN_OUT } else { NO_ATTEMPT_LEFT };
-                self.put(id, Item { place: Place::Failed(step.now, reason.into()), ..item });
-            } else if goes_alone && self.runs_one_alone(step.now) {
-                if matches!(item.place, Place::Later(_)) && self.ready.is_empty() {
-                    wait = PAUSE;
-                }
-                self.put(
-                    id,
-                    Item { place: Place::Later(step.now.saturating_add(PAUSE)), has_crashed: true, ..item },
-                );
-            } else {
-                self.fence = proposal.max(self.fence.saturating_add(1));
-                if goes_alone {
-                    self.alone = Some(token.into());
-                }
-                let reply = Reply::Array(entry(self.fence, &id, &item.payload, attempts + 1));
-                let place = Place::Claimed(step.now.saturating_add(ttl), token.into());
-                self.put(id, Item { attempts: Some(attempts + 1), place, has_crashed: false, ..item });
-                return Ok(reply);
-            }
-        }
-        Ok(Reply::Int(wait))
     }
 
     pub(super) fn prolong(&mut self, step: &Step, token: &[u8], ttl: i64) -> Result<bool, ServerError> {
@@ -146,7 +109,7 @@ impl Queue {
     }
 
     pub(super) fn complete(&mut self, step: &mut Step, token: &[u8]) -> Result<bool, ServerError> {
-        let Some((id, item)) = self.take_claimed(step, token)? else { return Ok(false) };
+        let Some((id, item)) = self.end_claim(step, token)? else { return Ok(false) };
         self.completed += 1;
         if item.attempts.is_none() {
             self.put(id, Item { place: step.offer(0), ..item });
@@ -165,9 +128,14 @@ impl Queue {
     ) -> Result<bool, ServerError> {
         let is_unused = attempt == b"unused";
         let has_crashed = attempt == b"dropped" || (is_unused && self.alone.as_deref() == Some(token));
-        let Some((id, item)) = self.take_claimed(step, token)? else { return Ok(false) };
+        let Some((id, item)) = self.end_claim(step, token)? else { return Ok(false) };
         let attempts = item.attempts.map_or(0, |attempts| attempts - i64::from(is_unused));
-        let place = if attempts >= most { Place::Failed(step.now, reason.into()) } else { step.offer(delay) };
+        let mut place =
+            if attempts >= most { Place::Failed(step.now, reason.into()) } else { step.offer(delay) };
+        let is_suspect = attempt == b"dropped" && goes_alone(attempts, most);
+        if is_suspect && matches!(place, Place::Ready(_)) && self.ready.len() >= MOST_IN_A_ROW {
+            place = self.put_off(step.now, self.first_later(step.now).due());
+        }
         self.put(id, Item { attempts: Some(attempts), place, has_crashed, ..item });
         Ok(true)
     }
@@ -182,42 +150,31 @@ impl Queue {
         Ok(false)
     }
 
-    pub(super) fn remove(&mut self, step: &Step, id: &[u8]) -> Result<bool, ServerError> {
-        Ok(self.take(step, id)?.is_some())
-    }
-
-    /// Whether the item that was handed out alone has a claim that has not run out.
-    fn runs_one_alone(&self, now: i64) -> bool {
-        let item = self.alone.as_ref().and_then(|token| self.items.get(self.tokens.get(token)?));
-        item.is_some_and(|item| matches!(item.place, Place::Claimed(end, _) if end > now))
-    }
-
-    /// Takes the item that is handed out next.
-    fn take_next(&mut self, step: &Step) -> Result<Option<(Bytes, Item)>, ServerError> {
-        let due =
-            |set: &SortedSet| set.first().filter(|(time, _)| *time <= step.now).map(|(_, it)| Arc::clone(it));
-        if let Some(token) = due(&self.claimed) {
-            return self.take_claimed(step, &token);
-        }
-        let id = match (self.ready.front().cloned(), due(&self.later)) {
-            (Some(ready), Some(delayed))
-                if self.items.get(&ready).is_some_and(|item| item.attempts.is_none()) =>
-            {
-                step.writable.clone()?;
-                self.is_turn_of_ready = !self.is_turn_of_ready;
-                if self.is_turn_of_ready { delayed } else { ready }
-            }
-            (Some(id), _) | (None, Some(id)) => id,
-            (None, None) => return Ok(None),
+    pub(super) fn remove(&mut self, step: &mut Step, id: &[u8]) -> Result<bool, ServerError> {
+        let taken = match self.items.get(id).map(|item| item.place.clone()) {
+            Some(Place::Claimed(_, token)) => self.end_claim(step, &token)?,
+            _ => self.take(step, id)?,
         };
-        self.take(step, &id)
+        Ok(taken.is_some())
     }
 
-    fn take_claimed(&mut self, step: &Step, token: &[u8]) -> Result<Option<(Bytes, Item)>, ServerError> {
+    /// Takes the item of a claim. If that ran alone, wakes a worker for the next suspect.
+    fn end_claim(&mut self, step: &mut Step, token: &[u8]) -> Result<Option<(Bytes, Item)>, ServerError> {
+        let is_alone = self.alone.as_deref() == Some(token);
+        let taken = self.take_claimed(step, token)?;
+        step.wakes += u32::from(is_alone);
+        Ok(taken)
+    }
+
+    pub(super) fn take_claimed(
+        &mut self,
+        step: &Step,
+        token: &[u8],
+    ) -> Result<Option<(Bytes, Item)>, ServerError> {
         self.tokens.get(token).cloned().map_or(Ok(None), |id| self.take(step, &id))
     }
 
-    fn take(&mut self, step: &Step, id: &[u8]) -> Result<Option<(Bytes, Item)>, ServerError> {
+    pub(super) fn take(&mut self, step: &Step, id: &[u8]) -> Result<Option<(Bytes, Item)>, ServerError> {
         if self.items.contains_key(id) {
             step.writable.clone()?;
         }
@@ -239,7 +196,7 @@ impl Queue {
         Ok(Some((id, item)))
     }
 
-    fn put(&mut self, id: Bytes, item: Item) {
+    pub(super) fn put(&mut self, id: Bytes, item: Item) {
         let member = Arc::clone(&id);
         match &item.place {
             // A ready item with `attempts` was given back, and is the next to be claimed.
@@ -262,12 +219,10 @@ pub(super) fn entry(number: i64, id: &[u8], payload: &[u8], attempt: i64) -> Vec
     vec![text(number.to_string().as_bytes()), text(id), text(payload), Reply::Int(attempt)]
 }
 
-/// How many items one claim looks at.
-const MOST_SKIPPED: usize = 64;
+/// Whether an item that is back after a crash is a suspect.
+pub(super) const fn goes_alone(attempts: i64, most: i64) -> bool {
+    attempts >= if most > 2 { 2 } else { 1 }
+}
 
-/// For how many milliseconds an item that goes alone is put off.
-const PAUSE: i64 = 250;
-
-/// The reasons for which a claim sets an item aside.
-const RAN_OUT: &[u8] = b"the last claim ran out: its worker crashed or hung";
-const NO_ATTEMPT_LEFT: &[u8] = b"no attempt was left";
+/// How many suspects another item has before it at most.
+pub(super) const MOST_IN_A_ROW: usize = 32;

@@ -1,7 +1,9 @@
 //! Models the scripts for a server in memory. `tests/queue/memory/differential.rs` compares both.
 
+mod claim;
 mod inspect;
 mod items;
+mod suspects;
 
 use redlock_core::{ModelCall, Reply, ServerError};
 use redlock_driver::QueueScript;
@@ -12,9 +14,9 @@ use self::items::{Queue, Step};
 pub(crate) fn execute(script: QueueScript, call: &mut ModelCall<'_>) -> Result<Reply, ServerError> {
     let ModelCall { key, arguments, .. } = *call;
     let name = key.rsplit_once(':').map_or(key, |(name, _)| name);
-    let mut step = Step { now: call.now(), writable: call.check_writable(), wakes: false };
+    let mut step = Step { now: call.now(), writable: call.check_writable(), wakes: 0 };
     let reply = run(call.data(name)?, &mut step, script, arguments);
-    if step.wakes {
+    for _ in 0..step.wakes {
         call.increment(&format!("{name}:added"));
     }
     reply
@@ -41,7 +43,7 @@ fn run(
             queue.give_back(step, token, number(delay)?, attempt, number(most)?, reason)
         }
         (QueueScript::Backlog, []) => return Ok(queue.backlog(step.now)),
-        (QueueScript::Counts, []) => return Ok(Reply::Array(queue.counts())),
+        (QueueScript::Counts, []) => return Ok(Reply::Array(queue.counts(step.now))),
         (QueueScript::Counts, [_]) => return Ok(queue.status(step.now)),
         (QueueScript::List, [set, most]) => return Ok(queue.list(set, number(most)?, None)),
         (QueueScript::List, [set, most, time, member]) => {

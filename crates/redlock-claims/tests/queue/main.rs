@@ -17,3 +17,4 @@ mod readme;
 mod stats;
 mod stored;
 mod support;
+mod suspects;

@@ -76,8 +76,6 @@ impl Worker {
     /// Completes all items, also those that were set aside. There must be no faults.
     pub(super) async fn drain(&self) {
         for _ in 0..2 {
-            // Until then, an item that was put off after a crash is not due.
-            pause(250).await;
             for item in self.queue.failed(u32::MAX).await.unwrap() {
                 assert!(item.reason.is_some() && item.failed_at.is_some(), "{item:?}");
                 assert_eq!(self.queue.revive(&item.id).await, Ok(true));

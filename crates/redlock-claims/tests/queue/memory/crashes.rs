@@ -83,3 +83,79 @@ async fn distant_worker_gets_past_many_items_that_are_put_off() {
     queue.add("new", "").await.unwrap();
     assert_eq!(claim(&queue).await.id(), "new");
 }
+
+/// The worker has one task, so no suspect is claimed when it asks for the next item.
+#[tokio::test(start_paused = true)]
+async fn suspects_take_turns_with_other_items() {
+    for end in [forget as fn(Vec<Claim>), drop] {
+        let queue = start().2.configure(short).unwrap();
+        crash(&queue, 300, 2, end).await;
+        for id in ["a", "b"] {
+            queue.add(id, "").await.unwrap();
+        }
+        queue.add_in(ms(1), "delayed", "").await.unwrap();
+        sleep(ms(1)).await;
+        let mut attempts = Vec::new();
+        while let Some(claim) = queue.try_claim().await.unwrap() {
+            attempts.push(claim.attempt());
+            claim.complete().await.unwrap();
+        }
+        assert_eq!((&attempts[..8], attempts.len()), (&[3, 1, 3, 1, 3, 1, 3, 3][..], 303));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_worker_gets_the_next_suspect_at_once_however_the_last_one_ends() {
+    let (_, manager, queue) = start();
+    crash(&queue, 6, 2, drop).await;
+    let mut alone = claim(&queue).await;
+    for end in ["complete", "set aside", "retry", "remove"] {
+        let worker = Claims::new(&manager, "work").unwrap();
+        let end_claim = async {
+            sleep(ms(7_777)).await;
+            assert_eq!(
+                queue.status().await.unwrap().map(|it| (it.counts.due, it.oldest_age)),
+                Some((0, None))
+            );
+            match end {
+                "complete" => alone.complete().await.unwrap(),
+                "set aside" => alone.set_aside("").await.unwrap(),
+                "retry" => alone.retry_in(HOUR).await.unwrap(),
+                _ => assert!(queue.remove(alone.id()).await.unwrap()),
+            }
+            Instant::now()
+        };
+        let (claim, ended) = tokio::join!(next(&worker), end_claim);
+        assert_eq!(ended.elapsed(), ms(0), "{end}");
+        alone = claim;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn suspect_with_a_new_payload_does_not_wait() {
+    let queue = start().2;
+    crash(&queue, 3, 2, drop).await;
+    let alone = claim(&queue).await;
+    assert!(queue.try_claim().await.unwrap().is_none());
+    let other = if alone.id() == "2" { "1" } else { "2" };
+    queue.add_or_update(other, "new").await.unwrap();
+    assert_eq!(claim(&queue).await.id(), other);
+}
+
+#[tokio::test(start_paused = true)]
+async fn due_items_are_those_that_can_be_claimed() {
+    let queue = start().2.configure(short).unwrap();
+    let due = async || queue.counts().await.unwrap().due;
+    crash(&queue, 4, 2, forget).await;
+    assert_eq!(due().await, 4);
+    let alone = claim(&queue).await;
+    assert!(queue.try_claim().await.unwrap().is_none());
+    for (id, delay) in [("ready", 0), ("soon", 10), ("late", 90)] {
+        queue.add_in(ms(delay), id, "").await.unwrap();
+    }
+    assert_eq!(due().await, 1);
+    sleep(ms(10)).await;
+    assert_eq!(due().await, 2);
+    alone.complete().await.unwrap();
+    assert_eq!((due().await, numbers(&queue).await), (3, [1, 5, 0, 0]));
+}

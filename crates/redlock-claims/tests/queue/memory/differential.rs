@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
+use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
 use redis::{Value, cmd};
 use redlock_claims::{MAX_PAYLOAD, SCRIPTS};
@@ -141,16 +142,28 @@ fn items_that_go_alone_have_the_same_replies() {
     result.unwrap();
 }
 
+/// Random calls while more suspects are in `claimed` or `ready` than one script puts off.
 #[test]
-fn claims_stop_at_the_same_item_that_is_put_off() {
-    let mut steps = Vec::new();
-    for id in (0..140).map(|id| id.to_string()) {
-        steps.push(call(0, QueueScript::Add, &[&id, "", "0", "0"]));
-        steps.push(call(0, QueueScript::Claim, &[&id, "1", "2", "0"]));
+fn many_suspects_are_put_off_alike() {
+    for is_dropped in [false, true] {
+        let ids = Vec::from_iter((0..300).map(|id| id.to_string()));
+        let mut steps = Vec::new();
+        for id in &ids {
+            steps.push(call(0, QueueScript::Add, &[id, "", "0", "0"]));
+            steps.push(call(0, QueueScript::Claim, &[id, "1", "2", "0"]));
+        }
+        let dropped = ids.iter().filter(|_| is_dropped);
+        steps.extend(dropped.map(|id| call(0, QueueScript::GiveBack, &[id, "0", "dropped", "2", ""])));
+        steps.push(call(1, QueueScript::Counts, &[]));
+        let random = vec(step(), 300).new_tree(&mut runner()).unwrap().current();
+        steps.extend(random.into_iter().map(|(pause, script, mut arguments)| {
+            if script == QueueScript::Claim {
+                arguments[2] = "2".to_owned();
+            }
+            (pause, script, arguments)
+        }));
+        compare(&steps);
     }
-    let claim = |pause, token| call(pause, QueueScript::Claim, &[token, "9000", "2", "0"]);
-    steps.extend([claim(1, "alone"), claim(0, "t"), claim(0, "t"), claim(7, "t"), claim(250, "t")]);
-    assert_eq!(compare(&steps)[281..], [0, 0, 243, 250].map(Reply::Int));
 }
 
 #[test]
