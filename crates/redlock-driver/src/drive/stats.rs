@@ -117,6 +117,8 @@ pub enum QueueScript {
     List,
     Revive,
     Remove,
+    ReviveOldest,
+    Clear,
 }
 
 /// What all queues of a manager have done.
@@ -134,6 +136,12 @@ impl QueueCounters {
     /// Counts what a script has done, by its reply.
     pub(crate) fn count(&self, script: QueueScript, reply: &Reply) {
         let counter = match (script, reply) {
+            // The reply has a digit for each item.
+            (QueueScript::Add, Reply::Text(digits)) => {
+                let added = digits.iter().filter(|digit| **digit == b'1').count();
+                self.added.fetch_add(added as u64, Ordering::Relaxed);
+                return;
+            }
             (QueueScript::Add | QueueScript::Update, Reply::Int(1)) => &self.added,
             (QueueScript::Claim, Reply::Array(_)) => &self.claimed,
             (QueueScript::Complete, Reply::Int(1..)) => &self.completed,

@@ -80,6 +80,10 @@ impl State {
                 *reply == Reply::Int(1)
             }
             (QueueScript::Add | QueueScript::Update | QueueScript::Revive | QueueScript::Remove, _) => true,
+            (QueueScript::ReviveOldest, reply) => *reply != Reply::Int(0),
+            (QueueScript::Clear, reply) => {
+                !matches!(reply, Reply::Array(fields) if fields[0] == Reply::Int(0))
+            }
         };
         if has_written {
             self.links[link].has_written = true;
