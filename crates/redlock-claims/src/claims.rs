@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::lock::Mutex;
 use redlock_driver::{
@@ -12,11 +11,8 @@ use redlock_driver::{
 
 use crate::claim::Claim;
 use crate::error::Error;
-use crate::item::{MAX_ID, MAX_PAYLOAD};
 use crate::keys::Keys;
 use crate::queue::{ClaimTransport, Queue, unexpected};
-use crate::scripts;
-use crate::time::delay_argument;
 
 /// A queue whose items are claimed by one worker at a time. Cheap to clone.
 ///
@@ -35,17 +31,6 @@ pub struct Claims<R> {
     owner: Manager<R>,
     /// Held by the caller who is the next to get an item that is added. The others wait for their turn.
     pub(crate) turn: Arc<Mutex<()>>,
-}
-
-/// The result of [`Claims::add`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
-pub enum Added {
-    /// The item was added.
-    New,
-    /// The queue already has an item with this id: it waits, a worker has it, or it was set aside. Only
-    /// [`Claims::add_or_update`] changes it.
-    Known,
 }
 
 impl<R: Runtime> Claims<R> {
@@ -75,8 +60,7 @@ impl<R: Runtime> Claims<R> {
     /// `retry_delay` is the pause between two looks at a server that cannot report new items.
     ///
     /// ```
-    /// # use std::time::Duration;
-    /// # use redlock_claims::{Claims, Error};
+    /// #     /// # use redlock_claims::{Claims, Error};
     /// # fn example<R: redlock_claims::Runtime>(images: Claims<R>) -> Result<Claims<R>, Error> {
     /// images.configure(|settings| settings.ttl(Duration::from_secs(10)).attempts(3))
     /// # }
@@ -88,6 +72,22 @@ impl<R: Runtime> Claims<R> {
     pub fn configure(self, change: impl FnOnce(ConfigBuilder) -> ConfigBuilder) -> Result<Self, Error> {
         let settings = change(self.config().to_builder());
         Self::build(&self.queue.parent, self.queue.scripts.clone(), self.name, settings, Some(self.owner))
+    }
+
+    /// Makes a handle for another queue that shares the connections and the settings. For the program `redlock`, and not
+    /// part of the API.
+    ///
+    /// # Errors
+    /// As for [`new`](Self::new).
+    #[doc(hidden)]
+    pub fn with_name(&self, name: &str) -> Result<Self, Error> {
+        Self::build(
+            &self.queue.parent,
+            self.queue.scripts.clone(),
+            name.into(),
+            self.config().to_builder(),
+            None,
+        )
     }
 
     fn build(
@@ -114,60 +114,6 @@ impl<R: Runtime> Claims<R> {
         let owner = owner.unwrap_or_else(|| manager.clone());
         let lock = manager.lock(Arc::clone(&name)).fencing(fence);
         Ok(Self { name, queue, manager, lock, owner, turn: Arc::default() })
-    }
-
-    /// Adds an item at the end of the queue. Nothing happens if the queue has an item with this id, so an `add` that
-    /// has failed may be repeated. If a worker may have the item and must not miss the change, use
-    /// [`add_or_update`](Self::add_or_update).
-    ///
-    /// # Cancel safety
-    /// If the future is dropped after its first poll, the item may be added all the same.
-    ///
-    /// # Errors
-    /// - [`Error::EmptyId`], [`Error::IdTooLong`] and [`Error::PayloadTooLarge`]: nothing was sent.
-    /// - [`Error::Server`] if the server is full, or has not replied as expected.
-    /// - [`Error::Lease`] with `NoRuntime` if no async runtime runs here.
-    pub async fn add(&self, id: &str, payload: impl AsRef<[u8]>) -> Result<Added, Error> {
-        self.add_in(Duration::ZERO, id, payload).await
-    }
-
-    /// Does the same as [`add`](Self::add), for an item that is handed out after `delay` at the earliest.
-    ///
-    /// # Errors
-    /// As for [`add`](Self::add).
-    pub async fn add_in(&self, delay: Duration, id: &str, payload: impl AsRef<[u8]>) -> Result<Added, Error> {
-        let payload = payload.as_ref();
-        check_item(id, payload)?;
-        let Keys { items, ready, later, added, .. } = &self.queue.keys;
-        let (keys, delay) = ([&**items, ready, later, added], delay_argument(delay));
-        let is_new = self.change(&scripts::ADD, &keys, &[id.as_bytes(), payload, delay.as_bytes()]).await?;
-        Ok(if is_new { Added::New } else { Added::Known })
-    }
-
-    /// Adds an item, or gives the one with this id a new payload and all of its attempts. Either way, a claim that
-    /// begins after this call gets the item. Use it if the id names something that has changed.
-    ///
-    /// | the item | what happens |
-    /// | --- | --- |
-    /// | waits | it keeps its place and its delay |
-    /// | is claimed | the worker goes on with the old payload. When it completes the item, that goes to the end of the queue |
-    /// | was set aside | it goes to the end of the queue |
-    ///
-    /// All workers of the queue must be of a version that has this method. An older one deletes the new payload when it
-    /// completes the old one.
-    ///
-    /// # Cancel safety
-    /// As for [`add`](Self::add).
-    ///
-    /// # Errors
-    /// As for [`add`](Self::add). A call that has failed may still arrive, also after a later one.
-    pub async fn add_or_update(&self, id: &str, payload: impl AsRef<[u8]>) -> Result<Added, Error> {
-        let payload = payload.as_ref();
-        check_item(id, payload)?;
-        let Keys { items, ready, later, failed, added, .. } = &self.queue.keys;
-        let keys = [&**items, ready, later, failed, added];
-        let is_new = self.change(&scripts::UPDATE, &keys, &[id.as_bytes(), payload]).await?;
-        Ok(if is_new { Added::New } else { Added::Known })
     }
 
     /// Claims the next item, or returns `None` if there is none at the moment.
@@ -226,11 +172,15 @@ impl<R: Runtime> Claims<R> {
         keys: &[&str],
         arguments: &[&[u8]],
     ) -> Result<bool, Error> {
-        let has_replicas: &[u8] = if self.config().replicas() > 0 { b"1" } else { b"0" };
-        match self.call(script, keys, &[arguments, &[has_replicas]].concat()).await? {
+        match self.call(script, keys, &[arguments, &[self.has_replicas()]].concat()).await? {
             Reply::Int(changed @ (0 | 1)) => Ok(changed == 1),
             _ => Err(Error::Server(unexpected())),
         }
+    }
+
+    /// Returns the last argument of a script that replicas confirm.
+    pub(crate) fn has_replicas(&self) -> &'static [u8] {
+        if self.config().replicas() > 0 { b"1" } else { b"0" }
     }
 
     pub(crate) async fn call(
@@ -243,15 +193,6 @@ impl<R: Runtime> Claims<R> {
         let deadline = runtime.now().saturating_add(self.config().operation_timeout());
         let reply = self.queue.scripts.call(script, keys, arguments, deadline);
         self.queue.scripts.in_task(reply).await.ok_or(LeaseError::NoRuntime)?.map_err(Error::Server)
-    }
-}
-
-const fn check_item(id: &str, payload: &[u8]) -> Result<(), Error> {
-    match (id.len(), payload.len()) {
-        (0, _) => Err(Error::EmptyId),
-        (size, _) if size > MAX_ID => Err(Error::IdTooLong { size }),
-        (_, size) if size > MAX_PAYLOAD => Err(Error::PayloadTooLarge { size }),
-        _ => Ok(()),
     }
 }
 

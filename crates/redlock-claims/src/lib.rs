@@ -56,6 +56,8 @@
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
+mod add;
+mod all_items;
 mod claim;
 mod claims;
 mod error;
@@ -70,8 +72,9 @@ mod time;
 mod tokens;
 mod wait;
 
+pub use add::Added;
 pub use claim::Claim;
-pub use claims::{Added, Claims};
+pub use claims::Claims;
 pub use error::Error;
 pub use item::{Item, MAX_PAYLOAD};
 pub use redlock_driver::Runtime;

@@ -29,14 +29,17 @@
 //!
 //! | mark | the item | text |
 //! | --- | --- | --- |
-//! | `n` | was added, updated or revived | since when it waits |
+//! | `n` | was added, updated or revived | since when it waits, a zero byte, and its number |
 //! | `b` | was given back | since when it waits |
 //! | `c` | is back after a crash: its claim has run out or was dropped | since when it waits |
 //! | `f` | was set aside | the reason |
 //!
+//! The number is the value of `added` when the item was put at the end of `ready`, or 0 if it is delayed or was given back.
+//!
 //! They share the field because of the scripts of 2bf268d and 3fb1bc4. These replace or delete it when they claim,
 //! revive, update or remove the item, and would leave another field behind for ever. They still read the number, because
-//! `tonumber` of Lua 5.1 stops at a zero byte; with another Lua they read 0. They write no mark, so each may be missing.
+//! `tonumber` of Lua 5.1 stops at a zero byte; with another Lua they read 0. They write no mark, and 127be6e9
+//! writes no number, so each may be missing.
 //!
 //! Suspects wait in `later`, and not in a key of their own, so that older workers count and get them. They have times in
 //! the past, before those of all delayed items. A claim thus finds the first of each kind without looking at the others.
@@ -57,9 +60,14 @@
 //!   the first delayed item and its time, and if suspects wait, the first of these and their limit. `put_off()` adds a suspect,
 //!   and takes the time of the first delayed item.
 //! - `due.lua`: `count_due()` counts what can be claimed in `later` and `claimed`, and returns the first time of these in `later`.
+//! - `unlisted.lua` names all keys. `is_unlisted()` finds out whether a stored item is in no list, because a key was deleted or
+//!   evicted, and returns the token of its claim too. A search of `ready` would block the server, but the numbers grow along
+//!   that list: an item is missing if the first number is larger than its own. Without a number, its time decides, or a search
+//!   of at most 256 entries. In doubt the item is listed. A worker may still have an item whose claim is in no list, so
+//!   `update_unlisted_claim()` puts the claim back for one ttl.
 //!
 //! `claim.lua` passes numbers as strings where it can, because the server formats a number of Lua as a float. That saves
-//! 8 % of the server's instructions for an item.
+//! 8 % of the server's instructions for an item. `%d` is cheaper still, but has only 32 bits on some servers.
 //!
 //! Times are in milliseconds. The folder `model` does the same for a server in memory.
 
@@ -74,11 +82,14 @@ macro_rules! script {
     }};
 }
 
-/// Adds an item, and replies 1, or 0 if the id is known.
-pub(crate) static ADD: LuaScript = script!(Add, "lua/add.lua").replicated();
+/// Adds the items of all pairs of an id and a payload. The reply is a text with a digit for each: 1, or 0 if the id is known.
+///
+/// `add_one.lua` is a shortcut for one new item without a delay, which saves about a fifth of the server's time. Leave it out to measure that.
+pub(crate) static ADD: LuaScript =
+    script!(Add, "lua/add_one.lua", "lua/unlisted.lua", "lua/add.lua").replicated();
 
 /// Adds an item and replies 1, or gives it a new payload with all attempts and replies 0.
-pub(crate) static UPDATE: LuaScript = script!(Update, "lua/update.lua").replicated();
+pub(crate) static UPDATE: LuaScript = script!(Update, "lua/unlisted.lua", "lua/update.lua").replicated();
 
 /// Claims the next item: that of a claim that has run out, or one that was given back. After these, items whose delay is
 /// over take turns with those that are ready.
@@ -110,8 +121,10 @@ pub(crate) static BACKLOG: LuaScript = script!(Backlog, "lua/later.lua", "lua/du
 
 /// Counts the items that are ready, delayed, claimed and set aside, those that were completed, and those that are due.
 ///
-/// With an argument, it adds the longest wait of an item that can be claimed, or -1. For that it reads the first 256 that
+/// With `age`, it adds the longest wait of an item that can be claimed, or -1. For that it reads the first 256 that
 /// are ready. Then the reply is 0 for a queue that has never had an item.
+///
+/// With `fields`, the reply is 1 if `items` has too many fields for the entries of the lists, -1 if it has too few, and otherwise 0.
 pub(crate) static COUNTS: LuaScript = script!(Counts, "lua/later.lua", "lua/due.lua", "lua/counts.lua");
 
 /// Returns a page of `claimed` or `failed`, behind a time and a member if these are given. Each entry has its time as text
@@ -125,6 +138,28 @@ pub(crate) static REVIVE: LuaScript = script!(Revive, "lua/revive.lua").replicat
 /// Deletes an item in any state, and replies 1, or 0 if there is none.
 pub(crate) static REMOVE: LuaScript = script!(Remove, "lua/remove.lua").replicated();
 
+/// Revives the oldest items that were set aside, as many as its argument says and 1,024 at most. Replies how many.
+pub(crate) static REVIVE_OLDEST: LuaScript = script!(ReviveOldest, "lua/revive_oldest.lua").replicated();
+
+/// Deletes up to 1,024 items of the list that its argument names, or with `items` and a cursor those that are in no list. Of
+/// `claimed`, it deletes only items whose claim has run out.
+///
+/// The reply is the number of deleted items, and as text the length of the list or the next cursor. That is 0 at the end.
+pub(crate) static CLEAR: LuaScript = script!(Clear, "lua/unlisted.lua", "lua/clear.lua").replicated();
+
 /// All scripts, for the tests of this workspace. Not part of the API.
-pub static SCRIPTS: [&LuaScript; 11] =
-    [&ADD, &UPDATE, &CLAIM, &PROLONG, &COMPLETE, &GIVE_BACK, &BACKLOG, &COUNTS, &LIST, &REVIVE, &REMOVE];
+pub static SCRIPTS: [&LuaScript; 13] = [
+    &ADD,
+    &UPDATE,
+    &CLAIM,
+    &PROLONG,
+    &COMPLETE,
+    &GIVE_BACK,
+    &BACKLOG,
+    &COUNTS,
+    &LIST,
+    &REVIVE,
+    &REMOVE,
+    &REVIVE_OLDEST,
+    &CLEAR,
+];

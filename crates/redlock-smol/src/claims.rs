@@ -30,7 +30,8 @@ use crate::runtime::Smol;
 /// Any number of processes may add and claim items, and a queue need not be created.
 ///
 /// - Make a handle: [`new`](#method.new), [`configure`](#method.configure).
-/// - Add items: [`add`](#method.add), [`add_in`](#method.add_in), [`add_or_update`](#method.add_or_update).
+/// - Add items: [`add`](#method.add), [`add_in`](#method.add_in), [`add_many`](#method.add_many),
+///   [`add_or_update`](#method.add_or_update).
 /// - Get an item: [`claim_within`](#method.claim_within), [`try_claim`](#method.try_claim).
 /// - Monitor the queue: [`status`](#method.status), [`counts`](#method.counts), [`claimed`](#method.claimed).
 /// - Handle dead letters: [`failed`](#method.failed), [`revive`](#method.revive), [`remove`](#method.remove).

@@ -53,6 +53,17 @@ impl Claims {
         wait(|| self.claims.add_in(delay, id, payload))
     }
 
+    /// Does the same as [`add`](Self::add) for each pair of an id and a payload, and returns a result for each, in the same
+    /// order. The items are sent in batches, so any number of them does not block the server.
+    ///
+    /// # Errors
+    /// As for [`redlock_claims::Claims::add_many`].
+    #[must_use = "each item may have failed"]
+    pub fn add_many(&self, items: &[(impl AsRef<str>, impl AsRef<[u8]>)]) -> Vec<Result<Added, Error>> {
+        wait(|| async { Ok(self.claims.add_many(items).await) })
+            .unwrap_or_else(|error| vec![Err(error); items.len()])
+    }
+
     /// Adds an item, or gives it this payload. If a worker has the item, it is handed out again afterwards.
     ///
     /// # Errors

@@ -1,9 +1,6 @@
 local _, ready, later, claimed, failed = unpack(KEYS)
 local token, ttl, most, proposal = ARGV[1], ARGV[2], tonumber(ARGV[3]), ARGV[4]
-if redis.call('HEXISTS', items, 't:' .. token) == 1 then
-  return redis.error_reply('ERR the token has an item')
-end
-local now, suspects_put_off = clock(), 0
+local now, suspects_put_off, HAS_ITEM = clock(), 0, 'ERR the token has an item'
 local function goes_before_delayed(id)
   local state = redis.call('HGET', items, 'a:' .. id)
   local is_back = state and select(2, read_state(state)) ~= NEW
@@ -40,17 +37,20 @@ for _ = 1, 64 do
     elseif suspect and place_of_suspects() == LAST then
       id, is_turn_of_suspect = suspect, true
     else
+      local own, alone = unpack(redis.call('HMGET', items, 't:' .. token, 'alone'))
+      if own then return redis.error_reply(HAS_ITEM) end
       -- A worker of an older version ends a claim without deleting `alone`.
-      if not claim[1] and redis.call('HEXISTS', items, 'alone') == 1 then redis.call('HDEL', items, 'alone') end
+      if alone and not claim[1] then redis.call('HDEL', items, 'alone') end
       local next = math.min(ends, due)
       return next < math.huge and next - now or -1
     end
   end
   if old then id = redis.call('HGET', items, 't:' .. old) end
-  local payload, holder, state, fence, alone, was_alone, reply, is_put_off
+  local payload, holder, state, fence, alone, was_alone, own, reply, is_put_off
   if id then
-    payload, holder, state, fence, alone, was_alone =
-      unpack(redis.call('HMGET', items, 'p:' .. id, 'h:' .. id, 'a:' .. id, 'fence', 'alone', 'was_alone'))
+    payload, holder, state, fence, alone, was_alone, own =
+      unpack(redis.call('HMGET', items, 'p:' .. id, 'h:' .. id, 'a:' .. id, 'fence', 'alone', 'was_alone', 't:' .. token))
+    if own then return redis.error_reply(HAS_ITEM) end
   end
   local attempts, mark = read_state(state)
   local is_suspect = (old or mark == CRASHED) and goes_alone(attempts, most)
@@ -74,7 +74,7 @@ for _ = 1, 64 do
     end
   else
     fence = (tonumber(fence) or 0) + 1
-    fence = tonumber(proposal) >= fence and proposal or string.format('%.0f', fence)
+    fence = tonumber(proposal) >= fence and proposal or string.format(fence < 2^31 and '%d' or '%.0f', fence)
     redis.call('ZADD', claimed, now + ttl, token)
     redis.call('HSET', items, 't:' .. token, id, 'h:' .. id, token, 'a:' .. id, attempts == 0 and '1' or attempts + 1, 'fence', fence)
     if is_suspect then

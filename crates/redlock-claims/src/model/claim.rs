@@ -16,9 +16,6 @@ impl Queue {
         most: i64,
         proposal: i64,
     ) -> Result<Reply, ServerError> {
-        if self.tokens.contains_key(token) {
-            return Err(ServerError::new("ERR", "the token has an item"));
-        }
         let may_go_alone = !self.runs_one_alone(step.now);
         let (suspect_is_next, mut put_off) = (may_go_alone && !self.was_alone, 0);
         for _ in 0..MOST_SKIPPED {
@@ -28,6 +25,9 @@ impl Queue {
                 Some(_) if suspect_is_next => None,
                 _ => self.next_other(step, &later, put_off >= MOST_IN_A_ROW)?,
             };
+            if self.tokens.contains_key(token) {
+                return Err(ServerError::new("ERR", "the token has an item"));
+            }
             let may_put_off = other.is_some() && !suspect_is_next;
             let Some((id, item)) = other.or(suspect).map_or(Ok(None), |id| self.take(step, &id))? else {
                 let next = self.claimed.first().map(|(end, _)| *end).into_iter().chain(later.due()).min();

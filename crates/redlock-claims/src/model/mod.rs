@@ -1,5 +1,6 @@
 //! Models the scripts for a server in memory. `tests/queue/memory/differential.rs` compares both.
 
+mod all_items;
 mod claim;
 mod inspect;
 mod items;
@@ -32,7 +33,7 @@ fn run(
     let number =
         |text: &[u8]| str::from_utf8(text).ok().and_then(|text| text.parse::<i64>().ok()).ok_or_else(invalid);
     let is_done = match (script, arguments) {
-        (QueueScript::Add, [id, payload, delay, ..]) => queue.add(step, id, payload, number(delay)?),
+        (QueueScript::Add, [items @ .., delay, _, _]) => return queue.add_many(step, items, number(delay)?),
         (QueueScript::Update, [id, payload, ..]) => queue.update(step, id, payload),
         (QueueScript::Claim, [token, ttl, most, proposal]) => {
             return queue.claim(step, token, number(ttl)?, number(most)?, number(proposal)?);
@@ -44,6 +45,8 @@ fn run(
         }
         (QueueScript::Backlog, []) => return Ok(queue.backlog(step.now)),
         (QueueScript::Counts, []) => return Ok(Reply::Array(queue.counts(step.now))),
+        // No key of a model is ever deleted alone.
+        (QueueScript::Counts, [what]) if what == b"fields" => return Ok(Reply::Int(0)),
         (QueueScript::Counts, [_]) => return Ok(queue.status(step.now)),
         (QueueScript::List, [set, most]) => return Ok(queue.list(set, number(most)?, None)),
         (QueueScript::List, [set, most, time, member]) => {
@@ -51,6 +54,8 @@ fn run(
         }
         (QueueScript::Revive, [id, ..]) => queue.revive(step, id),
         (QueueScript::Remove, [id, ..]) => queue.remove(step, id),
+        (QueueScript::ReviveOldest, [most, _]) => return queue.revive_oldest(step, number(most)?),
+        (QueueScript::Clear, [key, _, _]) => return queue.clear(step, key),
         _ => Err(invalid()),
     };
     is_done.map(|is_done| Reply::Int(is_done.into()))

@@ -54,6 +54,12 @@ fn item_goes_through_each_state() {
 }
 
 #[test]
+fn many_items_are_added_in_one_call() {
+    let added = client(&Fixture::new()).add_many(&[("a", [1]), ("b", [2]), ("a", [3])]);
+    assert_eq!(added, [Added::New, Added::New, Added::Known].map(Ok));
+}
+
+#[test]
 fn last_handle_waits_until_its_item_is_given_back() {
     let fixture = Fixture::new();
     let queue = client(&fixture);

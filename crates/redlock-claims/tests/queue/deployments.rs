@@ -66,21 +66,36 @@ async fn documented_rights_are_enough() {
         return;
     }
     assert!(include_str!("../../README.md").contains(&format!("\n~{{thumbnails}}:* {RIGHTS}\n")));
-    use_all_calls("thumbnails", "~{thumbnails}:*").await;
-    use_all_calls("shop:{jobs}", "~shop:*").await;
+    for (name, keys) in [("thumbnails", "~{thumbnails}:*"), ("shop:{jobs}", "~shop:*")] {
+        let server = Server::start();
+        let url = format!("redis://worker:secret@{}", server.address());
+        use_all_calls(std::slice::from_ref(&server), &url, name, keys).await;
+    }
 }
 
-/// Uses a queue with [`RIGHTS`] to these keys, and checks that the server has logged no refusal.
-async fn use_all_calls(name: &str, keys: &str) {
-    let server = Server::start();
+#[tokio::test]
+async fn documented_rights_are_enough_on_a_cluster() {
+    if !may_own_servers() {
+        return;
+    }
+    let (cluster, further) = (Cluster::start(), "+cluster|slots +asking");
+    assert!(include_str!("../../README.md").contains(&format!("a Cluster `{further}`")));
+    let url = cluster.url().replace("://", "://worker:secret@");
+    use_all_calls(cluster.servers(), &url, "thumbnails", &format!("~{{thumbnails}}:* {further}")).await;
+}
+
+/// Uses a queue with [`RIGHTS`] and these `further` ones, and checks that no server has logged a refusal.
+async fn use_all_calls(servers: &[Server], url: &str, name: &str, further: &str) {
     let mut user = cmd("ACL");
     user.arg("SETUSER").arg("worker").arg("on").arg(">secret").arg("-@all").arg("+client|tracking");
-    for right in RIGHTS.split(' ').chain([keys]) {
+    for right in RIGHTS.split(' ').chain(further.split(' ')) {
         user.arg(right);
     }
-    user.exec(&mut server.connection()).unwrap();
+    for server in servers {
+        user.exec(&mut server.connection()).unwrap();
+    }
 
-    let queue = queue(format!("redis://worker:secret@{}", server.address()), name);
+    let queue = queue(url, name);
     let queue = queue.configure(|settings| settings.attempts(1)).unwrap();
     queue.add("a", "").await.unwrap();
     let claim = next(&queue).await;
@@ -98,8 +113,8 @@ async fn use_all_calls(name: &str, keys: &str) {
     assert_eq!(queue.counts().await.unwrap().completed, 1);
 
     let queue = queue.configure(|settings| settings.attempts(2)).unwrap();
-    for id in ["c", "d"] {
-        queue.add(id, "").await.unwrap();
+    for added in [Added::New, Added::Known] {
+        assert_eq!(queue.add_many(&[("c", ""), ("d", "")]).await, [added; 2].map(Ok));
     }
     assert!(queue.status().await.unwrap().unwrap().oldest_age.is_some());
     drop([next(&queue).await, next(&queue).await]);
@@ -108,8 +123,10 @@ async fn use_all_calls(name: &str, keys: &str) {
     assert!(queue.try_claim().await.unwrap().is_none());
     assert_eq!(queue.claimed(9).await.unwrap().len(), 1);
     alone.set_aside("a reason").await.unwrap();
-    let refused: Vec<redis::Value> = cmd("ACL").arg("LOG").query(&mut server.connection()).unwrap();
-    assert!(refused.is_empty(), "{refused:?}");
+    for server in servers {
+        let refused: Vec<redis::Value> = cmd("ACL").arg("LOG").query(&mut server.connection()).unwrap();
+        assert!(refused.is_empty(), "{refused:?}");
+    }
 }
 
 #[tokio::test]

@@ -48,7 +48,7 @@ fn run(seed: u64, traces: bool) -> Report {
 }
 
 async fn phases(world: World, mut choices: Choices) {
-    let (scenario, ledger) = (&world.scenario, Arc::default());
+    let (scenario, ledger) = (&world.scenario, Arc::new(Mutex::new(Ledger::new(choices.one_in(5)))));
     world.spawn(disturb_nodes(world.clone(), choices.split()));
     let clients =
         (0..scenario.clients.len()).map(|client| run_client(&world, client, &ledger, choices.split()));

@@ -18,6 +18,8 @@ type Version = (String, u8);
 #[derive(Default)]
 pub(super) struct Ledger {
     ids: u64,
+    /// Whether callers clear the queue. Any item may be deleted then, because a call that has failed may arrive late.
+    clears: bool,
     updated: BTreeSet<String>,
     removed: BTreeSet<String>,
     /// The versions whose add or update was `Ok`.
@@ -28,10 +30,15 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
+    pub(super) fn new(clears: bool) -> Self {
+        Self { clears, ..Self::default() }
+    }
+
     /// Returns the versions that were stored, and neither completed, replaced by a completed one, nor removed.
     pub(super) fn lost(&self) -> Vec<Version> {
         let is_done = |(id, payload): &Version| {
-            self.removed.contains(id)
+            self.clears
+                || self.removed.contains(id)
                 || (*payload..=1).any(|newer| self.completed.contains_key(&(id.clone(), newer)))
         };
         self.stored.iter().filter(|version| !is_done(version)).cloned().collect()
@@ -52,7 +59,7 @@ impl Worker {
         for _ in 0..4 * self.world.scenario.clients[self.client].calls {
             let ids = self.ledger().ids;
             let recent = ids.saturating_sub(self.choices.within(0..=2)).to_string();
-            match self.choices.below(21) {
+            match self.choices.below(24) {
                 0..6 => self.add().await,
                 6..8 => self.update(recent).await,
                 8 => _ = self.call("revive", timeout, self.queue.revive(&recent)).await,
@@ -65,6 +72,12 @@ impl Worker {
                     _ = tokio::time::timeout(self.choices.span(0..=longest), self.work()).await;
                 }
                 20 => self.inspect().await,
+                21 => self.add_many().await,
+                // It counts, and takes a step. A second one follows if another caller has revived an item meanwhile.
+                22 => _ = self.call("revive_all", 3 * timeout, self.queue.revive_all(&mut 0)).await,
+                23 if self.ledger().clears => {
+                    self.call("clear", 5 * timeout, self.queue.clear(&mut 0)).await;
+                }
                 _ => self.work().await,
             }
             if self.world.scenario.has(Feature::LongPauses) && self.choices.one_in(8) {
@@ -93,6 +106,16 @@ impl Worker {
         let delay = duration(self.choices.one_of(&[0, 0, 1, 2 * timeout]));
         if self.call("add", timeout, self.queue.add_in(delay, &id, [0])).await.is_some() {
             self.ledger().stored.insert((id, 0));
+        }
+    }
+
+    async fn add_many(&self) {
+        self.ledger().ids += 3;
+        let (last, timeout) = (self.ledger().ids, self.world.scenario.timeout);
+        let items = [2, 1, 0].map(|back| ((last - back).to_string(), [0]));
+        let add = async { self.queue.add_many(&items).await.into_iter().collect::<Result<Vec<_>, _>>() };
+        if self.call("add_many", timeout, add).await.is_some() {
+            self.ledger().stored.extend(items.map(|(id, _)| (id, 0)));
         }
     }
 

@@ -31,19 +31,22 @@ fn step() -> impl Strategy<Value = Step> {
     let (attempt, set) =
         (words(&["unused", "failed", "dropped", "dropped"]), || words(&["claimed", "failed"]));
     let calls = prop_oneof![
-        5 => (Just(Add), vec![id(), payload(), delay(), flag()]),
-        2 => (Just(Update), vec![id(), payload(), flag()]),
+        4 => (Just(Add), vec![id(), payload(), delay(), ttl(), flag()]),
+        1 => (Just(Add), vec![id(), payload(), id(), payload(), id(), payload(), delay(), ttl(), flag()]),
+        2 => (Just(Update), vec![id(), payload(), ttl(), flag()]),
         8 => (Just(Claim), vec![token(), ttl(), most(), words(&["0", "0", "0", "1800000000000000"])]),
         1 => (Just(Prolong), vec![token(), ttl()]),
         3 => (Just(Complete), vec![token()]),
         5 => (Just(GiveBack), vec![token(), delay(), attempt, most(), words(&["", "17", "\0\n"])]),
         1 => (Just(Backlog), Just(Vec::new())),
         2 => (Just(Counts), Just(Vec::new())),
-        3 => (Just(Counts), vec![words(&["age"])]),
+        3 => (Just(Counts), vec![words(&["age", "age", "fields"])]),
         2 => (Just(List), vec![set(), most()]),
         2 => (Just(List), vec![set(), most(), time, prop_oneof![id(), token()].boxed()]),
         1 => (Just(Revive), vec![id(), flag()]),
         1 => (Just(Remove), vec![id(), flag()]),
+        1 => (Just(ReviveOldest), vec![most(), flag()]),
+        1 => (Just(Clear), vec![words(&["ready", "later", "claimed", "failed", "items"]), words(&["0"]), flag()]),
     ];
     (select(&[0, 0, 0, 1, 2][..]), calls).prop_map(|(pause, (script, arguments))| (pause, script, arguments))
 }
@@ -108,7 +111,7 @@ fn random_calls_have_the_same_replies() {
         let done = steps
             .iter()
             .zip(compare(&steps))
-            .filter(|(_, reply)| matches!(reply, Reply::Int(1) | Reply::Array(_)));
+            .filter(|(_, reply)| matches!(reply, Reply::Int(1) | Reply::Array(_) | Reply::Text(_)));
         effective.borrow_mut().extend(done.map(|((_, script, _), _)| *script as usize));
         Ok(())
     });
@@ -124,7 +127,7 @@ fn call(pause: u64, script: QueueScript, words: &[&str]) -> Step {
 #[test]
 fn items_that_go_alone_have_the_same_replies() {
     let ids = ["a", "B", "ab", "c"];
-    let mut crashes = Vec::from(ids.map(|id| call(0, QueueScript::Add, &[id, "", "0", "0"])));
+    let mut crashes = Vec::from(ids.map(|id| call(0, QueueScript::Add, &[id, "", "0", "30", "0"])));
     for round in ["first", "second"] {
         crashes.extend(ids.map(|id| call(0, QueueScript::Claim, &[&format!("{round} {id}"), "1", "5", "0"])));
         crashes.push(call(1, QueueScript::Counts, &[]));
@@ -149,13 +152,15 @@ fn many_suspects_are_put_off_alike() {
         let ids = Vec::from_iter((0..300).map(|id| id.to_string()));
         let mut steps = Vec::new();
         for id in &ids {
-            steps.push(call(0, QueueScript::Add, &[id, "", "0", "0"]));
+            steps.push(call(0, QueueScript::Add, &[id, "", "0", "30", "0"]));
             steps.push(call(0, QueueScript::Claim, &[id, "1", "2", "0"]));
         }
         let dropped = ids.iter().filter(|_| is_dropped);
         steps.extend(dropped.map(|id| call(0, QueueScript::GiveBack, &[id, "0", "dropped", "2", ""])));
         steps.push(call(1, QueueScript::Counts, &[]));
-        let random = vec(step(), 300).new_tree(&mut runner()).unwrap().current();
+        let mut random = vec(step(), 300).new_tree(&mut runner()).unwrap().current();
+        // It would delete the suspects.
+        random.retain(|(_, script, _)| *script != QueueScript::Clear);
         steps.extend(random.into_iter().map(|(pause, script, mut arguments)| {
             if script == QueueScript::Claim {
                 arguments[2] = "2".to_owned();
@@ -170,10 +175,32 @@ fn many_suspects_are_put_off_alike() {
 fn claims_and_pages_stop_at_the_same_item() {
     let mut steps = Vec::new();
     for id in (0..70).map(|id| id.to_string()) {
-        steps.push(call(0, QueueScript::Add, &[&id, &"x".repeat(MAX_PAYLOAD / 8), "0", "0"]));
+        steps.push(call(0, QueueScript::Add, &[&id, &"x".repeat(MAX_PAYLOAD / 8), "0", "30", "0"]));
         steps.push(call(0, QueueScript::Claim, &[&id, "1", "1", "0"]));
     }
     steps.push(call(1, QueueScript::Claim, &["last", "1", "1", "0"]));
     steps.extend([call(0, QueueScript::Counts, &[]), call(0, QueueScript::List, &["failed", "256"])]);
     assert!(matches!(&compare(&steps)[..], [.., Reply::Int(0), _, Reply::Array(page)] if page.len() == 32));
+}
+
+#[test]
+fn steps_over_all_items_end_at_the_same_item() {
+    for (count, size) in [(1_100, 0), (300, 2_000)] {
+        let ids = Vec::from_iter((0..count).map(|id| id.to_string() + &"x".repeat(size)));
+        let add = |delay| {
+            let items = ids.iter().flat_map(|id| [&**id, ""]);
+            call(0, QueueScript::Add, &Vec::from_iter(items.chain([delay, "30", "0"])))
+        };
+        let claim_all =
+            || (0..count).map(|id| call(0, QueueScript::Claim, &[&id.to_string(), "1", "1", "0"]));
+        let repeat = |times, script, words: &[&str]| vec![call(1, script, words); times];
+        let clear = |key| repeat(6, QueueScript::Clear, &[key, "0", "0"]);
+        let mut steps = vec![add("0")];
+        steps.extend(claim_all());
+        steps.extend(repeat(20, QueueScript::Claim, &["last", "1", "1", "0"]));
+        steps.extend(repeat(4, QueueScript::ReviveOldest, &["1090", "0"]));
+        steps.extend([clear("ready"), vec![add("5")], clear("later"), vec![add("0")]].concat());
+        steps.extend(claim_all().chain(clear("claimed")).chain([call(0, QueueScript::Counts, &[])]));
+        assert_eq!(compare(&steps).pop(), Some(Reply::Array(vec![Reply::Int(0); 6])));
+    }
 }

@@ -31,10 +31,11 @@ async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
     for (disk, appendonly) in [("in memory", false), ("each write on disk", true)] {
         println!("{items} items, {WORKERS} workers, {disk}; medians of {ROUNDS} rounds, items a second");
         let server = Server::builder().appendonly(appendonly).start();
-        let (mut bare, mut ours, mut apalis) = (Vec::new(), Vec::new(), Vec::new());
+        let [mut bare, mut ours, mut many, mut apalis] = [const { Vec::new() }; 4];
         for round in 0..ROUNDS {
             bare.push(bare_list(&server, &format!("list-{round}"), items).await?);
-            ours.push(claims(&server, &format!("claims-{round}"), items).await?);
+            ours.push(claims(&server, &format!("claims-{round}"), items, false).await?);
+            many.push(claims(&server, &format!("many-{round}"), items, true).await?);
             apalis.push(apalis_storage(&server, &format!("apalis-{round}"), items).await?);
         }
         let rates = |rounds: &[Figures]| {
@@ -44,7 +45,12 @@ async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
                 items as f64 / times[ROUNDS / 2].as_secs_f64()
             })
         };
-        for (name, rounds) in [("bare list", &bare), ("redlock-claims", &ours), ("apalis-redis", &apalis)] {
+        for (name, rounds) in [
+            ("bare list", &bare),
+            ("redlock-claims", &ours),
+            ("with add_many", &many),
+            ("apalis-redis", &apalis),
+        ] {
             let (own, bare) = (rates(rounds), rates(&bare));
             let [added, done] = [0, 1].map(|at| format!("{:>8.0} ({:.2})", own[at], own[at] / bare[at]));
             println!("  {name:<15} added {added}   completed {done}");
@@ -86,19 +92,32 @@ async fn bare_list(
     Ok([added, watch.elapsed()])
 }
 
-async fn claims(server: &Server, name: &str, items: usize) -> Result<Figures, Box<dyn Error + Send + Sync>> {
+/// With `at_once`, one caller adds all items with one call of `add_many`.
+async fn claims(
+    server: &Server,
+    name: &str,
+    items: usize,
+    at_once: bool,
+) -> Result<Figures, Box<dyn Error + Send + Sync>> {
     let queue = Claims::new(&Manager::single(server.url(), Config::default())?, name)?;
+    // The others too have their connection before the time is taken.
+    queue.counts().await?;
     let watch = Stopwatch::start();
-    each_worker(|worker| {
-        let queue = queue.clone();
-        async move {
-            for number in (worker..items).step_by(WORKERS) {
-                queue.add(&number.to_string(), "payload").await?;
+    if at_once {
+        let items: Vec<_> = (0..items).map(|number| (number.to_string(), "payload")).collect();
+        queue.add_many(&items).await.into_iter().try_for_each(|added| added.map(drop))?;
+    } else {
+        each_worker(|worker| {
+            let queue = queue.clone();
+            async move {
+                for number in (worker..items).step_by(WORKERS) {
+                    queue.add(&number.to_string(), "payload").await?;
+                }
+                Ok(())
             }
-            Ok(())
-        }
-    })
-    .await?;
+        })
+        .await?;
+    }
     let added = watch.elapsed();
     let watch = Stopwatch::start();
     each_worker(|_| {
