@@ -109,18 +109,32 @@ impl RedisStore {
         self.on_connection(resource, limit, None, delete).await
     }
 
-    /// Scans all primaries. One that fails does not keep the leases of the others from being found.
     pub(super) async fn scan(
         &self,
         prefix: &str,
         limit: Duration,
         mut found: impl AsyncFnMut(Vec<(String, Key)>) -> bool,
     ) -> Result<(), Cause> {
+        let read = async |connection: &AnyConnection, names: &[&str]| {
+            Ok(found(read_leases(connection, names, limit).await?).await)
+        };
+        self.scan_names(prefix, "*", limit, read).await
+    }
+
+    /// Finds the keys whose names are `prefix` and then match the pattern `rest`, and passes them to `found` in batches, until that
+    /// returns false. A primary that fails does not keep the keys of the others from being found.
+    pub(crate) async fn scan_names(
+        &self,
+        prefix: &str,
+        rest: &str,
+        limit: Duration,
+        mut found: impl AsyncFnMut(&AnyConnection, &[&str]) -> Result<bool, Cause>,
+    ) -> Result<(), Cause> {
         let mut result = Ok(());
         let explain = |cause| self.node.explain_timeout(None, cause);
         let primaries = timeout(limit, self.node.connect_to_primaries()).await;
         for (name, connection) in primaries.map_err(|_| explain(late("connection", limit)))?? {
-            match async { self.scan_primary(&connection?, prefix, limit, &mut found).await }.await {
+            match async { self.scan_primary(&connection?, prefix, rest, limit, &mut found).await }.await {
                 Err(cause) if self.node.is_cluster() => {
                     let detail = format!("{} (shard {name})", super::reason(&cause));
                     result = Err(Cause::with_detail(cause.kind(), detail));
@@ -135,13 +149,14 @@ impl RedisStore {
         &self,
         connection: &AnyConnection,
         prefix: &str,
+        rest: &str,
         limit: Duration,
-        found: &mut impl AsyncFnMut(Vec<(String, Key)>) -> bool,
+        found: &mut impl AsyncFnMut(&AnyConnection, &[&str]) -> Result<bool, Cause>,
     ) -> Result<(), Cause> {
         if !self.node.is_cluster() {
             within(limit, check_has_all_keys(connection, prefix)).await?;
         }
-        let (pattern, mut cursor) = (pattern(prefix), "0".to_owned());
+        let (pattern, mut cursor) = (pattern(prefix) + rest, "0".to_owned());
         loop {
             let mut scan = cmd("SCAN");
             scan.arg(&cursor).arg("MATCH").arg(&pattern).arg("COUNT").arg(SCAN_COUNT);
@@ -149,8 +164,7 @@ impl RedisStore {
                 within(limit, connection.query(&scan).map_err(cause)).await?;
             // The name of a resource is text.
             let names: Vec<_> = names.iter().filter_map(|name| str::from_utf8(name).ok()).collect();
-            let leases = read_leases(connection, &names, limit).await?;
-            if !found(leases).await || next == "0" {
+            if !found(connection, &names).await? || next == "0" {
                 return Ok(());
             }
             cursor = next;
@@ -243,12 +257,12 @@ async fn check_has_all_keys(connection: &AnyConnection, prefix: &str) -> Result<
     refusal.map_or(Ok(()), |error| Err(cause(error)))
 }
 
-/// Returns the pattern for the keys that begin with `prefix`.
+/// Returns the pattern that matches only `prefix`.
 fn pattern(prefix: &str) -> String {
     let escaped = prefix
         .chars()
         .flat_map(|letter| "*?[]\\".contains(letter).then_some('\\').into_iter().chain([letter]));
-    escaped.chain(['*']).collect()
+    escaped.collect()
 }
 
 async fn within<T>(limit: Duration, reply: impl Future<Output = Result<T, Cause>>) -> Result<T, Cause> {
