@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use redlock_driver::{Error, FencingToken, Lease, LockLost, Lost, Runtime};
 
-use crate::item::{Item, MAX_REASON};
+use crate::item::{Item, stored_reason};
 use crate::queue::Queue;
 use crate::time::within;
 use crate::tokens::End;
@@ -145,7 +145,7 @@ impl<R: Runtime> Claim<R> {
     }
 
     /// Sets the item aside at once, because further attempts would fail too. [`Claims::failed`](crate::Claims::failed)
-    /// and `redlock queue` show the first 512 bytes of `reason`.
+    /// and `redlock queue` show the first 512 bytes of `reason`, and say if it had more.
     ///
     /// An item that was [updated](crate::Claims::add_or_update) during the claim is handed out again with its new payload.
     ///
@@ -155,8 +155,7 @@ impl<R: Runtime> Claim<R> {
     /// # Errors
     /// As for [`complete`](Self::complete).
     pub async fn set_aside(self, reason: &str) -> Result<(), Error> {
-        let short = (0..=reason.len().min(MAX_REASON)).rev().find_map(|end| reason.get(..end));
-        self.end(End::SetAside(short.unwrap_or_default().into())).await
+        self.end(End::SetAside(stored_reason(reason))).await
     }
 
     /// Gives the item back untouched, for example because the program ends. The next worker gets it, and the attempt

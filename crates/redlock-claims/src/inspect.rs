@@ -6,7 +6,7 @@ use redlock_driver::{Reply, Runtime};
 
 use crate::claims::Claims;
 use crate::error::Error;
-use crate::item::{Item, Position};
+use crate::item::{Item, Position, read_reason};
 use crate::keys::Keys;
 use crate::queue::unexpected;
 use crate::scripts;
@@ -137,8 +137,13 @@ impl List {
         let item = match (self, extra) {
             (Self::Claimed, id) => Item { claimed_until: time, ..Item::from_reply([id, payload, attempt])? },
             (Self::Failed, Reply::Text(reason)) => {
-                let reason = (!reason.is_empty()).then(|| String::from_utf8_lossy(&reason).into());
-                Item { failed_at: time, reason, ..Item::from_reply([member, payload, attempt])? }
+                let (reason, is_reason_cut) = read_reason(&reason);
+                Item {
+                    failed_at: time,
+                    reason,
+                    is_reason_cut,
+                    ..Item::from_reply([member, payload, attempt])?
+                }
             }
             (Self::Failed, _) => return None,
         };

@@ -24,6 +24,8 @@ pub struct Item {
     /// For a failed item: the text of [`Claim::set_aside`](crate::Claim::set_aside), or words on how its last attempt has
     /// ended. `None` if that text was empty, or an older version of this crate has set the item aside.
     pub reason: Option<Box<str>>,
+    /// Whether `reason` is only the beginning of a text that had more than 512 bytes.
+    pub is_reason_cut: bool,
     /// Its place in the list that it comes from.
     pub(crate) position: Option<Position>,
 }
@@ -45,6 +47,7 @@ impl Item {
             claimed_until: None,
             failed_at: None,
             reason: None,
+            is_reason_cut: false,
             position: None,
         })
     }
@@ -67,9 +70,27 @@ impl fmt::Debug for Item {
         if let Some(reason) = &self.reason {
             item.field("reason", reason);
         }
+        if self.is_reason_cut {
+            item.field("is_reason_cut", &true);
+        }
         // The position of a claimed item has its token, with which any client could end the claim.
         item.finish_non_exhaustive()
     }
+}
+
+/// Returns a reason as it is stored: a long one is cut between two characters, and gets a mark.
+pub(crate) fn stored_reason(reason: &str) -> Box<str> {
+    if reason.len() <= MAX_REASON {
+        return reason.into();
+    }
+    let start = (0..=MAX_REASON).rev().find_map(|end| reason.get(..end));
+    [start.unwrap_or_default(), CUT].concat().into()
+}
+
+/// Returns the text of a stored reason, and whether it was cut.
+pub(crate) fn read_reason(stored: &[u8]) -> (Option<Box<str>>, bool) {
+    let start = stored.strip_suffix(CUT.as_bytes()).filter(|_| stored.len() > MAX_REASON);
+    ((!stored.is_empty()).then(|| String::from_utf8_lossy(start.unwrap_or(stored)).into()), start.is_some())
 }
 
 /// The largest payload, in bytes.
@@ -79,4 +100,7 @@ pub const MAX_PAYLOAD: usize = 64 * 1024;
 pub(crate) const MAX_ID: usize = 64 * 1024;
 
 /// How many bytes of a reason are stored. A full server stores them too.
-pub(crate) const MAX_REASON: usize = 512;
+const MAX_REASON: usize = 512;
+
+/// Follows a reason that was cut. It is longer than a character, so only such a reason has more than [`MAX_REASON`] bytes.
+const CUT: &str = " [...]";

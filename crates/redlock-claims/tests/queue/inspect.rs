@@ -48,6 +48,21 @@ async fn item_is_set_aside_at_once_with_its_reason_and_time() {
 }
 
 #[tokio::test]
+async fn only_a_reason_that_is_cut_is_marked() {
+    let queue = Fixture::new().queue;
+    let like_a_mark = "x".repeat(506) + " [...]";
+    for (reason, kept) in [(like_a_mark, 512), ("x".repeat(513), 512), ("x".repeat(509) + "🦀", 509)] {
+        queue.add_or_update("a", "").await.unwrap();
+        claim(&queue).await.set_aside(&reason).await.unwrap();
+        let item = only_failed(&queue).await;
+        assert_eq!(
+            (item.reason.as_deref(), item.is_reason_cut),
+            (Some(&reason[..kept]), kept < reason.len())
+        );
+    }
+}
+
+#[tokio::test]
 async fn each_end_of_the_last_attempt_has_its_reason() {
     let fixture = Fixture::new();
     let (queue, crashing) = (
