@@ -5,7 +5,7 @@ use std::hash::{BuildHasher as _, RandomState};
 
 use redlock_tokio::claims::{Error, Item};
 
-use super::Queue;
+use super::handle::{self, Queue};
 use super::render::{List, json_line};
 use crate::exit::Failure;
 use crate::output::stderr::note;
@@ -35,7 +35,7 @@ pub(super) async fn print(queue: &Queue<'_>, list: List, json: bool) -> Result<(
                         .collect::<Vec<_>>(),
                 )
             };
-            if !super::print(&text)? {
+            if !handle::print(&text)? {
                 return Ok(());
             }
         }

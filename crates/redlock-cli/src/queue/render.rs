@@ -1,15 +1,26 @@
 //! Turns a queue and its items into text and JSON. All text from the server is escaped.
 
 use std::borrow::Cow;
+use std::cmp::Ordering;
 use std::time::{Duration, SystemTime};
 
-use redlock_tokio::claims::{Item, Status};
+use redlock_tokio::claims::{Counts, Item};
 use redlock_tokio::printable;
 use serde_json::{Value, json};
 
 use crate::output::holder::duration;
 use crate::output::stdout::escape_json;
 use crate::output::table::table;
+
+/// What is shown of a queue as a whole.
+pub(super) struct Summary {
+    pub(super) counts: Counts,
+    pub(super) oldest_age: Option<Duration>,
+    /// When the first of the failed items was set aside.
+    pub(super) failed_at: Option<SystemTime>,
+    /// The result of `Claims::compare_keys`. `None` if the user lacks the right to that.
+    pub(super) keys: Option<Ordering>,
+}
 
 /// Which items are listed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +46,7 @@ impl List {
     }
 
     pub(super) fn row(self, item: &Item) -> [String; 5] {
-        let (id, attempt) = (printable(&item.id).into_owned(), item.attempt.to_string());
+        let (id, attempt) = (cell(&item.id), item.attempt.to_string());
         let payload = payload_start(&item.payload);
         match self {
             Self::Claimed => {
@@ -44,7 +55,8 @@ impl List {
             }
             Self::Failed => {
                 let failed = item.failed_at.map_or_else(|| "-".to_owned(), |at| duration(age(at)) + " ago");
-                let reason = printable(item.reason.as_deref().unwrap_or("-")).into_owned();
+                let reason =
+                    cell(item.reason.as_deref().unwrap_or("-")) + if item.is_reason_cut { "…" } else { "" };
                 [id, attempt, failed, reason, payload]
             }
         }
@@ -62,47 +74,90 @@ impl List {
             Self::Failed => {
                 object["failed_at_ms"] = item.failed_at.map(since_1970).into();
                 object["reason"] = item.reason.as_deref().into();
+                if item.is_reason_cut {
+                    object["is_reason_cut"] = true.into();
+                }
             }
         }
         object
     }
 }
 
-/// Describes a queue. `failed` is the first item that was set aside.
-pub(super) fn status(name: &str, status: &Status, failed: Option<&Item>, json: bool) -> String {
-    let (counts, failed_at) = (status.counts, failed.and_then(|item| item.failed_at));
-    if json {
-        return json_line(&json!({
+impl Summary {
+    pub(super) const HEADER: [&str; 8] =
+        ["queue", "due", "ready", "later", "claimed", "failed", "completed", "oldest"];
+
+    pub(super) fn row(&self, name: &str) -> [String; 8] {
+        let Counts { due, ready, later, claimed, failed, completed, .. } = self.counts;
+        let [due, ready, later, claimed, failed, completed] =
+            [due, ready, later, claimed, failed, completed].map(|count| count.to_string());
+        let oldest = self.oldest_age.map_or_else(|| "-".to_owned(), duration);
+        [cell(name), due, ready, later, claimed, failed, completed, oldest]
+    }
+
+    pub(super) fn json(&self, name: &str) -> String {
+        json_line(&json!({
             "queue": name,
-            "ready": counts.ready,
-            "later": counts.later,
-            "claimed": counts.claimed,
-            "failed": counts.failed,
-            "completed": counts.completed,
-            "oldest_age_ms": status.oldest_age.map(millis),
-            "first_failed_at_ms": failed_at.map(since_1970),
-        }));
+            "ready": self.counts.ready,
+            "later": self.counts.later,
+            "claimed": self.counts.claimed,
+            "failed": self.counts.failed,
+            "completed": self.counts.completed,
+            "due": self.counts.due,
+            "oldest_age_ms": self.oldest_age.map(millis),
+            "first_failed_at_ms": self.failed_at.map(since_1970),
+            "keys_disagree": self.keys.map(Ordering::is_ne),
+        }))
     }
-    let rows = [
-        ("ready", counts.ready, "wait for a worker"),
-        ("later", counts.later, "have a delay"),
-        ("claimed", counts.claimed, "are with a worker (--claimed)"),
-        ("failed", counts.failed, "are set aside (--failed)"),
-        ("completed", counts.completed, ""),
-    ];
-    let mut text =
-        table(&rows.map(|(state, count, meaning)| [state.to_owned(), count.to_string(), meaning.to_owned()]));
-    text += &match status.oldest_age {
-        Some(age) => format!("the oldest item has waited for a worker for {}\n", duration(age)),
-        None if counts.ready > 0 => {
-            "the age of the oldest item is not known: an older version has added it\n".to_owned()
+
+    /// Returns the warning for keys that disagree.
+    pub(super) fn warning(&self, name: &str) -> Option<String> {
+        let finding = match self.keys? {
+            Ordering::Equal => return None,
+            Ordering::Greater => {
+                "it has items that are in no list, and that no worker gets. Add them again, or delete all items with --clear"
+            }
+            Ordering::Less => {
+                "its lists name items whose payload is gone. Workers skip these, so add them again"
+            }
+        };
+        Some(format!(
+            "the keys of the queue {name:?} disagree, as after a key was deleted or evicted: {finding}"
+        ))
+    }
+
+    pub(super) fn text(&self) -> String {
+        let counts = self.counts;
+        let rows = [
+            ("ready", counts.ready, "wait for a worker"),
+            ("later", counts.later, "have a delay, or wait for their turn after a crash"),
+            ("claimed", counts.claimed, "are with a worker (--claimed)"),
+            ("failed", counts.failed, "are set aside (--failed)"),
+            ("completed", counts.completed, ""),
+        ];
+        let mut text = table(
+            &rows.map(|(state, count, meaning)| [state.to_owned(), count.to_string(), meaning.to_owned()]),
+        );
+        if counts.due > 0 {
+            text += &format!("{} can be claimed now; ", items(counts.due));
         }
-        None => "no item waits for a worker\n".to_owned(),
-    };
-    if let Some(at) = failed_at {
-        text += &format!("the oldest failed item was set aside {} ago\n", duration(age(at)));
+        text += &match self.oldest_age {
+            Some(age) => format!("the oldest item has waited for a worker for {}\n", duration(age)),
+            None if counts.due > 0 => {
+                "the age of the oldest item is not known: an older version has added it\n".to_owned()
+            }
+            None => "no item waits for a worker\n".to_owned(),
+        };
+        if let Some(at) = self.failed_at {
+            text += &format!("the oldest failed item was set aside {} ago\n", duration(age(at)));
+        }
+        text
     }
-    text
+}
+
+/// Returns a number of items in words.
+pub(super) fn items(count: u64) -> String {
+    if count == 1 { "1 item".to_owned() } else { format!("{count} items") }
 }
 
 pub(super) fn json_line(value: &Value) -> String {
@@ -112,13 +167,29 @@ pub(super) fn json_line(value: &Value) -> String {
     (if is_plain { text } else { escape_json(&text) }) + "\n"
 }
 
+/// Escapes a text for a table, so that two texts never look the same: also its backslashes, and a space at either end.
+pub(super) fn cell(text: &str) -> String {
+    let last = text.char_indices().last().map(|(at, _)| at);
+    let mut escaped = String::with_capacity(text.len());
+    for (at, character) in text.char_indices() {
+        match character {
+            '\\' => escaped.push_str(r"\\"),
+            _ if character.is_whitespace() && !character.is_control() && (at == 0 || Some(at) == last) => {
+                escaped.extend(character.escape_unicode());
+            }
+            _ => escaped.push(character),
+        }
+    }
+    printable(&escaped).into_owned()
+}
+
 /// Returns the first characters of a payload as text.
 fn payload_start(payload: &[u8]) -> String {
     let (start, is_cut) = match str::from_utf8(payload) {
         Ok("") => ("-".to_owned(), false),
         Ok(text) => {
             let end = text.char_indices().nth(SHOWN).map_or(text.len(), |(end, _)| end);
-            (printable(&text[..end]).into_owned(), end < text.len())
+            (cell(&text[..end]), end < text.len())
         }
         Err(_) => (payload[..payload.len().min(SHOWN)].escape_ascii().to_string(), payload.len() > SHOWN),
     };

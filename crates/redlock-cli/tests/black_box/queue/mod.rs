@@ -1,8 +1,10 @@
 //! Tests of `redlock queue`.
 
+mod all_items;
 mod errors;
 mod lists;
 mod operator;
+mod overview;
 
 use redlock_tests::harness::HANG_LIMIT;
 use redlock_tokio::claims::Claims;

@@ -44,6 +44,12 @@ async fn on_one_redis_with_the_rights_of_a_worker() {
     let url = format!("redis://shop:sesame@{}", server.address());
     use_all_options(&url, "shop:{jobs}").await;
     queue(&url, "jobs", &[]).assert(69, "NOPERM");
+
+    queue(&url, "shop:{jobs}", &["--clear", "--yes"]).assert(69, "rights");
+    let further = "+lrange +ltrim +hscan";
+    assert!(include_str!("../../../../../docs/cli.md").contains(&format!("`{further}` for `--clear`")));
+    user.arg(Vec::from_iter(further.split(' '))).exec(&mut server.connection()).unwrap();
+    revive_and_clear(&url, "shop:{jobs}").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -54,6 +60,7 @@ async fn on_sentinel() {
     let servers = SentinelDeployment::start();
     let url = format!("redis+sentinel://{}/{}", servers.sentinel().address(), SentinelDeployment::SERVICE);
     use_all_options(&url, "jobs").await;
+    revive_and_clear(&url, "jobs").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -65,6 +72,7 @@ async fn on_each_shard_of_a_cluster() {
     assert_eq!(["b", "c", "a"].map(|name| cluster.shard_of(name)), [0, 1, 2]);
     for name in ["b", "shop:{c}", "a"] {
         use_all_options(&cluster.url(), name).await;
+        revive_and_clear(&cluster.url(), name).await;
     }
     queue(&cluster.urls()[0], "a", &[]).assert(69, "redis+cluster://");
 }
@@ -73,6 +81,13 @@ fn queue(url: &str, name: &str, options: &[&str]) -> Finished {
     Finished::of(
         redlock().args(["queue", "--timeout", "60s", "--name", name]).args(options).env("REDLOCK_NODES", url),
     )
+}
+
+async fn revive_and_clear(url: &str, name: &str) {
+    fail(&worker(url, name), "a", "", "").await;
+    let revived = objects(&queue(url, name, &["--revive-all", "--json"]).succeeded());
+    assert_eq!(revived, [json!({ "queue": name, "revived": 1 })]);
+    assert_eq!(queue(url, name, &["--clear", "--yes"]).succeeded(), "deleted 1 item\n");
 }
 
 async fn use_all_options(url: &str, name: &str) {

@@ -1,0 +1,86 @@
+//! Revives and deletes one item or all.
+
+use futures_util::TryFutureExt as _;
+use redlock_tokio::Fault;
+use redlock_tokio::claims::{Counts, Error};
+use serde_json::json;
+
+use super::handle::{Queue, print};
+use super::render::{Summary, items, json_line};
+use crate::exit::{Code, Failure};
+
+pub(super) async fn revive(queue: &Queue<'_>, id: &str, json: bool) -> Result<(), Failure> {
+    report(queue, queue.claims.revive(id).await, "failed item", id, "revived", json)
+}
+
+pub(super) async fn remove(queue: &Queue<'_>, id: &str, json: bool) -> Result<(), Failure> {
+    report(queue, queue.claims.remove(id).await, "item", id, "removed", json)
+}
+
+pub(super) async fn revive_all(queue: &Queue<'_>, json: bool) -> Result<(), Failure> {
+    let mut revived = 0;
+    let result = queue.claims.revive_all(&mut revived).await;
+    result.map_err(|error| unfinished(queue, "revived", revived, error))?;
+    let text = if json {
+        json_line(&json!({ "queue": queue.name, "revived": revived }))
+    } else {
+        format!("revived {}\n", items(revived))
+    };
+    print(&text).map(drop)
+}
+
+pub(super) async fn clear(queue: &Queue<'_>, json: bool) -> Result<(), Failure> {
+    let mut deleted = 0;
+    let result = queue.claims.clear(&mut deleted).and_then(|()| queue.claims.counts()).await;
+    let claimed = result.map_err(|error| unfinished(queue, "deleted", deleted, error))?.claimed;
+    let text = match claimed {
+        _ if json => json_line(&json!({ "queue": queue.name, "deleted": deleted, "claimed": claimed })),
+        0 => format!("deleted {}\n", items(deleted)),
+        _ => {
+            format!("deleted {}, and left {} that workers have. {CLAIMED}\n", items(deleted), items(claimed))
+        }
+    };
+    print(&text).map(drop)
+}
+
+/// Returns the error for `--clear` without `--yes`, which says what would be deleted.
+pub(super) fn unconfirmed(name: &str, summary: &Summary) -> Failure {
+    let Counts { ready, later, claimed, failed, .. } = summary.counts;
+    Failure::usage(format!(
+        "--clear deletes the items of the queue {name:?} for good: {ready} ready, {later} later and {failed} failed. Of the \
+         {claimed} claimed, it deletes only those whose claim has run out. {CLAIMED}. Nothing was changed: confirm with --yes"
+    ))
+}
+
+const CLAIMED: &str = "An item that a worker has comes back unless it is completed";
+
+fn unfinished(queue: &Queue<'_>, done: &str, count: u64, error: Error) -> Failure {
+    queue.failure(
+        &format!("stopped after it had {done} {} or more; repeat the command for the rest", items(count)),
+        error,
+    )
+}
+
+/// Prints that an item is revived or removed, or returns why it is not. `wanted` is the kind of item that it must be.
+fn report(
+    queue: &Queue<'_>,
+    changed: Result<bool, Error>,
+    wanted: &str,
+    id: &str,
+    state: &str,
+    json: bool,
+) -> Result<(), Failure> {
+    match changed {
+        Ok(true) if json => print(&json_line(&json!({ "queue": queue.name, "id": id, "state": state }))),
+        Ok(true) => print(&format!("{id:?} is {state}\n")),
+        Ok(false) => {
+            let message = format!("the queue {:?} has no {wanted} {id:?}: nothing was changed", queue.name);
+            Err(Failure::new(Code::UNCHANGED, message))
+        }
+        Err(error @ Error::Server(Fault::NotExecuted(_))) => {
+            Err(queue.failure(&format!("{id:?} is not {state}"), error))
+        }
+        Err(error) => Err(queue.failure(&format!("it is not known whether {id:?} is {state}"), error)),
+    }
+    .map(drop)
+}

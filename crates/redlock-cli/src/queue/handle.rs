@@ -1,0 +1,117 @@
+//! Reads a queue, and describes its failures.
+
+use std::cmp::Ordering;
+use std::io;
+
+use redlock_tokio::Config;
+use redlock_tokio::claims::{Claims, Counts, Error};
+
+use super::render::Summary;
+use crate::args::NodeArgs;
+use crate::exit::{Code, Failure};
+use crate::nodes::Target;
+use crate::output::stdout::write;
+use crate::store::{NodeReply, Store};
+
+/// A queue, with what its messages need.
+pub(super) struct Queue<'a> {
+    pub(super) name: &'a str,
+    pub(super) claims: Claims,
+    /// Describes the failure of the node.
+    pub(super) store: Store,
+}
+
+impl<'a> Queue<'a> {
+    pub(super) fn new(name: &'a str, nodes: &NodeArgs) -> Result<Self, Failure> {
+        let (target, timeout) = (Target::from_args(nodes)?, nodes.query_timeout());
+        let manager = target.manager(Config::builder().operation_timeout(timeout).build()?)?;
+        let claims = Claims::new(&manager, name).map_err(|error| match error {
+            Error::NoServer => Failure::usage(
+                "a queue is on one Redis, Sentinel or Cluster, and not on etcd or several nodes: name the node of its \
+                 workers",
+            ),
+            error => Failure::usage(format!("--name: {error}")),
+        })?;
+        Ok(Self { name, claims, store: Store::new(&target, timeout)? })
+    }
+
+    pub(super) async fn summary(&self) -> Result<Summary, Failure> {
+        let mut summary = summary(&self.claims).await.map_err(|error| self.read_failure(error))?;
+        // All keys but the one with the items may have been deleted.
+        if summary.is_none()
+            && let Ok(keys @ Ordering::Greater) = self.claims.compare_keys().await
+        {
+            summary = Some(Summary {
+                counts: Counts::default(),
+                oldest_age: None,
+                failed_at: None,
+                keys: Some(keys),
+            });
+        }
+        summary.ok_or_else(|| {
+            let message = format!(
+                "there is no queue {:?}: no item was ever added to it. Check --name, and the node and its database",
+                self.name
+            );
+            Failure::new(Code::UNCHANGED, message)
+        })
+    }
+
+    pub(super) fn read_failure(&self, error: Error) -> Failure {
+        self.failure(&format!("the queue {:?} cannot be read", self.name), error)
+    }
+
+    pub(super) fn failure(&self, outcome: &str, error: Error) -> Failure {
+        match (error, self.store.nodes.first()) {
+            // The usual advice for this error speaks of locks.
+            (error, _) if is_of_another_type(&error) => {
+                let message =
+                    format!("{outcome}: one of its keys holds something else (WRONGTYPE); check --name");
+                Failure::new(Code::UNREACHABLE, message)
+            }
+            (Error::Server(fault), Some(node)) => {
+                let reply =
+                    NodeReply::<()> { node: node.name().to_owned(), reply: Err(fault.cause().clone()) };
+                self.store.failure(outcome, &[reply])
+            }
+            (error, _) => Failure::internal(outcome, error),
+        }
+    }
+}
+
+/// Reads what is shown of a queue. Returns `None` if there is no such queue.
+pub(super) async fn summary(claims: &Claims) -> Result<Option<Summary>, Error> {
+    let Some(status) = claims.status().await? else { return Ok(None) };
+    let keys = match claims.compare_keys().await {
+        // The rights of a worker are enough for all else.
+        Err(error) if is_forbidden(&error) => None,
+        keys => Some(keys?),
+    };
+    // If the payloads are gone, the search for the first item would go through the whole list.
+    let failed = if keys == Some(Ordering::Less) { Vec::new() } else { claims.failed(1).await? };
+    let failed_at = failed.first().and_then(|item| item.failed_at);
+    Ok(Some(Summary { counts: status.counts, oldest_age: status.oldest_age, failed_at, keys }))
+}
+
+/// Whether a key has another type. Old servers wrap that in an error of their own.
+pub(super) fn is_of_another_type(error: &Error) -> bool {
+    says(error, "WRONGTYPE")
+}
+
+/// Whether the user lacks a right. For a command in a script, servers say that in other words.
+pub(super) fn is_forbidden(error: &Error) -> bool {
+    ["NOPERM", "ACL failure", "The user executing the script can't"].iter().any(|words| says(error, words))
+}
+
+fn says(error: &Error, words: &str) -> bool {
+    matches!(error, Error::Server(fault) if fault.cause().detail().is_some_and(|text| text.contains(words)))
+}
+
+/// Writes to standard output. Returns false if the reader has closed the pipe, as `head` does when it has enough.
+pub(super) fn print(text: &str) -> Result<bool, Failure> {
+    match write(text) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
+        Err(error) => Err(Failure::internal("the output cannot be written", error)),
+    }
+}
