@@ -6,7 +6,7 @@ use std::time::Duration;
 use std::{env, thread};
 
 use redis::cmd;
-use redlock_blocking::claims::Claims;
+use redlock_blocking::claims::{Added, Claims};
 use redlock_blocking::{Config, Manager};
 use redlock_tests::harness::{HANG_LIMIT, Primary, Random, Stopwatch, shared_primaries, unique};
 
@@ -45,7 +45,7 @@ impl Shared {
         assert_eq!(keys, [key("added"), key("items")]);
         let mut fields: Vec<String> =
             cmd("HKEYS").arg(key("items")).query(&mut self.node.connection()).unwrap();
-        fields.retain(|field| !["done", "fence", "turn"].contains(&&**field));
+        fields.retain(|field| !["done", "fence", "turn", "suspects", "was_alone"].contains(&&**field));
         assert_eq!(fields, [""; 0]);
     }
 }
@@ -106,9 +106,41 @@ fn old_worker_gets_the_items_that_new_ones_have_put_off() {
     while new.counts().unwrap().later == 0 {
         assert!(new.try_claim().unwrap().is_none());
     }
+    alone.complete().unwrap();
     assert!(old.ask("claim").contains(" payload 2 "));
     old.ask("complete");
-    alone.complete().unwrap();
+    shared.assert_empty();
+    old.finish();
+}
+
+#[test]
+#[ignore = "needs the released program: cargo xtask upgrade"]
+fn old_worker_counts_and_gets_many_suspects_and_items_that_were_added_at_once() {
+    let shared = Shared::new();
+    let (mut old, new) = (shared.old_worker(), shared.new_worker());
+    let items = Vec::from_iter((0..100).map(|id| (id.to_string(), "payload")));
+    assert!(new.add_many(&items).iter().all(|added| *added == Ok(Added::New)));
+    assert_eq!([old.ask("add 7 other 0"), old.ask("add old payload 0")], ["Known", "New"]);
+    assert_eq!(new.add_many(&[("7", ""), ("old", "")]), [Added::Known; 2].map(Ok));
+    assert!(old.ask("claim").starts_with("0 payload 1 "));
+    old.ask("complete");
+
+    drop([(); 100].map(|()| new.try_claim().unwrap().unwrap()));
+    let alone = new.claim_within(HANG_LIMIT).unwrap().unwrap();
+    while new.counts().unwrap().later < 99 {
+        assert!(new.try_claim().unwrap().is_none());
+    }
+    assert_eq!(old.ask("counts"), "0 99 1 0 1");
+    assert_eq!(old.ask("add delayed payload 1"), "New");
+    let delayed = new.claim_within(HANG_LIMIT).unwrap().unwrap();
+    assert_eq!(delayed.id(), "delayed");
+    for claim in [delayed, alone] {
+        claim.complete().unwrap();
+    }
+    for _ in 0..99 {
+        assert!(old.ask("claim").contains(" payload 2 "));
+        old.ask("complete");
+    }
     shared.assert_empty();
     old.finish();
 }
