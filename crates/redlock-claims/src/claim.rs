@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use redlock_driver::{Error, FencingToken, Lease, LockLost, Lost, Runtime};
 
-use crate::item::{Item, MAX_REASON};
+use crate::item::{Item, stored_reason};
 use crate::queue::Queue;
 use crate::time::within;
 use crate::tokens::End;
@@ -126,8 +126,8 @@ impl<R: Runtime> Claim<R> {
     /// None of them is a reason for the worker to stop: at worst the item is handed out again.
     /// - [`Error::LockLost`] if another worker has got the item, or the queue was closed. Also if the claim has run out
     ///   and there is no reply in time.
-    /// - [`Error::NotReleased`] if there is no reply in time. The command is sent again in the background until the
-    ///   claim has run out. If that fails too, another worker gets the item.
+    /// - [`Error::NotReleased`] if the server refuses the command or does not reply in time. It names the cause. The
+    ///   command is sent again in the background until the claim has run out. If that fails too, another worker gets the item.
     pub async fn complete(self) -> Result<(), Error> {
         self.end(End::Complete).await
     }
@@ -145,7 +145,7 @@ impl<R: Runtime> Claim<R> {
     }
 
     /// Sets the item aside at once, because further attempts would fail too. [`Claims::failed`](crate::Claims::failed)
-    /// and `redlock queue` show the first 512 bytes of `reason`.
+    /// and `redlock queue` show the first 512 bytes of `reason`, and say if it had more.
     ///
     /// An item that was [updated](crate::Claims::add_or_update) during the claim is handed out again with its new payload.
     ///
@@ -155,8 +155,7 @@ impl<R: Runtime> Claim<R> {
     /// # Errors
     /// As for [`complete`](Self::complete).
     pub async fn set_aside(self, reason: &str) -> Result<(), Error> {
-        let short = (0..=reason.len().min(MAX_REASON)).rev().find_map(|end| reason.get(..end));
-        self.end(End::SetAside(short.unwrap_or_default().into())).await
+        self.end(End::SetAside(stored_reason(reason))).await
     }
 
     /// Gives the item back untouched, for example because the program ends. The next worker gets it, and the attempt
@@ -176,6 +175,7 @@ impl<R: Runtime> Claim<R> {
         let accepted = queue.tokens.set_end(lease.token(), end);
         let lost = match lease.release().await {
             Err(Error::LockLost(lost)) => lost,
+            Err(Error::NotReleased(replies)) => return Err(Error::NotReleased(queue.explain(replies))),
             ended => return ended,
         };
         // The validity is over, but the server accepts the end if no other worker has got the item.

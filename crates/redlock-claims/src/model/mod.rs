@@ -1,7 +1,10 @@
 //! Models the scripts for a server in memory. `tests/queue/memory/differential.rs` compares both.
 
+mod all_items;
+mod claim;
 mod inspect;
 mod items;
+mod suspects;
 
 use redlock_core::{ModelCall, Reply, ServerError};
 use redlock_driver::QueueScript;
@@ -12,9 +15,9 @@ use self::items::{Queue, Step};
 pub(crate) fn execute(script: QueueScript, call: &mut ModelCall<'_>) -> Result<Reply, ServerError> {
     let ModelCall { key, arguments, .. } = *call;
     let name = key.rsplit_once(':').map_or(key, |(name, _)| name);
-    let mut step = Step { now: call.now(), writable: call.check_writable(), wakes: false };
+    let mut step = Step { now: call.now(), writable: call.check_writable(), wakes: 0 };
     let reply = run(call.data(name)?, &mut step, script, arguments);
-    if step.wakes {
+    for _ in 0..step.wakes {
         call.increment(&format!("{name}:added"));
     }
     reply
@@ -30,7 +33,7 @@ fn run(
     let number =
         |text: &[u8]| str::from_utf8(text).ok().and_then(|text| text.parse::<i64>().ok()).ok_or_else(invalid);
     let is_done = match (script, arguments) {
-        (QueueScript::Add, [id, payload, delay, ..]) => queue.add(step, id, payload, number(delay)?),
+        (QueueScript::Add, [items @ .., delay, _, _]) => return queue.add_many(step, items, number(delay)?),
         (QueueScript::Update, [id, payload, ..]) => queue.update(step, id, payload),
         (QueueScript::Claim, [token, ttl, most, proposal]) => {
             return queue.claim(step, token, number(ttl)?, number(most)?, number(proposal)?);
@@ -41,7 +44,9 @@ fn run(
             queue.give_back(step, token, number(delay)?, attempt, number(most)?, reason)
         }
         (QueueScript::Backlog, []) => return Ok(queue.backlog(step.now)),
-        (QueueScript::Counts, []) => return Ok(Reply::Array(queue.counts())),
+        (QueueScript::Counts, []) => return Ok(Reply::Array(queue.counts(step.now))),
+        // No key of a model is ever deleted alone.
+        (QueueScript::Counts, [what]) if what == b"fields" => return Ok(Reply::Int(0)),
         (QueueScript::Counts, [_]) => return Ok(queue.status(step.now)),
         (QueueScript::List, [set, most]) => return Ok(queue.list(set, number(most)?, None)),
         (QueueScript::List, [set, most, time, member]) => {
@@ -49,6 +54,8 @@ fn run(
         }
         (QueueScript::Revive, [id, ..]) => queue.revive(step, id),
         (QueueScript::Remove, [id, ..]) => queue.remove(step, id),
+        (QueueScript::ReviveOldest, [most, _]) => return queue.revive_oldest(step, number(most)?),
+        (QueueScript::Clear, [key, _, _]) => return queue.clear(step, key),
         _ => Err(invalid()),
     };
     is_done.map(|is_done| Reply::Int(is_done.into()))
