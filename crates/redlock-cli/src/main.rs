@@ -29,11 +29,12 @@ use redlock_tokio::printable;
 
 use args::{Cli, Subcommand};
 use exit::{Code, Failure};
+use run::guardian;
 
 fn main() -> ExitCode {
-    // `redlock run` starts this program a second time, to prepare the process that becomes the command.
-    if env::args_os().nth(1).as_deref() == Some(OsStr::new(run::exec::SUBCOMMAND)) {
-        return run::exec::exec(env::args_os().skip(2)).into();
+    // `redlock run` starts this program a second time, as the guardian of its command.
+    if env::args_os().nth(1).as_deref() == Some(OsStr::new(guardian::start::SUBCOMMAND)) {
+        return guardian::start::run(env::args_os().skip(2)).into();
     }
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,

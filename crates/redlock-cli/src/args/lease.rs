@@ -15,10 +15,13 @@ use super::nodes::{DurabilityArgs, NodeArgs};
 /// lease while the command runs, and releases it when the command has ended. If the lease is lost, redlock stops
 /// the command.
 ///
-/// The command has standard input, output and error and the terminal to itself. It runs in its own process group.
-/// redlock forwards these signals to the group: SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2 and SIGWINCH. A
-/// second Ctrl-C kills the group. If the command ends after one of these signals, other than SIGWINCH, redlock holds the
-/// lease until all processes of the group have ended.
+/// The command has standard input, output and error and the terminal to itself. It runs in its own process group. Its
+/// work is that group and, on Linux, all processes that descend from it, except daemons that have detached themselves.
+/// redlock forwards SIGINT, SIGTERM, SIGHUP and SIGQUIT to the work, and SIGUSR1, SIGUSR2 and SIGWINCH to the group. If the
+/// command ends after one of these signals, other than SIGWINCH, redlock holds the lease until all of the work has ended. A
+/// second Ctrl-C kills the work.
+///
+/// A second process, lease-guardian, stops the work if redlock is killed, or is frozen until the lease ends.
 ///
 /// A signal that is repeated within 0.5 s is forwarded once. A job that is stopped by Ctrl-Z does not renew its lease. On
 /// Linux, signals that redlock was started to ignore are ignored by the command too, except SIGPIPE: for that, begin the

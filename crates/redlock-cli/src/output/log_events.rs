@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use redlock_tokio::NotAcquiredReason;
+use tokio::sync::Notify;
 use tracing::field::{Field, Visit};
 use tracing::metadata::LevelFilter;
 use tracing::span::{Attributes, Id, Record};
@@ -21,6 +22,7 @@ use super::stderr::Reporter;
 pub(crate) struct EventPrinter {
     reporter: Reporter,
     state: Arc<Mutex<State>>,
+    renewed: Arc<Notify>,
 }
 
 #[derive(Default)]
@@ -40,7 +42,7 @@ struct State {
 impl EventPrinter {
     /// Creates a printer and makes it the subscriber for all log events of this process.
     pub(crate) fn install(reporter: Reporter) -> Self {
-        let printer = Self { reporter, state: Arc::default() };
+        let printer = Self { reporter, state: Arc::default(), renewed: Arc::default() };
         // Fails only if there is a subscriber already. This is the only place that sets one.
         let _ = subscriber::set_global_default(printer.clone());
         printer
@@ -49,6 +51,13 @@ impl EventPrinter {
     /// Returns why the last attempt to acquire failed, if too few nodes gave a usable reply.
     pub(crate) fn attempt_error(&self) -> Option<String> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).attempt_error.clone()
+    }
+
+    /// Waits until a lease has been renewed since the last call. Dropping the future loses no renewal.
+    ///
+    /// The library has no other notice of that. Without it, the guardian would stop the command after one ttl.
+    pub(crate) async fn renewed(&self) {
+        self.renewed.notified().await;
     }
 
     /// Returns why the last renewal failed, if it did.
@@ -80,7 +89,10 @@ impl Subscriber for EventPrinter {
                 state.attempt_error = is_unreachable.then(|| text.cause.clone());
             }
             "renewal failed" => state.renewal_error = Some(text.cause.clone()),
-            "renewed" => state.renewal_error = None,
+            "renewed" => {
+                state.renewal_error = None;
+                self.renewed.notify_one();
+            }
             "acquired" => (state.renewal_error, state.is_held) = (None, true),
             "connected" => drop(state.rejecting_nodes.remove(&text.node)),
             _ => {}

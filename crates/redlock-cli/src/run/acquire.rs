@@ -41,8 +41,12 @@ pub(crate) fn run(args: &AcquireArgs) -> Result<Code, Failure> {
         events: &events,
     };
     let work = async |signals: &mut Signals| print_ticket(args, acquisition, signals).await;
-    let result = block_on(wait::close_after(&manager, work, ready(())));
+    let mut interrupt = None;
+    let result = block_on(wait::close_after(&manager, work, ready(()), &mut interrupt));
     reporter.flush();
+    if let (Some(interrupt), Ok(code)) = (interrupt, &result) {
+        interrupt.pass_on(*code);
+    }
     result
 }
 

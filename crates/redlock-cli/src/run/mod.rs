@@ -2,6 +2,7 @@
 
 pub(crate) mod acquire;
 mod acquisition;
+pub(crate) mod guardian;
 mod not_acquired;
 mod parent_leases;
 mod process;
@@ -10,16 +11,16 @@ mod supervise;
 mod unconfirmed;
 mod wait;
 mod wanted;
+mod work;
 
 use std::ops::ControlFlow;
 
 use redlock_tokio::{Config, Renewal};
 
 use acquisition::Acquisition;
-use process::child::remove_zombies;
-pub(crate) use process::exec;
 use process::signals::Signals;
 use process::terminal::Terminal;
+use process::zombies::remove_zombies;
 use session::Session;
 use unconfirmed::UnconfirmedRelease;
 use wanted::Wanted;
@@ -67,13 +68,16 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
             ControlFlow::Break(code) => Ok(code),
         }
     };
-    let result = block_on(wait::close_after(&manager, work, unconfirmed.check(store, manager.config())));
+    let mut interrupt = None;
+    let closed = unconfirmed.check(store, manager.config());
+    let result = block_on(wait::close_after(&manager, work, closed, &mut interrupt));
     unconfirmed.report(&reporter);
     let code = result.unwrap_or_else(|failure| {
         reporter.print(format!("{}: {}", wanted.names(), failure.message));
         failure.code
     });
     reporter.flush();
+    interrupt.inspect(|interrupt| interrupt.pass_on(code));
     Ok(code)
 }
 

@@ -1,16 +1,14 @@
 //! The time for which `redlock run` has its lease: starts the command, supervises it, and releases the lease.
 
-use std::io;
+use std::process::Command;
 
 use redlock_tokio::{Error, Lease};
-use rustix::process::getpid;
 use tokio::time::Instant;
 
+use super::guardian::handle::{Event, Guardian};
+use super::guardian::messages::Report;
 use super::parent_leases;
-use super::process::child::Child;
-use super::process::exec::{ParentDeathSignal, PreExec};
 use super::process::signals::Signals;
-use super::process::start_report::StartReport;
 use super::process::terminal::{self, Terminal};
 use super::supervise::{End, Supervisor};
 use super::unconfirmed::{Release, UnconfirmedRelease};
@@ -39,22 +37,11 @@ impl Session<'_> {
         signals: &mut Signals,
     ) -> Result<Code, Failure> {
         let started = Instant::now();
-        let in_foreground =
-            terminal.as_ref().is_some_and(Terminal::is_ours) && terminal::is_stdin_and_stdout();
+        let result = self.supervise(&lease, terminal, signals).await;
         // If nothing has run, the lease is discarded, so that `--at-least` does not keep other machines from the job.
-        let (child, start_report) = match self.start(&lease, in_foreground, signals) {
-            Ok(started) => started,
-            Err(failure) => {
-                lease.discard();
-                return Err(failure);
-            }
-        };
-        let result = self.supervise(child, &lease, terminal, in_foreground, signals).await;
-        if let Ok(end) = result
-            && start_report.is_some_and(StartReport::has_failed)
-        {
+        if let Ok(End { code, has_run: false, .. }) = result {
             lease.discard();
-            return Ok(end.code);
+            return Ok(code);
         }
         let released_in_time = self.release(lease, started).await;
         result.map(|end| match (end.lease_lost || !released_in_time, self.args.on_lost) {
@@ -63,63 +50,53 @@ impl Session<'_> {
         })
     }
 
-    /// Supervises the command until it has ended.
+    /// Starts the command, and supervises it until the work has ended.
     async fn supervise(
         self,
-        child: Child,
         lease: &Lease,
         terminal: Option<Terminal>,
-        in_foreground: bool,
         signals: &mut Signals,
     ) -> Result<End, Failure> {
-        self.reporter.print_verbose(|| format!("running the command as process {}", child.group()));
+        let has_terminal =
+            terminal.as_ref().is_some_and(Terminal::is_ours) && terminal::is_stdin_and_stdout();
+        let not_started = |code| Ok(End { code, lease_lost: false, has_run: false });
+        let mut guardian = match self.start(lease, has_terminal, signals) {
+            Ok(guardian) => guardian,
+            Err(failure) => {
+                self.reporter.print(format!("{}: {}", names::join(lease.resources()), failure.message));
+                return not_started(failure.code);
+            }
+        };
+        let cannot_wait = |error| Failure::internal("cannot wait for the command", error);
+        let group = loop {
+            match guardian.recv().await.map_err(cannot_wait)? {
+                Event::Report(Report::Started(group)) => break group,
+                Event::Report(_) => {}
+                // The guardian has printed the cause.
+                Event::Gone(status) => return not_started(status.code()),
+            }
+        };
+        self.reporter.print_verbose(|| format!("running the command as process {group}"));
         let supervisor = Supervisor {
-            child,
+            guardian,
+            group,
             terminal,
-            has_terminal: in_foreground,
+            has_terminal,
             lease,
             on_lost: self.args.on_lost,
-            grace: self.args.grace,
             reporter: self.reporter,
             events: self.events,
         };
-        supervisor.run(signals).await.map_err(|error| Failure::internal("cannot wait for the command", error))
+        supervisor.run(signals).await
     }
 
-    fn start(
-        self,
-        lease: &Lease,
-        foreground: bool,
-        signals: &mut Signals,
-    ) -> Result<(Child, Option<StartReport>), Failure> {
+    fn start(self, lease: &Lease, foreground: bool, signals: &mut Signals) -> Result<Guardian, Failure> {
         signals
             .listen_for_suspend()
             .map_err(|error| Failure::internal("cannot listen for signals", error))?;
-        self.spawn(lease, foreground).map_err(|error| {
-            Failure::new(Code::NOT_EXECUTABLE, format!("the command could not be started: {error}"))
-        })
-    }
-
-    fn spawn(self, lease: &Lease, foreground: bool) -> io::Result<(Child, Option<StartReport>)> {
-        // If redlock dies, the command gets the signal that a lost lease would send.
-        let parent_death_signal = match self.args.on_lost {
-            OnLost::Term => Some(ParentDeathSignal::Term),
-            OnLost::Kill => Some(ParentDeathSignal::Kill),
-            OnLost::Warn => None,
-        };
-        let report = self.args.at_least.map(|_| StartReport::open()).transpose()?;
-        let start_report = report.as_ref().map(StartReport::descriptor);
-        let pre_exec = PreExec { parent: getpid(), parent_death_signal, foreground, start_report };
-        let mut command = pre_exec.command(&self.args.command)?;
-        command.env("REDLOCK_RESOURCE", lease.resources().join("\n"));
-        parent_leases::set_environment(lease.token().to_hex().as_str(), &mut command);
-        match lease.fencing_token() {
-            Some(token) => command.env(FENCING_TOKEN, token.to_string()),
-            // A token that redlock itself inherited belongs to another lease.
-            None => command.env_remove(FENCING_TOKEN),
-        };
-        nodes::remove_passwords(&mut command);
-        Ok((Child::start(&mut command)?, report))
+        Guardian::start(self.args, lease, foreground, |command| set_environment(lease, command)).map_err(
+            |error| Failure::new(Code::NOT_EXECUTABLE, format!("the command could not be started: {error}")),
+        )
     }
 
     /// Releases the lease. Returns false if only the release shows that the lease was lost before.
@@ -151,6 +128,17 @@ impl Session<'_> {
         }
         true
     }
+}
+
+fn set_environment(lease: &Lease, command: &mut Command) {
+    command.env("REDLOCK_RESOURCE", lease.resources().join("\n"));
+    parent_leases::set_environment(lease.token().to_hex().as_str(), command);
+    match lease.fencing_token() {
+        Some(token) => command.env(FENCING_TOKEN, token.to_string()),
+        // A token that redlock itself inherited belongs to another lease.
+        None => command.env_remove(FENCING_TOKEN),
+    };
+    nodes::remove_passwords(command);
 }
 
 const FENCING_TOKEN: &str = "REDLOCK_FENCING_TOKEN";

@@ -6,6 +6,7 @@ use futures_util::FutureExt as _;
 use redlock_tokio::{Error, Lease, Manager};
 use tokio::time::Instant;
 
+use super::process::interrupt::Interrupt;
 use super::process::signals::{REPEAT_WINDOW, Signal, Signals};
 use super::wanted::Wanted;
 use crate::args::WaitLimit;
@@ -63,11 +64,13 @@ async fn next_late_termination(signals: &mut Signals) {
     }
 }
 
-/// Listens for signals, does the work, closes the manager, and then awaits `closed`.
+/// Listens for signals, does the work, closes the manager, and then awaits `closed`. Sets `interrupt` if Ctrl-C or
+/// Ctrl-\ was typed meanwhile.
 pub(super) async fn close_after(
     manager: &Manager,
     work: impl AsyncFnOnce(&mut Signals) -> Result<Code, Failure>,
     closed: impl Future<Output = ()>,
+    interrupt: &mut Option<Interrupt>,
 ) -> Result<Code, Failure> {
     let mut signals =
         Signals::listen().map_err(|error| Failure::internal("cannot listen for signals", error))?;
@@ -77,5 +80,6 @@ pub(super) async fn close_after(
         () = manager.close().then(|()| closed) => {}
         () = next_late_termination(&mut signals) => {}
     }
+    *interrupt = signals.interrupt();
     result
 }

@@ -13,3 +13,5 @@ mod output;
 mod queue;
 mod run;
 mod signals;
+#[cfg(target_os = "linux")]
+mod work;

@@ -1,8 +1,6 @@
-//! The process of the command: its start, its process group, its signals and its terminal.
+//! The process of `redlock run` itself: its signals, its terminal and its children.
 
-pub(super) mod child;
-pub(crate) mod exec;
-mod not_started;
+pub(super) mod interrupt;
 pub(super) mod signals;
-pub(super) mod start_report;
 pub(super) mod terminal;
+pub(super) mod zombies;

@@ -1,22 +1,14 @@
 //! Tests of a frozen `redlock` (SIGSTOP), and of a frozen command.
 
 use std::thread;
-use std::time::Duration;
 
-use redlock_tests::harness::{Stopwatch, unique, wait_until};
+use redlock_tests::harness::{unique, wait_until};
 use rustix::process::Signal;
 
 use crate::support::{Files, Running, SLACK, is_anywhere, ms, run_script, shared};
 
 #[test]
-fn a_redlock_frozen_beyond_the_ttl_stops_the_command_when_it_continues() {
-    // On a busy machine the program may continue late, so only one of five attempts must be fast.
-    let sent = (0..5).map(|_| freeze_beyond_the_ttl()).find(|taken| *taken < ms(250));
-    assert!(sent.is_some(), "not at once, or the machine had no quiet moment in five tries");
-}
-
-/// Returns the time from SIGCONT for `redlock` to SIGTERM for its command.
-fn freeze_beyond_the_ttl() -> Duration {
+fn the_command_of_a_frozen_redlock_is_stopped_when_the_lease_ends() {
     let (nodes, urls) = shared(3);
     let (resource, files) = (unique("cli:frozen"), Files::new());
     let script = format!(
@@ -27,20 +19,14 @@ fn freeze_beyond_the_ttl() -> Duration {
     let mut running = Running::start(&mut run_script(&urls, &resource, &["--ttl", "2s"], &script));
     files.await_pid("pid");
     running.signal(Signal::STOP);
+    wait_until("the command got SIGTERM", SLACK, || files.exists("term"));
     wait_until("the keys are gone", SLACK, || !is_anywhere(&resource, &nodes));
-    thread::sleep(ms(100));
-    assert!(!files.exists("term"), "a frozen redlock cannot stop the command");
 
     running.signal(Signal::CONT);
-    let continued = Stopwatch::start();
-    wait_until("the command got SIGTERM", SLACK, || files.exists("term"));
-    let taken = continued.elapsed();
-    println!("SIGTERM {taken:?} after redlock went on");
     let finished = running.finish();
     assert_eq!(finished.code, 76, "{finished:?}");
     assert!(finished.stderr.contains("its validity ran out"), "{finished:?}");
     assert!(!is_anywhere(&resource, &nodes), "it must not be taken again");
-    taken
 }
 
 #[test]

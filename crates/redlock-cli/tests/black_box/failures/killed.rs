@@ -33,7 +33,7 @@ fn the_command_gets_the_signal_of_a_lost_lease() {
         let on_term = if handles_term { "exit" } else { "" };
         let script =
             format!("trap '{on_term}' TERM; echo $$ >{}; while :; do sleep 0.05; done", files.text("pid"));
-        let options = ["--ttl", "30s", "--on-lost", on_lost];
+        let options = ["--ttl", "10m", "--grace", "10m", "--on-lost", on_lost];
         let mut command = run_script(&urls, &unique("cli:orphan"), &options, &script);
         let mut running =
             Running::start(command.stdout(std::process::Stdio::null()).stderr(std::process::Stdio::null()));
@@ -49,26 +49,4 @@ fn the_command_gets_the_signal_of_a_lost_lease() {
             send(pid, Signal::KILL);
         }
     }
-}
-
-/// Checks a limit that `docs/cli.md` describes: the kernel signals the command's own process, and not those that the
-/// command has started.
-#[test]
-#[cfg(target_os = "linux")]
-fn child_processes_of_the_command_get_no_signal() {
-    let (_, urls) = shared(1);
-    let files = Files::new();
-    let script = format!(
-        "sh -c 'echo $$ >{}; exec sleep 60' >/dev/null 2>&1 & echo $$ >{}; wait",
-        files.text("second"),
-        files.text("pid")
-    );
-    let mut command = run_script(&urls, &unique("cli:grandchild"), &["--ttl", "30s"], &script);
-    let mut running = Running::start(&mut command);
-    let (first, second) = (files.await_pid("pid"), files.await_pid("second"));
-    running.signal(Signal::KILL);
-    running.finish();
-    wait_until("the command is gone", SLACK, || !is_alive(first));
-    assert!(is_alive(second));
-    send(second, Signal::KILL);
 }

@@ -7,20 +7,23 @@ use crate::support::{Files, Finished, is_anywhere, ms, redlock, run, run_script,
 #[test]
 fn the_exit_code_of_the_command_is_returned() {
     let (nodes, urls) = shared(1);
-    for (script, code) in [
-        ("exit 0", 0),
-        ("exit 1", 1),
-        ("exit 75", 75),
-        ("exit 255", 255),
-        ("kill -TERM $$", 143),
-        ("kill -KILL $$", 137),
+    for (script, code, signal) in [
+        ("exit 0", 0, None),
+        ("exit 1", 1, None),
+        ("exit 75", 75, None),
+        ("exit 137", 137, None),
+        ("exit 255", 255, None),
+        ("kill -INT $$", 130, Some("SIGINT")),
+        ("kill -TERM $$", 143, Some("SIGTERM")),
+        ("kill -KILL $$", 137, Some("SIGKILL")),
         // A real-time signal. It has a number but no name.
-        ("kill -40 $$", 168),
+        ("kill -40 $$", 168, Some("signal 40")),
     ] {
         let resource = unique("cli:own-end");
         let finished = Finished::of(&mut run_script(&urls, &resource, &[], script));
         assert_eq!(finished.code, code, "{script}: {finished:?}");
-        assert_eq!(finished.stderr, "", "{script}");
+        let line = signal.map(|name| format!("redlock: {resource}: the command was killed by {name}\n"));
+        assert_eq!(finished.stderr, line.unwrap_or_default(), "{script}");
         assert!(!is_anywhere(&resource, &nodes), "{script}: the key is left");
     }
 }

@@ -1,15 +1,14 @@
 //! Tests in a PID namespace, as in a container: its process 1 becomes the parent of processes that have lost theirs.
 
-use std::fs::{self, File};
-use std::io::Write as _;
 use std::process::Command;
-use std::{env, thread};
 
 use redlock_tests::harness::{HANG_LIMIT, unique, wait_until};
 use rustix::process::Signal;
 
 use super::worker::Worker;
-use crate::support::{Files, Running, is_anywhere, ms, run, run_script, send, shared};
+use crate::support::{
+    Files, Running, children, is_anywhere, ms, only_child, report_not_run, run, run_script, send, shared,
+};
 
 #[test]
 fn process_1_holds_the_lease_until_the_worker_has_ended() {
@@ -88,13 +87,7 @@ impl Namespace {
             Command::new("unshare").args(options).arg("true").output().is_ok_and(|it| it.status.success())
         });
         if options.is_none() {
-            let line =
-                format!("{} (unshare cannot make a PID namespace)\n", thread::current().name().unwrap());
-            eprint!("not run: {line}");
-            if let Some(path) = env::var_os("REDLOCK_SKIPPED_FILE") {
-                let mut file = File::options().create(true).append(true).open(path).unwrap();
-                file.write_all(line.as_bytes()).unwrap();
-            }
+            report_not_run("unshare cannot make a PID namespace");
         }
         options.map(Self)
     }
@@ -108,20 +101,4 @@ impl Namespace {
         }
         command
     }
-}
-
-/// Returns the children of a process, zombies included. All ids are those of the test's namespace.
-fn children(parent: i32) -> Vec<i32> {
-    let child = |entry: fs::DirEntry| {
-        let status = fs::read_to_string(entry.path().join("status")).ok()?;
-        entry.file_name().to_str()?.parse().ok().filter(|_| status.contains(&format!("\nPPid:\t{parent}\n")))
-    };
-    fs::read_dir("/proc").unwrap().flatten().filter_map(child).collect()
-}
-
-#[track_caller]
-fn only_child(parent: i32) -> i32 {
-    let children = children(parent);
-    assert_eq!(children.len(), 1, "{children:?}");
-    children[0]
 }

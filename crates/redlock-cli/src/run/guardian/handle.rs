@@ -1,0 +1,150 @@
+//! The guardian as `redlock run` sees it: starts it, sends it orders and receives its reports.
+
+use std::io::{self, PipeWriter, Write as _};
+use std::os::fd::AsRawFd as _;
+use std::process::Command;
+use std::time::Duration;
+
+use redlock_tokio::Lease;
+use rustix::io::{FdFlags, fcntl_setfd, ioctl_fionbio};
+use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, wait};
+use tokio::net::unix::pipe;
+use tokio::signal::unix::{self, SignalKind};
+use tokio::time::sleep;
+
+use super::clock;
+use super::messages::{Frame, Order, Report, Status};
+use super::start::Settings;
+use crate::args::RunArgs;
+use crate::run::process::zombies::adopt_orphans;
+use crate::run::work::Work;
+
+/// The running guardian. If this is dropped, the guardian stops the work.
+pub(crate) struct Guardian {
+    pid: Pid,
+    orders: PipeWriter,
+    /// `None` when all reports have been read.
+    reports: Option<pipe::Receiver>,
+    sigchld: unix::Signal,
+    status: Option<Status>,
+}
+
+/// What has happened at the guardian.
+pub(crate) enum Event {
+    Report(Report),
+    /// The guardian has ended, and all its reports have been received.
+    Gone(Status),
+}
+
+impl Guardian {
+    /// Starts the guardian, which starts the command. `prepare` sets the environment of both.
+    pub(crate) fn start(
+        args: &RunArgs,
+        lease: &Lease,
+        foreground: bool,
+        prepare: impl FnOnce(&mut Command),
+    ) -> io::Result<Self> {
+        // Before the process starts, so that no SIGCHLD is missed.
+        let sigchld = unix::signal(SignalKind::child())?;
+        let ((their_orders, mut orders), (reports, their_reports)) = (io::pipe()?, io::pipe()?);
+        fcntl_setfd(&their_orders, FdFlags::empty())?;
+        fcntl_setfd(&their_reports, FdFlags::empty())?;
+        ioctl_fionbio(&orders, true)?;
+        orders.write_all(&valid_until(lease).encode())?;
+        let reports = Some(pipe::Receiver::from_owned_fd(reports.into())?);
+        let settings = Settings {
+            parent: getpid(),
+            on_lost: args.on_lost,
+            grace: args.grace,
+            foreground,
+            orders: their_orders.as_raw_fd(),
+            reports: their_reports.as_raw_fd(),
+        };
+        let mut command = settings.command(&args.command)?;
+        prepare(&mut command);
+        // For the case that the guardian is killed.
+        adopt_orphans();
+        Ok(Self { pid: Pid::from_child(&command.spawn()?), orders, reports, sigchld, status: None })
+    }
+
+    pub(crate) fn send(&self, order: Order) {
+        // Fails if the guardian has ended, which `recv` reports.
+        let _ = (&self.orders).write_all(&order.encode());
+    }
+
+    /// Tells the guardian for how long the lease is valid.
+    pub(crate) fn send_validity(&self, lease: &Lease) {
+        self.send(valid_until(lease));
+    }
+
+    /// Waits for the next event. Dropping the future loses none.
+    pub(crate) async fn recv(&mut self) -> io::Result<Event> {
+        loop {
+            self.wait_for_children();
+            let Some(reports) = &self.reports else {
+                match self.status {
+                    Some(status) => return Ok(Event::Gone(status)),
+                    None => drop(self.sigchld.recv().await),
+                }
+                continue;
+            };
+            tokio::select! {
+                ready = reports.readable() => ready?,
+                _ = self.sigchld.recv() => continue,
+            }
+            let mut frame = Frame::default();
+            match reports.try_read(&mut frame) {
+                Ok(0) => self.reports = None,
+                Ok(_) => {
+                    return Report::decode(frame)
+                        .map(Event::Report)
+                        .ok_or_else(|| io::ErrorKind::InvalidData.into());
+                }
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Waits for all children that have ended. Process 1 of a container has others besides the guardian.
+    fn wait_for_children(&mut self) {
+        while let Ok(Some((child, status))) = wait(WaitOptions::NOHANG | WaitOptions::UNTRACED) {
+            if child == self.pid && self.status.is_none() {
+                self.status = Status::of(status);
+                if self.status.is_none() {
+                    // A stopped guardian could not stop the work.
+                    let _ = kill_process(child, Signal::CONT);
+                }
+            }
+        }
+    }
+
+    /// Kills the work after the guardian has died, and waits for it while the lease is valid. Returns the names of the
+    /// processes that are left.
+    ///
+    /// Only the guardian knew which orphans belong to the work, so they are left alone unless they are in `group`.
+    pub(crate) async fn kill_abandoned_work(&mut self, group: Pid, lease: &Lease) -> Vec<String> {
+        let mut work = Work::new(group);
+        let descendants = work.descendants();
+        work.note_daemons(descendants);
+        loop {
+            work.signal(Signal::KILL);
+            sleep(CHECK_INTERVAL).await;
+            self.wait_for_children();
+            let descendants = work.descendants();
+            work.note_daemons(descendants);
+            if work.has_ended() || work.is_out_of_reach() || !lease.is_valid() {
+                return [work.names(), work.daemon_names()].into_iter().flatten().collect();
+            }
+        }
+    }
+}
+
+fn valid_until(lease: &Lease) -> Order {
+    // In this order, a pause between the two readings makes the time earlier, and not later.
+    let now = clock::now();
+    Order::ValidUntil(now.saturating_add(lease.valid_for()))
+}
+
+/// Time between two checks for processes that were killed.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);

@@ -1,0 +1,50 @@
+//! Decides when the guardian reads the processes again. The system does not report a new orphan.
+
+use std::time::Duration;
+
+/// The times of the last look and of the next one, on the shared clock.
+pub(super) struct Schedule {
+    started: Duration,
+    pub(super) last: Duration,
+    pub(super) next: Duration,
+}
+
+impl Schedule {
+    pub(super) fn new(now: Duration) -> Self {
+        Self { started: now, last: now, next: now + FIRST_LOOK }
+    }
+
+    pub(super) fn look_soon(&mut self) {
+        self.look_by(self.last + MIN_INTERVAL);
+    }
+
+    pub(super) fn look_by(&mut self, time: Duration) {
+        self.next = self.next.min(time);
+    }
+
+    /// Notes a look at this number of processes, and plans the next one.
+    ///
+    /// A signal that does not come through `redlock run` also stops a daemon that has detached itself since the last look.
+    pub(super) fn note_look(&mut self, now: Duration, processes: usize, is_urgent: bool) {
+        let longest = if is_urgent { SHORT_INTERVAL } else { LONG_INTERVAL };
+        // Most scripts start their daemons at the beginning.
+        let interval = (now.saturating_sub(self.started) / 10).clamp(FIRST_LOOK, longest);
+        let for_size = INTERVAL_PER_PROCESS * u32::try_from(processes).unwrap_or(u32::MAX);
+        (self.last, self.next) = (now, now + interval.max(for_size).min(LONG_INTERVAL));
+    }
+}
+
+/// When the processes are first read. A command that ends sooner does not pay for that.
+const FIRST_LOOK: Duration = Duration::from_millis(20);
+
+/// The shortest time between two looks while processes end.
+const MIN_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The time between two looks on a terminal, and while the work ends.
+const SHORT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The time between two looks otherwise. It also limits how late a suspension of the machine is noticed.
+const LONG_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Limits the share of a processor that the looks at a large tree take.
+const INTERVAL_PER_PROCESS: Duration = Duration::from_millis(1);

@@ -1,0 +1,83 @@
+//! A resource, and a folder with a worker that writes to a log.
+
+use std::fs::{self, File};
+use std::process::{Command, Stdio};
+
+use redlock_tests::harness::{HANG_LIMIT, Primary, unique, wait_until};
+
+use crate::support::{Files, Running, is_alive, is_anywhere, run_script, shared};
+
+/// Its scripts end when this is dropped, so that no test has to send them a signal.
+pub(super) struct Job {
+    pub(super) files: Files,
+    pub(super) resource: String,
+    nodes: Vec<Primary>,
+    pub(super) urls: Vec<String>,
+}
+
+impl Job {
+    /// Creates the scripts `worker`, which writes for a moment after SIGTERM or SIGINT, and `stubborn` and `daemon`, which
+    /// go on. Each writes its id to the file `pids`, or `daemons`, and a line to `signals` for each signal.
+    pub(super) fn new() -> Self {
+        let ((nodes, urls), files) = (shared(1), Files::new());
+        for (name, pids, line, rounds) in [
+            ("worker", "pids", "echo work >>log", "6"),
+            ("stubborn", "pids", "echo work >>log", "-1"),
+            ("daemon", "daemons", ":", "-1"),
+        ] {
+            let script = format!(
+                "exec >/dev/null 2>&1; cd {folder}; left=-1\n\
+                 trap 'echo {name} >>signals; left={rounds}' TERM INT USR1; echo $$ >>{pids}\n\
+                 while [ -e {folder}{name} ] && [ $left != 0 ]; do {line}; sleep 0.05; left=$((left - 1)); done",
+                folder = files.text(""),
+            );
+            fs::write(files.path(name), script).unwrap();
+        }
+        Self { files, resource: unique("cli:work"), nodes, urls }
+    }
+
+    /// Returns `redlock run` for a script that runs in the folder.
+    pub(super) fn command(&self, options: &[&str], script: &str) -> Command {
+        run_script(&self.urls, &self.resource, options, &format!("cd {}; {script}", self.files.text("")))
+    }
+
+    /// Starts a command with its messages in a file. A pipe would stay open for as long as any of its processes lives.
+    pub(super) fn start(&self, command: &mut Command) -> Running {
+        Running::start(
+            command.stdout(Stdio::null()).stderr(File::create(self.files.path("messages")).unwrap()),
+        )
+    }
+
+    pub(super) fn messages(&self) -> String {
+        self.files.read("messages")
+    }
+
+    #[track_caller]
+    pub(super) fn await_message(&self, words: &str) {
+        wait_until(words, HANG_LIMIT, || self.messages().contains(words));
+    }
+
+    /// Waits until `count` workers run, and returns their ids.
+    #[track_caller]
+    pub(super) fn await_workers(&self, count: usize) -> Vec<i32> {
+        wait_until("the workers run", HANG_LIMIT, || self.files.read("pids").matches('\n').count() == count);
+        self.files.read("pids").lines().map(|line| line.parse().unwrap()).collect()
+    }
+
+    pub(super) fn has_workers(&self) -> bool {
+        self.files.read("pids").lines().any(|line| is_alive(line.parse().unwrap()))
+    }
+
+    #[track_caller]
+    pub(super) fn await_end_of_workers(&self) {
+        wait_until("the workers have ended", HANG_LIMIT, || !self.has_workers());
+    }
+
+    pub(super) fn is_locked(&self) -> bool {
+        is_anywhere(&self.resource, &self.nodes)
+    }
+
+    pub(super) fn delete_key(&self) {
+        self.nodes[0].del(&self.resource);
+    }
+}

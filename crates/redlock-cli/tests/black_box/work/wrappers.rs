@@ -1,0 +1,192 @@
+//! The table of wrappers and events: however the work was started and is ended, it does not run beside a standby.
+
+use std::os::unix::process::CommandExt as _;
+use std::{fs, thread};
+
+use redlock_tests::harness::{HANG_LIMIT, wait_until};
+use rustix::process::{Pid, Signal, kill_process_group};
+
+use super::job::Job;
+use crate::support::{Pty, Running, can_run};
+
+/// A command that shows whether the machine has the wrapper, a script that runs `WORK` with it, and the number of workers.
+///
+/// With `exec`, the wrapper is the command itself. Otherwise a signal ends the script first, and leaves orphans.
+const WRAPPERS: [(&str, &str, usize); 14] = [
+    ("true", "exec WORK", 1),
+    ("true", "sh -c 'WORK; exit 3'; exit 3", 1),
+    ("timeout 1h true", "exec timeout 1h WORK", 1),
+    ("timeout 1h true", "timeout 1h WORK; exit 3", 1),
+    ("setsid --wait true", "exec setsid --wait WORK", 1),
+    ("setsid true", "setsid WORK; exit 3", 1),
+    ("[ $(id -u) = 0 ] && su -c true", "su -c 'WORK; exit 3'; exit 3", 1),
+    ("[ $(id -u) = 0 ] && sudo -n true", "exec sudo -n WORK", 1),
+    ("[ $(id -u) = 0 ] && sudo -n true", "sudo -n WORK; exit 3", 1),
+    ("nohup true", "nohup WORK >/dev/null 2>&1; exit 3", 1),
+    ("flock --version", "exec flock lock WORK", 1),
+    ("echo 1 | xargs -P 2 true", "echo 1 2 | xargs -n 1 -P 2 WORK", 2),
+    ("make --version", "printf 'all: a b\\na b:\\n\\tWORK; true\\n' >Makefile; MAKEFLAGS= exec make -j 2", 2),
+    ("true", "WORK | WORK | cat", 2),
+];
+
+#[test]
+fn sigterm() {
+    for_each_wrapper("worker", |cell| {
+        let mut leader = cell.job.start(&mut cell.job.command(&[], &cell.script));
+        let standby = cell.start_standby();
+        leader.signal(Signal::TERM);
+        cell.assert_no_overlap(standby);
+        leader.finish();
+    });
+}
+
+#[test]
+fn ctrl_c_at_a_terminal() {
+    for_each_wrapper("worker", |cell| {
+        let mut terminal = Pty::start(&cell.job.command(&[], &cell.script));
+        let standby = cell.start_standby();
+        terminal.type_in("\x03");
+        cell.assert_no_overlap(standby);
+        terminal.finish();
+    });
+}
+
+/// The standby may begin at once, so the work has its grace time beside it.
+#[test]
+fn lost_lease() {
+    for_each_wrapper("stubborn", |cell| {
+        let options = ["--renew", "100ms", "--grace", "300ms"];
+        let mut leader = cell.job.start(&mut cell.job.command(&options, &cell.script));
+        let standby = cell.start_standby();
+        cell.job.delete_key();
+        assert_eq!(leader.finish().code, 76);
+        assert!(!cell.job.has_workers(), "{}", cell.job.messages());
+        cell.assert_short_overlap(standby);
+    });
+}
+
+#[test]
+fn max_hold() {
+    for_each_wrapper("stubborn", |cell| {
+        let options = ["--ttl", "10m", "--max-hold", "4s", "--grace", "300ms"];
+        let mut leader = cell.job.start(&mut cell.job.command(&options, &cell.script));
+        cell.assert_no_overlap(cell.start_standby());
+        assert_eq!(leader.finish().code, 76);
+    });
+}
+
+#[test]
+fn sigkill_for_redlock() {
+    for_each_wrapper("stubborn", |cell| {
+        let leader = cell.job.start(&mut cell.job.command(&SHORT_LEASE, &cell.script));
+        let standby = cell.start_standby();
+        leader.signal(Signal::KILL);
+        cell.assert_no_overlap(standby);
+        cell.job.await_message("has died; stopping the command");
+    });
+}
+
+/// A CI runner cancels a job in this way.
+#[test]
+fn sigterm_and_sigkill_for_the_group_of_the_job() {
+    for_each_wrapper("stubborn", |cell| {
+        let leader = cell.job.start(cell.job.command(&SHORT_LEASE, &cell.script).process_group(0));
+        let (standby, group) = (cell.start_standby(), Pid::from_raw(leader.pid()).unwrap());
+        kill_process_group(group, Signal::TERM).unwrap();
+        cell.job.files.await_line("signals");
+        kill_process_group(group, Signal::KILL).unwrap();
+        cell.assert_no_overlap(standby);
+    });
+}
+
+/// The lease ends as by a loss, so the work has its grace time beside the standby.
+#[test]
+fn sigstop_for_redlock() {
+    for_each_wrapper("stubborn", |cell| {
+        let mut leader = cell.job.start(&mut cell.job.command(&SHORT_LEASE, &cell.script));
+        let standby = cell.start_standby();
+        leader.signal(Signal::STOP);
+        cell.assert_short_overlap(standby);
+        leader.signal(Signal::CONT);
+        assert_eq!(leader.finish().code, 76);
+    });
+}
+
+#[test]
+fn worker_gets_a_signal_once_whether_or_not_its_wrapper_forwards_it() {
+    // The first forwards so late that the worker could not take two signals for one.
+    let late = "trap 'sleep 0.3; kill $!; wait' TERM; \"$@\" & wait";
+    let nested = format!(
+        "{} run --node URL --timeout 60s --resource $PWD -- setsid -w",
+        env!("CARGO_BIN_EXE_redlock")
+    );
+    for (probe, wrapper) in [
+        ("true", "./tini"),
+        ("true", "./tini setsid"),
+        ("true", "trap : TERM; setsid"),
+        ("true", "timeout --foreground 1h flock lock"),
+        ("true", &nested),
+        ("[ $(id -u) = 0 ] && sudo -n true", "sudo -n"),
+    ] {
+        if !can_run(probe) {
+            continue;
+        }
+        let job = Job::new();
+        fs::write(job.files.path("text"), format!("#!/bin/sh\n{late}")).unwrap();
+        let wrapper = wrapper.replace("URL", &job.urls[0]);
+        let script = format!("install text tini; {wrapper} sh worker; exit 3");
+        let mut leader = job.start(&mut job.command(&[], &script));
+        job.await_workers(1);
+        leader.signal(Signal::TERM);
+        leader.finish();
+        assert_eq!((job.files.read("signals").as_str(), job.has_workers()), ("worker\n", false), "{wrapper}");
+    }
+}
+
+const SHORT_LEASE: [&str; 6] = ["--ttl", "4s", "--renew", "200ms", "--grace", "300ms"];
+
+/// One wrapper in the test of one event.
+struct Cell {
+    job: Job,
+    script: String,
+    workers: usize,
+}
+
+/// Runs the test for all wrappers at the same time, each in a thread that is named after its script.
+fn for_each_wrapper(worker: &str, test: impl Fn(&Cell) + Sync) {
+    thread::scope(|scope| {
+        for (_, script, workers) in WRAPPERS.into_iter().filter(|(probe, ..)| can_run(probe)) {
+            let (job, test) = (Job::new(), &test);
+            let script = script.replace("WORK", &format!("sh {}", job.files.text(worker)));
+            let thread = thread::Builder::new().name(script.clone());
+            thread.spawn_scoped(scope, move || test(&Cell { job, script, workers })).unwrap();
+        }
+    });
+}
+
+impl Cell {
+    /// Waits for the workers, and starts a standby that writes to their log.
+    fn start_standby(&self) -> Running {
+        self.job.await_workers(self.workers);
+        Running::start(&mut self.job.command(&["--wait", "forever"], "echo standby >>log"))
+    }
+
+    /// Counts lines instead of time, because a busy machine slows the workers down too. A worker writes up to 6 lines in
+    /// the grace time.
+    fn assert_short_overlap(&self, mut standby: Running) {
+        standby.finish().succeeded();
+        self.job.await_end_of_workers();
+        let log = self.job.files.read("log");
+        let late = log.split_once("standby\n").unwrap().1.lines().count();
+        assert!(late <= 40 * self.workers, "{late} lines after the standby: {}", self.job.messages());
+    }
+
+    fn assert_no_overlap(&self, mut standby: Running) {
+        standby.finish().succeeded();
+        let log = || self.job.files.read("log");
+        wait_until("the workers have ended or written", HANG_LIMIT, || {
+            !self.job.has_workers() || !log().ends_with("standby\n")
+        });
+        assert!(log().ends_with("work\nstandby\n"), "{}{}", log(), self.job.messages());
+    }
+}
