@@ -124,6 +124,10 @@ impl From<Error> for Failure {
                 Self::new(not_acquired_code(&not_acquired), not_acquired.to_string())
             }
             Error::LockLost(lost) => Self::new(Code::LOST, lost.to_string()),
+            // Among the nodes of this program, only etcd has this limit.
+            Error::FencingUnsupported(_) => Self::usage(
+                "--fence-by-clock is for Redis: the tokens of etcd have no counter that could be deleted",
+            ),
             other => Self::new(Code::INTERNAL, other.to_string()),
         }
     }

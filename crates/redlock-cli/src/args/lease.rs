@@ -67,12 +67,16 @@ pub(crate) struct RunArgs {
     pub(crate) renew: Option<Duration>,
     /// Give the command a fencing token: a number that is higher for each new lease, taken from the counter at this
     /// key
-    #[arg(long, value_name = "KEY")]
+    #[arg(long, value_name = "KEY", group = "counter")]
     pub(crate) fence: Option<String>,
     /// The same as --fence, for a counter on several nodes that other resources use too. Leases on different resources
     /// may get equal tokens
-    #[arg(long, value_name = "KEY", conflicts_with = "fence")]
+    #[arg(long, value_name = "KEY", group = "counter")]
     pub(crate) shared_fence: Option<String>,
+    /// Make fencing tokens at least as large as the clock in microseconds, so that they go on growing after Redis has lost
+    /// the counter. They then stay that large. On several nodes, tokens always follow the clock
+    #[arg(long, requires = "counter")]
+    pub(crate) fence_by_clock: bool,
     /// What to do with the command when the lease is lost
     #[arg(long, value_name = "ACTION", value_enum, default_value = "term")]
     pub(crate) on_lost: OnLost,

@@ -110,6 +110,8 @@ mod tests {
             ("run --resource r --on-lost stop -- true", "term, kill, warn"),
             ("run --resource r make", "-- <COMMAND>..."),
             ("run --resource r", "<COMMAND>"),
+            ("run --resource r --fence-by-clock -- true", "--fence <KEY>"),
+            ("run --resource r --fence a --shared-fence b -- true", "cannot be used with"),
             ("run -- true", "--resource <NAME>"),
             ("acquire --resource r", "--ttl <DURATION>"),
             ("release --resource r --force --ticket t", "cannot be used with"),

@@ -84,7 +84,7 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
 fn config(args: &RunArgs, target: &Target) -> Result<Config, Failure> {
     let renewal = args.renew.map_or(Renewal::ThirdOfTtl, Renewal::Every);
     let mut builder = args.durability.config(args.ttl, args.nodes.timeout).auto_renew(renewal);
-    builder = args.lease.configure(builder);
+    builder = args.lease.configure(builder).fencing_by_clock(args.fence_by_clock);
     // Without repairs, a node that has lost the key never gets it again, and maintenance of the next node ends the lease.
     builder = builder.repair(target.has_several_nodes());
     if let Some(span) = args.at_least {

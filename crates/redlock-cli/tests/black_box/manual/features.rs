@@ -17,7 +17,6 @@ fn program_is_as_documented() {
     for (feature, cell) in column(include_str!("../../../../../docs/features.md"), "program") {
         eprintln!("trying: {feature}");
         let absent: &[&str] = match feature.as_str() {
-            "fencing_by_clock" => &["clock"],
             "Locks" => &["locks"],
             "take_over" => &["take"],
             _ => {
@@ -58,6 +57,10 @@ fn probe(server: &Server, feature: &str, cell: &str) {
         "fencing" | "shared_fencing" => {
             server.set("counter", "41");
             run(&[cell, "counter"], "echo token $REDLOCK_FENCING_TOKEN").assert(0, "token 42");
+        }
+        "fencing_by_clock" => {
+            let token = run(&["--fence", "clock", cell], "echo $REDLOCK_FENCING_TOKEN").succeeded();
+            assert!(token.trim().parse::<u64>().unwrap() > 1 << 50, "{token}");
         }
         "lock_all" => {
             run(&[cell, "second"], "echo $REDLOCK_RESOURCE").assert(0, "lock_all second");

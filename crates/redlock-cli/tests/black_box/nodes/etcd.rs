@@ -41,6 +41,7 @@ fn etcd_is_used_by_all_subcommands_but_fence_and_bench() {
     subcommand(&["run", "--resource", "a", "--resource", "b", "--any", "--", "true"]).succeeded();
     for words in [
         &["run", "--resource", "a", "--replicas", "1", "--", "true"][..],
+        &["run", "--resource", "a", "--fence", "f", "--fence-by-clock", "--", "true"],
         &["fence", "--key", "k"],
         &["bench"],
     ] {

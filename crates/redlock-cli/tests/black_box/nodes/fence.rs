@@ -16,6 +16,24 @@ fn counters(finished: &Finished) -> Vec<&str> {
 }
 
 #[test]
+fn tokens_by_the_clock_grow_after_the_counter_is_lost() {
+    let (nodes, urls) = shared(1);
+    for option in ["--fence", "--shared-fence"] {
+        let (resource, key) = (unique("cli:flushed"), unique("cli:flushed:fence"));
+        let token = |options: &[&str]| {
+            let options = [&[option, &key], options].concat();
+            let run =
+                Finished::of(&mut run_script(&urls, &resource, &options, "echo $REDLOCK_FENCING_TOKEN"));
+            nodes[0].del(&key);
+            run.succeeded().trim().parse::<u64>().unwrap()
+        };
+        assert_eq!([token(&[]), token(&[])], [1, 1]);
+        let tokens = [(); 2].map(|()| token(&["--fence-by-clock"]));
+        assert!(1 < tokens[0] && tokens[0] < tokens[1], "{tokens:?}");
+    }
+}
+
+#[test]
 fn a_new_node_gets_the_largest_counter() {
     let (nodes, urls) = shared(3);
     let (resource, key) = (unique("cli:replaced"), unique("cli:replaced:fence"));
