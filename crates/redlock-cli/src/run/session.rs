@@ -10,7 +10,7 @@ use super::guardian::messages::Report;
 use super::parent_leases;
 use super::process::signals::Signals;
 use super::process::terminal::{self, Terminal};
-use super::supervise::{End, Supervisor};
+use super::supervise::{End, Supervisor, loss_advice};
 use super::unconfirmed::{Release, UnconfirmedRelease};
 use crate::args::{OnLost, RunArgs};
 use crate::exit::{Code, Failure};
@@ -117,7 +117,8 @@ impl Session<'_> {
             // The supervisor has reported this loss.
             Err(Error::LockLost(_)) if was_invalid => {}
             Err(Error::LockLost(lost)) => {
-                reporter.print(format!("{resource} was lost before the command had ended: {}", lost.reason));
+                let (reason, advice) = (lost.reason, loss_advice(lost.reason));
+                reporter.print(format!("{resource} was lost before the command had ended: {reason}{advice}"));
                 return false;
             }
             Err(error) => {

@@ -167,13 +167,16 @@ impl Supervisor<'_> {
             // From here on Ctrl-C reaches this program, which then kills the command.
             self.take_terminal_back();
         }
+        let advice = loss_advice(reason);
         let reason = match reason {
             LossReason::MaxHold => "--max-hold is over".to_owned(),
             other => other.to_string(),
         };
         let error = self.events.renewal_error().map(|error| format!(" ({error})")).unwrap_or_default();
-        self.reporter
-            .print(format!("{} is lost: {reason}{error}; {action}", names::join(self.lease.resources())));
+        self.reporter.print(format!(
+            "{} is lost: {reason}{error}; {action}{advice}",
+            names::join(self.lease.resources())
+        ));
     }
 
     /// Forwards a signal to the command. Kills the command instead if it is a second Ctrl-C, or a SIGINT after the
@@ -244,6 +247,16 @@ impl Supervisor<'_> {
     fn continue_command(&self, progress: &mut Progress) {
         progress.continue_at = None;
         self.guardian.send(Order::Forward(RawSignal::CONT));
+    }
+}
+
+/// Returns the end of the message for a lost lease: where to look for the cause.
+pub(super) const fn loss_advice(reason: LossReason) -> &'static str {
+    match reason {
+        LossReason::Refused => {
+            ". The cause may be eviction, a restart, a failover or a delete: redlock check tests the servers"
+        }
+        _ => "",
     }
 }
 

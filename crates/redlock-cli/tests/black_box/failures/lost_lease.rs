@@ -89,6 +89,10 @@ fn a_key_taken_by_another_client_stops_the_command_at_the_next_renewal() {
     let finished = running.finish();
     assert_eq!(finished.code, 76, "{finished:?}");
     assert!(finished.stderr.contains("its key is gone, or another client's"), "{finished:?}");
+    assert!(
+        finished.stderr.contains("eviction") && finished.stderr.contains("redlock check"),
+        "{finished:?}"
+    );
     assert!(nodes[..2].iter().all(|node| node.get(&resource).as_deref() == Some("other client")));
     assert_eq!(nodes[2].get(&resource), None);
 }
@@ -109,6 +113,7 @@ fn a_loss_found_by_the_release_is_reported() {
         let finished = running.finish();
         assert_eq!(finished.code, code, "{finished:?}");
         assert!(finished.stderr.contains("was lost before the command had ended"), "{finished:?}");
+        assert!(finished.stderr.contains("redlock check"), "{finished:?}");
         nodes[0].del(&resource);
         std::fs::remove_file(files.path("go")).unwrap();
         std::fs::remove_file(files.path("pid")).unwrap();
