@@ -28,20 +28,29 @@ pub(crate) fn run(args: &CheckArgs) -> Result<Code, Failure> {
     } else {
         to_text(&report, target.advice, use_colour())
     });
-    Ok(match report.worst() {
+    Ok(match worst(&report) {
         None => Code::OK,
         Some(Severity::Warning) => Code::WARNINGS,
         Some(Severity::Error) => Code::ERRORS,
     })
 }
 
+/// Returns the worst severity, or `None` if the nodes are sound.
+///
+/// A recent start alone is no fault: a server that may forget locks at a restart has a warning for that too.
+fn worst(report: &TopologyReport) -> Option<Severity> {
+    let is_fault = |finding: &Finding| !matches!(finding.kind, FindingKind::Young { .. });
+    report.worst().filter(|_| report.findings.iter().any(is_fault))
+}
+
 /// Formats one finding per line. The report has the worst first.
 fn to_text(report: &TopologyReport, advice: Advice, colour: bool) -> String {
-    if report.findings.is_empty() {
-        return match report.nodes.len() {
+    if worst(report).is_none() {
+        let verdict = match report.nodes.len() {
             1 => "the node is sound\n".to_owned(),
             count => format!("all {count} nodes are sound\n"),
         };
+        return report.findings.iter().fold(verdict, |text, finding| format!("{text}note: {finding}\n"));
     }
     let line = |finding: &Finding| {
         let name = severity_name(finding.severity);
@@ -60,7 +69,7 @@ fn to_text(report: &TopologyReport, advice: Advice, colour: bool) -> String {
 
 /// Formats the findings and the facts about each server as one object.
 fn to_json(report: &TopologyReport, advice: Advice) -> Value {
-    let verdict = match report.worst() {
+    let verdict = match worst(report) {
         None => "sound",
         Some(Severity::Warning) => "warnings",
         Some(Severity::Error) => "errors",

@@ -155,7 +155,7 @@ pub(crate) const MAX_COUNTER: u64 = 1 << 52;
 
 const CHECK_EXIT_CODES: &str = "\
 Exit codes:
-  0   no problem was found
+  0   no problem was found; a recent start of a server is only noted
   1   there are warnings
   2   there are errors
   64  an option or an environment variable is wrong";

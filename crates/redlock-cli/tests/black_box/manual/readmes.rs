@@ -23,8 +23,6 @@ fn commands_work_before_and_after_a_restart_and_name_the_outage() {
         for line in lines().filter(|line| !line.contains(LEADER)) {
             let finished = machine.run(line);
             let code = if line.starts_with("redlock check") { code_of_check } else { code };
-            // `check` warns of a server that was started less than a ttl ago.
-            let code = if finished.stdout.contains("was started") { 1 } else { code };
             assert_eq!(finished.code, code, "{line}: {finished:?}");
             words.iter().for_each(|words| finished.assert(code, words));
             assert_eq!(

@@ -32,6 +32,18 @@ fn nodes_without_problems_exit_with_0() {
 }
 
 #[test]
+fn a_recent_start_of_a_sound_node_is_only_noted() {
+    if !may_own_servers() {
+        return;
+    }
+    let nodes = [durable()];
+    check(&urls(&nodes), &["--ttl", "1h"]).assert(0, "the node is sound\nnote: node ");
+    let report: Value =
+        serde_json::from_str(&check(&urls(&nodes), &["--ttl", "1h", "--json"]).succeeded()).unwrap();
+    assert!(report["verdict"] == "sound" && report["findings"][0]["kind"] == "young", "{report}");
+}
+
+#[test]
 fn a_node_without_persistence_is_a_warning() {
     let Some(nodes) = own_servers(1) else { return };
     let finished = check(&urls(&nodes), &[]);
@@ -103,7 +115,7 @@ fn the_key_prefix_allows_a_test_lease_for_a_restricted_user() {
     };
     assert_eq!(check(&[]), (1, vec!["\"untried\"".to_owned(), "\"young\"".to_owned()]));
     for options in [&["--key-prefix", "lock:"][..], &["--key-prefix", "lock:", "--fencing"]] {
-        assert_eq!(check(options), (1, vec!["\"young\"".to_owned()]));
+        assert_eq!(check(options), (0, vec!["\"young\"".to_owned()]));
     }
     assert_eq!(server.keys(), [""; 0]);
 }
