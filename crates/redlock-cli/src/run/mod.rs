@@ -2,6 +2,7 @@
 
 pub(crate) mod acquire;
 mod acquisition;
+pub(crate) mod guardian;
 mod not_acquired;
 mod parent_leases;
 mod process;
@@ -11,16 +12,16 @@ mod supervise;
 mod unconfirmed;
 mod wait;
 mod wanted;
+mod work;
 
 use std::ops::ControlFlow;
 
 use redlock_tokio::{Config, Renewal};
 
 use acquisition::Acquisition;
-use process::child::remove_zombies;
-pub(crate) use process::exec;
 use process::signals::Signals;
 use process::terminal::Terminal;
+use process::zombies::remove_zombies;
 use session::Session;
 use unconfirmed::UnconfirmedRelease;
 use wanted::Wanted;
@@ -69,20 +70,23 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
             ControlFlow::Break(code) => Ok(code),
         }
     };
-    let result = block_on(wait::close_after(&manager, work, unconfirmed.check(store, manager.config())));
+    let mut interrupt = None;
+    let closed = unconfirmed.check(store, manager.config());
+    let result = block_on(wait::close_after(&manager, work, closed, &mut interrupt));
     unconfirmed.report(&reporter);
     let code = result.unwrap_or_else(|failure| {
         reporter.print(format!("{}: {}", wanted.names(), failure.message));
         failure.code
     });
     reporter.flush();
+    interrupt.inspect(|interrupt| interrupt.pass_on(code));
     Ok(code)
 }
 
 fn config(args: &RunArgs, target: &Target) -> Result<Config, Failure> {
     let renewal = args.renew.map_or(Renewal::ThirdOfTtl, Renewal::Every);
     let mut builder = args.durability.config(args.ttl, args.nodes.timeout).auto_renew(renewal);
-    builder = args.lease.configure(builder);
+    builder = args.lease.configure(builder).fencing_by_clock(args.fence_by_clock);
     // Without repairs, a node that has lost the key never gets it again, and maintenance of the next node ends the lease.
     builder = builder.repair(target.has_several_nodes());
     if let Some(span) = args.at_least {

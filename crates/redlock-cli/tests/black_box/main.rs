@@ -13,6 +13,8 @@ mod output;
 mod queue;
 mod run;
 mod signals;
+#[cfg(target_os = "linux")]
+mod work;
 
 /// The tests of `redlock queue` in the last released state.
 #[rustfmt::skip]
