@@ -191,10 +191,7 @@ async fn member_may_have_a_certificate_for_the_url_its_name_or_its_address<R: Co
     // Here the host to connect to is a name, which must be looked up, and the certificate is for the address.
     cluster.primary.set_identity(&authority.identity("127.0.0.1"));
     primary.config_set("cluster-announce-hostname", "localhost");
-    // After a slow reply, the client asks any member for the slots. Another name there would look like a failover.
-    for member in [seed, primary] {
-        member.config_set("cluster-preferred-endpoint-type", "hostname");
-    }
+    seed.config_set("cluster-preferred-endpoint-type", "hostname");
     wait_until("the name is known", HANG_LIMIT, || {
         let nodes: String = redis::cmd("CLUSTER").arg("NODES").query(&mut seed.connection()).unwrap();
         nodes.contains(",localhost")

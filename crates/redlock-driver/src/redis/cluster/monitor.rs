@@ -1,6 +1,6 @@
 //! The task that finds the successor of a primary. A primary that is frozen or gone sends no `MOVED`.
 //!
-//! It runs while there are requests, and asks the cluster while a shard is silent or slots move. Otherwise it asks once
+//! It runs while there are requests, or releases that a failover could undo. It asks the cluster while a shard is silent or slots move. Otherwise it asks once
 //! in 20 seconds, because no reply tells that the URL leads to another cluster, or that a primary which allows reads is
 //! cut off.
 
@@ -82,7 +82,10 @@ impl<R: Connect> ClusterConnection<R> {
             if doubts_map && refresh.is_none() && now >= refresh_at {
                 (refresh, doubts_map) = (Some(Box::pin(self.refresh(REFRESH_TIMEOUT))), false);
             }
-            let is_busy = unused.is_zero() || health.has_requests || (health.is_waiting && is_needed);
+            let is_busy = unused.is_zero()
+                || health.has_requests
+                || health.is_watching
+                || (health.is_waiting && is_needed);
             if !is_busy && !doubts_map && refresh.is_none() && url_query.is_none() {
                 return Some(last_id);
             }
@@ -119,8 +122,19 @@ impl<R: Connect> ClusterConnection<R> {
             self.on_shard_dropped(now, &primary);
         }
         let mut all = ShardHealth::default();
+        let is_kept = Arc::strong_count(self) > MONITOR_REFERENCES;
         for (primary, node, is_replaced) in shards {
-            let health = node.input(|machine, now| machine.check_shard(now, is_replaced));
+            let is_renamed =
+                is_replaced && primary.as_ref().is_some_and(|it| self.members.map().is_renamed(it));
+            let health = node.input(|machine, now| {
+                // A primary with another name will reply to the requests that it has, so its connections stay until then.
+                if is_renamed {
+                    machine.repeat_recent_releases(now);
+                }
+                let is_watching = is_kept && !is_replaced && machine.watch_releases(now);
+                ShardHealth { is_watching, ..machine.check_shard(now, is_replaced && !is_renamed) }
+            });
+            all.is_watching |= health.is_watching;
             // Without a primary, the node gets the map by its own dials.
             all.doubts_map |= health.doubts_map && primary.is_some();
             all.is_waiting |= (health.is_waiting && primary.is_some()) || is_replaced;
@@ -129,6 +143,9 @@ impl<R: Connect> ClusterConnection<R> {
         Some(all)
     }
 }
+
+/// How many references to the node this task has. If there are no others, the manager was dropped.
+const MONITOR_REFERENCES: usize = 2;
 
 /// The time from one query for the map to the next.
 const REFRESH_PAUSE: Duration = Duration::from_millis(400);

@@ -71,6 +71,14 @@ impl<S> PendingReleases<S> {
         }
     }
 
+    /// Returns the last release that has removed a key, with its time, unless that key would have expired by now.
+    pub(super) fn last_recent(&self, now: Instant) -> Option<&(Instant, Request)> {
+        self.recent
+            .as_ref()?
+            .back()
+            .filter(|(at, _)| now.saturating_since(*at) < self.longest_ttl.min(RECENT))
+    }
+
     /// Whether [`repeat_recent`](Self::repeat_recent) has releases to look at.
     pub(super) fn has_recent(&self) -> bool {
         self.recent.as_ref().is_some_and(|recent| !recent.is_empty())

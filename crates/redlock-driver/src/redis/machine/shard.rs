@@ -27,6 +27,10 @@ pub(super) struct ShardState<S> {
     was_replaced: bool,
     /// A reply since the last check has said that slots have moved or have no primary.
     doubts_map: bool,
+    /// When the last reply has come, or the last probe was sent.
+    heard_at: Instant,
+    /// When a probe was last redirected. The map is asked for once then, and shows whether this primary is replaced.
+    probe_moved_at: Option<Instant>,
 }
 
 /// A request for another primary: the one of the redirect, or else the one of its slot.
@@ -40,6 +44,8 @@ pub(crate) struct ShardHealth {
     /// A connection or a reply is missing.
     pub(crate) is_waiting: bool,
     pub(crate) has_requests: bool,
+    /// A failover could undo a release.
+    pub(crate) is_watching: bool,
 }
 
 impl<S> ShardState<S> {
@@ -66,16 +72,21 @@ impl<S> NodeMachine<S> {
             silent_since: None,
             was_replaced: false,
             doubts_map: false,
+            heard_at: Instant::EPOCH,
+            probe_moved_at: None,
         }));
     }
 
     /// Keeps a request for another try if its reply asks for one. Otherwise returns the answer.
     pub(super) fn redirect(&mut self, now: Instant, answer: Answer<S>) -> Option<Answer<S>> {
         let (Some(shard), Ok(reply)) = (&mut self.shard, answer.reply()) else { return Some(answer) };
-        shard.silent_since = None;
+        (shard.silent_since, shard.heard_at) = (None, now);
         let Reply::Error(error) = reply else { return Some(answer) };
         shard.doubts_map |= matches!(error.code(), "MOVED" | "CLUSTERDOWN");
         let (entry, redirect) = (answer.entry(), Redirect::parse(error.code(), error.message()));
+        if error.code() == "MOVED" && entry.request.role == Role::Other && !entry.is_wanted() {
+            shard.probe_moved_at = Some(now);
+        }
         let left = entry.request.deadline.saturating_since(now);
         let follows = redirect.is_some()
             && entry.redirects < MOST_REDIRECTS
@@ -183,8 +194,33 @@ impl<S> NodeMachine<S> {
         ShardHealth {
             doubts_map,
             is_waiting,
+            is_watching: false,
             has_requests: self.unanswered() > 0 || self.has_pending_releases(),
         }
+    }
+
+    /// Probes an idle server for as long as a key that it has released would exist. Returns whether that is so.
+    ///
+    /// If the server fails, its replica may have the key and not the release. Without a request, the node would not learn of
+    /// the failover, and not repeat the release.
+    pub(crate) fn watch_releases(&mut self, now: Instant) -> bool {
+        let Some(shard) = &mut self.shard else { return false };
+        let Some((_, release)) =
+            self.releases.last_recent(now).filter(|it| Some(it.0) > shard.probe_moved_at)
+        else {
+            return false;
+        };
+        if now.saturating_since(shard.heard_at) >= PROBE_INTERVAL {
+            shard.heard_at = now;
+            let probe = Request { deadline: now.saturating_add(PROBE_INTERVAL), ..release.to_probe() };
+            self.probe(now, &probe);
+        }
+        true
+    }
+
+    /// Makes the last releases pending, so that they go to the primary of their slot.
+    pub(crate) fn repeat_recent_releases(&mut self, now: Instant) {
+        self.releases.repeat_recent(now);
     }
 
     /// Fails the requests that are on their way to another primary.
@@ -209,6 +245,9 @@ pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// After this long without a reply, the cluster is asked whether it has replaced the primary. If it has, the primary
 /// gets this long again.
 const SILENCE: Duration = Duration::from_millis(200);
+
+/// How long a server with recent releases may be idle until it is probed. A cluster takes far longer to replace it.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How many redirects in a row a request follows without a pause.
 pub(crate) const MOST_REDIRECTS: u8 = 4;

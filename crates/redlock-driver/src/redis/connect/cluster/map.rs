@@ -20,6 +20,10 @@ pub(crate) struct SlotMap {
     pub(super) members: BTreeMap<Arc<str>, Vec<String>>,
     /// The ids of the members, or their addresses if a server reports none.
     ids: BTreeSet<Arc<str>>,
+    /// The address of each primary that has an id.
+    primary_ids: BTreeMap<Arc<str>, Arc<str>>,
+    /// The last other address that an earlier map had for such a primary.
+    former_addresses: BTreeMap<Arc<str>, Arc<str>>,
     /// How often the map of another cluster has replaced the one before.
     pub(super) moves: u64,
 }
@@ -42,6 +46,7 @@ impl SlotMap {
             map.ids.extend(members.iter().filter_map(|it| id(it).or_else(|| member(it))));
             if let Some(primary) = members.first().and_then(member) {
                 *map.counts.entry(Arc::clone(&primary)).or_default() += owners.len();
+                map.primary_ids.extend(members.first().and_then(id).map(|id| (id, Arc::clone(&primary))));
                 owners.fill(Some(primary));
             }
         }
@@ -71,8 +76,23 @@ impl SlotMap {
         self.counts.contains_key(address)
     }
 
-    /// Gives each slot without a primary the one that it has in `earlier`.
+    /// Whether the server that an earlier map had at this address is a primary under another one. Members name a server
+    /// differently while `cluster-preferred-endpoint-type` differs between them.
+    pub(crate) fn is_renamed(&self, address: &str) -> bool {
+        let is_primary = |id| self.primary_ids.get(id).is_some_and(|present| self.is_primary(present));
+        self.former_addresses.iter().any(|(id, former)| **former == *address && is_primary(id))
+    }
+
+    /// Takes from `earlier` the primary of each slot that has none, and the former addresses of the primaries.
     pub(super) fn fill_gaps(&mut self, earlier: &Self) {
+        for (id, address) in &self.primary_ids {
+            let former = earlier
+                .primary_ids
+                .get(id)
+                .filter(|it| *it != address)
+                .or_else(|| earlier.former_addresses.get(id));
+            self.former_addresses.extend(former.map(|former| (Arc::clone(id), Arc::clone(former))));
+        }
         for (owner, earlier) in self.owners.iter_mut().zip(&earlier.owners) {
             if let (None, Some(earlier)) = (&owner, earlier) {
                 *self.counts.entry(Arc::clone(earlier)).or_default() += 1;

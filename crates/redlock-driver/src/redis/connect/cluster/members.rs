@@ -24,7 +24,7 @@ pub(crate) struct Members {
     seeds: Vec<Arc<str>>,
     /// The settings and credentials for all members. Its host and port are not used.
     pub(in crate::redis::connect) settings: Server,
-    map: Mutex<SlotMap>,
+    map: Box<Mutex<SlotMap>>,
     /// When the map is to be checked next. `None` before the first request.
     check_at: Mutex<Option<Instant>>,
 }
@@ -34,7 +34,7 @@ impl Members {
         let mut seeds: Vec<_> = seeds.iter().map(node_name).collect();
         seeds.sort();
         seeds.dedup();
-        Self { seeds, settings, map: Mutex::default(), check_at: Mutex::default() }
+        Self { seeds, settings, map: Box::default(), check_at: Mutex::default() }
     }
 
     /// Returns the name for logs: `cluster@host:port,host:port`.
