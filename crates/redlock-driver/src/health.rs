@@ -3,6 +3,8 @@
 use std::iter;
 use std::sync::Arc;
 
+use redlock_core::Cause;
+
 use crate::manager::Manager;
 use crate::runtime::Runtime;
 use crate::transport::NodeState;
@@ -37,6 +39,7 @@ impl<R: Runtime> Manager<R> {
             name: Arc::clone(node.name()),
             state,
             primary,
+            missing_sentinels: node.missing_sentinels().filter(|_| is_open),
         });
         Health { nodes: nodes.collect(), is_open }
     }
@@ -72,6 +75,7 @@ pub struct NodeHealth {
     name: Arc<str>,
     state: NodeState,
     primary: Option<Arc<str>>,
+    missing_sentinels: Option<Cause>,
 }
 
 impl NodeHealth {
@@ -92,5 +96,13 @@ impl NodeHealth {
     #[must_use]
     pub fn primary(&self) -> Option<&str> {
         self.primary.as_deref()
+    }
+
+    /// Returns which sentinels of the node cannot be asked, and why. `None` if all can, and for a node without sentinels.
+    ///
+    /// The node goes on granting leases. But if such a sentinel leads a planned failover, there can be two holders.
+    #[must_use]
+    pub const fn missing_sentinels(&self) -> Option<&Cause> {
+        self.missing_sentinels.as_ref()
     }
 }

@@ -25,6 +25,7 @@ impl<R: Runtime> Manager<R> {
     /// - replicas, shards of a cluster, and servers that are given twice under different names
     /// - servers that may evict or forget locks
     /// - slots of a cluster that are being moved
+    /// - sentinels that cannot be asked, replicas that are not in sync, and failovers that take longer than a lease lasts
     /// - clocks that differ
     /// - servers that were started less than a ttl ago
     ///
@@ -71,8 +72,11 @@ impl<R: Runtime> Manager<R> {
         // caller drops its future.
         let look = async move {
             let queries = join_all(nodes.iter().map(|node| query(&runtime, node, deadline)));
+            let (mut facts, tried) = join(queries, leases.hold(&runtime, deadline)).await;
+            // The nodes of the trial leases still follow the sentinels.
+            facts.iter_mut().zip(nodes.iter()).for_each(|(facts, node)| facts.down_after = node.down_after());
             // The caller may have dropped its future.
-            let _ = sender.send(join(queries, leases.hold(&runtime, deadline)).await);
+            let _ = sender.send((facts, tried));
         };
         fork::spawn(&spawner, look).map_err(|_| Error::NoRuntime)?;
         // If the task ends without a result, its runtime has stopped.

@@ -216,7 +216,7 @@ impl<R: Runtime> Lock<R> {
     ///
     /// If several nodes refuse the last attempt although no client has a majority, it is repeated after random pauses.
     /// That takes up to six operation timeouts more. While sentinels replace the primary, the attempts begin again, for 15
-    /// seconds at most.
+    /// seconds at most. With `replicas` they also wait until those have copied the new primary, for 30 seconds at most.
     ///
     /// # Cancel safety
     /// The future may be dropped at any point. Keys that it has set are deleted in the background.

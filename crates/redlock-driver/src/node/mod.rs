@@ -285,7 +285,7 @@ impl Node {
         self.connection.peek().is_some_and(|connection| connection.had_failover(span))
     }
 
-    /// Lets a user's transport look for problems, or checks that sentinels warn of failovers.
+    /// Lets a user's transport look for problems, or checks that all sentinels can be asked.
     pub(crate) async fn check(&self) -> Result<(), Cause> {
         self.connection.get().ok_or_else(|| Cause::new(CauseKind::Closed))?.check().await
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use redlock_core::{Cause, CauseKind};
@@ -9,9 +10,28 @@ use redlock_core::{Cause, CauseKind};
 use super::Node;
 use super::connection::{Primaries, Shards};
 use crate::redis::io::AnyConnection;
+use crate::redis::{Endpoint, Sentinels};
 use crate::topology;
 
 impl Node {
+    /// Says which of its sentinels cannot be asked.
+    pub(crate) fn missing_sentinels(&self) -> Option<Cause> {
+        self.sentinels()?.missing()
+    }
+
+    /// Returns the `down-after-milliseconds` of its sentinels, while they are followed.
+    pub(crate) fn down_after(&self) -> Option<Duration> {
+        self.sentinels()?.down_after()
+    }
+
+    /// Returns its sentinels. In a forked child it returns `None`, because their locks may be held for ever.
+    fn sentinels(&self) -> Option<&Sentinels> {
+        match (&self.endpoint, self.connection.peek()) {
+            (Some(Endpoint::Sentinel(sentinels)), Some(_)) => Some(sentinels),
+            _ => None,
+        }
+    }
+
     /// Connects to the primary that has `key`. Not part of the API.
     #[doc(hidden)]
     pub async fn connect_for(&self, key: &str) -> Result<AnyConnection, Cause> {

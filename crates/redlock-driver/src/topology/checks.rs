@@ -8,8 +8,8 @@ use redlock_core::{CauseKind, Config};
 
 use super::facts::{AOF_ENABLED, NodeFacts, Role, ServerFacts};
 use super::finding::{Finding, FindingKind, Severity};
-use super::reach;
 use super::trial::Tried;
+use super::{failovers, reach};
 use crate::redis::command::{RUN_ID, UPTIME};
 
 /// `tried` has the result of the trial lease at each node, which had a fencing token if `fencing` is true.
@@ -18,6 +18,7 @@ pub(super) fn check(nodes: &[NodeFacts], tried: &[Tried], config: &Config, fenci
     reach::reach(nodes, tried, config, &mut findings);
     for (node, tried) in nodes.iter().zip(tried) {
         transport(node, tried, config, &mut findings);
+        failovers::check(node, config, &mut findings);
     }
     let servers: Vec<(&Arc<str>, &ServerFacts)> =
         nodes.iter().filter_map(|node| Some((&node.name, node.server.as_ref().ok()?.as_ref()?))).collect();

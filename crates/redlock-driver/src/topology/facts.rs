@@ -18,12 +18,14 @@ pub struct NodeFacts {
     /// memory or behind a user's transport.
     pub server: Result<Option<ServerFacts>, Cause>,
     /// What a user's transport has found: see [`Transport::check`](crate::Transport::check). For a node with
-    /// sentinels, why it would not hear of a failover. `Ok` for other nodes.
+    /// sentinels, which of them cannot be asked. `Ok` for other nodes.
     pub check: Result<(), Cause>,
     /// The shortest time after which the node deletes a key: see [`Transport::min_ttl`](crate::Transport::min_ttl).
     pub min_ttl: Duration,
     /// The primaries of a cluster that have replied. `server` has the worst of their facts.
     pub(super) shards: Vec<(Arc<str>, ServerFacts)>,
+    /// The `down-after-milliseconds` of its sentinels, if it has any.
+    pub(crate) down_after: Option<Duration>,
 }
 
 /// The name of a server, and its facts or why there are none.
@@ -51,7 +53,7 @@ impl NodeFacts {
         };
         let all: Result<Vec<_>, _> = servers.and_then(|servers| servers.into_iter().map(named).collect());
         let server = all.map(|all| all.into_iter().reduce(ServerFacts::or_worse));
-        Self { name, server, check, min_ttl, shards }
+        Self { name, server, check, min_ttl, shards, down_after: None }
     }
 
     /// Returns each server that has replied, with its name.
@@ -65,7 +67,14 @@ impl NodeFacts {
 impl NodeFacts {
     /// The facts of a Redis server, or why there are none.
     pub(super) fn of_server(name: &str, server: Result<Option<ServerFacts>, Cause>) -> Self {
-        Self { name: name.into(), server, check: Ok(()), min_ttl: Duration::ZERO, shards: Vec::new() }
+        Self {
+            name: name.into(),
+            server,
+            check: Ok(()),
+            min_ttl: Duration::ZERO,
+            shards: Vec::new(),
+            down_after: None,
+        }
     }
 }
 
@@ -113,6 +122,12 @@ pub struct ServerFacts {
     pub(super) is_sentinel: bool,
     /// The slots of a cluster that it is migrating or importing.
     pub(super) open_slots: Vec<u16>,
+    /// The addresses of its replicas that do not get its writes at once.
+    pub(super) replicas_behind: Vec<String>,
+    /// How long it waits before it begins a full copy for a replica, if it says so.
+    pub(super) copy_delay: Option<Duration>,
+    /// Its `cluster-node-timeout`, if it is a member of a cluster and says so.
+    pub(super) node_timeout: Option<Duration>,
 }
 
 /// Fields of `INFO` that have no default: if one is missing, its value is unknown.
@@ -150,6 +165,7 @@ impl ServerFacts {
                 Some(_) => Role::Replica,
             },
             replicas: info.number("connected_slaves"),
+            replicas_behind: replicas_behind(info),
             active_replication: role == Some("active-replica"),
             uptime: Duration::from_secs(info.number(UPTIME)),
             appendonly: field(AOF_ENABLED) == Some("1"),
@@ -190,6 +206,24 @@ impl ServerFacts {
     }
 }
 
+/// Reads lines such as `slave0:ip=10.0.0.7,port=6379,state=online,offset=4711,lag=0`.
+///
+/// A replica reports its offset once a second, and `lag` counts the seconds since then. After a full copy it is `online`, but
+/// gets writes only from its next report on. That shows here only if it has not reported before.
+fn replicas_behind(info: InfoFields<'_>) -> Vec<String> {
+    let behind = |line: &str| {
+        let field = |name| line.split(',').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
+        let has_no_offset = field("offset") == Some("0") && info.number("master_repl_offset") > 0;
+        let lags = field("lag").and_then(|lag| lag.parse::<u64>().ok()).is_some_and(|lag| lag > 2);
+        (field("state")? != "online" || has_no_offset || lags).then_some(format!(
+            "{}:{}",
+            field("ip")?,
+            field("port")?
+        ))
+    };
+    (0..).map_while(|number: u32| info.get(&format!("slave{number}"))).filter_map(behind).collect()
+}
+
 /// Forks that report an old Redis version and their own.
 const FORKS: [&str; 4] = ["valkey", "dragonfly", "kvrocks", "garnet"];
 
@@ -207,6 +241,20 @@ mod tests {
         assert_eq!((facts.run_id.as_str(), facts.uptime.as_secs()), ("abc", 61));
         assert_eq!((facts.maxmemory, facts.maxmemory_policy.as_str()), (100, "allkeys-lru"));
         assert!(facts.appendonly && facts.role == Role::Replica);
+    }
+
+    #[test]
+    fn replicas_that_do_not_get_writes_are_behind() {
+        let states = [
+            "online,offset=9,lag=1",
+            "wait_bgsave,offset=0,lag=0",
+            "online,offset=0,lag=0",
+            "online,offset=5,lag=3",
+        ];
+        let lines =
+            (0..).zip(states).map(|(at, state)| format!("slave{at}:ip=a,port={at},state={state}\r\n"));
+        let info = lines.collect::<String>() + "master_repl_offset:9\r\n";
+        assert_eq!(ServerFacts::from_info(&info).replicas_behind, ["a:1", "a:2", "a:3"]);
     }
 
     #[test]

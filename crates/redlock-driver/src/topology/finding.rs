@@ -143,11 +143,35 @@ pub enum FindingKind {
         /// The slots that it is migrating or importing.
         slots: Vec<u16>,
     },
-    /// A sentinel can begin a failover without a warning to this client. The old primary then grants leases for about a second
-    /// that the new one grants again.
+    /// This client cannot ask a sentinel. If that one leads a failover, the old primary grants leases for about a second that
+    /// the new one grants again.
     MissesFailovers {
-        /// Why the client does not hear that sentinel.
+        /// Which sentinel it is, and why.
         cause: Cause,
+    },
+    /// Replicas of the server wait for a full copy, or lag. Sentinels promote such a replica too, which then grants held leases
+    /// and fencing tokens again.
+    #[non_exhaustive]
+    ReplicaNotInSync {
+        /// Their addresses, as the server reports them.
+        replicas: Vec<String>,
+    },
+    /// The server waits so long before it copies its data to a replica, that leases which replicas must confirm are lost after
+    /// a failover or a restart.
+    #[non_exhaustive]
+    SlowCopy {
+        /// Its `repl-diskless-sync-delay`.
+        delay: Duration,
+        /// The ttl of the manager's leases.
+        ttl: Duration,
+    },
+    /// Sentinels or a cluster take so long to notice a crash of the primary, that held leases can be lost before the failover.
+    #[non_exhaustive]
+    SlowDetection {
+        /// `down-after-milliseconds`, or one and a half times `cluster-node-timeout`.
+        detection: Duration,
+        /// The ttl of the manager's leases.
+        ttl: Duration,
     },
 }
 
@@ -168,6 +192,9 @@ impl FindingKind {
             Self::Shard => "shard",
             Self::OpenSlots { .. } => "open-slots",
             Self::MissesFailovers { .. } => "misses-failovers",
+            Self::ReplicaNotInSync { .. } => "replica-not-in-sync",
+            Self::SlowCopy { .. } => "slow-copy",
+            Self::SlowDetection { .. } => "slow-detection",
             Self::MayEvict { .. } => "may-evict",
             Self::ForgetsOnRestart { .. } => "forgets-on-restart",
             Self::ForgetsOnCrash { .. } => "forgets-on-crash",
@@ -210,7 +237,13 @@ impl FindingKind {
             }
             Self::Shard => "use the whole cluster: write redis+cluster://HOST:PORT".to_owned(),
             Self::MissesFailovers { .. } => {
-                "name all sentinels, and give the user the rights on them that docs/operations.md lists".to_owned()
+                "let this client reach all sentinels, and give the user the rights on them that docs/operations.md lists"
+                    .to_owned()
+            }
+            Self::ReplicaNotInSync { .. } => "begin no failover until this warning has been gone for 2 s".to_owned(),
+            Self::SlowCopy { .. } => "set repl-diskless-sync-delay 0 on all servers, or choose a longer ttl".to_owned(),
+            Self::SlowDetection { .. } => {
+                "lower down-after-milliseconds or cluster-node-timeout, or choose a longer ttl".to_owned()
             }
             Self::OpenSlots { .. } => {
                 "let the resharding end before any failover; if none is running, run redis-cli --cluster fix".to_owned()
@@ -321,6 +354,15 @@ impl fmt::Display for FindingKind {
             Self::MissesFailovers { cause } => {
                 let reason = cause.detail().unwrap_or_default();
                 write!(f, "is not warned of each failover, so a planned one can give two holders ({reason})")
+            }
+            Self::ReplicaNotInSync { replicas } => {
+                write!(f, "has replicas that lack its latest locks ({})", printable(&replicas.join(", ")))
+            }
+            Self::SlowCopy { delay, ttl } => {
+                write!(f, "waits {delay:?} before it copies to a replica, so a failover can end leases with a ttl of {ttl:?}")
+            }
+            Self::SlowDetection { detection, ttl } => {
+                write!(f, "counts as failed only {detection:?} after a crash, which can end leases with a ttl of {ttl:?}")
             }
             Self::OpenSlots { slots } => {
                 match &slots[..] {

@@ -2,6 +2,7 @@
 
 mod checks;
 mod facts;
+mod failovers;
 mod finding;
 mod query;
 mod reach;

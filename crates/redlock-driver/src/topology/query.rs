@@ -46,6 +46,14 @@ pub(crate) async fn query(clock: Clock, connection: impl Connection) -> Result<S
     facts.snapshots = save.map(|save| !save.is_empty());
     facts.active_replication |= is_on(active_replica);
 
+    if facts.replicas > 0 {
+        let number = async |name| setting(connection, name).await?.parse().ok();
+        let copy = join(setting(connection, "repl-diskless-sync"), number("repl-diskless-sync-delay"));
+        let ((is_diskless, delay), node_timeout) = join(copy, number("cluster-node-timeout")).await;
+        facts.copy_delay = delay.filter(|_| is_on(is_diskless)).map(Duration::from_secs);
+        facts.node_timeout = node_timeout.filter(|_| facts.shard).map(Duration::from_millis);
+    }
+
     if facts.shard {
         let mut nodes = cmd("CLUSTER");
         nodes.arg("NODES");

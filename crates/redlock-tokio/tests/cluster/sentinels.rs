@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use redis::cmd;
-use redlock_tests::harness::{HANG_LIMIT, SentinelDeployment, Server, may_own_servers};
+use redlock_tests::harness::{
+    HANG_LIMIT, SentinelDeployment, Server, Stopwatch, may_own_servers, wait_until,
+};
 use redlock_tokio::{Config, LossReason, Manager, Renewal};
 
 fn manager(url: &str) -> Manager {
@@ -16,9 +18,30 @@ fn run(server: &Server, line: &str) {
     cmd(name).arg(arguments.split(' ').collect::<Vec<_>>()).exec(&mut server.connection()).unwrap();
 }
 
+fn url_with_one(deployment: &SentinelDeployment) -> String {
+    format!("redis+sentinel://{}/{}", deployment.sentinel().address(), SentinelDeployment::SERVICE)
+}
+
+async fn finding(manager: &Manager, name: &str) -> Option<String> {
+    let findings = manager.verify(HANG_LIMIT).await.unwrap().findings;
+    findings.iter().find(|it| it.kind.name() == name).map(ToString::to_string)
+}
+
 async fn missed_failovers(url: &str) -> Option<String> {
-    let findings = manager(url).verify(HANG_LIMIT).await.unwrap().findings;
-    findings.iter().find(|it| it.kind.name() == "misses-failovers").map(ToString::to_string)
+    finding(&manager(url), "misses-failovers").await
+}
+
+/// Waits until `health` names these words as the reason for missing sentinels, or without any, names none.
+async fn wait_for_missing(manager: &Manager, words: Option<&str>) {
+    let watch = Stopwatch::start();
+    loop {
+        let missing = manager.health().nodes()[0].missing_sentinels().map(ToString::to_string);
+        if missing.as_ref().map(|it| words.is_some_and(|words| it.contains(words))) == words.map(|_| true) {
+            return;
+        }
+        assert!(watch.elapsed() < HANG_LIMIT, "{missing:?}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
 }
 
 #[tokio::test]
@@ -38,29 +61,86 @@ async fn login_is_tried_if_the_default_user_may_only_ping_and_verify_names_a_mis
     if !may_own_servers() {
         return;
     }
-    let deployment = SentinelDeployment::start();
+    let deployment = SentinelDeployment::builder().start();
     run(&deployment.servers()[0], "ACL SETUSER locker on >secret ~* +@all");
-    let (sentinel, url) = (deployment.sentinel(), deployment.url().replace("://", "://locker:secret@"));
-    run(sentinel, "ACL SETUSER locker on >secret +sentinel|master +sentinel|get-master-addr-by-name");
-    run(sentinel, "ACL SETUSER default -@all +ping +acl");
+    let on_sentinels = |line| deployment.sentinels().iter().for_each(|sentinel| run(sentinel, line));
+    on_sentinels("ACL SETUSER locker on >secret +sentinel|master +sentinel|get-master-addr-by-name");
+    on_sentinels("ACL SETUSER default -@all +ping +acl");
+    let [all, one] =
+        [deployment.url(), url_with_one(&deployment)].map(|it| it.replace("://", "://locker:secret@"));
 
-    manager(&url).lock("a").acquire().await.unwrap().release().await.unwrap();
-    let finding = missed_failovers(&url).await.unwrap();
-    assert!(finding.contains("NOPERM") && finding.contains("subscribe"), "{finding}");
-    run(sentinel, "ACL SETUSER locker allchannels +subscribe");
-    assert_eq!(missed_failovers(&url).await, None);
+    manager(&one).lock("a").acquire().await.unwrap().release().await.unwrap();
+    let finding = missed_failovers(&one).await.unwrap();
+    assert!(finding.contains("names 1 of 3 sentinels") && finding.contains("NOPERM"), "{finding}");
+    assert_eq!(missed_failovers(&all).await, None);
+    on_sentinels("ACL SETUSER locker +sentinel|sentinels +sentinel|myid");
+    assert_eq!(missed_failovers(&one).await, None);
 }
 
 #[tokio::test]
-async fn verify_reports_sentinels_that_the_url_lacks() {
+async fn one_address_is_enough_to_follow_sentinels_that_are_added_stopped_and_removed() {
+    if !may_own_servers() {
+        return;
+    }
+    let mut deployment = SentinelDeployment::builder().start();
+    let manager = manager(&url_with_one(&deployment));
+    manager.holder("a").await.unwrap();
+    let added = deployment.add_sentinel().address().to_owned();
+    deployment.wait_until_ready();
+    deployment.sentinels()[3].kill();
+    wait_for_missing(&manager, Some(&format!("sentinel {added}: "))).await;
+    deployment.remove_sentinel(3);
+    wait_for_missing(&manager, None).await;
+
+    deployment.sentinel().kill();
+    wait_for_missing(&manager, Some(deployment.sentinel().address())).await;
+    manager.lock("a").acquire().await.unwrap().release().await.unwrap();
+}
+
+#[tokio::test]
+async fn verify_finds_what_makes_a_failover_cost_leases() {
     if !may_own_servers() {
         return;
     }
     let deployment = SentinelDeployment::builder().start();
-    let url = format!("redis+sentinel://{}/{}", deployment.sentinel().address(), SentinelDeployment::SERVICE);
-    let finding = missed_failovers(&url).await.unwrap();
-    assert!(finding.contains("names 1 of 3 sentinels"), "{finding}");
-    assert_eq!(missed_failovers(&deployment.url()).await, None);
+    let config =
+        Config::builder().ttl(Duration::from_secs(10)).operation_timeout(Duration::from_secs(5)).replicas(1);
+    let manager = Manager::single(deployment.url(), config.build().unwrap()).unwrap();
+    assert!(finding(&manager, "slow-detection").await.unwrap().contains("60s"));
+    assert_eq!(finding(&manager, "slow-copy").await, None);
+
+    let [primary, replica] = deployment.servers();
+    primary.config_set("repl-diskless-sync", "yes");
+    primary.config_set("repl-diskless-sync-delay", "600");
+    assert!(finding(&manager, "slow-copy").await.unwrap().contains("600s"));
+    // A write of its own makes the replica need a full copy.
+    run(replica, "REPLICAOF NO ONE");
+    run(replica, "SET own write");
+    run(replica, &format!("REPLICAOF 127.0.0.1 {}", primary.port()));
+    wait_until("the replica waits", HANG_LIMIT, || {
+        ["slave0", "slave1"].iter().any(|it| primary.info(it).is_some_and(|it| it.contains("wait_bgsave")))
+    });
+    assert!(finding(&manager, "replica-not-in-sync").await.unwrap().contains(replica.address()));
+}
+
+/// A new manager has not seen the failover, and the new primary has no replica until the old one follows it.
+#[tokio::test]
+async fn acquire_waits_for_the_copy_after_a_failover() {
+    if !may_own_servers() {
+        return;
+    }
+    let deployment = SentinelDeployment::start();
+    let [old, _] = deployment.promote();
+    let config = Config::builder().replicas(1).attempts(1).build().unwrap();
+    let lock = Manager::single(deployment.url(), config).unwrap().lock("a");
+    let demote = async {
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        run(
+            &deployment.servers()[old],
+            &format!("REPLICAOF 127.0.0.1 {}", deployment.servers()[1 - old].port()),
+        );
+    };
+    assert!(tokio::join!(lock.acquire(), demote).0.unwrap().is_valid());
 }
 
 /// The epoch begins at 0 again, and so is lower than the one that the client has seen.

@@ -11,8 +11,9 @@ use crate::redis::Sentinels;
 /// [`Node::sentinel`](crate::Node::sentinel).
 ///
 /// All sentinels are asked for the address of the primary, and the latest configuration wins. The server at that address is
-/// used only if it reports that it is a primary (`ROLE`). From the moment at which a sentinel announces a failover, requests
-/// wait for the new primary. Name all sentinels, because only these are listened to.
+/// used only if it reports that it is a primary (`ROLE`). Its replies count only while all sentinels say that no
+/// failover has begun, and during one, requests wait for the new primary. One address is enough, because a sentinel names the
+/// others. With several, a program also starts while one of them is down.
 ///
 /// Replication is asynchronous, so a replica may be promoted before it has received the key of a lease. The holder
 /// learns of this at the next renewal, or when the validity ends. No client can detect it earlier.

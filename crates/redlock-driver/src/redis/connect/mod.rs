@@ -15,11 +15,7 @@ pub(crate) use attempts::within;
 pub(crate) use cluster::{Members, Redirect};
 pub use credentials::{CredentialsFn, credentials_fn};
 pub(crate) use endpoint::Endpoint;
-pub(crate) use sentinel::{
-    Event, Primary, SentinelConnection, SentinelMachine, Sentinels, Verdict, failover_cause,
-};
-#[cfg(test)]
-pub(crate) use sentinel::{Report, Stage};
+pub(crate) use sentinel::{Member, OPEN_TIMEOUT, Primary, Sentinels, Verdict, View, failover_cause};
 pub(crate) use server::{CONNECT_TIMEOUT, Server, no_connection};
 #[cfg(feature = "certificates")]
 pub(crate) use tls::{Certificates, CertificatesFn};

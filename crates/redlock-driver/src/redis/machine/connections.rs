@@ -32,9 +32,7 @@ impl<S> NodeMachine<S> {
             self.on_uptime(now, self.last_generation, uptime);
         }
         self.resume(now);
-        let generation = self.last_generation;
-        self.on_sentinels(now, |sentinels| sentinels.on_dialled(now, true));
-        Some(generation)
+        Some(self.last_generation)
     }
 
     /// Takes the failure of a dial. A connection that works stays in use.
@@ -49,13 +47,7 @@ impl<S> NodeMachine<S> {
                 self.phase = Phase::Testing { until, dial_failure: Some(cause), has_probe };
                 self.wake_at(until);
             }
-            _ => {
-                self.on_sentinels(now, |sentinels| sentinels.on_dialled(now, false));
-                // With another verdict, requests wait for the next primary.
-                if self.dial == Dial::None && self.phase != Phase::Failover {
-                    self.go_down(now, cause);
-                }
-            }
+            _ => self.go_down(now, cause),
         }
     }
 
@@ -92,6 +84,7 @@ impl<S> NodeMachine<S> {
         if !self.is_closed() {
             self.phase = Phase::Idle;
         }
+        self.fail_held(now, cause);
         for connection in mem::take(&mut self.retired).into_iter().chain(self.current.take()) {
             self.close_connection(now, connection, cause);
         }
@@ -113,7 +106,7 @@ impl<S> NodeMachine<S> {
         match (&self.phase, &mut self.current) {
             _ if self.is_unmanaged => {}
             (Phase::Idle | Phase::Down(_), _) if self.dial == Dial::None => {
-                if matches!(self.sentinels(), Some((_, Verdict::Failover))) {
+                if self.verdict() == Some(&Verdict::Failover) {
                     self.phase = Phase::Failover;
                 } else {
                     self.phase = Phase::Connecting;
@@ -314,4 +307,4 @@ const IDLE: Duration = Duration::from_secs(1);
 
 /// A connection in use is replaced after this time, because its address may lead to another server by then, and its
 /// credentials may expire.
-pub(crate) const LIFETIME: Duration = Duration::from_secs(30);
+const LIFETIME: Duration = Duration::from_secs(30);

@@ -16,7 +16,6 @@ mod shard;
 mod silence;
 mod timeouts;
 
-pub(super) use self::connections::LIFETIME;
 #[cfg(test)]
 pub(super) use self::connections::MOST_RETIRED;
 pub(super) use self::node::{NodeMachine, Output, Reason};

@@ -46,7 +46,7 @@ pub(crate) struct NodeMachine<S> {
     /// Set if the server is a primary of a cluster.
     pub(super) shard: Option<Box<ShardState<S>>>,
     /// Set if sentinels name the server.
-    pub(super) failover: Option<Box<FailoverState>>,
+    pub(super) failover: Option<Box<FailoverState<S>>>,
     /// What the next connection begins with.
     pub(super) capabilities: Capabilities,
     /// What is known of the last restart of the current server, if there is a restart guard.
@@ -121,6 +121,8 @@ pub(crate) enum Output {
     Left(u64, Reason),
     /// The state that users see has changed.
     Health(HealthEvent),
+    /// A reply needs evidence from the sentinels. It was read at this time, or is expected then.
+    AskSentinels(Instant),
     /// The sentinels have begun a failover, or name another primary.
     Failover {
         has_moved: bool,
@@ -218,10 +220,11 @@ impl<S> NodeMachine<S> {
         self.timer
     }
 
-    /// Counts the requests that wait, or are on the current connection.
+    /// Counts the requests that wait, are on the current connection, or whose replies are held back.
     pub(crate) fn unanswered(&self) -> usize {
         let leaving = self.shard.as_ref().map_or(0, |shard| shard.entries().len());
-        self.waiting.len() + self.current.as_ref().map_or(0, Pipeline::len) + leaving
+        let held = self.failover.as_ref().map_or(0, |state| state.held.len());
+        self.waiting.len() + self.current.as_ref().map_or(0, Pipeline::len) + leaving + held
     }
 
     /// Whether a release is being sent again, on a connection that may reply.

@@ -101,6 +101,7 @@ impl<S> NodeMachine<S> {
         let mut repeated = self.releases.waiting.iter_mut().filter(|(_, entry)| entry.id == id);
         sink.or_else(|| repeated.find_map(|(_, entry)| entry.sink.take()))
             .or_else(|| self.shard.as_mut()?.cancel(id))
+            .or_else(|| self.cancel_held(id))
     }
 
     /// Whether there is a batch to write.
@@ -134,7 +135,7 @@ impl<S> NodeMachine<S> {
             self.fail_waiting(now, |request| request.check(&quarantine, now).err());
             self.quarantine = Some(quarantine);
         }
-        self.current.as_mut()?.write(now, &mut self.waiting)
+        self.current.as_mut()?.write(now, &mut self.waiting).inspect(|_| self.expect_evidence(now))
     }
 
     /// Notes that a batch has its place in the order of its connection. Returns false if that is closed.
@@ -160,7 +161,9 @@ impl<S> NodeMachine<S> {
             if is_watched && let Ok(reply) = answer.reply() {
                 self.on_server_reply(now, reply);
             }
-            self.finish(now, answer);
+            if let Some(answer) = self.hold(now, answer) {
+                self.finish(now, answer);
+            }
         }
         if is_alive && !self.retired.is_empty() {
             self.fail_untested();

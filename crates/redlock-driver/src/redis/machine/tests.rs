@@ -10,7 +10,7 @@ use redis::Value;
 use redlock_core::{Cause, CauseKind, Fault, Instant, Reply, Token, script};
 
 use super::{MOST_RETIRED, NodeMachine, Output};
-use crate::redis::connect::{Primary, Report, Stage};
+use crate::redis::connect::{Primary, Verdict, View};
 use crate::redis::io::ROOM_FOR_ACQUIRES;
 use crate::redis::pipeline::{BatchId, CallResult};
 use crate::redis::testing::{delayed_release, delete, extend, fenced, on_two_keys, set, words};
@@ -41,6 +41,8 @@ struct World {
     /// Tokens whose release was executed or cancelled.
     released: BTreeSet<u8>,
     seen: BTreeSet<&'static str>,
+    /// How many failovers there were.
+    term: u64,
 }
 
 impl World {
@@ -51,7 +53,7 @@ impl World {
         let connections = is_unmanaged.then_some((0, VecDeque::new())).into_iter().collect();
         let (sent, awaited, executions, released, seen) = Default::default();
         if seed % 4 == 1 {
-            machine.follow_sentinels(1);
+            machine.follow_sentinels();
         }
         let mut world = Self {
             machine,
@@ -65,15 +67,17 @@ impl World {
             executions,
             released,
             seen,
+            term: 0,
         };
         world.name_primary();
         world
     }
 
+    /// Passes a view that vouches for all replies so far.
     fn name_primary(&mut self) {
-        let (now, primary) = (self.now(), Primary { host: "server".into(), port: 1 });
-        let report = Report { epoch: 0, primary, stage: Stage::None, sentinels: 1 };
-        self.machine.on_sentinels(now, |it| it.on_report(now, 0, it.version(0), report));
+        let verdict = Verdict::Primary(Primary { host: "server".into(), port: 1 });
+        let view = View { verdict, term: self.term, vouched_until: Some(self.now()), ..View::default() };
+        self.machine.on_view(self.now(), &view);
     }
 
     fn below(&mut self, limit: usize) -> usize {
@@ -98,12 +102,16 @@ impl World {
             18 => self.cancel(),
             _ if !self.machine.is_unmanaged && self.below(4) == 0 => {
                 // A failover of 100 ms.
-                let now = self.now();
-                self.machine.on_sentinels(now, |sentinels| sentinels.on_event(now, 0));
+                self.term += 1;
+                self.machine.on_view(
+                    self.now(),
+                    &View { verdict: Verdict::Failover, term: self.term, ..View::default() },
+                );
                 self.take_outputs();
                 self.pass(100);
                 self.name_primary();
             }
+            _ if self.below(2) == 0 => self.name_primary(),
             _ => (0..8).for_each(|_| self.send()),
         }
         self.take_outputs();
@@ -222,6 +230,10 @@ impl World {
                 Output::Close(generation) => assert!(self.connections.remove(&generation).is_some()),
                 Output::Health(_) => self.seen.extend(self.machine.is_down().then_some("down")),
                 Output::Failover { .. } => self.seen.extend(["failover"]),
+                Output::AskSentinels(_) => {
+                    let held = self.machine.failover.iter().flat_map(|state| &state.held);
+                    self.seen.extend(held.map(|_| "held reply").take(1));
+                }
                 Output::Left(..) | Output::Redial { .. } | Output::Redirected => {}
             }
         }
@@ -245,6 +257,7 @@ impl World {
     fn heal(&mut self) {
         for _ in 0..60 {
             self.pass(100);
+            self.name_primary();
             self.take_outputs();
             self.end_dial(false);
             self.take_outputs();
@@ -309,7 +322,15 @@ fn random_inputs_keep_the_rules() {
     }
     assert_eq!(
         seen,
-        ["down", "failover", "joined deletes", "repeated release", "several retired connections"].into()
+        [
+            "down",
+            "failover",
+            "held reply",
+            "joined deletes",
+            "repeated release",
+            "several retired connections"
+        ]
+        .into()
     );
 }
 

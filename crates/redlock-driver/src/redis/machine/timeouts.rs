@@ -43,7 +43,6 @@ impl<S> NodeMachine<S> {
             Dial::None | Dial::Running => {}
         }
         self.send_pending_releases(now);
-        self.on_sentinels(now, |_| ());
     }
 
     /// Fails the requests that have no connection by their deadline.

@@ -6,10 +6,9 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use redlock_core::{Cause, CommandId, Fault, Instant, Reply};
 
-use super::sentinels::OPEN_TIMEOUT;
 use super::shared::{Shared, Sink};
 use super::task::{self, no_runtime};
-use crate::redis::connect::{CONNECT_TIMEOUT, Endpoint};
+use crate::redis::connect::{CONNECT_TIMEOUT, Endpoint, OPEN_TIMEOUT};
 use crate::redis::io::Connect;
 use crate::redis::machine::NodeMachine;
 use crate::runtime::{OnDrop, lock, timeout};
@@ -112,7 +111,7 @@ impl<R: Connect> ManagedConnection<R> {
         }
     }
 
-    /// Fails if the node has sentinels, and would not hear of a failover that one of them begins.
+    /// Fails if the node has sentinels, and cannot ask all of them.
     pub(crate) fn check(&self) -> impl Future<Output = Result<(), Cause>> + Send + 'static + use<R> {
         let shared = Arc::clone(&self.0);
         async move {

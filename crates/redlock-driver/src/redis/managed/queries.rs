@@ -51,7 +51,7 @@ pub(super) async fn dial<R: Connect>(shared: Arc<Shared<R>>) -> Result<Dialled<R
 
 /// Turns a panic of an attempt to connect into its failure. A user's provider of credentials runs in the attempt, and its
 /// panic must not end the connection in use.
-pub(super) async fn without_panic<T>(attempt: impl Future<Output = Result<T, Cause>>) -> Result<T, Cause> {
+async fn without_panic<T>(attempt: impl Future<Output = Result<T, Cause>>) -> Result<T, Cause> {
     let result = AssertUnwindSafe(attempt).catch_unwind().await;
     result.unwrap_or_else(|_| Err(Cause::with_detail(CauseKind::Unreachable, "connecting has panicked")))
 }
@@ -63,14 +63,13 @@ async fn named_primary<R: Connect>(
     sentinels: &Sentinels,
     limit: Duration,
 ) -> Result<Primary, Cause> {
-    let verdict = shared.lock().machine.sentinels().map(|(_, verdict)| verdict.clone());
+    let verdict = shared.lock().machine.verdict().cloned();
     match verdict {
         Some(Verdict::Primary(primary)) => return Ok(primary),
         Some(Verdict::Undecided) => timeout::sleep(&shared.runtime, limit).await,
         _ => {}
     }
-    let cause = shared.lock().machine.sentinels().map(|(machine, _)| sentinels.explain(machine));
-    Err(cause.unwrap_or_else(no_connection))
+    Err(sentinels.explain(&shared.runtime).unwrap_or_else(no_connection))
 }
 
 /// Fails unless the server sees the connection as one client. Behind a proxy that spreads commands over connections of

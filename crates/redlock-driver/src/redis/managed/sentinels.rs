@@ -1,161 +1,67 @@
-//! Keeps a connection to each sentinel of a node, and passes their reports and events to the node's machine.
+//! Connects the machine of a node with the group that follows its sentinels.
 
-use std::future::poll_fn;
-use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Poll, Waker};
-use std::time::Duration;
+use std::task::Context;
 
-use futures_util::future::{Either, join_all, select};
-use futures_util::task::AtomicWaker;
-use redlock_core::{Cause, CauseKind};
-use tracing::debug;
+use redlock_core::Instant;
 
-use super::queries::without_panic;
 use super::shared::Shared;
-use crate::redis::connect::{
-    CONNECT_TIMEOUT, Event, SentinelConnection, SentinelMachine, Sentinels, backoff, within,
-};
-use crate::redis::io::{Connect, PushSender};
-use crate::redis::machine::LIFETIME;
-use crate::runtime::{random_seed, timeout};
+use crate::redis::connect::{Endpoint, Member, Verdict, View};
+use crate::redis::io::Connect;
 
-/// Follows all sentinels. Never returns.
-pub(super) async fn follow<R: Connect>(shared: Arc<Shared<R>>, sentinels: Sentinels) {
-    let follow_one =
-        |index| Follower { shared: &shared, sentinels: &sentinels, index, signal: Arc::default() }.run();
-    join_all((0..sentinels.count()).map(follow_one)).await;
+/// The part of a node's task that takes the views of its sentinels.
+pub(super) struct SentinelLink<R: Connect> {
+    shared: Arc<Shared<R>>,
+    member: Option<Member>,
 }
 
-/// Follows one sentinel.
-struct Follower<'a, R: Connect> {
-    shared: &'a Arc<Shared<R>>,
-    sentinels: &'a Sentinels,
-    index: usize,
-    signal: Arc<Signal>,
-}
-
-/// Tells a [`Follower`] to ask its sentinel at once.
-#[derive(Default)]
-struct Signal {
-    is_set: AtomicBool,
-    waker: AtomicWaker,
-}
-
-/// A connection, and how long a query on it may take.
-type Opened<R> = (SentinelConnection<<R as Connect>::Connection>, Duration);
-
-impl<R: Connect> Follower<'_, R> {
-    async fn run(self) {
-        let (runtime, mut failures) = (&self.shared.runtime, 0_u32);
-        loop {
-            let began = runtime.now();
-            let cause = match self.open().await {
-                Ok(opened) => self.use_until_failure(opened).await,
-                Err(cause) => cause,
-            };
-            debug!(node = %self.shared.name, sentinel = self.index, %cause, "sentinel query failed");
-            self.input(|machine| machine.on_failure(self.index, cause));
-            failures =
-                if runtime.now().saturating_since(began) > INTERVAL { 1 } else { failures.saturating_add(1) };
-            let random = random_seed(runtime).unwrap_or(u64::MAX);
-            timeout::sleep(runtime, backoff::pause(failures, backoff::NEEDED, random)).await;
-        }
+impl<R: Connect> SentinelLink<R> {
+    /// Returns `None` if the node has no sentinels.
+    pub(super) fn new(shared: &Arc<Shared<R>>) -> Option<Self> {
+        matches!(shared.endpoint, Endpoint::Sentinel(_))
+            .then(|| Self { shared: Arc::clone(shared), member: None })
     }
 
-    /// Asks on a connection and on those that replace it. The name of the sentinel may lead to another one after a time.
-    /// The next connection is opened before the last is closed, so that no event is missed.
-    async fn use_until_failure(&self, mut opened: Opened<R>) -> Cause {
-        loop {
-            let replace = async {
-                loop {
-                    timeout::sleep(&self.shared.runtime, LIFETIME).await;
-                    if let Ok(next) = self.open().await {
-                        return next;
-                    }
-                }
-            };
-            let next = match select(pin!(self.ask_until_failure(&opened)), pin!(replace)).await {
-                Either::Left((cause, _)) => return cause,
-                Either::Right((next, _)) => next,
-            };
-            opened = next;
-        }
-    }
-
-    async fn ask_until_failure(&self, (connection, limit): &Opened<R>) -> Cause {
-        let (runtime, is_subscribed) = (&self.shared.runtime, connection.not_subscribed.is_none());
-        loop {
-            let expects_change =
-                self.input(|machine| machine.expects_change(runtime.now(), self.index, is_subscribed));
-            let interval = if expects_change == Some(true) { SHORT_INTERVAL } else { INTERVAL };
-            let signal = poll_fn(|cx| self.signal.poll(cx.waker()));
-            timeout::timeout_at(runtime, runtime.now().saturating_add(interval), signal).await;
-            let version = self.input(|machine| machine.version(self.index)).unwrap_or_default();
-            let asked = self.sentinels.ask(connection);
-            match timeout::timeout_at(runtime, runtime.now().saturating_add(*limit), asked).await {
-                Some(Ok(report)) => {
-                    _ = self.input(|it| it.on_report(runtime.now(), self.index, version, report));
-                }
-                Some(Err(cause)) => return cause,
-                None => return Cause::with_detail(CauseKind::Unreachable, "no answer in time"),
+    /// Joins the group, and passes on its view if that has changed.
+    pub(super) fn poll(&mut self, cx: &Context<'_>) {
+        let Endpoint::Sentinel(sentinels) = &self.shared.endpoint else { return };
+        if self
+            .member
+            .get_or_insert_with(|| sentinels.join(&self.shared.runtime))
+            .poll_change(cx.waker())
+            .is_ready()
+        {
+            self.take_view();
+            if self.member.is_none() {
+                cx.waker().wake_by_ref();
             }
         }
     }
 
-    /// Opens a connection, and passes on its first report.
-    async fn open(&self) -> Result<Opened<R>, Cause> {
-        let (runtime, pushes) = (&self.shared.runtime, &self.pushes());
-        let attempt = |deadline| async move {
-            let (began, version) = (runtime.now(), self.input(|machine| machine.version(self.index)));
-            let open = self.sentinels.open(runtime, self.index, deadline, Some(pushes));
-            let ((connection, report), now) = (open.await?, runtime.now());
-            let limit = now.saturating_since(began).saturating_mul(2).max(CONNECT_TIMEOUT);
-            self.shared.input(|machine, now| {
-                // The primary is about as far away as its sentinels.
-                machine.connect_timeout = machine.connect_timeout.max(limit);
-                let is_taken = machine
-                    .on_sentinels(now, |it| it.on_report(now, self.index, version.unwrap_or(0), report));
-                self.signal.is_set.fetch_or(is_taken != Some(true), Ordering::AcqRel);
-            });
-            Ok((connection, limit))
-        };
-        without_panic(within(runtime, OPEN_TIMEOUT, attempt)).await
+    /// Asks for evidence for a reply that was read at this time, or is expected then.
+    pub(super) fn cover(&mut self, reply_at: Instant) {
+        self.member.iter().for_each(|member| member.cover(self.shared.runtime.now(), reply_at));
+        // The queries of another node may have brought it already.
+        self.take_view();
     }
 
-    /// Returns the receiver of a connection's events. It stops the node at once, on the thread that has read the event.
-    fn pushes(&self) -> PushSender {
-        let (shared, signal) = (Arc::downgrade(self.shared), Arc::clone(&self.signal));
-        let (sentinels, index) = (self.sentinels.clone(), self.index);
-        PushSender::new(move |message| {
-            let Some(event) = sentinels.event(&message) else { return };
-            if let (Event::Failover, Some(shared)) = (event, shared.upgrade()) {
-                shared.input(|machine, now| machine.on_sentinels(now, |it| it.on_event(now, index)));
-            }
-            signal.is_set.store(true, Ordering::Release);
-            signal.waker.wake();
-        })
+    /// Notes the result of a dial. If the verdict changes because of it, the machine replaces that dial.
+    pub(super) fn on_dialled(&mut self, is_open: bool) {
+        let verdict =
+            self.shared.input(|machine, _| machine.verdict().filter(|_| !machine.has_new_dial()).cloned());
+        if let (Some(Verdict::Primary(primary)), Some(member)) = (verdict, &self.member) {
+            member.on_dialled(self.shared.runtime.now(), &primary, is_open);
+            self.take_view();
+        }
     }
 
-    fn input<T>(&self, input: impl FnOnce(&mut SentinelMachine) -> T) -> Option<T> {
-        self.shared.input(|machine, now| machine.on_sentinels(now, input))
+    fn take_view(&mut self) {
+        let Some(member) = &self.member else { return };
+        let view = member.view(self.shared.runtime.now());
+        // The runtime of the group has stopped, and this one cannot be told from it. The terms of the next group cannot be
+        // compared with the earlier ones, so the node leaves its connections.
+        self.member.take_if(|_| view.is_none());
+        let view = view.unwrap_or_else(|| View { term: u64::MAX, ..View::default() });
+        self.shared.input(|machine, now| machine.on_view(now, &view));
     }
 }
-
-impl Signal {
-    fn poll(&self, waker: &Waker) -> Poll<()> {
-        self.waker.register(waker);
-        if self.is_set.swap(false, Ordering::AcqRel) { Poll::Ready(()) } else { Poll::Pending }
-    }
-}
-
-/// How often a sentinel is asked. Not every change has an event, and a connection that is silent brings none.
-const INTERVAL: Duration = Duration::from_secs(1);
-
-/// How often a sentinel is asked while it is expected to name another primary.
-const SHORT_INTERVAL: Duration = Duration::from_millis(100);
-
-/// How long the connection to a sentinel may take. With TLS and a login that is eight round trips. A silent sentinel delays
-/// no caller, so the limit can be long.
-pub(super) const OPEN_TIMEOUT: Duration = Duration::from_secs(10);

@@ -13,10 +13,10 @@ use tracing::{debug, warn};
 
 use super::calls::{Call, next_ended};
 use super::queries::{self, Dialled};
-use super::sentinels;
+use super::sentinels::SentinelLink;
 use super::shared::{Locked, Open, Shared, Sink, TaskState, deliver};
 use super::wake_budget::WakeBudget;
-use crate::redis::connect::{Endpoint, Uptime};
+use crate::redis::connect::{Endpoint, OPEN_TIMEOUT, Uptime};
 use crate::redis::io::Connect;
 use crate::redis::machine::{NodeMachine, Output, Reason};
 use crate::redis::pipeline::{BatchId, CallResult, Delivery};
@@ -34,13 +34,7 @@ pub(super) fn start<'a, R: Connect>(shared: &'a Arc<Shared<R>>, mut state: Locke
         waker: None,
     });
     state.machine.seed(random_seed(&shared.runtime).unwrap_or_default());
-    let sentinels = match &shared.endpoint {
-        Endpoint::Sentinel(sentinels) => {
-            state.machine.follow_sentinels(sentinels.count());
-            Some(sentinels::follow(Arc::clone(shared), sentinels.clone()).boxed())
-        }
-        _ => None,
-    };
+    let sentinels = SentinelLink::new(shared).inspect(|_| state.machine.follow_sentinels());
     drop(state);
     let task = NodeTask {
         sentinels,
@@ -71,7 +65,7 @@ struct NodeTask<R: Connect> {
     dial: Option<BoxFuture<'static, Result<Dialled<R::Connection>, Cause>>>,
     /// Watches the server of the connection in use.
     watch: Option<BoxFuture<'static, ()>>,
-    sentinels: Option<BoxFuture<'static, ()>>,
+    sentinels: Option<SentinelLink<R>>,
     timer: Option<BoxFuture<'static, ()>>,
     has_yielded: bool,
 }
@@ -175,8 +169,9 @@ impl<R: Connect> NodeTask<R> {
         {
             return cx.waker().wake_by_ref();
         }
-        poll_some(&mut self.sentinels, cx);
+        self.sentinels.iter_mut().for_each(|it| it.poll(cx));
         if let Some(dialled) = poll_some(&mut self.dial, cx) {
+            self.sentinels.iter_mut().for_each(|it| it.on_dialled(dialled.is_ok()));
             // The dial may have brought a new map of slots.
             self.shared.reroute();
             self.on_dialled(dialled, cx);
@@ -221,7 +216,7 @@ impl<R: Connect> NodeTask<R> {
         self.carry_out_all();
         let uptime_from = asks_uptime.then(|| open.0.clone());
         // With sentinels, the tracking connection begins with queries to them.
-        let least = if self.sentinels.is_some() { sentinels::OPEN_TIMEOUT } else { limit };
+        let least = if self.sentinels.is_some() { OPEN_TIMEOUT } else { limit };
         shared.tracking.set_timeout(least.max(shared.lock().machine.connect_timeout));
         let tracking = queries::check_tracking(Arc::clone(&shared), open.0.clone(), limit);
         let server = queries::watch_uptime(shared, generation, uptime_from, limit);
@@ -236,6 +231,7 @@ impl<R: Connect> NodeTask<R> {
                 Output::Dial => self.dial = Some(Box::pin(queries::dial(Arc::clone(&self.shared)))),
                 Output::CancelDial => self.dial = None,
                 Output::Redirected => self.shared.reroute(),
+                Output::AskSentinels(reply_at) => self.sentinels.iter_mut().for_each(|it| it.cover(reply_at)),
                 Output::Close(generation) => self.close(generation),
                 // The next connection shows whether the watches of keys can go on.
                 Output::Left(_, Reason::Replaced) => self.watch = None,
@@ -304,6 +300,10 @@ fn log(node: &str, output: &Output) {
             debug!(%node, reconnects = count, "the server still refuses: connecting again");
         }
         Output::Health(event) => event.log(node),
-        Output::Dial | Output::CancelDial | Output::Redirected | Output::Close(_) => {}
+        Output::Dial
+        | Output::CancelDial
+        | Output::Redirected
+        | Output::AskSentinels(_)
+        | Output::Close(_) => {}
     }
 }

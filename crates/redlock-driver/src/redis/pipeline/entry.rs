@@ -149,6 +149,11 @@ impl<S> Answer<S> {
         self.entry.doubt.is_none() && matches!(self.fault(), Some(Fault::NotExecuted(_)))
     }
 
+    /// Puts a fault in the place of a reply that must not count.
+    pub(crate) fn replace(self, fault: Fault) -> Self {
+        self.entry.answer(Err(fault))
+    }
+
     /// Returns the request for another try on the same connection.
     pub(super) fn retry(mut self) -> Entry<S> {
         self.keep_doubt();

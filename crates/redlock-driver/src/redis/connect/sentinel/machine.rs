@@ -1,267 +1,284 @@
-//! Decides from what the sentinels say which server is the primary, and whether it may be used. Does no I/O.
+//! Decides from what the sentinels say which server is the primary, and which of its replies count. Does no I/O.
 
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_core::{Cause, CauseKind, Instant};
+use redlock_core::{Cause, Instant};
 
-/// Combines the reports and events of the sentinels of one primary.
+use super::report::{Listing, Primary, Report, Stage, UNKNOWN_SERVICE, Verdict, View};
+use super::roster::{Roster, Sentinel};
+use super::schedule::{REPLY_MARGIN, vouched_until};
+
+/// Combines the reports of the sentinels of one primary.
 ///
-/// - The first verdict waits for all sentinels, but no longer than [`FIRST_REPORTS`] after the first report. Only the
-///   sentinel that leads a failover knows of it.
+/// - A reply of the primary counts if the reports of all sentinels [vouch](super::schedule) for it, because only the sentinel
+///   that leads a failover knows of it. A sentinel that has failed is left out until its next report.
+/// - The first verdict waits for all sentinels, but no longer than [`FIRST_REPORTS`] after the first report.
 /// - The report with the highest epoch names the primary. The last report of a sentinel that fails still counts, so an
 ///   outdated sentinel cannot lead back to a former primary.
 /// - If the epoch of a sentinel goes down, or it forgets the primary, an operator has set it up again. The reports of
 ///   sentinels that fail are dropped then, because their epochs cannot be compared with the new ones.
-/// - While a sentinel replaces the primary, the verdict is [`Verdict::Failover`], for `longest_failover` at most.
+/// - While a sentinel reports that it replaces the primary, the verdict is [`Verdict::Failover`]. If that sentinel fails, the
+///   others have [`LONGEST_DOUBT`] to name the new primary.
 /// - If the primary cannot be reached and most sentinels name another, that counts as a failover too. After
-///   `longest_failover` their primary is used.
+///   [`LONGEST_DOUBT`] their primary is used.
 #[derive(Debug)]
-pub(crate) struct SentinelMachine {
-    sentinels: Vec<Sentinel>,
-    longest_failover: Duration,
+pub(super) struct SentinelMachine {
+    pub(super) roster: Roster,
+    /// How long the last connection took to open, without a login that was refused.
+    pub(super) open_time: Option<Duration>,
     /// From when the first verdict waits for no more reports.
     decide_at: Option<Instant>,
-    /// The primary of the last verdict that had one.
-    primary: Option<Primary>,
+    /// The primary of the last verdict that had one, and its epoch when that term began.
+    primary: Option<(Primary, u64)>,
+    /// The time of the latest reply of the primary that needs evidence.
+    expected_at: Option<Instant>,
+    is_failover: bool,
+    term: u64,
 }
 
-#[derive(Clone, Debug, Default)]
-struct Sentinel {
-    report: Option<Report>,
-    /// Why its last query has failed.
-    failure: Option<Cause>,
-    /// How many reports and events it has given.
-    version: u64,
-    /// Since when it replaces the primary of its report.
-    failover_since: Option<Instant>,
-    /// Since when the primary of its report cannot be reached.
-    unusable_since: Option<Instant>,
-}
-
-/// The reply of a sentinel to a query.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Report {
-    pub(crate) epoch: u64,
-    pub(crate) primary: Primary,
-    pub(crate) stage: Stage,
-    /// How many sentinels it knows, with itself.
-    pub(crate) sentinels: usize,
-}
-
-/// The address of a primary, as a sentinel gives it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Primary {
-    pub(crate) host: Arc<str>,
-    pub(crate) port: u16,
-}
-
-/// How far a failover is that a sentinel leads.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stage {
-    None,
-    /// A replica may be promoted at any moment.
-    Started,
-    /// The report names the new primary, which the other replicas do not follow yet.
-    Promoted,
-}
-
-/// What a node has to do.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    /// Wait for the first reports.
-    Undecided,
-    /// No sentinel replies. Open no connection, but keep the one that is open.
-    NoSentinel,
-    /// Count no reply of any server.
-    Failover,
-    Primary(Primary),
-}
-
+/// Inputs.
 impl SentinelMachine {
-    pub(crate) fn new(sentinels: usize, longest_failover: Duration) -> Self {
+    /// Makes a machine for the addresses of a URL. Their places are their keys.
+    pub(super) fn new(names: impl Iterator<Item = Arc<str>>) -> Self {
+        let roster = Roster::new(names);
         Self {
-            sentinels: vec![Sentinel::default(); sentinels],
-            longest_failover,
+            roster,
+            open_time: None,
             decide_at: None,
             primary: None,
+            expected_at: None,
+            is_failover: false,
+            term: 0,
         }
     }
 
-    /// Returns the number to pass with the report of a query that begins at this moment.
-    pub(crate) fn version(&self, index: usize) -> u64 {
-        self.sentinels[index].version
-    }
-
-    /// Takes a report. Returns false and ignores it if an event or another report has come since its query began, because
-    /// that may be newer.
-    pub(crate) fn on_report(&mut self, now: Instant, index: usize, version: u64, report: Report) -> bool {
-        let sentinel = &mut self.sentinels[index];
-        if sentinel.version != version {
-            return false;
+    /// Takes the reply to a query that was sent at `asked_at`, unless that to a later one has come.
+    pub(super) fn on_report(
+        &mut self,
+        now: Instant,
+        key: usize,
+        asked_at: Instant,
+        (report, listing): (Report, Option<Listing>),
+    ) {
+        let Some(sentinel) = self.roster.get_mut(key) else { return };
+        let id = listing.as_ref().and_then(|listing| listing.id.as_ref());
+        let is_other = id.zip(sentinel.id.as_ref()).is_some_and(|(new, old)| new != old);
+        let former = is_other.then(|| sentinel.clone());
+        sentinel.report.take_if(|_| is_other);
+        let has_changed = sentinel.failure.take().is_some() || listing.is_some();
+        if let Some(listing) = listing {
+            sentinel.id = listing.id.clone().or_else(|| sentinel.id.take());
+            sentinel.listing = Some((asked_at, listing));
         }
-        let last = sentinel.report.as_ref();
-        let is_reset = last.is_some_and(|last| report.epoch < last.epoch);
-        if last.is_none_or(|last| last.primary != report.primary) {
-            sentinel.unusable_since = None;
+        if sentinel.report.as_ref().is_none_or(|(last, _)| *last <= asked_at) {
+            sentinel.round_trip = now.saturating_since(asked_at).min(LONGEST_ROUND_TRIP);
+            let last = sentinel.report.replace((asked_at, report.clone())).map(|(_, last)| last);
+            if last.as_ref().is_none_or(|last| last.primary != report.primary) {
+                sentinel.unusable_since = None;
+            }
+            if let Some(last) = last {
+                self.compare_epochs(&last, &report);
+            }
         }
-        sentinel.failover_since =
-            (report.stage == Stage::Started).then(|| sentinel.failover_since.unwrap_or(now));
-        (sentinel.report, sentinel.failure, sentinel.version) = (Some(report), None, version + 1);
         self.decide_at.get_or_insert_with(|| now.saturating_add(FIRST_REPORTS));
-        if is_reset {
-            self.forget_failed();
-        }
-        true
-    }
-
-    /// Takes an event of a failover. It counts as the start of one until the next report says more.
-    pub(crate) fn on_event(&mut self, now: Instant, index: usize) {
-        let is_waited_for = self.is_recent(now, self.sentinels[index].failover_since);
-        let sentinel = &mut self.sentinels[index];
-        sentinel.version += 1;
-        match &mut sentinel.report {
-            // This is the leader's `+switch-master`. Its report has named the new primary already.
-            Some(Report { stage: stage @ Stage::Promoted, .. }) => *stage = Stage::None,
-            _ if is_waited_for => {}
-            _ => sentinel.failover_since = Some(now),
+        if has_changed {
+            self.roster.update(former.as_ref());
+            // Replies of the primary may wait already, and no query to a sentinel that is new or back covers them.
+            if let Some(at) = self.expected_at {
+                self.cover(now, at.min(now));
+                self.cover(now, at);
+            }
         }
     }
 
-    /// Notes that a sentinel could not be asked.
-    pub(crate) fn on_failure(&mut self, index: usize, cause: Cause) {
-        let sentinel = &mut self.sentinels[index];
+    /// Leaves a sentinel out, because it could not be asked.
+    pub(super) fn on_failure(&mut self, key: usize, cause: Cause) {
+        let Some(sentinel) = self.roster.get_mut(key) else { return };
         let is_unknown = cause.detail().is_some_and(|text| text.starts_with(UNKNOWN_SERVICE));
         sentinel.failure = Some(cause);
         if is_unknown && sentinel.report.is_some() {
             self.forget_failed();
         }
+        self.roster.update(None);
     }
 
-    /// Notes whether a connection to the primary of the last verdict was opened.
-    pub(crate) fn on_dialled(&mut self, now: Instant, is_open: bool) {
-        for sentinel in self.sentinels.iter_mut().filter(|it| it.primary() == self.primary.as_ref()) {
+    /// Notes whether a connection to this primary was opened.
+    pub(super) fn on_dialled(&mut self, now: Instant, primary: &Primary, is_open: bool) {
+        for sentinel in self.roster.sentinels.iter_mut().filter(|it| it.primary() == Some(primary)) {
             sentinel.unusable_since = (!is_open).then(|| sentinel.unusable_since.unwrap_or(now));
         }
     }
 
-    /// Returns the verdict. Call it after each input, and at [`next_timeout`](Self::next_timeout).
-    pub(crate) fn decide(&mut self, now: Instant) -> Verdict {
-        let is_asking = self.sentinels.iter().any(|it| it.version == 0 && it.failure.is_none());
+    /// Plans the queries for a reply of the primary that was read at this time, or is expected then.
+    pub(super) fn cover(&mut self, now: Instant, reply_at: Instant) {
+        self.expected_at = self.expected_at.max(Some(reply_at));
+        let asked = self.roster.sentinels.iter_mut().filter(|it| it.failure.is_none());
+        asked.for_each(|it| it.schedule.cover(now, reply_at));
+    }
+
+    fn compare_epochs(&mut self, last: &Report, report: &Report) {
+        if report.epoch < last.epoch {
+            self.forget_failed();
+        }
+        // Between the two reports, one failover has left this primary and another has returned to it.
+        if let Some((primary, epoch)) = &mut self.primary
+            && [&last.primary, &report.primary] == [&*primary; 2]
+            && (*epoch..report.epoch).contains(&last.epoch)
+        {
+            (*epoch, self.term) = (report.epoch, self.term + 1);
+        }
+    }
+
+    fn forget_failed(&mut self) {
+        self.roster.sentinels.iter_mut().filter(|it| it.failure.is_some()).for_each(|it| it.report = None);
+    }
+}
+
+/// Outputs.
+impl SentinelMachine {
+    /// Returns what nodes are to know. Call it after each input, and at [`next_timeout`](Self::next_timeout).
+    pub(super) fn view(&mut self, now: Instant) -> View {
+        let verdict = self.decide(now);
+        let is_failover = verdict == Verdict::Failover;
+        self.term += u64::from(!mem::replace(&mut self.is_failover, is_failover) && is_failover);
+        let counted = || self.roster.sentinels.iter().filter(|it| it.failure.is_none());
+        let vouched =
+            counted().map(|it| it.report.as_ref().map(|(asked_at, _)| vouched_until(*asked_at))).min();
+        let primary = self.primary.as_ref().map(|(primary, _)| primary);
+        let agreeing =
+            || counted().filter_map(|it| it.report.as_ref()).filter(|it| Some(&it.1.primary) == primary);
+        let promoted_for =
+            |(at, report): &(_, Report)| Some(report.promoted_for? + now.saturating_since(*at));
+        View {
+            term: self.term,
+            vouched_until: vouched.unwrap_or(Some(now)).filter(|_| !is_failover),
+            is_reconfiguring: agreeing().any(|(_, report)| report.stage == Stage::Promoted),
+            // A sentinel that has restarted counts from then.
+            promoted_for: agreeing().filter_map(promoted_for).max(),
+            reply_time: counted().map(|it| it.round_trip).min().unwrap_or_default() + REPLY_MARGIN,
+            open_time: self.open_time.unwrap_or_default(),
+            verdict,
+        }
+    }
+
+    /// Returns when the verdict may change without an input.
+    pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
+        let failed_leaders =
+            self.roster.sentinels.iter().filter(|it| it.failure.is_some()).filter_map(started_at);
+        let starts = self.roster.sentinels.iter().filter_map(|it| it.unusable_since).chain(failed_leaders);
+        starts
+            .map(|since| since.saturating_add(LONGEST_DOUBT))
+            .chain(self.decide_at)
+            .filter(|at| now < *at)
+            .min()
+    }
+
+    /// Returns when a sentinel is to be asked next. It is asked often while it may name another primary soon, and send no
+    /// event for that.
+    pub(super) fn next_query(&self, key: usize, is_subscribed: bool) -> Option<Instant> {
+        let sentinel = self.roster.get(key)?;
+        let expects_change =
+            started_at(sentinel).is_some() || (!is_subscribed && sentinel.unusable_since.is_some());
+        Some(sentinel.schedule.next(if expects_change && sentinel.replies() {
+            SHORT_INTERVAL
+        } else {
+            INTERVAL
+        }))
+    }
+
+    /// Notes that a query is being sent. Returns how many sentinels this one has listed, with itself, or `None` if it is to
+    /// list them in any case: one that fails may be back at another address.
+    pub(super) fn begin_query(&mut self, now: Instant, key: usize) -> Option<usize> {
+        let has_failures = self.roster.sentinels.iter().any(|it| it.failure.is_some());
+        let sentinel = self.roster.get_mut(key)?;
+        sentinel.schedule.on_asked(now);
+        match sentinel.listing.as_ref()? {
+            (at, Listing { peers: Ok(_), .. }) if has_failures && now.saturating_since(*at) >= INTERVAL => {
+                None
+            }
+            (_, Listing { peers: Ok(peers), .. }) => Some(peers.len() + 1),
+            _ => Some(sentinel.report()?.sentinels),
+        }
+    }
+
+    /// Returns the primary that most sentinels name, if that is not this one.
+    pub(super) fn majority_against(&self, primary: &Primary) -> Option<&Primary> {
+        let is_majority = |other: &&Primary| *other != primary && 2 * self.votes(other) > self.roster.known();
+        self.roster.sentinels.iter().filter_map(Sentinel::primary).find(is_majority)
+    }
+
+    fn decide(&mut self, now: Instant) -> Verdict {
+        let is_recent = |since| now.saturating_since(since) < LONGEST_DOUBT;
+        let is_asking = self.roster.sentinels.iter().any(Sentinel::is_pending);
         if is_asking && self.primary.is_none() && self.decide_at.is_none_or(|at| now < at) {
             return Verdict::Undecided;
         }
         let Some((latest, mut primary)) = self.latest() else { return Verdict::NoSentinel };
-        let is_majority =
-            |other: &&Primary| *other != primary && 2 * self.votes(other) > self.known_sentinels();
-        let majority = self.sentinels.iter().filter_map(Sentinel::primary).find(is_majority);
-        if let (Some(since), Some(majority)) = (latest.unusable_since, majority) {
-            if self.is_recent(now, Some(since)) {
+        if let Some(since) = latest.unusable_since
+            && let Some(majority) = self.majority_against(primary)
+        {
+            if is_recent(since) {
                 return Verdict::Failover;
             }
             primary = majority;
         }
-        if self.replacing(primary).any(|it| self.is_recent(now, it.failover_since)) {
+        let reports = self.roster.sentinels.iter().filter_map(Sentinel::report);
+        let epoch = reports.filter(|it| it.primary == *primary).map(|it| it.epoch).max().unwrap_or(0);
+        // A sentinel with an older epoch and another address replaces a former primary.
+        let replaces = |it: &Sentinel| {
+            started_at(it).is_some_and(|at| it.replies() || is_recent(at))
+                && it.report().is_some_and(|report| report.primary == *primary || report.epoch >= epoch)
+        };
+        if self.roster.sentinels.iter().any(replaces) {
             return Verdict::Failover;
         }
-        if self.sentinels.iter().all(|it| !it.replies()) {
+        if !self.roster.sentinels.iter().any(Sentinel::replies) {
             return Verdict::NoSentinel;
         }
-        Verdict::Primary(self.primary.insert(primary.clone()).clone())
-    }
-
-    /// Returns when the verdict may change without an input.
-    pub(crate) fn next_timeout(&self, now: Instant) -> Option<Instant> {
-        let starts = self.sentinels.iter().flat_map(|it| [it.failover_since, it.unusable_since]).flatten();
-        let ends = starts.map(|since| since.saturating_add(self.longest_failover));
-        ends.chain(self.decide_at).filter(|at| now < *at).min()
-    }
-
-    /// Whether a sentinel says that it replaces the primary, however long ago it began.
-    pub(crate) fn is_replacing_primary(&self) -> bool {
-        self.primary.as_ref().is_some_and(|primary| self.replacing(primary).next().is_some())
-    }
-
-    /// Whether the primary is new, and a sentinel still makes the replicas follow it.
-    pub(crate) fn is_reconfiguring_replicas(&self) -> bool {
-        let reports = self.sentinels.iter().filter(|it| it.replies()).filter_map(|it| it.report.as_ref());
-        reports.filter(|it| it.stage == Stage::Promoted).any(|it| Some(&it.primary) == self.primary.as_ref())
-    }
-
-    /// Whether a sentinel is to be asked often, because it may name another primary soon and send no event for that.
-    pub(crate) fn expects_change(&self, now: Instant, index: usize, is_subscribed: bool) -> bool {
-        let sentinel = &self.sentinels[index];
-        self.is_recent(now, sentinel.failover_since) || (!is_subscribed && sentinel.unusable_since.is_some())
-    }
-
-    /// Returns how many sentinels there are, also those that are not asked.
-    pub(crate) fn known_sentinels(&self) -> usize {
-        let known = self.sentinels.iter().filter_map(|it| Some(it.report.as_ref()?.sentinels));
-        known.fold(self.sentinels.len(), usize::max)
-    }
-
-    /// Returns for each sentinel why it has not named a primary.
-    pub(crate) fn failures(&self) -> impl Iterator<Item = Cause> {
-        let silent = || Cause::with_detail(CauseKind::Unreachable, "no answer in time");
-        self.sentinels.iter().map(move |it| it.failure.clone().unwrap_or_else(silent))
+        let primary = primary.clone();
+        match &mut self.primary {
+            Some((last, known)) if *last == primary => *known = epoch.min(*known),
+            last => {
+                self.term += u64::from(last.replace((primary.clone(), epoch)).is_some());
+            }
+        }
+        Verdict::Primary(primary)
     }
 
     /// Returns the sentinel with the latest configuration, and its primary. Among equals the first in the list wins.
     fn latest(&self) -> Option<(&Sentinel, &Primary)> {
-        let reports = self.sentinels.iter().rev().filter_map(|it| Some((it, it.report.as_ref()?)));
+        let reports = self.roster.sentinels.iter().rev().filter_map(|it| Some((it, it.report()?)));
         let latest = reports.max_by_key(|(sentinel, Report { epoch, primary, .. })| {
-            (
-                *epoch,
-                self.votes(primary),
-                sentinel.unusable_since.is_none(),
-                self.primary.as_ref() == Some(primary),
-            )
+            let is_in_use = self.primary.as_ref().is_some_and(|(used, _)| used == primary);
+            (*epoch, self.votes(primary), sentinel.unusable_since.is_none(), is_in_use)
         });
         latest.map(|(sentinel, report)| (sentinel, &report.primary))
     }
 
     /// Counts the sentinels that reply and name this primary.
     fn votes(&self, primary: &Primary) -> usize {
-        self.sentinels.iter().filter(|it| it.replies() && it.primary() == Some(primary)).count()
-    }
-
-    /// Returns the sentinels that replace this primary. One with an older epoch and another address replaces a former one.
-    fn replacing(&self, primary: &Primary) -> impl Iterator<Item = &Sentinel> {
-        let reports = self.sentinels.iter().filter_map(|it| it.report.as_ref());
-        let epoch = reports.filter(|it| it.primary == *primary).map(|it| it.epoch).max();
-        let is_outdated = move |report: &Report| report.primary != *primary && Some(report.epoch) < epoch;
-        self.sentinels
-            .iter()
-            .filter(move |it| it.failover_since.is_some() && !it.report.as_ref().is_some_and(is_outdated))
-    }
-
-    fn is_recent(&self, now: Instant, since: Option<Instant>) -> bool {
-        since.is_some_and(|since| now.saturating_since(since) < self.longest_failover)
-    }
-
-    fn forget_failed(&mut self) {
-        self.sentinels.iter_mut().filter(|it| it.failure.is_some()).for_each(|it| it.report = None);
+        self.roster.count(|it| it.primary() == Some(primary))
     }
 }
 
-impl Sentinel {
-    fn primary(&self) -> Option<&Primary> {
-        self.report.as_ref().map(|report| &report.primary)
-    }
-
-    const fn replies(&self) -> bool {
-        self.report.is_some() && self.failure.is_none()
-    }
+/// Returns when a sentinel was last asked, if it has reported then that it replaces its primary.
+fn started_at(sentinel: &Sentinel) -> Option<Instant> {
+    sentinel.report.as_ref().filter(|(_, report)| report.stage == Stage::Started).map(|(at, _)| *at)
 }
 
-/// Returns the cause for a request that a failover has ended.
-pub(crate) fn failover_cause(kind: CauseKind) -> Cause {
-    Cause::with_detail(kind, "a failover is under way")
-}
+/// How often a sentinel is asked while there are no calls. Not every change has an event.
+pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 
-/// The beginning of the cause if a sentinel does not monitor the primary.
-pub(super) const UNKNOWN_SERVICE: &str = "knows no primary called";
+/// How often a sentinel is asked while it is expected to name another primary.
+const SHORT_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long the first verdict waits for more reports: half of the default operation timeout, so that a silent sentinel
-/// does not fail the first attempt.
-const FIRST_REPORTS: Duration = Duration::from_millis(250);
+/// How long the first verdict waits for more reports. A request to a former primary would fail with an unknown result.
+pub(super) const FIRST_REPORTS: Duration = Duration::from_millis(100);
+
+/// How long requests wait for sentinels that disagree, or whose leader has failed. They spread a new primary in two seconds.
+const LONGEST_DOUBT: Duration = Duration::from_secs(5);
+
+/// A report that has taken longer shows a pause of the client or the sentinel, and not their distance.
+const LONGEST_ROUND_TRIP: Duration = Duration::from_secs(1);

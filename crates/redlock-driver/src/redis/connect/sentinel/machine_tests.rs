@@ -2,7 +2,8 @@ use std::time::Duration;
 
 use redlock_core::{Cause, CauseKind, Instant};
 
-use super::machine::{Primary, Report, SentinelMachine, Stage, Verdict};
+use super::machine::SentinelMachine;
+use super::report::{Listing, Peer, Primary, Report, Stage, Verdict};
 
 const OLD: u16 = 1;
 const NEW: u16 = 2;
@@ -19,65 +20,125 @@ fn uses(port: u16) -> Verdict {
     Verdict::Primary(primary(port))
 }
 
+fn report((epoch, port, stage): (u64, u16, Stage)) -> Report {
+    Report {
+        epoch,
+        primary: primary(port),
+        stage,
+        sentinels: 3,
+        promoted_for: None,
+        down_after: Duration::ZERO,
+    }
+}
+
 /// Passes a report, and returns the verdict.
-fn tell(machine: &mut SentinelMachine, now: u64, index: usize, report: (u64, u16, Stage)) -> Verdict {
-    let report = Report { epoch: report.0, primary: primary(report.1), stage: report.2, sentinels: 3 };
-    assert!(machine.on_report(at(now), index, machine.version(index), report));
-    machine.decide(at(now))
+fn tell(machine: &mut SentinelMachine, now: u64, key: usize, said: (u64, u16, Stage)) -> Verdict {
+    machine.on_report(at(now), key, at(now), (report(said), None));
+    decide(machine, now)
+}
+
+/// Passes the report of the sentinel `id`, which knows these others. Each has its id as its host.
+fn list(machine: &mut SentinelMachine, key: usize, id: &str, others: &[&str]) {
+    let peers = others.iter().map(|it| Peer { id: (*it).into(), host: (*it).into(), port: 1 });
+    let listing = Listing { id: Some(id.into()), peers: Ok(peers.collect()) };
+    let report = Report { sentinels: others.len() + 1, ..report((5, OLD, Stage::None)) };
+    machine.on_report(at(0), key, at(0), (report, Some(listing)));
+}
+
+fn followed(machine: &SentinelMachine) -> Vec<&str> {
+    machine.roster.sentinels.iter().map(|it| &*it.name).collect()
+}
+
+fn decide(machine: &mut SentinelMachine, now: u64) -> Verdict {
+    machine.view(at(now)).verdict
+}
+
+fn with_url(names: &[&str]) -> SentinelMachine {
+    SentinelMachine::new(names.iter().map(|name| (*name).into()))
 }
 
 /// Three sentinels that name the old primary in epoch 5.
 fn agreed() -> SentinelMachine {
-    let mut machine = SentinelMachine::new(3, Duration::from_secs(5));
-    let verdicts = [0, 1, 2].map(|index| tell(&mut machine, 0, index, (5, OLD, Stage::None)));
+    let mut machine = with_url(&["a:1", "b:1", "c:1"]);
+    let verdicts = [0, 1, 2].map(|key| tell(&mut machine, 0, key, (5, OLD, Stage::None)));
     assert_eq!(verdicts, [Verdict::Undecided, Verdict::Undecided, uses(OLD)]);
     machine
 }
 
-fn fail(machine: &mut SentinelMachine, index: usize) {
-    machine.on_failure(index, Cause::new(CauseKind::Unreachable));
+fn fail(machine: &mut SentinelMachine, key: usize) {
+    machine.on_failure(key, Cause::new(CauseKind::Unreachable));
 }
 
 #[test]
-fn silent_sentinel_delays_only_the_first_verdict() {
-    let mut machine = SentinelMachine::new(2, Duration::from_secs(5));
-    assert_eq!(tell(&mut machine, 10, 1, (0, OLD, Stage::None)), Verdict::Undecided);
-    assert_eq!(machine.next_timeout(at(10)), Some(at(260)));
-    assert_eq!(machine.decide(at(260)), uses(OLD));
-}
-
-#[test]
-fn failover_lasts_from_its_event_to_the_promotion() {
+fn replies_count_for_50_ms_from_the_earliest_query_of_the_sentinels_that_are_not_left_out() {
     let mut machine = agreed();
-    let asked = machine.version(2);
-    machine.on_event(at(100), 2);
-    let earlier = Report { epoch: 5, primary: primary(OLD), stage: Stage::None, sentinels: 3 };
-    assert!(!machine.on_report(at(101), 2, asked, earlier));
-    assert_eq!(tell(&mut machine, 102, 0, (5, OLD, Stage::None)), Verdict::Failover);
-    assert_eq!(tell(&mut machine, 103, 2, (5, OLD, Stage::Started)), Verdict::Failover);
-    assert_eq!(tell(&mut machine, 1_200, 2, (6, NEW, Stage::Promoted)), uses(NEW));
-    assert!(machine.is_reconfiguring_replicas());
-    // The `+switch-master` of an observer, and then that of the leader.
-    for index in [0, 2] {
-        machine.on_event(at(1_300), index);
-        assert_eq!(machine.decide(at(1_300)), uses(NEW));
+    for (key, asked_at) in [(0, 900), (1, 700), (2, 800), (0, 100)] {
+        machine.on_report(at(1_000), key, at(asked_at), (report((5, OLD, Stage::None)), None));
     }
-    assert!(!machine.is_reconfiguring_replicas());
+    for (key, until) in [(1, 750), (2, 850), (0, 950)] {
+        assert_eq!(machine.view(at(1_000)).vouched_until, Some(at(until)));
+        fail(&mut machine, key);
+    }
+    assert_eq!(machine.view(at(1_000)).vouched_until, Some(at(1_000)));
 }
 
 #[test]
-fn failover_that_is_aborted_or_stuck_ends() {
+fn first_verdict_does_not_wait_long_for_a_silent_sentinel_but_replies_do() {
+    let mut machine = with_url(&["a:1", "b:1"]);
+    assert_eq!(tell(&mut machine, 10, 1, (0, OLD, Stage::None)), Verdict::Undecided);
+    assert_eq!(machine.next_timeout(at(10)), Some(at(110)));
+    let view = machine.view(at(110));
+    assert_eq!((view.verdict, view.vouched_until), (uses(OLD), None));
+}
+
+#[test]
+fn failover_lasts_until_the_promotion() {
     let mut machine = agreed();
-    machine.on_event(at(100), 0);
+    assert_eq!(tell(&mut machine, 103, 2, (5, OLD, Stage::Started)), Verdict::Failover);
+    assert_eq!(tell(&mut machine, 104, 0, (5, OLD, Stage::None)), Verdict::Failover);
+    assert_eq!(tell(&mut machine, 60_000, 2, (5, OLD, Stage::Started)), Verdict::Failover);
+    assert_eq!(tell(&mut machine, 61_000, 2, (6, NEW, Stage::Promoted)), uses(NEW));
+    assert!(machine.view(at(61_000)).is_reconfiguring);
+    assert_eq!(tell(&mut machine, 62_000, 2, (6, NEW, Stage::None)), uses(NEW));
+    assert!(!machine.view(at(62_000)).is_reconfiguring);
+}
+
+#[test]
+fn failover_ends_if_it_is_aborted_or_its_leader_fails() {
+    let mut machine = agreed();
+    assert_eq!(tell(&mut machine, 100, 0, (5, OLD, Stage::Started)), Verdict::Failover);
     assert_eq!(tell(&mut machine, 200, 0, (5, OLD, Stage::None)), uses(OLD));
 
     assert_eq!(tell(&mut machine, 1_000, 0, (5, OLD, Stage::Started)), Verdict::Failover);
     fail(&mut machine, 0);
-    assert_eq!(machine.decide(at(5_999)), Verdict::Failover);
+    assert_eq!(decide(&mut machine, 5_999), Verdict::Failover);
     assert_eq!(machine.next_timeout(at(5_999)), Some(at(6_000)));
-    assert_eq!(tell(&mut machine, 6_000, 0, (5, OLD, Stage::Started)), uses(OLD));
-    machine.on_event(at(7_000), 0);
-    assert_eq!(machine.decide(at(7_000)), Verdict::Failover, "its next attempt");
+    assert_eq!(decide(&mut machine, 6_000), uses(OLD));
+}
+
+#[test]
+fn sentinels_are_added_and_removed_but_not_dropped_by_a_reset() {
+    let mut machine = with_url(&["name:1"]);
+    list(&mut machine, 0, "a", &["b"]);
+    list(&mut machine, 1, "b", &["a", "c"]);
+    assert_eq!(followed(&machine), ["name:1", "b:1", "c:1"]);
+    list(&mut machine, 2, "c", &["a", "b"]);
+    fail(&mut machine, 2);
+    assert_eq!(machine.roster.missing().unwrap().detail(), Some("sentinel c:1: unreachable"));
+    list(&mut machine, 0, "a", &[]);
+    list(&mut machine, 1, "b", &[]);
+    assert_eq!((followed(&machine), machine.roster.missing()), (vec!["name:1", "b:1"], None));
+}
+
+#[test]
+fn sentinel_that_a_load_balancer_has_left_is_followed_at_its_own_address() {
+    let mut machine = with_url(&["balancer:1"]);
+    list(&mut machine, 0, "a", &["b"]);
+    list(&mut machine, 1, "b", &["a"]);
+    assert_eq!(tell(&mut machine, 0, 0, (6, NEW, Stage::None)), uses(NEW));
+    list(&mut machine, 0, "b", &["a"]);
+    assert_eq!(decide(&mut machine, 0), uses(NEW));
+    assert_eq!(followed(&machine), ["balancer:1", "a:1"]);
 }
 
 #[test]
@@ -86,10 +147,10 @@ fn outdated_sentinel_does_not_lead_back() {
     assert_eq!(tell(&mut machine, 1, 1, (6, NEW, Stage::None)), uses(NEW));
     fail(&mut machine, 1);
     fail(&mut machine, 2);
-    machine.on_dialled(at(2), false);
+    machine.on_dialled(at(2), &primary(NEW), false);
     assert_eq!(tell(&mut machine, 60_000, 0, (5, OLD, Stage::Started)), uses(NEW));
     fail(&mut machine, 0);
-    assert_eq!(machine.decide(at(60_000)), Verdict::NoSentinel);
+    assert_eq!(decide(&mut machine, 60_000), Verdict::NoSentinel);
 }
 
 #[test]
@@ -109,10 +170,10 @@ fn sentinels_that_are_set_up_again_are_believed() {
 fn majority_wins_against_a_later_primary_that_cannot_be_used() {
     let mut machine = agreed();
     assert_eq!(tell(&mut machine, 1, 0, (9, NEW, Stage::None)), uses(NEW));
-    machine.on_dialled(at(10), false);
-    assert_eq!(machine.decide(at(5_009)), Verdict::Failover);
-    assert_eq!(machine.decide(at(5_010)), uses(OLD));
-    machine.on_dialled(at(5_011), true);
+    machine.on_dialled(at(10), &primary(NEW), false);
+    assert_eq!(decide(&mut machine, 5_009), Verdict::Failover);
+    assert_eq!(decide(&mut machine, 5_010), uses(OLD));
+    machine.on_dialled(at(5_011), &primary(OLD), true);
     assert_eq!(tell(&mut machine, 6_000, 0, (9, NEW, Stage::None)), uses(OLD));
     assert_eq!(tell(&mut machine, 7_000, 1, (9, NEW, Stage::None)), uses(NEW));
 }

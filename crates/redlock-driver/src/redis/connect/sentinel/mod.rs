@@ -4,30 +4,34 @@
 //! events, and opens connections itself, on the runtime that it detects.
 
 mod connection;
+mod follower;
+mod group;
 mod machine;
 #[cfg(test)]
 mod machine_tests;
+mod report;
+mod roster;
+mod schedule;
 
+use std::any::Any;
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
-use futures_util::stream::FuturesUnordered;
 use redis::{ConnectionAddr, Value, cmd};
 use redlock_core::{Cause, CauseKind, ConfigError, Instant, printable};
 
 use self::connection::checked;
-pub(crate) use self::connection::{Event, SentinelConnection};
-pub(crate) use self::machine::{Primary, SentinelMachine, Verdict, failover_cause};
-#[cfg(test)]
-pub(crate) use self::machine::{Report, Stage};
-use super::attempts::{detail, summary};
+use self::group::Group;
+pub(crate) use self::group::Member;
+use self::machine::SentinelMachine;
+pub(crate) use self::report::{Primary, Verdict, View, failover_cause};
+use super::attempts::detail;
 use super::server::{Server, no_connection};
 use super::url::{is_tls, node_name};
 use crate::redis::command::NAMED_PRIMARY;
 use crate::redis::io::{Connect, Connection as _, PushSender};
-use crate::runtime::{lock, timeout};
+use crate::runtime::{OnDrop, Runtime, fork, lock, timeout};
 
 /// The addresses and settings of the sentinels of one primary.
 #[derive(Clone)]
@@ -43,6 +47,8 @@ struct Inner {
     shares_login: bool,
     /// The address of the last attempt to connect to the primary, for the message of a timeout.
     last_named: Mutex<Option<Arc<str>>>,
+    /// One for each runtime that uses the node.
+    groups: Mutex<Vec<Weak<Group>>>,
 }
 
 impl Sentinels {
@@ -72,8 +78,8 @@ impl Sentinels {
                 ));
             }
         }
-        let last_named = Mutex::default();
-        Ok(Self(Arc::new(Inner { service: service.into(), sentinels, primary, shares_login, last_named })))
+        let (service, last_named, groups) = (service.into(), Mutex::default(), Mutex::default());
+        Ok(Self(Arc::new(Inner { service, sentinels, primary, shares_login, last_named, groups })))
     }
 
     /// The name for logs: `service@host:port,host:port`. It does not depend on the order of the sentinels.
@@ -85,9 +91,32 @@ impl Sentinels {
         printable(&format!("{}@{}", self.0.service, sentinels.join(","))).into()
     }
 
-    /// Returns the number of sentinels.
-    pub(crate) fn count(&self) -> usize {
-        self.0.sentinels.len()
+    /// Returns a member of the group that follows the sentinels on the runtime that is running here. Starts that group if
+    /// there is none.
+    pub(crate) fn join<R: Connect>(&self, runtime: &R) -> Member {
+        let mut groups = lock(&self.0.groups);
+        if let Some(member) = Self::groups_here(&groups, runtime).find_map(Group::join) {
+            return member;
+        }
+        let machine = SentinelMachine::new(self.0.sentinels.iter().map(|it| node_name(it.client())));
+        let here = runtime.here().map(|here| Box::new(here) as Box<dyn Any + Send + Sync>);
+        let (group, member) = Group::start(self.name(), here, machine);
+        groups.retain(|group| group.strong_count() > 0);
+        groups.push(Arc::downgrade(&group));
+        drop(groups);
+        let (sentinels, on, ended) = (self.clone(), runtime.clone(), Arc::clone(&group));
+        // A runtime that stops drops the task, also before it has run.
+        let running = OnDrop::new(move || ended.end());
+        let _ = fork::spawn(runtime, async move {
+            follower::follow(&on, &sentinels, &group).await;
+            drop(running);
+        });
+        member
+    }
+
+    /// Says which sentinels cannot be asked, and why.
+    pub(crate) fn missing(&self) -> Option<Cause> {
+        Group::all(&lock(&self.0.groups)).find_map(|group| group.missing())
     }
 
     /// Returns the settings and credentials for the primary.
@@ -100,8 +129,8 @@ impl Sentinels {
         lock(&self.0.last_named).clone()
     }
 
-    /// Asks the sentinels once, and connects to the primary. With `pushes`, the connection passes on the primary's push
-    /// messages. Without, it may be used for writes, so this fails during a failover.
+    /// Connects to the primary. With `pushes`, the connection passes on the primary's push messages, and waits for the end of
+    /// a failover. Without, it may be used for writes, so all sentinels are asked first, and this fails during a failover.
     pub(super) async fn connect<R: Connect>(
         &self,
         runtime: &R,
@@ -112,23 +141,29 @@ impl Sentinels {
             // If the sentinels are silent this time, the timeout is not that of the primary.
             *lock(&self.0.last_named) = None;
         }
-        let (mut machine, _) = self.ask_all(runtime, deadline, None).await;
-        let Verdict::Primary(primary) = machine.decide(runtime.now()) else {
-            return Err(self.explain(&machine));
+        let member = self.join(runtime);
+        let view = match pushes {
+            None => fresh_view(runtime, &member, deadline).await,
+            Some(_) => {
+                let is_final =
+                    |view: &View| matches!(view.verdict, Verdict::Primary(_) | Verdict::NoSentinel);
+                wait_for_view(runtime, &member, deadline, is_final).await
+            }
         };
-        if pushes.is_none() && machine.is_replacing_primary() {
-            return Err(failover_cause(CauseKind::Unreachable));
-        }
+        let primary = match view.verdict {
+            Verdict::Primary(primary) => primary,
+            Verdict::Failover => return Err(failover_cause(CauseKind::Unreachable)),
+            Verdict::Undecided | Verdict::NoSentinel => {
+                return Err(member.group().with(|it| it.roster.explain()));
+            }
+        };
         let failure = match self.connect_to(runtime, &primary, deadline, pushes).await {
             Ok(connection) => return Ok(connection),
             Err(cause) => cause,
         };
-        machine.on_dialled(runtime.now(), false);
-        match machine.decide(runtime.now()) {
-            Verdict::Primary(other) if other != primary => {
-                self.connect_to(runtime, &other, deadline, pushes).await
-            }
-            _ => Err(failure),
+        match member.group().with(|machine| machine.majority_against(&primary).cloned()) {
+            Some(other) => self.connect_to(runtime, &other, deadline, pushes).await,
+            None => Err(failure),
         }
     }
 
@@ -141,11 +176,7 @@ impl Sentinels {
         pushes: Option<&PushSender>,
     ) -> Result<R::Connection, Cause> {
         let Inner { sentinels, primary: settings, .. } = &*self.0;
-        let hosts = sentinels.iter().filter_map(|it| match it.client().get_connection_info().addr() {
-            ConnectionAddr::Tcp(host, _) | ConnectionAddr::TcpTls { host, .. } => Some(host.as_str()),
-            _ => None,
-        });
-        let server = settings.announced(&primary.host, primary.port, hosts)?;
+        let server = settings.announced(&primary.host, primary.port, self.hosts())?;
         let name = node_name(server.client());
         *lock(&self.0.last_named) = Some(Arc::clone(&name));
         let connect = async {
@@ -170,48 +201,67 @@ impl Sentinels {
         })
     }
 
-    /// Fails if a sentinel could begin a failover without a warning to this client. Sentinels that do not reply are
-    /// left out.
+    /// Asks all sentinels. Fails if some of them reply, and others cannot be asked.
     pub(crate) async fn check(&self, runtime: &impl Connect, deadline: Instant) -> Result<(), Cause> {
-        let (machine, refusal) = self.ask_all(runtime, deadline, Some(&PushSender::new(drop))).await;
-        let (named, known) = (self.count(), machine.known_sentinels());
-        let unnamed = || format!("the address names {named} of {known} sentinels");
-        let unnamed = (known > named).then(|| Cause::with_detail(CauseKind::Unreachable, unnamed()));
-        refusal.or(unnamed).map_or(Ok(()), Err)
+        let member = self.join(runtime);
+        fresh_view(runtime, &member, deadline).await;
+        member.group().missing().map_or(Ok(()), Err)
+    }
+
+    /// Returns how long the primary may be silent until most sentinels consider it down, while they are followed.
+    pub(crate) fn down_after(&self) -> Option<Duration> {
+        let reported = |it: &mut SentinelMachine| -> Vec<_> {
+            it.roster.sentinels.iter().filter_map(|it| Some(it.report()?.down_after)).collect()
+        };
+        let mut times = Group::all(&lock(&self.0.groups)).last()?.with(reported);
+        times.sort_unstable();
+        times.get(times.len() / 2).copied()
     }
 
     /// Says for each sentinel why it has not named a primary.
-    pub(crate) fn explain(&self, machine: &SentinelMachine) -> Cause {
-        let names = self.0.sentinels.iter().map(|sentinel| node_name(sentinel.client()));
-        summary("sentinel", &names.zip(machine.failures()).collect::<Vec<_>>())
+    pub(crate) fn explain(&self, runtime: &impl Runtime) -> Option<Cause> {
+        let group = Self::groups_here(&lock(&self.0.groups), runtime).last()?;
+        Some(group.with(|machine| machine.roster.explain()))
     }
 
-    /// Asks all sentinels until the machine has a verdict. With `pushes`, also returns why one of them sends no events.
-    async fn ask_all(
-        &self,
-        runtime: &impl Connect,
-        deadline: Instant,
-        pushes: Option<&PushSender>,
-    ) -> (SentinelMachine, Option<Cause>) {
-        // No sentinel is asked again, so a failover cannot be waited for.
-        let (mut machine, mut refusal) = (SentinelMachine::new(self.count(), Duration::ZERO), None);
-        let open = |index| async move { (index, self.open(runtime, index, deadline, pushes).await) };
-        let mut replies: FuturesUnordered<_> = (0..self.count()).map(open).collect();
-        while runtime.now() < deadline && machine.decide(runtime.now()) == Verdict::Undecided {
-            let until = machine.next_timeout(runtime.now()).map_or(deadline, |at| at.min(deadline));
-            match timeout::timeout_at(runtime, until, replies.next()).await {
-                Some(Some((index, Ok((connection, report))))) => {
-                    machine.on_report(runtime.now(), index, 0, report);
-                    let name = node_name(self.0.sentinels[index].client());
-                    let named = |cause| summary("sentinel", &[(name, cause)]);
-                    refusal = refusal.or_else(|| connection.not_subscribed.map(named));
-                }
-                Some(Some((index, Err(cause)))) => machine.on_failure(index, cause),
-                Some(None) => break,
-                None => {}
-            }
+    /// Returns the hosts of the URL. The certificate of a server that they name may be for one of them.
+    fn hosts(&self) -> impl Iterator<Item = &str> {
+        self.0.sentinels.iter().filter_map(|it| match it.client().get_connection_info().addr() {
+            ConnectionAddr::Tcp(host, _) | ConnectionAddr::TcpTls { host, .. } => Some(host.as_str()),
+            _ => None,
+        })
+    }
+
+    fn groups_here(groups: &[Weak<Group>], runtime: &impl Runtime) -> impl Iterator<Item = Arc<Group>> {
+        let here = runtime.here();
+        Group::all(groups)
+            .filter(move |it| it.runtime.as_ref().and_then(|it| it.downcast_ref()) == here.as_ref())
+    }
+}
+
+/// Returns a view for which all sentinels were asked, or have been left out, unless a failover is under way.
+async fn fresh_view(runtime: &impl Runtime, member: &Member, deadline: Instant) -> View {
+    let now = runtime.now();
+    member.cover(now, now);
+    let is_final = |view: &View| {
+        view.verdict == Verdict::Failover
+            || (view.verdict != Verdict::Undecided && Some(now) <= view.vouched_until)
+    };
+    wait_for_view(runtime, member, deadline, is_final).await
+}
+
+/// Returns the first view that `is_final`, or the one at `deadline`.
+async fn wait_for_view(
+    runtime: &impl Runtime,
+    member: &Member,
+    deadline: Instant,
+    is_final: impl Fn(&View) -> bool,
+) -> View {
+    loop {
+        let Some(view) = member.view(runtime.now()) else { return View::default() };
+        if is_final(&view) || timeout::timeout_at(runtime, deadline, member.changed()).await.is_none() {
+            return view;
         }
-        (machine, refusal)
     }
 }
 
@@ -220,6 +270,10 @@ impl fmt::Debug for Sentinels {
         f.debug_tuple("Sentinels").field(&self.name()).finish()
     }
 }
+
+/// How long the connection to a sentinel may take. With TLS and a login that is eight round trips. A silent sentinel is left
+/// out long before, so the limit can be long.
+pub(crate) const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
 const NO_TLS: &str =
     " (without TLS: if it needs TLS as the sentinels do, add primary_like(\"rediss://any\"))";
