@@ -92,7 +92,9 @@ impl Subscriber for EventPrinter {
             return;
         }
         // For the same reason: the previous certificates will expire.
-        let is_urgent = text.message.starts_with("using the previous certificates");
+        // And a sentinel that cannot be asked must be back before the next planned failover.
+        let urgent = ["using the previous certificates", "cannot ask all sentinels"];
+        let is_urgent = urgent.iter().any(|start| text.message.starts_with(start));
         let subject = text.message.split(':').next().unwrap_or_default();
         if !(is_urgent || self.reporter.is_verbose()) || PRINTED_ELSEWHERE.contains(&subject) {
             return;

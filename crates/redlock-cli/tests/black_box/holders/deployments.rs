@@ -43,6 +43,20 @@ fn on_sentinel_with_a_password() {
 }
 
 #[test]
+fn sentinel_that_cannot_be_asked_is_reported_once() {
+    if !may_own_servers() {
+        return;
+    }
+    let servers = SentinelDeployment::builder().start();
+    let url = [format!("redis+sentinel://{}/{}", servers.sentinel().address(), SentinelDeployment::SERVICE)];
+    let stopped = &servers.sentinels()[1];
+    stopped.kill();
+    let finished = call(&url, &["run", "--resource", "r", "--", "sleep", "1.5"]);
+    finished.assert(0, &format!("sentinel {}: connection refused", stopped.address()));
+    assert_eq!(finished.stderr.matches("cannot ask all sentinels").count(), 1, "{}", finished.stderr);
+}
+
+#[test]
 fn on_a_cluster() {
     if !may_own_servers() {
         return;
