@@ -6,7 +6,9 @@ use tokio::time::timeout;
 
 use crate::choices::{Choices, Millis, duration, millis};
 use crate::clients::caller::Caller;
-use crate::clients::recovery::{acquire_free_resource, hand_over, leave_useless_connections, wait_in_line};
+use crate::clients::recovery::{
+    acquire_free_resource, hand_over, leave_useless_connections, report_frozen_node, wait_in_line,
+};
 use crate::coverage::{Situation, counted};
 use crate::scenario::{Feature, Scenario};
 use crate::world::faults::disturb_nodes;
@@ -79,6 +81,7 @@ pub(crate) async fn check_after_faults(
     wait_in_line(world, &open, &mut choices).await;
     if let Some((client, manager)) = open.first() {
         leave_useless_connections(world, *client, manager).await;
+        report_frozen_node(world, *client, manager).await;
     }
 
     for (client, manager) in open {
@@ -134,6 +137,9 @@ async fn close(world: &World, client: usize, manager: &Manager<Simulated>) {
 pub(crate) async fn end_faults(world: &World) {
     // The last releases can have faults too.
     pause(2 * world.scenario.timeout).await;
+    while world.state().is_operating {
+        pause(100).await;
+    }
     world.state().has_faults = false;
     world.state().note(format_args!("no more faults begin"));
     let faults_end_at = world.state().faults_end_at;

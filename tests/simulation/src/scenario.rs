@@ -10,6 +10,7 @@ use redlock_core::{Config, Renewal, quorum};
 use crate::choices::{Choices, Millis, duration};
 use crate::clients::steady::Habit;
 use crate::coverage::{changed_settings, listed};
+use crate::world::sentinel::SentinelAccess;
 
 /// The key of the fencing counter, which all resources share. On a cluster they have its tag.
 pub(crate) const COUNTER: &str = "{a}counter";
@@ -21,6 +22,8 @@ pub(crate) struct Scenario {
     pub(crate) nodes: usize,
     /// The only node is a Redis Cluster.
     pub(crate) is_cluster: bool,
+    /// Set if sentinels name the only node.
+    pub(crate) sentinels: Option<SentinelAccess>,
     pub(crate) resources: &'static [&'static str],
     pub(crate) clients: Vec<Client>,
     /// The steady users with their clients, in a run that has such users in place of random calls.
@@ -191,6 +194,7 @@ impl Scenario {
             nodes,
             resources: &["a", "b", "c", "d", "e", "f", "g", "h"][..choices.one_of(&[1, 2, 3, 4, 8])],
             is_cluster: false,
+            sentinels: None,
             clients: Vec::new(),
             habits: Vec::new(),
             length: 0,
@@ -312,6 +316,7 @@ impl fmt::Display for Scenario {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { nodes, resources, features, faulty_nodes, node_faults, command_faults, .. } = self;
         writeln!(f, "{nodes} nodes, resources {resources:?}, features {features:?}")?;
+        self.sentinels.iter().try_for_each(|access| writeln!(f, "behind sentinels: {access:?}"))?;
         writeln!(
             f,
             "faults at nodes {faulty_nodes:?}: {node_faults:?} {command_faults:?}, focus {:?}",

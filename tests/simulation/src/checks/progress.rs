@@ -10,7 +10,7 @@ use crate::world::state::State;
 impl State {
     pub(crate) fn check_duration(&mut self, client: usize, what: &str, begun: Millis, bound: Millis) {
         // A timer fires at the next whole millisecond, and one call waits for several in a row.
-        let is_in_time = self.now - begun <= bound + 8;
+        let is_in_time = self.now <= begun.max(self.delayed_until) + bound + 8;
         let message = format_args!("the {what} of client {client} began at {begun}, and may take {bound} ms");
         self.require("deadline", is_in_time, message);
     }

@@ -168,11 +168,6 @@ impl State {
     /// follows without waiting for the reply.
     fn check_late_acquire(&mut self, token: Token, command: &Executed) {
         self.count(Situation::AcquireBehindItsRelease.name());
-        // In a cluster, an acquire may come from the queue of another shard, while its release has gone straight to
-        // this one. Its key is deleted after its reply, which `leftover` checks.
-        if self.scenario.is_cluster {
-            return;
-        }
         let (name, link) = (Short(token), command.link);
         let is_behind =
             self.history.commands_of(token).any(|other| other.link == link && other.role.releases());

@@ -175,24 +175,29 @@ impl State {
         let rivals = || self.rivals(call, since.saturating_sub(LONGEST_BACKOFF));
         let is_troubled = since < self.waits.troubled_until;
         let mut delays = Vec::new();
-        if is_troubled {
+        // Callers that only poll have no line and no watch, so these cannot delay them.
+        let callers = || rivals().chain([&**call]);
+        let (has_watches, has_lines) =
+            (callers().any(|it| self.is_woken(it)), callers().any(|it| self.has_line(it)));
+        if is_troubled && has_watches {
             delays.push(("line at a failed node", LINE_TIMEOUT));
         }
         // The first in the line needs two attempts to find that it cannot reach a majority.
         let spare = self.scenario.nodes - self.scenario.quorum();
         let attempt = |call: &Call| millis(call.config.operation_timeout()) + retry_delay(call) * 3 / 2;
-        let cut_off = rivals().filter(|rival| self.disturbed_nodes(rival.client, since) > spare);
+        let cut_off =
+            rivals().filter(|it| self.has_line(it) && self.disturbed_nodes(it.client, since) > spare);
         delays.extend(cut_off.map(attempt).max().map(|attempt| ("first is cut off", 2 * attempt)));
-        if self.waits.expired_at >= Some(since) {
+        if has_watches && self.waits.expired_at >= Some(since) {
             delays.push(("unreported expiry", FIRST_TOUCH));
         }
-        if since < self.waits.dead_until {
+        if has_lines && since < self.waits.dead_until {
             delays.push(("dead waiter", LINE_TIMEOUT));
         }
         if is_troubled || !self.is_woken(call) {
             delays.push(("polling", retry_delay(call) * 3 / 2));
         }
-        let misled = rivals().chain([&**call]).filter(|it| self.has_new_old_key(it, wait));
+        let misled = callers().filter(|it| self.has_new_old_key(it, wait));
         delays.extend(misled.map(retry_delay).max().map(|delay| ("old key", delay * 3 / 2)));
         if (is_troubled || !self.has_line(call)) && rivals().next().is_some() {
             delays.push(("lost race", (8 * retry_delay(call)).min(LONGEST_BACKOFF)));

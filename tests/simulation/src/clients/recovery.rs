@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use redlock_driver::{Config, Lock, Manager, NodeState, Renewal};
 
-use crate::choices::{Choices, Millis, duration};
+use crate::choices::{Choices, Millis, duration, millis};
 use crate::coverage::{Situation, counted};
 use crate::scenario::ConnectionKind;
 use crate::world::handle::{World, pause};
@@ -76,6 +76,29 @@ pub(crate) async fn leave_useless_connections(world: &World, client: usize, mana
         world.state().demote_links(client);
         acquire_free_resource(world, client, manager).await;
     }
+}
+
+/// Checks that `health` says that a frozen node is down, and that the others are not.
+pub(crate) async fn report_frozen_node(world: &World, client: usize, manager: &Manager<Simulated>) {
+    let timeout = world.scenario.timeout;
+    let span = 3 * timeout + 2 * millis(manager.config().operation_timeout());
+    {
+        let mut state = world.state();
+        let server = state.clusters.first().map_or(0, |cluster| cluster.owners[0]);
+        state.disturb_node(0, world.now() + span);
+        state.freeze(server, span);
+    }
+    _ = manager.holder(world.scenario.resources[0]).await;
+    pause(timeout + millis(manager.config().operation_timeout())).await;
+    let health = manager.health();
+    let is_right = (health.nodes().iter().enumerate())
+        .all(|(number, node)| matches!(node.state(), NodeState::Down { .. }) == (number == 0));
+    world.state().require(
+        "health",
+        is_right,
+        format_args!("node 0 is frozen, and client {client} has {health:?}"),
+    );
+    pause(span + RECOVERY).await;
 }
 
 /// Checks that a release wakes a client that waits, long before its next attempt is due.

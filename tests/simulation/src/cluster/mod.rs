@@ -65,6 +65,30 @@ fn call_that_a_planned_failover_has_paused_follows_its_redirect() {
 }
 
 #[test]
+fn slow_primary_that_gets_another_name_is_not_left() {
+    play(0, &[5_000], async |world| {
+        let lease = manager(&world, 0).lock("{a}1").acquire().await.unwrap();
+        world.state().clusters[0].has_other_names = true;
+        world.state().fail_member(0, ClusterEvent::Frozen, world.now() + 2_000);
+        lease.release().await.unwrap();
+    });
+}
+
+#[test]
+fn idle_client_repeats_a_release_that_a_failover_has_undone() {
+    for event in [ClusterEvent::Killed, ClusterEvent::Frozen, ClusterEvent::Gone] {
+        play(1, &[500], async move |world| {
+            let lock = manager(&world, 0).lock("{a}1");
+            cycle(&lock).await.unwrap();
+            pause(3_000).await;
+            events::play(&world, event, 0, 15_000, &mut Choices::new(0)).await;
+            pause(1_500).await;
+            assert_eq!(world.state().lock_at(0, "{a}1"), None, "{event:?}");
+        });
+    }
+}
+
+#[test]
 fn waiters_are_woken_after_their_slot_has_moved() {
     play(0, &[500; 8], async |world| {
         let lease = manager(&world, 0).lock("{a}1").acquire().await.unwrap();
@@ -125,7 +149,7 @@ fn cluster_that_works_is_asked_twice_in_twenty_seconds() {
 const HOUR: Millis = 3_600_000;
 
 /// Puts the clients of a scenario on a cluster.
-fn on_cluster(mut scenario: Scenario, choices: &mut Choices) -> Scenario {
+pub(crate) fn on_cluster(mut scenario: Scenario, choices: &mut Choices) -> Scenario {
     (scenario.is_cluster, scenario.nodes, scenario.has_scripts) = (true, 1, true);
     for resource in scenario.habits.iter_mut().flat_map(|(_, habit)| &mut habit.resources) {
         *resource = RESOURCES[scenario.resources.iter().position(|it| *it == &**resource).unwrap()].into();

@@ -87,10 +87,10 @@ impl Run {
         let before = world.state().clusters[0].queries;
         pause(5_000).await;
         let asked = world.state().clusters[0].queries - before;
-        // Two managers are in use. Each asks a host of its URL and a member, once in 20 s.
+        // Three managers are in use, or watch their releases. Each asks a host of its URL and a member, once in 20 s.
         world.state().require(
             "queries",
-            asked <= 4,
+            asked <= 6,
             format_args!("a cluster that works was asked {asked} times"),
         );
         self.is_over.store(true, Ordering::Relaxed);

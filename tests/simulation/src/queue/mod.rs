@@ -1,5 +1,6 @@
 //! Runs producers and workers of one queue, with the connections and faults of the other runs.
 
+mod deployments;
 mod worker;
 
 use std::sync::{Arc, Mutex};
@@ -30,7 +31,11 @@ const ATTEMPTS: u32 = 2;
 
 fn run(seed: u64, traces: bool) -> Report {
     let mut choices = Choices::new(seed);
-    let mut scenario = Scenario::choose(seed, &mut choices);
+    simulate(scenario(seed, &mut choices), choices, traces, phases)
+}
+
+fn scenario(seed: u64, choices: &mut Choices) -> Scenario {
+    let mut scenario = Scenario::choose(seed, choices);
     // A queue has one server with scripts, which keeps its data.
     (scenario.nodes, scenario.has_scripts, scenario.restart_guard, scenario.focus) = (1, true, None, None);
     scenario.faulty_nodes.retain(|node| *node == 0);
@@ -44,7 +49,7 @@ fn run(seed: u64, traces: bool) -> Report {
             .fencing_by_clock(choices.one_in(4));
         client.config = settings.build().unwrap();
     }
-    simulate(scenario, choices, traces, phases)
+    scenario
 }
 
 async fn phases(world: World, mut choices: Choices) {

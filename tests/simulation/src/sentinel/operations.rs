@@ -1,33 +1,37 @@
 //! What operators and sentinels do to a primary with replicas, with the times of real sentinels.
 
-use std::ops::Range;
-
-use redlock_core::MemoryNode;
-
-use crate::choices::Choices;
+use crate::choices::{Choices, Millis};
 use crate::coverage::listed;
 use crate::scenario::NodeFault;
 use crate::world::handle::{World, pause};
+use crate::world::sentinel::SENTINELS;
 use crate::world::state::RECOVERY;
-
-/// The nodes that are sentinels. Nodes 0 and 1 take turns as the primary.
-pub(super) const SENTINELS: Range<usize> = 2..5;
 
 listed! {
     Operation {
         /// `SENTINEL FAILOVER`. The old primary goes on taking writes, and a second replica confirms them.
         Planned,
+        /// The same, and clients are blocked from before it until some time in it, or after it.
+        PlannedWithBlockedClients,
+        /// The same, and the open connections to the leader are dead.
+        PlannedWithDeadConnections,
         /// The same, and one sentinel is silent.
         PlannedWithSilentSentinel,
         /// The same, and one sentinel goes on naming the old primary.
         PlannedWithOutdatedSentinel,
         /// The same, and only the leader names the new primary.
         PlannedWithOutdatedMajority,
+        /// The same, and the old primary stalls until after it.
+        PlannedWithStalledPrimary,
         /// The same, led by a sentinel that is back from a long outage.
         PlannedByRestartedSentinel,
+        /// The same, led by a sentinel in TILT, which takes its first step when that ends.
+        PlannedInTilt,
+        /// The same, and the leader takes long to notice that the replica is promoted.
+        SlowPromotion,
+        /// The same, and the leader dies when one other sentinel has heard of the new primary.
+        LeaderDies,
         Aborted,
-        /// A sentinel stays in a failover without promoting a replica.
-        Stuck,
         /// A sentinel stands for election, and gets no votes.
         NotElected,
         /// A sentinel names the replica, in a later epoch.
@@ -39,15 +43,14 @@ listed! {
 
 pub(super) struct Deployment {
     world: World,
-    pub(super) primary: usize,
     epoch: u64,
+    /// The clients below this number are never blocked.
+    first_blocked: usize,
 }
 
 impl Deployment {
-    pub(super) fn start(world: &World) -> Self {
-        SENTINELS.for_each(|node| world.state().sentinel(node).primary = 0);
-        world.state().set_role(1, None);
-        Self { world: world.clone(), primary: 0, epoch: 0 }
+    pub(super) fn new(world: &World, first_blocked: usize) -> Self {
+        Self { world: world.clone(), epoch: 0, first_blocked }
     }
 
     /// Returns when the clients are to go on.
@@ -57,71 +60,103 @@ impl Deployment {
         world.count(operation.name());
         world.state().note(format_args!("{operation:?} at sentinel {leader}"));
         match operation {
-            Operation::Planned
-            | Operation::PlannedWithSilentSentinel
-            | Operation::PlannedWithOutdatedSentinel
-            | Operation::PlannedWithOutdatedMajority
-            | Operation::PlannedByRestartedSentinel => {
-                if operation == Operation::PlannedWithSilentSentinel {
-                    world.state().freeze(other, 6_000);
-                    pause(choices.within(0..=3_000)).await;
-                } else if operation == Operation::PlannedByRestartedSentinel {
-                    // The pauses between dials have grown to their limit only after a long outage.
-                    let span = choices.within(4_000..=12_000);
-                    world.state().begin_fault(NodeFault::Restart, leader, span);
-                    pause(span + RECOVERY + world.scenario.timeout).await;
-                }
-                self.begin(leader, true).await;
-                pause(choices.within(100..=200)).await;
-                let keys = self.keys();
-                let left_out: &[_] = match operation {
-                    Operation::Planned | Operation::PlannedByRestartedSentinel => &[],
-                    Operation::PlannedWithOutdatedMajority => &[other, third],
-                    _ => &[other],
-                };
-                self.promote(leader, keys, left_out).await;
-            }
             Operation::Aborted => {
-                self.begin(leader, true).await;
+                self.stand(leader, true);
+                self.elect(leader, 100);
                 pause(100).await;
                 world.state().sentinel(leader).failover = None;
             }
-            Operation::Stuck => {
-                self.begin(leader, true).await;
-                pause(5_000).await;
-            }
             Operation::NotElected => self.stand(leader, false),
             Operation::Confused => {
-                self.name(leader, self.epoch + 1, 1 - self.primary);
+                let replica = world.state().failovers + 1;
+                self.name(leader, self.epoch + 1, replica);
                 // Clients hear of it at their next query.
+                world.state().expect_failover(world.now() + 6_000);
                 pause(6_000).await;
             }
             Operation::FrozenPrimary => {
                 // Without `replicas`, the writes that a replica lacks are lost with their leases.
-                let mut keys = self.keys();
-                if world.scenario.has_replicas {
-                    keys = world.state().promote(self.primary);
-                    let until = world.now() + 3_000;
-                    world.state().cut_replica(self.primary, until, false);
+                let has_replicas = world.scenario.has_replicas;
+                world.state().expect_failover(world.now() + 3_000);
+                if has_replicas {
+                    world.state().cut_replica(0, world.now() + 3_000, false);
                     pause(1_000).await;
                 }
-                world.state().freeze(self.primary, 4_000);
+                world.state().freeze(0, 4_000);
                 pause(1_000).await;
-                self.begin(leader, false).await;
-                self.promote(leader, keys, &[]).await;
+                self.stand(leader, false);
+                self.elect(leader, 1_300);
+                pause(100).await;
+                let keys = has_replicas.then(|| world.state().promote(0));
+                world.state().replace_primary(keys);
+                pause(1_000).await;
+                self.switch(leader, &[other, third]).await;
             }
+            _ => self.fail_over(operation, [leader, other, third], choices).await,
         }
     }
 
     /// Ends what an operation has left: all sentinels agree, and the other server is a replica.
-    pub(super) async fn tidy_up(&mut self) {
-        self.epoch += 2;
+    pub(super) async fn tidy_up(&self) {
+        let primary = self.world.state().failovers;
         for node in SENTINELS {
-            self.name(node, self.epoch, self.primary);
+            self.name(node, self.epoch, primary);
             self.world.state().sentinel(node).failover = None;
         }
         pause(3_000).await;
-        self.world.state().set_role(1 - self.primary, None);
+        self.world.state().demote_former_primary();
+    }
+
+    async fn fail_over(&mut self, operation: Operation, sentinels: [usize; 3], choices: &mut Choices) {
+        let (world, [leader, other, third]) = (self.world.clone(), sentinels);
+        match operation {
+            Operation::PlannedWithSilentSentinel => {
+                world.state().begin_fault(NodeFault::Freeze, other, 6_000);
+                pause(choices.within(0..=3_000)).await;
+            }
+            Operation::PlannedByRestartedSentinel => {
+                // The pauses between dials have grown to their limit only after a long outage.
+                let span = choices.within(4_000..=12_000);
+                world.state().begin_fault(NodeFault::Restart, leader, span);
+                pause(span + RECOVERY + world.scenario.timeout).await;
+            }
+            Operation::PlannedWithBlockedClients => {
+                for client in choices.some_of(self.first_blocked..world.scenario.clients.len()) {
+                    world.state().block(client, choices.within(200..=1_600));
+                }
+            }
+            Operation::PlannedWithDeadConnections => world.state().silence_connections(leader),
+            _ => {}
+        }
+        self.stand(leader, true);
+        let until_elected = match operation {
+            // Released programs use the old primary again after 5 s.
+            Operation::PlannedInTilt => {
+                [choices.within(4_000..=5_000), choices.within(0..=30_000)][choices.below(2)]
+            }
+            _ => choices.within(0..=100),
+        };
+        pause(until_elected).await;
+        let until_named = if operation == Operation::SlowPromotion { 6_000 } else { 1_100 };
+        self.elect(leader, until_named + 300);
+        // The promotion follows after 100 to 200 ms, and the replica may be 45 ms behind.
+        pause([55, choices.within(55..=200)][choices.below(2)]).await;
+        if operation == Operation::PlannedWithStalledPrimary {
+            world.state().freeze(0, 2_000);
+        }
+        world.state().replace_primary(None);
+        pause(until_named).await;
+        match operation {
+            Operation::PlannedWithOutdatedMajority => self.switch(leader, &[]).await,
+            Operation::PlannedWithSilentSentinel | Operation::PlannedWithOutdatedSentinel => {
+                self.switch(leader, &[third]).await;
+            }
+            Operation::LeaderDies => {
+                self.switch(other, &[]).await;
+                world.state().begin_fault(NodeFault::Restart, leader, 1_000);
+            }
+            _ => self.switch(leader, &[other, third]).await,
+        }
     }
 
     fn stand(&self, leader: usize, is_forced: bool) {
@@ -130,23 +165,24 @@ impl Deployment {
         state.publish(leader, "+try-failover");
     }
 
-    async fn begin(&self, leader: usize, is_forced: bool) {
-        self.stand(leader, is_forced);
-        pause(20).await;
-        self.world.state().sentinel(leader).failover = Some("wait_promotion");
-        self.world.state().publish(leader, "+elected-leader");
+    /// Takes the first step of a failover that will last this long.
+    fn elect(&self, leader: usize, span: Millis) {
+        let mut state = self.world.state();
+        let until = state.now + span;
+        state.expect_failover(until);
+        state.sentinel(leader).failover = Some("wait_promotion");
+        state.publish(leader, "+elected-leader");
     }
 
-    /// Promotes the replica with these keys. All sentinels but `left_out` switch to it a second later.
-    async fn promote(&mut self, leader: usize, keys: MemoryNode, left_out: &[usize]) {
-        (self.primary, self.epoch) = (1 - self.primary, self.epoch + 1);
-        self.world.state().set_role(self.primary, Some(keys));
-        pause(1_000).await;
-        self.name(leader, self.epoch, self.primary);
+    /// Lets the leader name the new primary, and then these others.
+    async fn switch(&mut self, leader: usize, others: &[usize]) {
+        self.epoch += 1;
+        let primary = self.world.state().failovers;
+        self.name(leader, self.epoch, primary);
         self.world.state().sentinel(leader).failover = Some("reconf_slaves");
-        for node in SENTINELS.filter(|node| *node != leader && !left_out.contains(node)).chain([leader]) {
+        for node in others.iter().copied().chain([leader]) {
             pause(if node == leader { 200 } else { 2 }).await;
-            self.name(node, self.epoch, self.primary);
+            self.name(node, self.epoch, primary);
             self.world.state().sentinel(node).failover = None;
             self.world.state().publish(node, "+switch-master");
         }
@@ -155,9 +191,5 @@ impl Deployment {
     fn name(&self, node: usize, epoch: u64, primary: usize) {
         let mut state = self.world.state();
         (state.sentinel(node).epoch, state.sentinel(node).primary) = (epoch, primary);
-    }
-
-    fn keys(&self) -> MemoryNode {
-        self.world.state().servers[self.primary].memory.clone()
     }
 }

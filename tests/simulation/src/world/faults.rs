@@ -7,10 +7,14 @@ use super::handle::{World, pause};
 use super::state::State;
 use crate::choices::{Choices, Millis, duration};
 use crate::scenario::{COUNTER, NodeFault};
+use crate::sentinel::operate;
 
 /// Begins a few faults, at random times.
 pub(crate) async fn disturb_nodes(world: World, mut choices: Choices) {
     let scenario = &world.scenario;
+    if scenario.sentinels.is_some() {
+        world.spawn(operate(world.clone(), choices.split()));
+    }
     for _ in 0..choices.within(1..=4) {
         pause(choices.within(0..=4 * scenario.timeout)).await;
         let longest = choices.one_of(&[1, 4, 25]) * scenario.timeout;
@@ -133,7 +137,7 @@ impl State {
         }
     }
 
-    pub(super) fn disturb_node(&mut self, node: usize, until: Millis) {
+    pub(crate) fn disturb_node(&mut self, node: usize, until: Millis) {
         (0..self.scenario.clients.len()).for_each(|client| self.disturb(client, node, until));
     }
 }

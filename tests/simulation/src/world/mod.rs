@@ -1,5 +1,6 @@
 //! Everything around the library: time, tasks, the network and the servers.
 
+mod blocking;
 pub(crate) mod cluster;
 pub(crate) mod faults;
 pub(crate) mod handle;

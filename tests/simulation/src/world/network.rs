@@ -106,8 +106,8 @@ impl State {
     }
 
     fn choose_fault(&mut self, link: usize, words: &[String]) -> Option<CommandFault> {
-        let (scenario, link) = (&self.scenario, &self.links[link]);
-        if !self.has_faults || link.is_silent || !scenario.faulty_nodes.contains(&link.node) {
+        let (scenario, is_faulty, link) = (&self.scenario, self.may_have_faults(link), &self.links[link]);
+        if !self.has_faults || link.is_silent || !is_faulty {
             return None;
         }
         let focused: &[_] = match scenario.focus.and_then(|focus| Some((focus, Script::of(words)?))) {

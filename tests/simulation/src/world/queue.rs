@@ -10,8 +10,9 @@ use super::protocol::{Script, digest, encode};
 use super::state::State;
 use crate::choices::duration;
 
-pub(crate) const NAME: &str = "q";
-pub(super) const ADDED: &str = "{q}:added";
+/// On a cluster, its keys have the first tag.
+pub(crate) const NAME: &str = "a";
+pub(super) const ADDED: &str = "{a}:added";
 
 /// What a server knows of the queue, besides its keys.
 #[derive(Default)]

@@ -26,6 +26,9 @@ pub(crate) fn manager(world: &World, client: usize) -> Manager<Simulated> {
     if world.scenario.is_cluster {
         return manager_at(world, client, "redis+cluster://member:1,member:3");
     }
+    if let Some(access) = world.scenario.sentinels {
+        return manager_at(world, client, &access.url());
+    }
     let runtime = Simulated { world: world.clone(), client };
     let config = runtime.plan().config.clone();
     let manager = if world.scenario.nodes == 1 {
@@ -58,6 +61,7 @@ impl Runtime for Simulated {
         tokio::runtime::Handle::try_current().map_err(|_| NotRunning)?;
         let world = self.world.clone();
         world.state().tasks += 1;
+        let task = world.unless_blocked(self.client, task);
         self.world.spawn(async move {
             task.await;
             world.state().tasks -= 1;
@@ -149,7 +153,7 @@ impl Simulated {
     ) -> RedisResult<AdapterConnection> {
         let settings = client.get_connection_info().redis_settings().clone().set_skip_set_lib_name();
         let (connection, task) = MultiplexedConnection::new_with_config(&settings, socket, config).await?;
-        self.world.spawn(task);
+        self.world.spawn(self.world.unless_blocked(self.client, task));
         Ok(connection.into())
     }
 }

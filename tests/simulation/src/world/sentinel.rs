@@ -1,32 +1,89 @@
-//! Lets some servers reply as sentinels, and changes the roles of the others as a failover does.
+//! Lets some servers reply as sentinels, and replaces the primary as a failover does.
+//!
+//! Server 0 is always the primary, so all faults and checks of a single node apply to it. A failover gives it a new
+//! address, and leaves its connections and its old address to server 1, with a copy of its keys.
+
+use std::ops::Range;
 
 use redlock_core::MemoryNode;
 use redlock_tests::harness::bulk;
 
-use super::state::State;
+use super::state::{RECOVERY, State};
 use crate::choices::Millis;
+use crate::coverage::listed;
 
 /// The name of the primary at the sentinels.
 pub(crate) const SERVICE: &str = "main";
+
+/// The server that was the primary before the last failover.
+pub(crate) const FORMER: usize = 1;
+
+/// The servers that are sentinels.
+pub(crate) const SENTINELS: Range<usize> = 2..5;
+
+listed! {
+    /// How the clients are set up.
+    SentinelAccess {
+        AllSentinels,
+        OneSentinel,
+        /// The URL has one address, which leads to any sentinel.
+        LoadBalancer,
+        /// The URL has all sentinels, under other names than they announce.
+        OtherNames,
+        /// The user may only ask for the primary.
+        FewPermissions,
+    }
+}
 
 /// What a sentinel believes.
 #[derive(Clone, Default)]
 pub(crate) struct Sentinel {
     pub(crate) epoch: u64,
+    /// The address of the primary, as the number of failovers before it.
     pub(crate) primary: usize,
     /// The `failover-state` of the failover that it leads.
     pub(crate) failover: Option<&'static str>,
     pub(crate) is_forced: bool,
+    /// How many commands it has executed.
+    pub(crate) commands: u64,
     /// Links, and the channels to which they have subscribed.
     subscribers: Vec<(usize, String)>,
 }
 
+impl SentinelAccess {
+    pub(crate) fn url(self) -> String {
+        let hosts = match self {
+            Self::AllSentinels | Self::FewPermissions => "node2,node3,node4",
+            Self::OneSentinel => "node2",
+            Self::LoadBalancer => "balancer",
+            Self::OtherNames => "node02,node03,node04",
+        };
+        format!("redis+sentinel://{hosts}/{SERVICE}")
+    }
+}
+
 impl State {
+    /// Returns the server of a host, if that is a primary's or the load balancer.
+    pub(super) fn resolve_behind_sentinels(&self, host: &str) -> Option<usize> {
+        if host == "balancer" {
+            return Some(SENTINELS.start + self.links.len() % SENTINELS.len());
+        }
+        Some(if host.strip_prefix("primary")?.parse() == Ok(self.failovers) { 0 } else { FORMER })
+    }
+
     /// Executes a command at a sentinel. Returns `None` if the server is none.
     pub(super) fn execute_at_sentinel(&mut self, link: usize, words: &[&str]) -> Option<String> {
-        let sentinel = self.servers[self.links[link].node].sentinel.as_mut()?;
+        let server = self.links[link].server;
+        let sentinel = self.servers[server].sentinel.as_mut()?;
+        sentinel.commands += 1;
+        let primary = format!("primary{}", sentinel.primary);
         Some(match words {
             ["HELLO", "3"] => "%1\r\n+proto\r\n:3\r\n".to_owned(),
+            ["SUBSCRIBE", _] | ["SENTINEL", "SENTINELS" | "MYID", ..]
+                if self.scenario.sentinels == Some(SentinelAccess::FewPermissions) =>
+            {
+                "-NOPERM this user has no permissions to run this command\r\n".to_owned()
+            }
             ["SUBSCRIBE", channel] => {
                 sentinel.subscribers.push((link, (*channel).to_owned()));
                 format!(">3\r\n{}{}:1\r\n", bulk("subscribe"), bulk(channel))
@@ -37,13 +94,21 @@ impl State {
                     (Some(_), false) => "master,failover_in_progress",
                     (Some(_), true) => "master,failover_in_progress,force_failover",
                 };
+                // Until the end of its failover, the leader has the old primary here.
+                let is_promoted = sentinel.failover == Some("reconf_slaves");
+                let ip = format!("primary{}", sentinel.primary - usize::from(is_promoted));
                 let epoch = sentinel.epoch.to_string();
-                let mut fields = vec!["flags", flags, "config-epoch", &epoch, "num-other-sentinels", "2"];
+                let mut fields = vec!["ip", &ip, "port", "6379", "flags", flags, "config-epoch", &epoch];
+                fields.extend(["num-other-sentinels", "2"]);
                 fields.extend(sentinel.failover.into_iter().flat_map(|state| ["failover-state", state]));
-                format!("*{}\r\n{}", fields.len(), fields.into_iter().map(bulk).collect::<String>())
+                array(&fields)
             }
-            ["SENTINEL", "GET-MASTER-ADDR-BY-NAME", SERVICE] => {
-                format!("*2\r\n{}{}", bulk(&format!("node{}", sentinel.primary)), bulk("6379"))
+            ["SENTINEL", "GET-MASTER-ADDR-BY-NAME", SERVICE] => array(&[&primary, "6379"]),
+            ["SENTINEL", "MYID"] => bulk(&format!("id{server}")),
+            ["SENTINEL", "SENTINELS", SERVICE] => {
+                let other =
+                    |it| array(&["ip", &format!("node{it}"), "port", "26379", "runid", &format!("id{it}")]);
+                format!("*2\r\n{}", SENTINELS.filter(|it| *it != server).map(other).collect::<String>())
             }
             _ => panic!("the simulated sentinel does not know this command: {words:?}"),
         })
@@ -59,21 +124,67 @@ impl State {
         let text = format!("{}{SERVICE} host 6379", if channel == "+switch-master" { "" } else { "master " });
         let message = format!(">3\r\n{}{}{}", bulk("message"), bulk(channel), bulk(&text));
         for (link, _) in self.sentinel(node).subscribers.clone().into_iter().filter(|it| it.1 == channel) {
-            self.reply(link, message.clone().into_bytes());
+            if !self.links[link].is_silent {
+                self.reply(link, message.clone().into_bytes());
+            }
         }
     }
 
-    /// Makes a server a primary with these keys, or without keys a replica. A sentinel closes its connections then.
-    pub(crate) fn set_role(&mut self, node: usize, keys: Option<MemoryNode>) {
-        self.note(format_args!("node {node} is a {}", if keys.is_some() { "primary" } else { "replica" }));
-        let server = &mut self.servers[node];
-        server.read_only_until = if keys.is_some() { 0 } else { Millis::MAX };
-        (server.memory, server.lines) = (keys.unwrap_or_default(), MemoryNode::default());
-        self.synchronize(node);
-        self.cut_all(node);
+    /// Promotes a replica, which has these keys, or else all. The old primary goes on taking writes.
+    pub(crate) fn replace_primary(&mut self, keys: Option<MemoryNode>) {
+        self.failovers += 1;
+        self.note(format_args!("later writes at the old address do not reach the primary"));
+        let [new, old] = self.servers.get_disjoint_mut([0, FORMER]).unwrap();
+        (old.memory, old.lines, old.read_only_until) = (new.memory.clone(), new.lines.clone(), 0);
+        (old.scripts, old.frozen_until) =
+            (std::mem::take(&mut new.scripts), std::mem::take(&mut new.frozen_until));
+        if let Some(keys) = keys {
+            new.memory = keys;
+        }
+        for link in self.links.iter_mut().filter(|link| link.server == 0) {
+            (link.node, link.server) = (FORMER, FORMER);
+        }
+        self.synchronize(0);
+        self.review_waits();
+    }
+
+    /// Makes the old primary a replica. A sentinel closes its connections then.
+    pub(crate) fn demote_former_primary(&mut self) {
+        self.note(format_args!("node {FORMER} is a replica"));
+        let server = &mut self.servers[FORMER];
+        (server.read_only_until, server.lines) = (Millis::MAX, MemoryNode::default());
+        self.cut_all(FORMER);
+    }
+
+    /// Drops all that is sent on the open connections to a sentinel. New connections work.
+    pub(crate) fn silence_connections(&mut self, sentinel: usize) {
+        self.links.iter_mut().filter(|link| link.server == sentinel).for_each(|link| link.is_silent = true);
+    }
+
+    /// Notes that calls may wait or fail until this time.
+    pub(crate) fn expect_failover(&mut self, until: Millis) {
+        self.faults_end_at = self.faults_end_at.max(until);
+        self.disturb_node(0, until);
+        // `acquire` waits for this long until replicas have copied the new primary.
+        let copy = if self.scenario.has_replicas { 30_000 } else { 0 };
+        self.delayed_until = self.delayed_until.max(until + RECOVERY + self.scenario.timeout + copy);
+    }
+
+    /// Whether the commands of this connection may have faults. One to a sentinel has none at first, because a client
+    /// that cannot reach a sentinel on a new connection either leaves it out.
+    pub(super) fn may_have_faults(&self, link: usize) -> bool {
+        let link = &self.links[link];
+        match self.servers[link.server].sentinel {
+            Some(_) => !self.scenario.faulty_nodes.is_empty() && self.now > link.opened_at + 1_000,
+            None => self.scenario.faulty_nodes.contains(&link.node),
+        }
     }
 
     pub(crate) fn freeze(&mut self, node: usize, span: Millis) {
         self.servers[node].frozen_until = self.now + span;
     }
+}
+
+fn array(words: &[&str]) -> String {
+    format!("*{}\r\n{}", words.len(), words.iter().copied().map(bulk).collect::<String>())
 }

@@ -13,7 +13,7 @@ use super::link::{Event, Link};
 use super::protocol::{Script, parse_token};
 use super::queue::QueueState;
 use super::replica::Replica;
-use super::sentinel::Sentinel;
+use super::sentinel::{FORMER, SENTINELS, Sentinel};
 use crate::checks::waits::Waits;
 use crate::choices::{Choices, Millis, duration, millis};
 use crate::coverage::Coverage;
@@ -31,6 +31,14 @@ pub(crate) struct State {
     pub(crate) servers: Vec<Server>,
     /// Empty, unless the servers form clusters.
     pub(crate) clusters: Vec<Cluster>,
+    /// How often sentinels have replaced the primary.
+    pub(crate) failovers: usize,
+    /// An operation on the sentinels is under way, which may begin further faults.
+    pub(crate) is_operating: bool,
+    /// Until when a failover or a blocked client can keep a call from ending.
+    pub(crate) delayed_until: Millis,
+    /// For each client, until when its tasks do not run.
+    pub(super) blocked_until: Vec<Millis>,
     pub(crate) links: Vec<Link>,
     pub(crate) waits: Waits,
     pub(crate) history: History,
@@ -100,10 +108,23 @@ pub(crate) struct Report {
 
 impl State {
     pub(super) fn new(scenario: Arc<Scenario>, choices: Choices, traces: bool) -> Self {
-        let (clusters, servers) = if scenario.is_cluster { (2, 2 * MEMBERS) } else { (0, scenario.nodes) };
+        let (clusters, servers) = match scenario.sentinels {
+            Some(_) => (0, SENTINELS.end),
+            None if scenario.is_cluster => (2, 2 * MEMBERS),
+            None => (0, scenario.nodes),
+        };
+        let server = |number| match scenario.sentinels {
+            Some(_) if number == FORMER => Server { read_only_until: Millis::MAX, ..Server::default() },
+            Some(_) if number > FORMER => Server { sentinel: Some(Sentinel::default()), ..Server::default() },
+            _ => Server::default(),
+        };
         Self {
             now: 0,
-            servers: (0..servers).map(|_| Server::default()).collect(),
+            servers: (0..servers).map(server).collect(),
+            failovers: 0,
+            is_operating: false,
+            delayed_until: 0,
+            blocked_until: vec![0; scenario.clients.len()],
             clusters: (0..clusters).map(|_| Cluster::default()).collect(),
             waits: Waits::default(),
             partitioned_until: vec![vec![0; servers]; scenario.clients.len()],
@@ -197,6 +218,8 @@ impl State {
     }
 
     pub(super) fn disturb(&mut self, client: usize, node: usize, until: Millis) {
+        // The fault of a sentinel delays the calls to its primary.
+        let node = if self.servers[node].sentinel.is_some() { 0 } else { node };
         let known = &mut self.disturbed_until[client][node];
         *known = (until + RECOVERY + self.scenario.timeout).max(*known);
         self.trouble(until + BACKGROUND_PAUSE);

@@ -30,6 +30,8 @@ pub(crate) struct Cluster {
     pub(crate) unaware: Vec<usize>,
     /// The ports at which the host `name` leads to the second cluster, and not to this one.
     pub(crate) moved_ports: Vec<u16>,
+    /// The members name each other by another host, which leads to the same servers.
+    pub(crate) has_other_names: bool,
     /// How often it has got `CLUSTER SLOTS`.
     pub(crate) queries: usize,
     migration: Option<Migration>,
@@ -62,6 +64,7 @@ impl Default for Cluster {
             cut_off: None,
             unaware: Vec::new(),
             moved_ports: Vec::new(),
+            has_other_names: false,
             queries: 0,
             migration: None,
         }
@@ -71,6 +74,9 @@ impl Default for Cluster {
 impl State {
     /// Returns the server that has this address.
     pub(super) fn resolve(&self, host: &str, port: u16) -> usize {
+        if let Some(server) = self.resolve_behind_sentinels(host) {
+            return server;
+        }
         let is_other = host == "other" || (host == "name" && self.clusters[0].moved_ports.contains(&port));
         match host.strip_prefix("node") {
             Some(number) => number.parse().unwrap(),
@@ -106,7 +112,10 @@ impl State {
             ["ASKING"] => return Some("+OK\r\n".to_owned()),
             ["CLUSTER", "SLOTS"] => {
                 cluster.queries += 1;
-                let address = |at: usize| format!("*2\r\n{}:{}\r\n", bulk(host), at + 1);
+                let name = if cluster.has_other_names { "alias" } else { host };
+                let address = |at: usize| {
+                    format!("*3\r\n{}:{}\r\n{}", bulk(name), at + 1, bulk(&format!("{host}{at}")))
+                };
                 let range = |((_, slot), at)| {
                     format!("*4\r\n:{slot}\r\n:{slot}\r\n{}{}", address(at), address(at ^ 1))
                 };

@@ -1,0 +1,54 @@
+//! Keeps the tasks of a client from running, as a thread does that computes.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::ready;
+
+use tokio::time::sleep_until;
+
+use super::handle::World;
+use super::state::State;
+use crate::choices::{Millis, duration};
+
+/// How much later than the others a task may go on.
+const LONGEST_LAG: Millis = 80;
+
+impl World {
+    /// Runs a task of a client, except while that is blocked. Afterwards its tasks go on in any order.
+    pub(crate) fn unless_blocked<F: Future>(
+        &self,
+        client: usize,
+        task: F,
+    ) -> impl Future<Output = F::Output> + use<F> {
+        let world = self.clone();
+        async move {
+            let (mut task, mut timer, mut seen) = (pin!(task), pin!(sleep_until(world.epoch)), 0);
+            poll_fn(|cx| {
+                let mut state = world.state();
+                let until = state.blocked_until[client];
+                if until > seen && state.now < until + LONGEST_LAG {
+                    let lag = state.choices.one_of(&[0, 0, 5, LONGEST_LAG]);
+                    timer.as_mut().reset(world.epoch + duration(until + lag));
+                    seen = until;
+                }
+                drop(state);
+                if seen > 0 {
+                    ready!(timer.as_mut().poll(cx));
+                }
+                task.as_mut().poll(cx)
+            })
+            .await
+        }
+    }
+}
+
+impl State {
+    pub(crate) fn block(&mut self, client: usize, span: Millis) {
+        let until = self.now + span;
+        self.note(format_args!("FAULT client {client} is blocked until {until}"));
+        self.blocked_until[client] = until;
+        self.faults_end_at = self.faults_end_at.max(until + LONGEST_LAG);
+        self.delayed_until = self.delayed_until.max(until + LONGEST_LAG);
+        self.disturb(client, 0, until + LONGEST_LAG);
+    }
+}
