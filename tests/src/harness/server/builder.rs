@@ -6,6 +6,7 @@ use std::path::Path;
 #[derive(Clone, Debug, Default)]
 pub struct ServerBuilder {
     appendonly: bool,
+    has_defaults: bool,
     pub(super) password: Option<String>,
     arguments: Vec<String>,
     config: Option<String>,
@@ -21,6 +22,12 @@ impl ServerBuilder {
     /// Writes each change to disk before the reply, so that the data is there after a restart, even after a kill.
     pub fn appendonly(mut self, on: bool) -> Self {
         self.appendonly = on;
+        self
+    }
+
+    /// Keeps the defaults of the server for snapshots and for the delay of a copy to a replica, which cost tests time.
+    pub fn with_defaults(mut self) -> Self {
+        self.has_defaults = true;
         self
     }
 
@@ -119,11 +126,13 @@ impl ServerBuilder {
             // It always keeps its data, and reserves the size of a write buffer on disk.
             line.extend(["--unixsocket", &socket, "--log-dir", "stdout", "--rocksdb.write_buffer_size", "4"]);
         } else if !self.sentinel {
-            line.extend(["--save", "", "--unixsocket", &socket]);
+            line.extend(["--unixsocket", &socket]);
             // With `always` a write is on disk before its reply is sent.
             line.extend(["--appendonly", log, "--appendfsync", "always"]);
-            // By default a primary waits 5 s for more replicas before it sends its data.
-            line.extend(["--repl-diskless-sync-delay", "0"]);
+            if !self.has_defaults {
+                // By default a primary waits 5 s for more replicas before it sends its data.
+                line.extend(["--save", "", "--repl-diskless-sync-delay", "0"]);
+            }
         }
         if let Some(password) = &self.password {
             line.extend(["--requirepass", password]);

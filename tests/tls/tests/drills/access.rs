@@ -8,13 +8,15 @@ use redlock_tests::harness::{Server, ServerBuilder};
 use redlock_tls_tests::{Authority, Identity};
 use redlock_tokio::{Address, BasicAuth, credentials_fn};
 
-use crate::MANUAL;
 use crate::load::Load;
+use crate::{MANUAL, form};
 
 /// What clients read for each connection.
 pub(crate) struct Access {
     password: Arc<Mutex<&'static str>>,
     tls: Option<Tls>,
+    /// Servers have the settings of the short form in the long one too.
+    is_quick: bool,
 }
 
 struct Tls {
@@ -40,7 +42,12 @@ impl Authorities {
 
 impl Access {
     pub(crate) fn plain() -> Self {
-        Self { password: Arc::new(Mutex::new("old")), tls: None }
+        Self { password: Arc::new(Mutex::new("old")), tls: None, is_quick: false }
+    }
+
+    /// The same for tests that play dozens of failovers.
+    pub(crate) fn quick() -> Self {
+        Self { is_quick: true, ..Self::plain() }
     }
 
     pub(crate) fn tls() -> Self {
@@ -53,6 +60,7 @@ impl Access {
 
     /// Sets up a server as the manual says.
     pub(crate) fn server(&self, server: ServerBuilder) -> ServerBuilder {
+        let server = if self.is_quick { server } else { form::server(server) };
         self.with_user(server.direct().appendonly(true), SERVER_RIGHTS)
     }
 

@@ -1,11 +1,13 @@
 //! Plays the routine operations of `docs/operations.md` on real servers, under one load and with one judge.
 //!
-//! Each drill runs once, or three times with `REDLOCK_LONG`. `--nocapture` prints the time of each step.
+//! `REDLOCK_LONG` chooses their [long form](form). `--nocapture` prints the time of each step.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod access;
+mod form;
 mod load;
+mod planned;
 mod repeated;
 mod steps;
 
@@ -21,7 +23,7 @@ macro_rules! drills {
         $(mod $deployment {
             $(#[test]
             fn $operation() {
-                for _ in 0..crate::rounds(3) {
+                for _ in 0..crate::rounds(1) {
                     crate::steps::$deployment::$operation();
                 }
             })+
@@ -44,13 +46,9 @@ drills! {
 
 const MANUAL: &str = include_str!("../../../../docs/operations.md");
 
-fn is_long() -> bool {
-    std::env::var_os("REDLOCK_LONG").is_some()
-}
-
 /// Returns how often a test plays its steps. Returns 0, and reports the test as not run, if it may not start servers.
 fn rounds(long: usize) -> usize {
-    match (may_own_servers(), is_long()) {
+    match (may_own_servers(), form::is_long()) {
         (false, _) => 0,
         (true, false) => 1,
         (true, true) => long,

@@ -208,6 +208,13 @@ impl SentinelDeployment {
 
     /// The same at another sentinel.
     pub fn promote_by(&self, sentinel: usize) -> [usize; 2] {
+        self.wait_until_failover_would_last();
+        let from = self.begin_failover(sentinel);
+        [from, self.wait_for_another_primary(from)]
+    }
+
+    /// Waits until no sentinel would undo a promotion.
+    pub fn wait_until_failover_would_last(&self) {
         // A sentinel asks replicas for their roles every 10 s. If it has last seen a former primary in that role, and its next
         // query comes while that server is promoted again, it undoes the promotion (`+convert-to-slave`).
         let is_outdated = |replica: &BTreeMap<String, String>| {
@@ -220,8 +227,6 @@ impl SentinelDeployment {
                 !replicas.iter().any(is_outdated)
             })
         });
-        let from = self.begin_failover(sentinel);
-        [from, self.wait_for_another_primary(from)]
     }
 
     /// Sends `SENTINEL FAILOVER` to a sentinel until it is accepted. Returns the number of the old primary.

@@ -54,6 +54,10 @@ impl Client {
 }
 
 impl Work {
+    pub(super) async fn acquire_and_add(self: Arc<Self>) {
+        tokio::join!(Arc::clone(&self).hold_free_resource(), self.add());
+    }
+
     /// Waits as a standby. As the leader, renews one lease until the client stops.
     async fn lead(self: Arc<Self>) {
         let judge = &self.shared.judge;

@@ -18,11 +18,12 @@ pub(super) enum Progress {
     Renewal,
 }
 
-/// When a call began: the number of the step, and how often an outage had begun or ended.
+/// When a call began: the number of the step, and how often an outage and a failover had begun or ended.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Moment {
     pub(super) step: u32,
     pub(super) outage_edges: u32,
+    pub(super) failover_edges: u32,
 }
 
 #[derive(Default)]
@@ -69,10 +70,16 @@ impl Judge {
     }
 
     /// Judges a failed call. Only one that overlaps an outage may fail, or that is in flight when sentinels begin a
-    /// failover: its reply must not count.
+    /// failover: its reply must not count. No outage excuses the report of a failover that has not happened.
     pub(super) fn failed(&self, call: &str, began: Moment, error: impl Display) {
-        let was_in_flight = error.to_string().contains("connection lost: a failover is under way");
-        if was_in_flight || began.outage_edges % 2 == 1 || began.outage_edges != self.now().outage_edges {
+        let (text, now) = (error.to_string(), self.now());
+        let overlaps = |before: u32, after| before % 2 == 1 || before != after;
+        let reports_failover =
+            ["a failover is under way", "has replaced this primary"].iter().any(|it| text.contains(it));
+        let was_in_flight = text.contains("connection lost: a failover is under way");
+        if (was_in_flight || overlaps(began.outage_edges, now.outage_edges))
+            && (!reports_failover || overlaps(began.failover_edges, now.failover_edges))
+        {
             let verdict = &mut self.record().verdict;
             verdict.failed_calls += 1;
             verdict.last_failure = format!("{call}: {error}");

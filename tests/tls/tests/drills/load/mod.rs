@@ -10,31 +10,27 @@ mod verdict;
 #[path = "../../../../../crates/redlock-tokio/tests/contended/witness.rs"]
 mod witness;
 
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use redis::cluster_routing::Slot;
 use redlock_tests::harness::{HANG_LIMIT, Server, Stopwatch, unique};
+use redlock_tokio::Manager;
 use redlock_tokio::claims::{self, Claim, Claims};
-use redlock_tokio::{Config, ConfigBuilder, Manager};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use self::client::Client;
 pub(crate) use self::client::HOLD;
+use self::client::{Client, Work};
 use self::judge::{Judge, Progress};
 pub(crate) use self::verdict::{Verdict, Violation};
 use self::witness::Witness;
 
 /// A tag of each shard of a cluster. All keys but those of free resources have the first.
 pub(crate) const TAGS: [&str; 3] = ["{b}", "{c}", "{a}"];
-
-/// Returns settings with which a busy machine fails no call, and with which no key expires during a drill.
-pub(crate) fn patient() -> ConfigBuilder {
-    Config::builder().ttl(3 * HANG_LIMIT).operation_timeout(HANG_LIMIT / 2)
-}
 
 /// Clients that work in the background while a test plays the operator.
 pub(crate) struct Load {
@@ -96,6 +92,32 @@ impl Load {
         self.shared.judge.record().now.outage_edges += 1;
         let result = self.step(name, step);
         self.shared.judge.record().now.outage_edges += 1;
+        result
+    }
+
+    /// Runs steps that have a failover. Elsewhere, a client that reports one is wrong.
+    pub(crate) fn with_failover<T>(&self, steps: impl FnOnce() -> T) -> T {
+        self.shared.judge.record().now.failover_edges += 1;
+        let result = steps();
+        self.shared.judge.record().now.failover_edges += 1;
+        result
+    }
+
+    /// Keeps the only thread of the clients busy during `step`. Then each client acquires and adds at once, while another
+    /// task keeps the thread busy for `and_then`.
+    pub(crate) fn block<T>(&self, and_then: Duration, step: impl FnOnce() -> T) -> T {
+        let ((begin, has_begun), (end, has_ended)) = (mpsc::channel(), mpsc::channel::<()>());
+        let clients: Vec<_> = self.clients.iter().map(|client| Arc::clone(&client.work)).collect();
+        let calls = self.runtime.spawn(async move {
+            begin.send(()).unwrap();
+            let _ = has_ended.recv();
+            tokio::spawn(async move { thread::sleep(and_then) });
+            join_all(clients.into_iter().map(Work::acquire_and_add)).await;
+        });
+        has_begun.recv().unwrap();
+        let result = step();
+        drop(end);
+        self.runtime.block_on(calls).unwrap();
         result
     }
 

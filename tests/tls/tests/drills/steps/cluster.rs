@@ -7,8 +7,8 @@ use redlock_tests::harness::{Cluster, HANG_LIMIT, Relay, Server, Stopwatch, wait
 
 use super::one_redis::{client, restart};
 use crate::access::{Access, reload_certificates, run};
-use crate::is_long;
-use crate::load::{Load, TAGS, keys_of, patient};
+use crate::form::{self, is_long};
+use crate::load::{Load, TAGS, keys_of};
 
 pub(crate) fn replace_a_client() {
     let (cluster, mut load) = start(&Access::plain());
@@ -41,7 +41,9 @@ pub(crate) fn resharding() {
 pub(crate) fn add_and_remove_a_replica() {
     let access = Access::plain();
     let (mut cluster, load) = start(&access);
-    load.step("a replica is added", || cluster.add_server(|server| access.server(server), Some(0)));
+    load.step("a replica is added", || {
+        cluster.add_server(|server| form::member(access.server(server)), Some(0));
+    });
     load.step("a replica is removed", || cluster.remove_server(3));
     finish(load, &cluster);
 }
@@ -49,7 +51,9 @@ pub(crate) fn add_and_remove_a_replica() {
 pub(crate) fn add_and_remove_a_shard() {
     let access = Access::plain();
     let (mut cluster, load) = start(&access);
-    load.step("a primary is added", || cluster.add_server(|server| access.server(server), None));
+    load.step("a primary is added", || {
+        cluster.add_server(|server| form::member(access.server(server)), None);
+    });
     let (old, new) = (&cluster.servers()[0], &cluster.servers()[6]);
     move_slot(&load, &cluster, old, new);
     move_slot(&load, &cluster, new, old);
@@ -84,9 +88,10 @@ pub(crate) fn replace_a_certificate() {
 /// The only name of the URL moves from one replica to another.
 pub(crate) fn move_a_name() {
     let access = Access::plain();
-    let mut cluster = Cluster::with_replicas(|server| access.server(server));
+    let mut cluster = Cluster::with_replicas(|server| form::member(access.server(server)));
     let name = Relay::start(cluster.replicas()[2].address());
-    let mut load = Load::start(client(&access, &format!("redis+cluster://{}", name.address()), patient()));
+    let mut load =
+        Load::start(client(&access, &format!("redis+cluster://{}", name.address()), form::config()));
     load.step("the name has moved", || name.set_target(cluster.replicas()[1].address()));
     load.step("the old member is removed", || cluster.remove_server(5));
     load.replace_clients();
@@ -100,14 +105,14 @@ pub(crate) fn fail_over(load: &Load, cluster: &Cluster, shard: usize) {
     if old.info("redis_version").unwrap().starts_with("6.2.") {
         // Redis 6.2 pauses the old primary for 10 s, also if the failover ends earlier (redis/redis#10985). Until then
         // it neither replies to writes nor applies those of the new primary. The pause also blocks `PUBLISH`.
-        load.outage("the replica is promoted", step);
+        load.with_failover(|| load.outage("the replica is promoted", step));
         let watch = Stopwatch::start();
         run::<()>(old, "PUBLISH drill pause");
         println!("the pause of the old primary has ended: {:.0?}", watch.elapsed());
     } else {
         load.step("the replica is promoted", step);
     }
-    cluster.wait_for_replica(old);
+    wait_for_replica(cluster, old);
 }
 
 /// Sends a command to a replica, and waits until it is a primary.
@@ -118,17 +123,19 @@ pub(crate) fn promote(replica: &Server, command: &str) {
 
 /// Moves the slot of the leader, the contended resource and the queue.
 pub(crate) fn move_slot(load: &Load, cluster: &Cluster, from: &Server, to: &Server) {
-    load.step("the slot has moved", || {
+    let step = || {
         let migration = cluster.begin_migration(TAGS[0], from, to);
         thread::sleep(Duration::from_millis(200));
         migration.move_keys();
         migration.finish();
-    });
+    };
+    // A call with several keys waits for the end of the move, which can take longer than the default timeout.
+    if is_long() { load.outage("the slot has moved", step) } else { load.step("the slot has moved", step) }
 }
 
 fn start(access: &Access) -> (Cluster, Load) {
-    let cluster = Cluster::with_replicas(|server| access.server(server));
-    let load = Load::start(client(access, &cluster.url(), patient()));
+    let cluster = Cluster::with_replicas(|server| form::member(access.server(server)));
+    let load = Load::start(client(access, &cluster.url(), form::config()));
     (cluster, load)
 }
 
@@ -136,11 +143,19 @@ fn take_down(load: &Load, cluster: &Cluster, replica: &Server) {
     load.step("a replica is stopped", || replica.shut_down());
     load.step("it is back", || {
         replica.restart();
+        wait_for_replica(cluster, replica);
+    });
+}
+
+/// Replication may begin before the cluster bus is connected, without which `CLUSTER FAILOVER` is refused.
+fn wait_for_replica(cluster: &Cluster, replica: &Server) {
+    if !is_long() {
         cluster.wait_for_replica(replica);
-        // Replication may begin before the cluster bus is connected, without which `CLUSTER FAILOVER` is refused.
-        wait_until("it is connected to all members", HANG_LIMIT, || {
-            !run::<String>(replica, "CLUSTER NODES").contains("disconnected")
-        });
+    }
+    wait_until("it is in sync, and connected to all members", HANG_LIMIT, || {
+        thread::sleep(Duration::from_millis(20));
+        replica.info("master_link_status").as_deref() == Some("up")
+            && !run::<String>(replica, "CLUSTER NODES").contains("disconnected")
     });
 }
 

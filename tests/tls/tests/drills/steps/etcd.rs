@@ -6,7 +6,8 @@ use redlock_tls_tests::Identity;
 use redlock_tokio::Manager;
 
 use crate::access::Authorities;
-use crate::load::{Load, patient};
+use crate::form;
+use crate::load::Load;
 
 pub(crate) fn replace_a_client() {
     let (members, mut load) = start();
@@ -107,7 +108,7 @@ fn light_load(connect: impl Fn() -> Manager + 'static) -> Load {
 }
 
 fn client(node: EtcdNode) -> impl Fn() -> Manager {
-    move || Manager::single(node.clone(), patient().build().unwrap()).unwrap()
+    move || Manager::single(node.clone(), form::config().build().unwrap()).unwrap()
 }
 
 fn step_down(load: &Load, members: &EtcdCluster, member: usize) {

@@ -7,7 +7,8 @@ use redlock_tests::harness::{HANG_LIMIT, Relay, Server, wait_until};
 use redlock_tokio::{ConfigBuilder, Manager};
 
 use crate::access::{Access, reload_certificates, run};
-use crate::load::{Load, patient};
+use crate::form;
+use crate::load::Load;
 
 pub(crate) fn replace_a_client() {
     let (server, mut load) = start(&Access::plain());
@@ -46,7 +47,7 @@ pub(crate) fn move_a_name() {
     let access = Access::plain();
     let [old, new] = [(); 2].map(|()| access.server(Server::builder()).start());
     let name = Relay::start(old.address());
-    let load = Load::start(client(&access, &name.url(), patient()));
+    let load = Load::start(client(&access, &name.url(), form::config()));
     load.outage("the name has moved", || move_name(&name, &old, &new));
     load.step("the old server is stopped", || old.shut_down());
     load.finish(|| new.keys());
@@ -87,6 +88,6 @@ pub(super) fn move_name(name: &Relay, old: &Server, new: &Server) {
 
 fn start(access: &Access) -> (Server, Load) {
     let server = access.server(Server::builder()).start();
-    let load = Load::start(client(access, &url(&server), patient()));
+    let load = Load::start(client(access, &url(&server), form::config()));
     (server, load)
 }

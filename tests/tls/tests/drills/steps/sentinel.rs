@@ -3,11 +3,12 @@
 use std::thread;
 use std::time::Duration;
 
-use redlock_tests::harness::{Relay, SentinelBuilder, SentinelDeployment, Server};
+use redlock_tests::harness::{HANG_LIMIT, Relay, SentinelBuilder, SentinelDeployment, Server, wait_until};
 
 use super::one_redis::{client, restart};
 use crate::access::{Access, reload_certificates, sentinel_rights};
-use crate::load::{Load, keys_of, patient};
+use crate::form::{self, is_long};
+use crate::load::{Load, keys_of};
 
 pub(crate) fn replace_a_client() {
     let (deployment, mut load) = start(&Access::plain());
@@ -21,7 +22,7 @@ pub(crate) fn restart_a_server() {
     take_down(&load, &deployment, &deployment.all_servers()[1]);
     load.outage("the primary is back", || {
         restart(&deployment.all_servers()[0]);
-        deployment.wait_until_ready();
+        wait_until_in_sync(&deployment, 2);
     });
     finish(load, &deployment);
 }
@@ -36,6 +37,7 @@ pub(crate) fn add_and_remove_a_replica() {
     let (mut deployment, load) = start(&Access::plain());
     load.step("a replica is added", || {
         deployment.add_replica();
+        wait_until_in_sync(&deployment, 3);
     });
     load.step("a replica is removed", || deployment.remove_replica(1));
     fail_over(&load, &deployment, 0);
@@ -46,10 +48,11 @@ pub(crate) fn add_and_remove_a_sentinel() {
     let (mut deployment, load) = start(&Access::plain());
     load.step("a sentinel is added", || {
         deployment.add_sentinel();
-        deployment.wait_until_ready();
+        thread::sleep(NEW_SENTINEL);
     });
     load.step("a sentinel of the URL is removed", || deployment.remove_sentinel(0));
-    fail_over(&load, &deployment, 0);
+    // The leader is the sentinel that the URL lacks.
+    fail_over(&load, &deployment, 2);
     finish(load, &deployment);
 }
 
@@ -59,7 +62,6 @@ pub(crate) fn rolling_maintenance() {
     for server in deployment.sentinels().iter().chain(replicas) {
         take_down(&load, &deployment, server);
     }
-    thread::sleep(SUBSCRIBING);
     fail_over(&load, &deployment, 2);
     take_down(&load, &deployment, primary);
     finish(load, &deployment);
@@ -69,7 +71,6 @@ pub(crate) fn change_a_password() {
     let access = Access::plain();
     let (deployment, load) = start(&access);
     access.change_password(&load, deployment.all_servers().iter().chain(deployment.sentinels()));
-    thread::sleep(SUBSCRIBING);
     fail_over(&load, &deployment, 0);
     finish(load, &deployment);
 }
@@ -84,31 +85,28 @@ pub(crate) fn replace_a_certificate() {
             if deployment.sentinels().iter().any(|sentinel| sentinel.port() == server.port()) {
                 server.shut_down();
                 server.restart();
-                // Otherwise a client may have lost all sentinels before it has the first one back.
-                thread::sleep(SUBSCRIBING);
+                thread::sleep(RESTARTED_SENTINEL);
             } else {
                 reload_certificates(server);
             }
         },
     );
-    thread::sleep(SUBSCRIBING);
     fail_over(&load, &deployment, 0);
     finish(load, &deployment);
 }
 
 pub(crate) fn move_a_name() {
     let access = Access::plain();
-    let mut deployment = builder(&access, sentinel_rights()).start();
+    let mut deployment = form::sentinels(builder(&access, sentinel_rights())).start();
     let name = Relay::start(deployment.sentinel().address());
     let url = deployment.url().replace(deployment.sentinel().address(), name.address());
-    let load = Load::start(client(&access, &url, patient().replicas(1)));
+    let load = Load::start(client(&access, &url, form::config().replicas(1)));
     load.step("the name has moved", || {
         let new = deployment.add_sentinel().public_address();
-        deployment.wait_until_ready();
+        thread::sleep(NEW_SENTINEL);
         name.set_target(new);
     });
     load.step("the old sentinel is removed", || deployment.remove_sentinel(0));
-    thread::sleep(SUBSCRIBING);
     fail_over(&load, &deployment, 2);
     finish(load, &deployment);
 }
@@ -122,17 +120,25 @@ pub(crate) fn builder(access: &Access, rights: &str) -> SentinelBuilder {
 }
 
 fn start(access: &Access) -> (SentinelDeployment, Load) {
-    let deployment = builder(access, sentinel_rights()).start();
-    let load = Load::start(client(access, &deployment.url(), patient().replicas(1)));
+    let deployment = form::sentinels(builder(access, sentinel_rights())).start();
+    let load = Load::start(client(access, &deployment.url(), form::config().replicas(1)));
     (deployment, load)
 }
 
 /// The old primary is demoted in a step of its own, so clients must leave it while it still takes writes.
 fn fail_over(load: &Load, deployment: &SentinelDeployment, sentinel: usize) {
-    let [old, _] = load.step("the sentinels have switched", || deployment.promote_by(sentinel));
+    let old = load.with_failover(|| match is_long() {
+        true => load.outage("the new primary has a replica", || {
+            let old = deployment.begin_failover(sentinel);
+            deployment.wait_for_another_primary(old);
+            wait_until_in_sync(deployment, 1);
+            old
+        }),
+        false => load.step("the sentinels have switched", || deployment.promote_by(sentinel)[0]),
+    });
     load.step("the old primary is a replica", || {
         deployment.demote(old);
-        deployment.wait_until_ready();
+        wait_until_in_sync(deployment, deployment.all_servers().len() - 1);
     });
 }
 
@@ -140,8 +146,25 @@ fn take_down(load: &Load, deployment: &SentinelDeployment, server: &Server) {
     load.step("a sentinel or a replica is stopped", || server.shut_down());
     load.step("it is back", || {
         server.restart();
-        deployment.wait_until_ready();
+        match deployment.sentinels().iter().any(|sentinel| sentinel.port() == server.port()) {
+            true => thread::sleep(RESTARTED_SENTINEL),
+            false => wait_until_in_sync(deployment, deployment.all_servers().len() - 1),
+        }
     });
+}
+
+/// Waits until the primary lists so many replicas with `state=online`, and then for 2 s.
+fn wait_until_in_sync(deployment: &SentinelDeployment, replicas: usize) {
+    let primary = &deployment.all_servers()[deployment.primary()];
+    wait_until("the replicas are in sync", HANG_LIMIT, || {
+        thread::sleep(Duration::from_millis(50));
+        let info = redis::cmd("INFO")
+            .arg("replication")
+            .query::<String>(&mut primary.connection())
+            .unwrap_or_default();
+        info.matches("state=online").count() >= replicas
+    });
+    thread::sleep(Duration::from_secs(2));
 }
 
 #[track_caller]
@@ -149,5 +172,6 @@ fn finish(load: Load, deployment: &SentinelDeployment) {
     load.finish(|| keys_of(deployment.all_servers()));
 }
 
-/// How long the manual says to wait until clients listen to a sentinel that has started.
-const SUBSCRIBING: Duration = Duration::from_secs(2);
+/// How long the manual says to wait after the restart of a sentinel, and after the start of a new one.
+const RESTARTED_SENTINEL: Duration = Duration::from_secs(2);
+const NEW_SENTINEL: Duration = Duration::from_secs(5);

@@ -3,54 +3,54 @@
 use std::thread;
 use std::time::Duration;
 
-use redlock_tests::harness::{HANG_LIMIT, Relay, Server};
+use redlock_tests::harness::{Relay, Server};
 use redlock_tokio::{ConfigBuilder, Manager};
 
 use super::one_redis::{move_name, replicate, url};
 use crate::access::{Access, reload_certificates};
-use crate::is_long;
-use crate::load::{HOLD, Load, keys_of, patient};
+use crate::form::{self, is_long};
+use crate::load::{HOLD, Load, keys_of};
 
 pub(crate) fn replace_a_client() {
-    let (nodes, mut load) = start(&Access::plain(), patient());
+    let (nodes, mut load) = start(&Access::plain(), form::config());
     load.replace_clients();
     load.finish(|| keys_of(&nodes));
 }
 
 pub(crate) fn restart_a_server() {
-    let (nodes, load) = start(&Access::plain(), patient());
+    let (nodes, load) = start(&Access::plain(), form::config());
     take_down(&load, &nodes[0], Duration::ZERO);
     load.finish(|| keys_of(&nodes));
 }
 
 pub(crate) fn add_and_remove_a_replica() {
-    let (nodes, load) = start(&Access::plain(), patient());
+    let (nodes, load) = start(&Access::plain(), form::config());
     replicate(&load, &nodes[0]);
     load.finish(|| keys_of(&nodes));
 }
 
 /// The first node is away for longer than the ttl, so the leader needs `repair` to do without the second.
 pub(crate) fn rolling_maintenance() {
-    let ttl = HANG_LIMIT / 6;
-    let (nodes, load) = start(&Access::plain(), patient().ttl(ttl).operation_timeout(ttl / 2));
+    let (config, ttl) = form::config_with_short_ttl();
+    let (nodes, load) = start(&Access::plain(), config);
     for (number, node) in nodes.iter().enumerate() {
         take_down(&load, node, if number == 0 || is_long() { ttl } else { Duration::ZERO });
         // Leases that are not renewed lack this node until they end.
-        thread::sleep(HOLD);
+        thread::sleep(if is_long() { ttl } else { HOLD });
     }
     load.finish(|| keys_of(&nodes));
 }
 
 pub(crate) fn change_a_password() {
     let access = Access::plain();
-    let (nodes, load) = start(&access, patient());
+    let (nodes, load) = start(&access, form::config());
     access.change_password(&load, &nodes);
     load.finish(|| keys_of(&nodes));
 }
 
 pub(crate) fn replace_a_certificate() {
     let access = Access::tls();
-    let (nodes, load) = start(&access, patient());
+    let (nodes, load) = start(&access, form::config());
     access.replace_certificates(&load, &nodes, reload_certificates);
     load.finish(|| keys_of(&nodes));
 }
@@ -59,7 +59,7 @@ pub(crate) fn move_a_name() {
     let access = Access::plain();
     let [old, new, second, third] = [(); 4].map(|()| access.server(Server::builder()).start());
     let name = Relay::start(old.address());
-    let load = Load::start(client(&access, [name.url(), url(&second), url(&third)], patient()));
+    let load = Load::start(client(&access, [name.url(), url(&second), url(&third)], form::config()));
     load.outage("the name has moved", || move_name(&name, &old, &new));
     load.step("the old server is stopped", || old.shut_down());
     thread::sleep(HOLD);
