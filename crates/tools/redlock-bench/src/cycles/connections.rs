@@ -1,11 +1,11 @@
-//! Measures cycles over TLS, with a replica that confirms them, and on connections that were idle.
+//! Measures cycles over TLS, with a replica that confirms them, behind sentinels, and on connections that were idle.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use nix::sys::resource::UsageWho;
 use redis::{Client, TlsCertificates};
-use redlock_tests::harness::{Relay, Server};
+use redlock_tests::harness::{Relay, SentinelDeployment, Server};
 use redlock_tls_tests::{Authority, TlsServer};
 use redlock_tokio::{Config, Manager};
 
@@ -55,6 +55,18 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
             compare(&workload(name, tasks), &Client::open(primary.url())?, replicas, options.rounds())?;
         }
     }
+    // A round is longer than the others, so that it has many queries to the sentinels.
+    for (name, tasks, cycles) in [("Sentinel, alone", 1, 5_000), ("Sentinel, 64 tasks", 64, 500)] {
+        if wants(name) {
+            let deployment = SentinelDeployment::builder().start();
+            let workload = Workload::new(name, 1, tasks, cycles, Outage::None);
+            let (primary, url) = (Client::open(deployment.servers()[0].url())?, deployment.url());
+            compare_with(&workload, options.rounds(), async |kind| match kind {
+                Kind::Baseline => connect(kind, &primary, 0).await,
+                _ => Ok(Subject::Redlock(Manager::single(url.as_str(), Config::default())?)),
+            })?;
+        }
+    }
     for (name, millis) in [("silence, loopback", 0), ("silence, 1 ms away", 1)] {
         if wants(name) {
             let server = Server::start();
@@ -76,11 +88,19 @@ async fn connect(kind: Kind, client: &Client, replicas: u32) -> Result<Subject, 
 }
 
 fn compare(workload: &Workload, client: &Client, replicas: u32, rounds: usize) -> Result<(), Failure> {
+    compare_with(workload, rounds, async |kind| connect(kind, client, replicas).await)
+}
+
+fn compare_with(
+    workload: &Workload,
+    rounds: usize,
+    connect: impl AsyncFn(Kind) -> Result<Subject, Failure>,
+) -> Result<(), Failure> {
     let mut measured = KINDS.map(|_| Vec::new());
     for round in 1..=rounds {
         for (kind, measured) in KINDS.into_iter().zip(&mut measured) {
             measured.extend(workload.threads.runtime()?.block_on(async {
-                let subject = connect(kind, client, replicas).await?;
+                let subject = connect(kind).await?;
                 workload.warm_up(&subject).await?;
                 workload.run(&subject, round).await
             })?);
