@@ -3,7 +3,7 @@
 use std::iter;
 use std::sync::Arc;
 
-use redlock_core::Error;
+use redlock_core::{Cause, Error};
 
 use crate::holder::HolderReader;
 use crate::manager::Manager;
@@ -34,6 +34,7 @@ impl<R: Runtime> Manager<R> {
             name: Arc::clone(node.name()),
             state,
             primary,
+            missing_sentinels: node.missing_sentinels().filter(|_| is_open),
         });
         Health { nodes: nodes.collect(), is_open }
     }
@@ -104,6 +105,7 @@ pub struct NodeHealth {
     name: Arc<str>,
     state: NodeState,
     primary: Option<Arc<str>>,
+    missing_sentinels: Option<Cause>,
 }
 
 impl NodeHealth {
@@ -124,5 +126,13 @@ impl NodeHealth {
     #[must_use]
     pub fn primary(&self) -> Option<&str> {
         self.primary.as_deref()
+    }
+
+    /// Returns which sentinels of the node cannot be asked, and why. `None` if all can, and for a node without sentinels.
+    ///
+    /// The node goes on granting leases. But if such a sentinel leads a planned failover, there can be two holders.
+    #[must_use]
+    pub const fn missing_sentinels(&self) -> Option<&Cause> {
+        self.missing_sentinels.as_ref()
     }
 }

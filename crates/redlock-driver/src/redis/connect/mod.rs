@@ -15,11 +15,7 @@ pub use credentials::{CredentialsFn, credentials_fn};
 pub(crate) use dial::{Attempt, Progress, backoff, no_connection, speaks_resp, speaks_tls, within};
 pub use dial::{CONNECT_TIMEOUT, DIAL_TIMEOUT, Resolver};
 pub(crate) use endpoint::Endpoint;
-pub(crate) use sentinel::{
-    Event, Primary, SentinelConnection, SentinelMachine, Sentinels, Verdict, failover_cause,
-};
-#[cfg(test)]
-pub(crate) use sentinel::{Report, Stage};
+pub(crate) use sentinel::{Member, Primary, Sentinels, Verdict, View, failover_cause};
 pub(crate) use server::Server;
 #[cfg(feature = "certificates")]
 pub(crate) use tls::{Certificates, CertificatesFn};

@@ -115,7 +115,7 @@ impl<R: Connect> ManagedConnection<R> {
         }
     }
 
-    /// Fails if the node has sentinels, and would not hear of a failover that one of them begins.
+    /// Fails if the node has sentinels, and cannot ask all of them.
     pub(crate) fn check(&self) -> impl Future<Output = Result<(), Cause>> + Send + 'static + use<R> {
         let shared = Arc::clone(&self.0);
         async move {

@@ -13,7 +13,7 @@ use tracing::{debug, warn};
 
 use super::calls::{Call, next_ended};
 use super::queries::{self, Dialled};
-use super::sentinels;
+use super::sentinels::SentinelLink;
 use super::shared::{Locked, Open, Shared, Sink, TaskState, deliver};
 use super::wake_budget::WakeBudget;
 use crate::redis::connect::{Endpoint, Uptime};
@@ -34,13 +34,7 @@ pub(super) fn start<'a, R: Connect>(shared: &'a Arc<Shared<R>>, mut state: Locke
         waker: None,
     });
     state.machine.seed(random_seed(&shared.runtime).unwrap_or_default());
-    let sentinels = match &shared.endpoint {
-        Endpoint::Sentinel(sentinels) => {
-            state.machine.follow_sentinels(sentinels.count());
-            Some(sentinels::follow(Arc::clone(shared), sentinels.clone()).boxed())
-        }
-        _ => None,
-    };
+    let sentinels = SentinelLink::new(shared).inspect(|_| state.machine.follow_sentinels());
     drop(state);
     let task = NodeTask {
         sentinels,
@@ -73,7 +67,7 @@ struct NodeTask<R: Connect> {
     /// Watches the server of the latest connection, whose generation is `watched`.
     watch: Option<BoxFuture<'static, ()>>,
     watched: u64,
-    sentinels: Option<BoxFuture<'static, ()>>,
+    sentinels: Option<SentinelLink<R>>,
     timer: Option<BoxFuture<'static, ()>>,
     has_yielded: bool,
 }
@@ -177,8 +171,9 @@ impl<R: Connect> NodeTask<R> {
         {
             return cx.waker().wake_by_ref();
         }
-        poll_some(&mut self.sentinels, cx);
+        self.sentinels.iter_mut().for_each(|it| it.poll(cx));
         if let Some(dialled) = poll_some(&mut self.dial, cx) {
+            self.sentinels.iter_mut().for_each(|it| it.on_dialled(dialled.is_ok()));
             // The dial may have brought a new map of slots.
             self.shared.reroute();
             self.on_dialled(dialled, cx);
@@ -234,6 +229,7 @@ impl<R: Connect> NodeTask<R> {
                 Output::Dial => self.dial = Some(Box::pin(queries::dial(Arc::clone(&self.shared)))),
                 Output::CancelDial => self.dial = None,
                 Output::Redirected => self.shared.reroute(),
+                Output::AskSentinels(reply_at) => self.sentinels.iter_mut().for_each(|it| it.cover(reply_at)),
                 Output::Close(generation) => self.close(generation),
                 // The next connection shows whether the watches of keys can go on.
                 Output::Left(_, Reason::Replaced | Reason::Stalled) => {}
@@ -302,6 +298,10 @@ fn log(node: &str, output: &Output) {
             debug!(%node, reconnects = count, "the server still refuses: connecting again");
         }
         Output::Health(event) => event.log(node),
-        Output::Dial | Output::CancelDial | Output::Redirected | Output::Close(_) => {}
+        Output::Dial
+        | Output::CancelDial
+        | Output::Redirected
+        | Output::AskSentinels(_)
+        | Output::Close(_) => {}
     }
 }
