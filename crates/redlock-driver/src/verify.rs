@@ -78,7 +78,10 @@ impl<R: Runtime> Manager<R> {
                 join_all(nodes.iter().map(|node| query(&runtime, node, deadline, operation_timeout)));
             let (mut facts, tried) = join(queries, leases.hold(&runtime, deadline)).await;
             // The nodes of the trial leases still follow the sentinels.
-            facts.iter_mut().zip(nodes.iter()).for_each(|(facts, node)| facts.down_after = node.down_after());
+            facts
+                .iter_mut()
+                .zip(nodes.iter())
+                .for_each(|((facts, _), node)| facts.down_after = node.down_after());
             // The caller may have dropped its future.
             let _ = sender.send((facts, tried));
         };

@@ -333,4 +333,4 @@ const IDLE: Duration = Duration::from_secs(1);
 
 /// A connection in use is replaced after this time, because its address may lead to another server by then, and its
 /// credentials may expire.
-const LIFETIME: Duration = Duration::from_secs(30);
+pub(super) const LIFETIME: Duration = Duration::from_secs(30);

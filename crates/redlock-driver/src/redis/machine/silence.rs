@@ -62,7 +62,6 @@ impl<S> NodeMachine<S> {
         self.current.iter_mut().for_each(Pipeline::revive);
         self.failures = 0;
         self.resume(now);
-        self.on_sentinels(now, |sentinels| sentinels.on_dialled(now, true));
     }
 
     /// Begins the test of the current connection.

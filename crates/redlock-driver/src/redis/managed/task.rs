@@ -235,7 +235,7 @@ impl<R: Connect> NodeTask<R> {
                 Output::Left(_, Reason::Replaced | Reason::Stalled) => {}
                 // The next server may be another one.
                 Output::Left(_, Reason::Broken(_)) | Output::Failover { .. } => {
-                    self.shared.tracking.disconnect()
+                    self.shared.tracking.disconnect();
                 }
                 Output::Health(_) | Output::Redial { .. } => {}
             }

@@ -17,7 +17,7 @@ const MAY_IMPORT: [(&str, &str); 15] = [
     ),
     ("redis/tracking", "redis/connect redis/io redis/command transport runtime"),
     ("redis/machine", "redis/pipeline redis/connect redis/io redis/command transport"),
-    ("redis/pipeline", "redis/command transport"),
+    ("redis/pipeline", "redis/connect redis/command transport"),
     ("redis/connect", "redis/io redis/command transport runtime"),
     ("redis/io", "redis/command transport runtime"),
     ("redis/command", "transport runtime"),
