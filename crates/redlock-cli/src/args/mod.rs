@@ -97,7 +97,7 @@ mod tests {
         let subcommand = parse("run --node redis://a --resource nightly -- make -j 4 --").unwrap();
         let Subcommand::Run(run) = subcommand else { panic!("{subcommand:?}") };
         assert_eq!(run.command, ["make", "-j", "4", "--"]);
-        assert_eq!((run.ttl, run.lease.wait, run.renew), (Duration::from_secs(30), WaitLimit::Once, None));
+        assert_eq!((run.ttl, run.lease.wait, run.renew), (Duration::from_secs(30), None, None));
         assert_eq!((run.grace, run.on_lost), (Duration::from_secs(5), OnLost::Term));
         assert_eq!(run.nodes.urls, ["redis://a"]);
         assert!(!run.lease.verbose);
