@@ -9,7 +9,6 @@ use crate::cargo::output;
 const QUIET: &[&str] = &[
     // These measure how soon the program acts, within 250 ms or less.
     "redlock_delays_the_command_by_less_than_150_ms",
-    "a_redlock_frozen_beyond_the_ttl_stops_the_command_when_it_continues",
     "a_lost_quorum_stops_the_command_when_the_lease_expires",
     // `/health` must be right within a second, and each probe has 500 ms.
     "outages::",
