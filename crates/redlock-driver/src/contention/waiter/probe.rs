@@ -20,7 +20,9 @@ pub(super) async fn replies_are_back<R: Runtime>(
 ) {
     let seed = random_seed(&runtime).unwrap_or_default();
     for node in nodes.iter().cycle().skip(seed as usize % nodes.len().max(1)) {
-        timeout::sleep(&runtime, random_pause(seed, runtime.now(), SHORTEST_REPLY / 2)).await;
+        // A node that is down fails the read at once. Without a least pause, a paused clock would never advance.
+        let pause = SHORTEST_REPLY / 8 + random_pause(seed, runtime.now(), SHORTEST_REPLY * 3 / 8);
+        timeout::sleep(&runtime, pause).await;
         let sent_at = runtime.now();
         let read = Request::read(Arc::clone(&key), sent_at.saturating_add(reply_timeout(operation_timeout)));
         let reply = timeout::timeout_at(&runtime, read.deadline, node.send_and_wait(&read)).await;
