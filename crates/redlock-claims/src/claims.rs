@@ -63,7 +63,8 @@ impl<R: Runtime> Claims<R> {
     /// `retry_delay` is the pause between two looks at a server that cannot report new items.
     ///
     /// ```
-    /// #     /// # use redlock_claims::{Claims, Error};
+    /// # use std::time::Duration;
+    /// # use redlock_claims::{Claims, Error};
     /// # fn example<R: redlock_claims::Runtime>(images: Claims<R>) -> Result<Claims<R>, Error> {
     /// images.configure(|settings| settings.ttl(Duration::from_secs(10)).attempts(3))
     /// # }
