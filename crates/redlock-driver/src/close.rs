@@ -13,7 +13,7 @@ use crate::node::Node;
 use crate::runtime::{Runtime, timeout};
 use crate::transport::OpenRelease;
 
-/// Waits for `settled`, or until no release of these managers has been confirmed for `limit`.
+/// Waits for `settled`, or until no release of these managers has been confirmed for `limit`. Only Redis nodes report that.
 pub(crate) async fn while_confirmed<R: Runtime>(
     runtime: &R,
     contexts: &[Arc<Context<R>>],
@@ -21,19 +21,22 @@ pub(crate) async fn while_confirmed<R: Runtime>(
     settled: impl Future<Output = ()>,
 ) {
     let nodes = || contexts.iter().flat_map(|context| context.nodes.iter());
-    let count_all = || contexts.iter().map(|context| count_open(context)).sum::<usize>();
+    let count_all = || nodes().map(|node| open_at(node).len()).sum::<usize>();
     let (mut settled, begun) = (pin!(settled), runtime.now());
-    let (mut open, mut end) = (count_all(), begun.saturating_add(limit));
+    let count_confirmed = || nodes().map(|node| node.open_releases().confirmed).sum::<u64>();
+    let (mut open, mut confirmed, mut end) = (count_all(), count_confirmed(), begun.saturating_add(limit));
     while timeout::timeout_at(runtime, end.min(runtime.now().saturating_add(limit / 10)), &mut settled)
         .await
         .is_none()
     {
         let (now, before) = (runtime.now(), std::mem::replace(&mut open, count_all()));
+        // The number of open releases also falls when one is given up, because its key has expired.
+        let has_reply = std::mem::replace(&mut confirmed, count_confirmed()) != confirmed;
         // During a failover the deletes wait for the new primary, which is named later than one `limit`.
         let awaits_primary = now >= end
             && now.saturating_since(begun) < failover::LONGEST_WAIT
             && nodes().any(|node| node.had_failover(limit));
-        if (open < before || awaits_primary) && !limit.is_zero() {
+        if ((open < before && has_reply) || awaits_primary) && !limit.is_zero() {
             end = now.saturating_add(limit);
         } else if now >= end {
             return;
@@ -52,15 +55,9 @@ pub(crate) fn count_unreleased(nodes: &[Node]) -> usize {
     unconfirmed.values().filter(|count| nodes.len() - **count < quorum(nodes.len())).count()
 }
 
-/// Counts the releases that are not confirmed. Only a Redis node lists them, so on others the leases stand for them.
-fn count_open<R: Runtime>(context: &Context<R>) -> usize {
-    let count = |node: &Node| if node.is_redis() { open_at(node).len() } else { context.leases.count() };
-    context.nodes.iter().map(count).sum()
-}
-
 /// Returns each release once, although it may be on several connections.
 fn open_at(node: &Node) -> Vec<OpenRelease> {
-    let mut open = node.open_releases();
+    let mut open = node.open_releases().open;
     open.sort_unstable();
     open.dedup();
     open

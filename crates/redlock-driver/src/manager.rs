@@ -242,7 +242,7 @@ impl<R: Runtime> Manager<R> {
     /// Releases all leases, waits until their keys are deleted, and closes the connections.
     ///
     /// It waits for the reply of each node to each delete, also to those that are sent again because their connection
-    /// broke. It goes on while the nodes confirm deletes. It gives up one operation timeout after the last confirmation, and
+    /// broke. It goes on while Redis confirms deletes. It gives up one operation timeout after the last confirmation, and
     /// after at most one second for leases on a node that is down. While sentinels replace the primary, it waits for the
     /// new one, for 15 seconds at most. Keys that are not deleted by then expire with their ttl. On Redis, their leases count
     /// in [`Stats::not_released`].

@@ -9,7 +9,7 @@ use redlock_core::{Cause, Fault, Instant, Reply};
 use super::connection::{NodeConnection, Primaries, Shards};
 use crate::redis::io::AnyConnection;
 use crate::redis::{ClusterConnection, Connect};
-use crate::transport::{KeyWatch, NodeState, OpenRelease, ReplySink, Request, RequestId, SendOptions};
+use crate::transport::{KeyWatch, NodeState, OpenReleases, ReplySink, Request, RequestId, SendOptions};
 
 impl<R: Connect> NodeConnection for Arc<ClusterConnection<R>> {
     fn send(
@@ -42,7 +42,7 @@ impl<R: Connect> NodeConnection for Arc<ClusterConnection<R>> {
         Box::pin(ClusterConnection::settled(Self::clone(self)))
     }
 
-    fn open_releases(&self) -> Vec<OpenRelease> {
+    fn open_releases(&self) -> OpenReleases {
         ClusterConnection::open_releases(self)
     }
 

@@ -11,7 +11,7 @@ use crate::redis::io::AnyConnection;
 use crate::redis::{Connect, ManagedConnection};
 use crate::runtime::AnyRuntime;
 use crate::transport::{
-    KeyWatch, NodeFeatures, NodeState, OpenRelease, ReplySink, Request, RequestId, SendOptions,
+    KeyWatch, NodeFeatures, NodeState, OpenReleases, ReplySink, Request, RequestId, SendOptions,
 };
 
 /// Sends commands to one node. [`Node`](super::Node) documents the methods.
@@ -39,7 +39,7 @@ pub(super) trait NodeConnection: Send + Sync {
 
     fn settled(&self) -> BoxFuture<'static, ()>;
 
-    fn open_releases(&self) -> Vec<OpenRelease>;
+    fn open_releases(&self) -> OpenReleases;
 
     fn close(&self);
 
@@ -136,7 +136,7 @@ impl<R: Connect> NodeConnection for Arc<ManagedConnection<R>> {
         Box::pin(ManagedConnection::settled(self))
     }
 
-    fn open_releases(&self) -> Vec<OpenRelease> {
+    fn open_releases(&self) -> OpenReleases {
         ManagedConnection::open_releases(self)
     }
 

@@ -28,7 +28,7 @@ use crate::redis::{Connection, Endpoint, UnmanagedConnection};
 use crate::runtime::AnyRuntime;
 use crate::runtime::fork::{ProcessLocal, in_this_process};
 use crate::transport::{
-    KeyWatch, NodeFeatures, NodeState, OpenRelease, ReplySink, Request, RequestId, SendOptions, Transport,
+    KeyWatch, NodeFeatures, NodeState, OpenReleases, ReplySink, Request, RequestId, SendOptions, Transport,
 };
 
 /// One node of a lease: a Redis server, a logical Redis behind your own connection, or a server in memory.
@@ -263,7 +263,7 @@ impl Node {
     }
 
     /// Returns the releases that have no final reply, if the node is a Redis server.
-    pub(crate) fn open_releases(&self) -> Vec<OpenRelease> {
+    pub(crate) fn open_releases(&self) -> OpenReleases {
         self.connection.peek().map(|connection| connection.open_releases()).unwrap_or_default()
     }
 

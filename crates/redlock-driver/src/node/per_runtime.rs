@@ -15,7 +15,7 @@ use super::connection::{NodeConnection, Shards};
 use crate::redis::io::AnyConnection;
 use crate::redis::reply_to;
 use crate::runtime::{Runtime, lock};
-use crate::transport::{KeyWatch, NodeState, OpenRelease, ReplySink, Request, RequestId, SendOptions};
+use crate::transport::{KeyWatch, NodeState, OpenReleases, ReplySink, Request, RequestId, SendOptions};
 
 /// A node with an address, once for each runtime that uses it at the same time.
 pub(super) struct PerRuntime<R> {
@@ -148,8 +148,8 @@ impl<R: Runtime> NodeConnection for Arc<PerRuntime<R>> {
         join_all(self.all().iter().map(|connection| connection.settled())).map(drop).boxed()
     }
 
-    fn open_releases(&self) -> Vec<OpenRelease> {
-        self.all().iter().flat_map(|connection| connection.open_releases()).collect()
+    fn open_releases(&self) -> OpenReleases {
+        self.all().iter().map(|connection| connection.open_releases()).collect()
     }
 
     fn close(&self) {

@@ -15,7 +15,7 @@ use super::io::Connection;
 use super::machine::{NodeMachine, UNMANAGED_TIMEOUT};
 use super::pipeline::{Batch, CallResult};
 use crate::runtime::{AnyRuntime, OnDrop, Runtime as _, fork, lock, random_seed, timeout};
-use crate::transport::{OpenRelease, Request, SendOptions};
+use crate::transport::{OpenReleases, Request, SendOptions};
 
 /// Runs a [`NodeMachine`] on a user's connection: a connection manager, a cluster's connection, or anything else that
 /// is a [`Connection`].
@@ -67,7 +67,7 @@ impl<C: Connection> UnmanagedConnection<C> {
     }
 
     /// Returns the releases that have no final reply.
-    pub(crate) fn open_releases(&self) -> Vec<OpenRelease> {
+    pub(crate) fn open_releases(&self) -> OpenReleases {
         lock(&self.machine).open_releases()
     }
 

@@ -23,7 +23,7 @@ pub(crate) use self::health::{HealthEvent, HealthTracker};
 pub(crate) use self::key_watch::{KeyState, KeyWatch, MANAGER_LEN, ManagerDigest, ValueDigest};
 pub(crate) use self::node_features::NodeFeatures;
 pub(crate) use self::reply_sink::{ReplySink, RequestId, SendOptions};
-pub(crate) use self::request::{OpenRelease, Request, Role, script_fault};
+pub(crate) use self::request::{OpenRelease, OpenReleases, Request, Role, script_fault};
 pub(crate) use self::slot::{SLOTS, hash_slot};
 
 /// Sends commands to nodes and returns their replies.

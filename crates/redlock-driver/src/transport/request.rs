@@ -55,6 +55,23 @@ pub(crate) struct OpenRelease {
     pub(crate) is_abandoned: bool,
 }
 
+/// The releases of a node that have no final reply yet.
+#[derive(Default)]
+pub(crate) struct OpenReleases {
+    pub(crate) open: Vec<OpenRelease>,
+    /// How many others have had one. A release that is given up leaves `open` too, and does not count.
+    pub(crate) confirmed: u64,
+}
+
+impl FromIterator<Self> for OpenReleases {
+    fn from_iter<I: IntoIterator<Item = Self>>(parts: I) -> Self {
+        parts.into_iter().fold(Self::default(), |mut all, part| {
+            all.open.extend(part.open);
+            Self { confirmed: all.confirmed + part.confirmed, ..all }
+        })
+    }
+}
+
 /// What a request does with its token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {

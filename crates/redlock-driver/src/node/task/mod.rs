@@ -22,7 +22,7 @@ use crate::redis::io::AnyConnection;
 use crate::redis::{Connection, UnmanagedConnection};
 use crate::runtime::{AnyRuntime, Runtime, fork, lock};
 use crate::transport::{
-    KeyWatch, NodeFeatures, NodeState, OpenRelease, ReplySink, Request, RequestId, SendOptions,
+    KeyWatch, NodeFeatures, NodeState, OpenReleases, ReplySink, Request, RequestId, SendOptions,
 };
 
 /// A node that replies to a command through a future.
@@ -80,8 +80,8 @@ pub(super) trait FutureNode: Send + Sync + 'static {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    fn open_releases(&self) -> Vec<OpenRelease> {
-        Vec::new()
+    fn open_releases(&self) -> OpenReleases {
+        OpenReleases::default()
     }
 
     fn close(&self) {}
@@ -213,7 +213,7 @@ impl NodeConnection for TaskNode {
         self.node.settled()
     }
 
-    fn open_releases(&self) -> Vec<OpenRelease> {
+    fn open_releases(&self) -> OpenReleases {
         self.node.open_releases()
     }
 
@@ -268,7 +268,7 @@ impl<C: Connection> FutureNode for Arc<UnmanagedConnection<C>> {
         Some(AnyConnection::new(self.connection.clone()))
     }
 
-    fn open_releases(&self) -> Vec<OpenRelease> {
+    fn open_releases(&self) -> OpenReleases {
         UnmanagedConnection::open_releases(self)
     }
 

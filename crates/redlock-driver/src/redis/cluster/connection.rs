@@ -13,7 +13,7 @@ use crate::redis::connect::{Endpoint, Members};
 use crate::redis::io::Connect;
 use crate::redis::managed::{ManagedConnection, Router, reply_to};
 use crate::runtime::lock;
-use crate::transport::{KeyWatch, OpenRelease, ReplySink, Request, RequestId, Role, SendOptions, hash_slot};
+use crate::transport::{KeyWatch, OpenReleases, ReplySink, Request, RequestId, Role, SendOptions, hash_slot};
 
 /// The primaries of a cluster. Each has its own connection, limits and restart guard, so one that fails holds up no
 /// other.
@@ -144,8 +144,8 @@ impl<R: Connect> ClusterConnection<R> {
     }
 
     /// Returns the releases of all shards that have no final reply.
-    pub(crate) fn open_releases(&self) -> Vec<OpenRelease> {
-        self.nodes().iter().flat_map(|node| node.open_releases()).collect()
+    pub(crate) fn open_releases(&self) -> OpenReleases {
+        self.nodes().iter().map(|node| node.open_releases()).collect()
     }
 
     /// Ends when all shards are settled, and no release has gone to one that was settled before.

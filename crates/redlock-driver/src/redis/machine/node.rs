@@ -16,7 +16,7 @@ use super::silence::Patience;
 use crate::redis::command::Capabilities;
 use crate::redis::connect::{CONNECT_TIMEOUT, Progress, backoff};
 use crate::redis::pipeline::{Delivery, Entry, Liveness, Mode, Pipeline};
-use crate::transport::{HealthEvent, HealthTracker, OpenRelease, RequestId};
+use crate::transport::{HealthEvent, HealthTracker, OpenReleases, RequestId};
 
 /// Owns all that a node knows of its connections and requests. `S` receives the reply to a request.
 ///
@@ -243,14 +243,13 @@ impl<S> NodeMachine<S> {
     }
 
     /// Returns the releases that have no final reply. One that is on several connections is there several times.
-    pub(crate) fn open_releases(&self) -> Vec<OpenRelease> {
+    pub(crate) fn open_releases(&self) -> OpenReleases {
         let leaving = self.shard.iter().flat_map(|shard| shard.entries());
         let written = self.current.iter().chain(&self.retired).flat_map(Pipeline::entries);
         let pending = self.releases.waiting.iter().map(|(_, entry)| entry);
         let all = written.chain(leaving).chain(&self.waiting).chain(pending);
-        all.filter(|entry| entry.is_open_release())
-            .filter_map(|entry| entry.request.to_open_release())
-            .collect()
+        let open = all.filter(|it| it.is_open_release()).filter_map(|it| it.request.to_open_release());
+        OpenReleases { open: open.collect(), confirmed: self.releases.confirmed }
     }
 
     /// Whether the node is down, or has been and has not replied since. A server that accepts connections and then resets

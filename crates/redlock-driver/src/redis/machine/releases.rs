@@ -24,6 +24,8 @@ pub(super) struct PendingReleases<S> {
     pub(super) waiting: VecDeque<(Instant, Entry<S>)>,
     /// Some are due, and wait for room on the connection.
     pub(super) lack_room: bool,
+    /// How many releases the server has replied to.
+    pub(super) confirmed: u64,
     /// The tokens whose only acquire the node has certainly not executed. A lease sends its releases to every node, but
     /// these leave nothing behind if they fail.
     refused: BTreeSet<Token>,
@@ -37,6 +39,7 @@ impl<S> PendingReleases<S> {
         Self {
             waiting: VecDeque::new(),
             lack_room: false,
+            confirmed: 0,
             refused: BTreeSet::new(),
             longest_ttl: Duration::ZERO,
             recent: None,

@@ -215,6 +215,8 @@ impl<S> NodeMachine<S> {
             return self.waiting.insert(self.waiting.partition_point(|other| other.id < entry.id), entry);
         }
         self.releases.remember(now, &answer);
+        self.releases.confirmed +=
+            u64::from(answer.entry().request.role == Role::Release && answer.reply().is_ok());
         if self.releases.needs_repeat(&answer) && !matches!(self.phase, Phase::Idle | Phase::Closed) {
             self.repeat_later(now, answer.copy(now), answer.reply().is_ok());
         }

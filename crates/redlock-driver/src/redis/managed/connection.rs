@@ -12,7 +12,7 @@ use crate::redis::connect::{DIAL_TIMEOUT, Endpoint, Progress, within};
 use crate::redis::io::Connect;
 use crate::redis::machine::NodeMachine;
 use crate::runtime::{OnDrop, lock, timeout};
-use crate::transport::{HealthTracker, KeyWatch, OpenRelease, ReplySink, Request, RequestId, SendOptions};
+use crate::transport::{HealthTracker, KeyWatch, OpenReleases, ReplySink, Request, RequestId, SendOptions};
 
 /// One Redis server, or the primary that sentinels name. It connects at the first request, and stays connected until
 /// it is closed, or dropped and has no pending releases. [`NodeMachine`] has the rules.
@@ -133,7 +133,7 @@ impl<R: Connect> ManagedConnection<R> {
     }
 
     /// Returns the releases that have no final reply.
-    pub(crate) fn open_releases(&self) -> Vec<OpenRelease> {
+    pub(crate) fn open_releases(&self) -> OpenReleases {
         self.0.lock().machine.open_releases()
     }
 
