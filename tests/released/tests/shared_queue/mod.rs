@@ -85,7 +85,8 @@ fn reason_goes(commands: &[(&str, &str)]) {
             while reasons().is_empty() {
                 assert_eq!(old.ask("try"), "none");
             }
-            assert_eq!(reasons(), [None], "the reason is that of an earlier failure");
+            let own = std::env::var_os("REDLOCK_RELEASED_REASONS").map(|_| "the last attempt failed".into());
+            assert_eq!(reasons(), [own], "the reason is that of an earlier failure");
         }
         old.ask(if end == "complete" { "complete" } else { "remove a" });
         shared.assert_empty();

@@ -38,6 +38,10 @@ pub(crate) fn run(prefix: &str, server: Option<&Path>) -> Result<(), String> {
             job.name += ", without queues";
             job.command.args(["--skip", "queue"]);
         }
+        // From 127be6e9 on, a worker stores a reason of its own when it sets an item aside.
+        if checkout.join("crates/redlock-claims/src/status.rs").exists() {
+            job.command.env("REDLOCK_RELEASED_REASONS", "1");
+        }
         // The first state with tickets is also the first with waiting lines, and with updates of items.
         if checkout.join("crates/redlock-core/src/ticket.rs").exists() {
             job.command.env("REDLOCK_RELEASED_TICKETS", build(&checkout, "tickets", "")?);
