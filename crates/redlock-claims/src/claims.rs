@@ -12,7 +12,7 @@ use redlock_driver::{
 use crate::claim::Claim;
 use crate::error::Error;
 use crate::keys::Keys;
-use crate::queue::{ClaimTransport, Queue, unexpected};
+use crate::queue::{Queue, unexpected};
 
 /// A queue whose items are claimed by one worker at a time. Cheap to clone.
 ///
@@ -114,7 +114,7 @@ impl<R: Runtime> Claims<R> {
         }
         let fence = Arc::clone(&keys.items);
         let queue = Arc::new(Queue::new(parent.clone(), scripts, keys, config.attempts().get()));
-        let manager = queue.scripts.manager(ClaimTransport(Arc::clone(&queue)), config, owner.as_ref())?;
+        let manager = queue.scripts.manager(Arc::clone(&queue), config, owner.as_ref())?;
         let owner = owner.unwrap_or_else(|| manager.clone());
         let lock = manager.lock(Arc::clone(&name)).fencing(fence);
         Ok(Self { name, queue, manager, lock, owner, turn: Arc::default() })

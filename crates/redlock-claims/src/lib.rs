@@ -48,7 +48,7 @@
 //! ```text
 //!   Claim ── Lease ── LeaseMachine       decides when the item is held, as for any lease
 //!              │
-//!        ClaimTransport                  acquire: claim the next item    extend: prolong
+//!            Queue                       acquire: claim the next item    extend: prolong
 //!              │                         delete: complete or give back
 //!           scripts                      on the server of the manager
 //! ```

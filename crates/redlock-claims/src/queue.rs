@@ -1,12 +1,12 @@
-//! One queue on the server: runs its scripts, and is the transport of the leases that are its claims.
+//! One queue on the server: chooses the script for each command of its claims, and reads the replies.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use redlock_driver::{
-    Cause, CauseKind, Command, CommandExtras, Fault, Instant, Intent, Manager, NodeState, Outcome,
-    QuorumError, Reply, Runtime, ScriptRunner, Transport, Ttl,
+    Cause, CauseKind, ClaimCall, ClaimScripts, Fault, Instant, Manager, NodeState, Outcome, QuorumError,
+    Reply, Runtime, ScriptRunner, Token, Ttl,
 };
 
 use crate::item::Item;
@@ -70,13 +70,8 @@ impl<R: Runtime> Queue<R> {
         replies
     }
 
-    /// Claims an item. To the machine of the lease, an empty queue is a key that is taken.
-    async fn claim(&self, command: &Command, ttl: Ttl, proposal: u64) -> Result<Reply, Fault> {
-        let Keys { items, ready, later, claimed, failed, .. } = &self.keys;
-        let (keys, token) = ([&**items, ready, later, claimed, failed], command.intent.token());
-        let arguments = [self.attempts.into(), proposal].map(|number| number.to_string());
-        let arguments = arguments.each_ref().map(String::as_bytes);
-        let reply = self.scripts.send(&scripts::CLAIM, &keys, &arguments, command, false).await;
+    /// Takes the item out of the reply to a claim. To the machine of the lease, an empty queue is a key that is taken.
+    fn on_claim(&self, token: Token, ttl: Ttl, reply: Result<Reply, Fault>) -> Result<Reply, Fault> {
         let now = self.scripts.runtime().now();
         let until = now.saturating_add(ttl.as_duration());
         let nothing = || self.tokens.on_reply(now, until, token, None);
@@ -101,44 +96,69 @@ impl<R: Runtime> Queue<R> {
             reply => reply,
         }
     }
+}
 
-    /// Ends the claim of a token in the way that was set.
-    async fn end(&self, command: &Command) -> Result<Reply, Fault> {
-        let (end, accepted) = match self.tokens.end(command.intent.token()) {
-            Ending::Nothing => return Ok(Reply::Int(0)),
-            Ending::Of(end, accepted) => (end, accepted),
-        };
+/// What the reply to a script is needed for.
+pub(crate) enum PendingCall {
+    Claim(Token, Ttl),
+    Prolong,
+    End(Token, Ending),
+}
+
+impl<R: Runtime> ClaimScripts for Queue<R> {
+    type Pending = PendingCall;
+
+    fn claim(&self, token: Token, ttl: Ttl, proposal: u64) -> (ClaimCall, PendingCall) {
+        let Keys { items, ready, later, claimed, failed, .. } = &self.keys;
+        let keys = [&**items, ready, later, claimed, failed];
+        let arguments = [self.attempts.into(), proposal].map(|number| number.to_string());
+        let arguments = arguments.each_ref().map(String::as_bytes);
+        (ClaimCall::new(&scripts::CLAIM, &keys, &arguments, false), PendingCall::Claim(token, ttl))
+    }
+
+    fn prolong(&self) -> (ClaimCall, PendingCall) {
+        let Keys { items, claimed, .. } = &self.keys;
+        (ClaimCall::new(&scripts::PROLONG, &[items, claimed], &[], false), PendingCall::Prolong)
+    }
+
+    fn end(&self, token: Token) -> Option<(ClaimCall, PendingCall)> {
+        let ending = self.tokens.end(token)?;
         let Keys { items, ready, later, claimed, failed, added } = &self.keys;
         let give_back = |delay, attempt: &str, most: u32, reason: &str| {
             let keys = [&**items, ready, later, claimed, failed, added];
             let (delay, most) = (delay_argument(delay), most.to_string());
             let arguments = [&delay, attempt, &most, reason].map(str::as_bytes);
-            let is_dropped = accepted.is_none();
-            self.scripts.send(&scripts::GIVE_BACK, &keys, &arguments, command, is_dropped)
+            let is_dropped = ending.accepted.is_none();
+            ClaimCall::new(&scripts::GIVE_BACK, &keys, &arguments, is_dropped)
         };
         let (at_once, most) = (Duration::ZERO, self.attempts);
-        let reply = match &end {
-            End::Complete => {
-                self.scripts.send(&scripts::COMPLETE, &[items, ready, claimed, added], &[], command, false)
-            }
+        let call = match &ending.end {
+            End::Complete => ClaimCall::new(&scripts::COMPLETE, &[items, ready, claimed, added], &[], false),
             End::Retry(delay) => give_back(*delay, "failed", most, "the last attempt failed"),
             // With a limit of one attempt, only an item that was updated meanwhile is handed out again.
             End::SetAside(reason) => give_back(at_once, "failed", 1, reason),
             End::Unused => give_back(at_once, "unused", most, "no attempt was left"),
             End::Dropped => give_back(at_once, "dropped", most, "the last claim was dropped or lost"),
         };
-        let reply = reply.await;
-        if let (Some(accepted), Ok(Reply::Int(ended))) = (accepted, &reply) {
-            // The caller may have gone away.
-            let _ = accepted.send(*ended == 1);
-        }
-        reply
+        Some((call, PendingCall::End(token, ending)))
     }
 
-    async fn prolong(&self, command: &Command) -> Result<Reply, Fault> {
-        self.scripts
-            .send(&scripts::PROLONG, &[&self.keys.items, &self.keys.claimed], &[], command, false)
-            .await
+    fn on_unsent(&self, pending: PendingCall) {
+        if let PendingCall::End(token, ending) = pending {
+            self.tokens.restore(token, ending);
+        }
+    }
+
+    fn on_reply(&self, pending: PendingCall, reply: Result<Reply, Fault>) -> Result<Reply, Fault> {
+        match (pending, &reply) {
+            (PendingCall::Claim(token, ttl), _) => return self.on_claim(token, ttl, reply),
+            (PendingCall::End(_, Ending { accepted: Some(accepted), .. }), Ok(Reply::Int(ended))) => {
+                // The caller may have gone away.
+                let _ = accepted.send(*ended == 1);
+            }
+            _ => {}
+        }
+        reply
     }
 }
 
@@ -151,44 +171,4 @@ fn read_claim(fields: Vec<Reply>) -> Result<(Reply, Item), Fault> {
 /// The fault for a reply that the script cannot have.
 pub(crate) const fn unexpected() -> Fault {
     Fault::Unknown(Cause::new(CauseKind::UnexpectedReply))
-}
-
-/// Translates the commands of a lease into the scripts of the queue.
-pub(crate) struct ClaimTransport<R>(pub(crate) Arc<Queue<R>>);
-
-impl<R: Runtime> ClaimTransport<R> {
-    fn run(
-        &self,
-        command: &Command,
-        proposal: u64,
-    ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static + use<R> {
-        let (queue, command) = (Arc::clone(&self.0), command.clone());
-        async move {
-            match command.intent {
-                Intent::FencedAcquire { ttl, .. } => queue.claim(&command, ttl, proposal).await,
-                Intent::CompareAndPexpire { .. } => queue.prolong(&command).await,
-                Intent::CompareAndDelete { .. } => queue.end(&command).await,
-                // Only a repair would send this, and claims have none.
-                Intent::SetNxPx { .. } => Err(Fault::NotExecuted(Cause::new(CauseKind::Rejected))),
-            }
-        }
-    }
-}
-
-impl<R: Runtime> Transport for ClaimTransport<R> {
-    fn send(&self, command: &Command) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
-        self.run(command, 0)
-    }
-
-    fn supports_extras(&self) -> bool {
-        true
-    }
-
-    fn send_with_extras(
-        &self,
-        command: &Command,
-        extras: &CommandExtras,
-    ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
-        self.run(command, extras.proposal.unwrap_or_default())
-    }
 }

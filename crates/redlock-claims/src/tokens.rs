@@ -48,10 +48,10 @@ enum Entry {
 
 /// How a claim ends.
 #[derive(Debug)]
-pub(crate) enum Ending {
-    /// There is nothing to end.
-    Nothing,
-    Of(End, Option<oneshot::Sender<bool>>),
+pub(crate) struct Ending {
+    pub(crate) end: End,
+    /// Tells the caller whether the server has accepted the end. `None` if no caller waits for that.
+    pub(crate) accepted: Option<oneshot::Sender<bool>>,
 }
 
 impl Tokens {
@@ -93,14 +93,19 @@ impl Tokens {
         Some(accepted)
     }
 
-    /// Returns how to end the claim of a token, and forgets the token. A second call for the same token comes only if
-    /// the claim had no reply in time, and then there is nothing to complete.
-    pub(crate) fn end(&self, token: Token) -> Ending {
+    /// Returns how to end the claim of a token, or `None` if it has no item, and forgets the token. A second call for the
+    /// same token comes only if the claim had no reply in time, and then there is nothing to complete.
+    pub(crate) fn end(&self, token: Token) -> Option<Ending> {
         match self.lock().entries.remove(&token) {
-            Some(Entry::Nothing { .. }) => Ending::Nothing,
-            Some(Entry::Delivered(end, accepted)) => Ending::Of(end, accepted),
-            Some(Entry::Answered { .. }) | None => Ending::Of(End::Unused, None),
+            Some(Entry::Nothing { .. }) => None,
+            Some(Entry::Delivered(end, accepted)) => Some(Ending { end, accepted }),
+            Some(Entry::Answered { .. }) | None => Some(Ending { end: End::Unused, accepted: None }),
         }
+    }
+
+    /// Undoes [`end`](Self::end), so that its next call has the same result.
+    pub(crate) fn restore(&self, token: Token, Ending { end, accepted }: Ending) {
+        self.lock().entries.insert(token, Entry::Delivered(end, accepted));
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

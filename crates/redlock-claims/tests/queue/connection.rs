@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use redis::cmd;
 use redlock_claims::{Added, Claims};
@@ -148,4 +149,16 @@ async fn more_adds_at_once_than_a_node_takes_all_arrive() {
     let ids: Vec<_> = (0..5_000).map(|id| id.to_string()).collect();
     let added = join_all(ids.iter().map(|id| queue.add(id, ""))).await;
     assert!(added.into_iter().all(|added| added == Ok(Added::New)));
+}
+
+/// The first runtime has a connection too, but nothing runs it any more.
+#[test]
+fn end_outside_of_any_runtime_is_sent_by_the_runtime_of_its_claim() {
+    let runtime = |()| tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let ([idle, own], fixture) = ([(); 2].map(runtime), Fixture::new());
+    idle.block_on(fixture.queue.add("a", "")).unwrap();
+    let mut complete = Box::pin(own.block_on(claim(&fixture.queue)).complete());
+    assert!((&mut complete).now_or_never().is_none());
+    own.block_on(complete).unwrap();
+    assert_eq!(own.block_on(numbers(&fixture.queue)), [0; 4]);
 }

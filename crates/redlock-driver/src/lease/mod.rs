@@ -14,6 +14,6 @@ pub(crate) use self::inner::LeaseInner;
 pub use self::observe::histogram::Histogram;
 pub(crate) use self::observe::histogram::Stopwatch;
 pub(crate) use self::observe::refusals::Asked;
-pub(crate) use self::observe::stats::Counters;
+pub(crate) use self::observe::stats::{Counters, QueueCounters};
 pub use self::observe::stats::{QueueScript, Stats};
 pub(crate) use self::registry::Context;

@@ -62,23 +62,37 @@ impl Abilities {
     /// A server in memory. It accepts `replicas` without having any, so that tests can use the settings of production.
     pub(super) const IN_MEMORY: Self = Self { is_redis: false, is_managed: false, ..Self::ADDRESS };
 
+    /// The claims of a queue, which have only the commands of a fenced lease.
+    pub(super) const CLAIMS: Self = Self { supports_extras: true, ..Self::NONE };
+
+    const NONE: Self = Self {
+        is_redis: false,
+        is_managed: false,
+        supports_extras: false,
+        supports_several_resources: false,
+        supports_overrides: false,
+        supports_holders: false,
+        supports_queues: false,
+        supports_trials: false,
+        has_reliable_watches: false,
+        accepts_restart_guard: false,
+        accepts_replicas: false,
+        always_fences: false,
+        refuses_fencing_by_clock: false,
+        min_ttl: Duration::ZERO,
+    };
+
     /// Asks a transport for its abilities.
     pub(super) fn of(transport: &impl Transport) -> Self {
         Self {
-            is_redis: false,
-            is_managed: false,
             supports_extras: transport.supports_extras(),
             supports_several_resources: transport.supports_several_resources(),
-            supports_overrides: false,
             supports_holders: transport.is_etcd(),
-            supports_queues: false,
-            supports_trials: false,
-            has_reliable_watches: false,
             accepts_restart_guard: transport.never_forgets(),
-            accepts_replicas: false,
             always_fences: transport.always_fences(),
             refuses_fencing_by_clock: transport.is_etcd(),
             min_ttl: transport.min_ttl(),
+            ..Self::NONE
         }
     }
 

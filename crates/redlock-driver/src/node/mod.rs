@@ -18,6 +18,7 @@ use futures_util::stream::BoxStream;
 use redlock_core::{Cause, CauseKind, Fault, Instant, Reply, printable};
 
 use self::abilities::Abilities;
+pub(crate) use self::backend::SendAsScript;
 use self::backend::{Backend, UserConnection};
 pub(crate) use self::diagnosis::explain_timeouts;
 pub use self::into_node::{Address, FnNode, IntoNode, SentinelNode};

@@ -12,7 +12,7 @@ use redlock_core::{Config, ConfigError};
 
 use super::Node;
 use super::abilities::Abilities;
-use super::backend::{Backend, BackendOptions, SharedHealth, UserTransport};
+use super::backend::{Backend, BackendOptions, SendAsScript, SharedHealth, UserTransport};
 use crate::node::transport::Transport;
 use crate::runtime::fork::ProcessLocal;
 use crate::runtime::{AnyRuntime, Runtime};
@@ -108,15 +108,15 @@ impl Node {
         self.inner.peek().map_or_else(|| self.clone(), build)
     }
 
-    /// Builds the node for the claims of a queue. `transport` sends them as scripts through this node, which therefore
+    /// Builds the node for the claims of a queue. `sender` sends them as scripts through this node, which therefore
     /// keeps the health and knows the slots.
     pub(crate) fn build_for_claims(
         &self,
         runtime: &impl Runtime,
-        transport: impl Transport,
+        sender: Arc<dyn SendAsScript>,
         config: &Config,
     ) -> Result<Self, ConfigError> {
-        let spec = NodeSpec::of_transport(transport);
+        let spec = NodeSpec::new(|| Abilities::CLAIMS, move |_| Arc::clone(&sender));
         let options = self.options(&spec, runtime, config)?;
         Ok(Self { is_cluster: false, ..self.build_from(spec, options) })
     }

@@ -184,14 +184,10 @@ impl Request {
         }
     }
 
-    /// Gives the script of a queue the role, the token and the ttl of the lease's command that it carries out.
-    pub(crate) fn in_role_of(self, intent: &Intent) -> Self {
-        let (role, ttl) = match *intent {
-            Intent::SetNxPx { ttl, .. } | Intent::FencedAcquire { ttl, .. } => (Role::Acquire, Some(ttl)),
-            Intent::CompareAndPexpire { ttl, .. } => (Role::Extend, Some(ttl)),
-            Intent::CompareAndDelete { .. } => (Role::Release, None),
-        };
-        Self { role, token: Some(intent.token()), ttl, ..self }
+    /// Gives the script of a queue the id, role, token, ttl and deadline of the lease's request that it carries out.
+    pub(crate) fn in_place_of(self, request: &Self) -> Self {
+        let Self { id, deadline, role, token, ttl, .. } = *request;
+        Self { id, deadline, role, token, ttl, ..self }
     }
 
     fn without_token(

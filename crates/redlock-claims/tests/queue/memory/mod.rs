@@ -5,6 +5,7 @@ mod differential;
 
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use redlock_tokio::claims::{Added, Claims, Error};
 use redlock_tokio::{Config, Error as LeaseError, LossReason, Manager, MemoryServer, Tokio};
@@ -172,4 +173,16 @@ async fn close_ends_the_claims_and_waits_of_all_clones_at_once() {
         let other = Claims::new(&Manager::single(&server, Config::default()).unwrap(), "work").unwrap();
         assert_eq!(numbers(&other).await, [3, 0, 0, 0], "{closed}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn claim_that_ends_on_a_thread_without_a_runtime_is_completed() {
+    let (_server, _manager, queue) = start();
+    queue.add("a", "").await.unwrap();
+    let mut complete = Box::pin(claim(&queue).await.complete());
+    std::thread::scope(|scope| {
+        scope.spawn(|| assert!((&mut complete).now_or_never().is_none()));
+    });
+    complete.await.unwrap();
+    assert_eq!(numbers(&queue).await, [0; 4]);
 }

@@ -4,29 +4,30 @@
 //! with a connection of the user's, they share that.
 
 mod calls;
+mod claims;
 mod in_flight_rules;
+mod script;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{FutureExt as _, TryFutureExt as _};
-use redlock_core::{
-    Cause, CauseKind, Command, Config, ConfigError, Error, Fault, Instant, MemoryNode, Reply,
-};
+use redlock_core::{Cause, CauseKind, Config, ConfigError, Error, Fault, Instant, Reply};
 
 use self::calls::QueueCalls;
+use self::claims::ClaimSender;
+pub use self::claims::{ClaimCall, ClaimScripts};
+pub use self::script::LuaScript;
+use self::script::error_as_fault;
 use crate::api::manager::Manager;
 pub use crate::lease::QueueScript;
-use crate::node::Node;
-use crate::node::transport::Transport;
-use crate::request::description::{Description, Model};
-use crate::request::{Request, SendOptions, script_fault};
+use crate::node::{Node, SendAsScript};
+use crate::request::{Request, SendOptions};
 use crate::runtime::{Runtime, fork};
 pub use crate::wait::IdleWaiter;
 use crate::wait::{Trigger, Waiter, wake_line};
 
 impl<R: Runtime> Manager<R> {
-    /// Returns a way to run scripts. `None` if the manager has several nodes, or a node with a [`Transport`].
+    /// Returns a way to run scripts. `None` if the manager has several nodes, or a node with a `Transport`.
     #[doc(hidden)]
     #[must_use]
     pub fn script_runner(&self) -> Option<ScriptRunner<R>> {
@@ -37,53 +38,6 @@ impl<R: Runtime> Manager<R> {
         let own = self.dependent(node.build_sibling(), Config::default()).ok()?;
         let node = own.nodes().first()?.clone();
         Some(ScriptRunner { parent: self.clone(), own, node, calls: Arc::default() })
-    }
-}
-
-/// A script. Create it once.
-#[derive(Debug)]
-pub struct LuaScript(Description, QueueScript);
-
-impl LuaScript {
-    /// Makes a script with this text. A server in memory runs `model` in its place.
-    #[must_use]
-    pub const fn new(kind: QueueScript, text: &'static str, model: Model) -> Self {
-        let mut description = Description::new(text);
-        description.model = Some(model);
-        Self(description, kind)
-    }
-
-    /// Lets the manager's `replicas` confirm the script. With replicas, it must write whatever it replies, because
-    /// `WAIT` covers only the writes of its own connection.
-    #[must_use]
-    pub const fn replicated(mut self) -> Self {
-        self.0.is_replicated = true;
-        self
-    }
-
-    /// Returns the text, for tests.
-    #[must_use]
-    pub const fn text(&self) -> &'static str {
-        self.0.script
-    }
-
-    /// Returns which script this is, for tests.
-    #[must_use]
-    pub const fn kind(&self) -> QueueScript {
-        self.1
-    }
-
-    /// Runs the model at once, for tests. `key` is the first of `KEYS`.
-    pub fn execute(
-        &'static self,
-        node: &mut MemoryNode,
-        now: Instant,
-        key: &str,
-        arguments: &[&[u8]],
-    ) -> Reply {
-        let request = Request::script(&self.0, &[key], arguments, now, SendOptions::default());
-        let (command, extras) = request.to_command();
-        node.execute_script(now, key, &command.intent, &extras, &request.to_memory_script(), None)
     }
 }
 
@@ -107,26 +61,31 @@ impl<R: Runtime> ScriptRunner<R> {
         self.own.runtime()
     }
 
-    /// Makes a manager whose transport uses this runner. Its leases end before the connection is closed, and when
+    /// Makes a manager whose leases are claims of a queue. They end before the connection is closed, and when
     /// `owner` is closed.
     ///
     /// # Errors
     /// As for [`Manager::single`].
     pub fn manager(
         &self,
-        transport: impl Transport,
+        scripts: Arc<impl ClaimScripts>,
         config: Config,
         owner: Option<&Manager<R>>,
     ) -> Result<Manager<R>, ConfigError> {
         if config.replicas() != self.parent.config().replicas() {
             return Err(ConfigError::PerManager { field: "replicas" });
         }
-        let manager =
-            self.parent.dependent(self.node.build_for_claims(self.runtime(), transport, &config)?, config)?;
+        let node = self.node.build_for_claims(self.runtime(), self.claim_sender(scripts), &config)?;
+        let manager = self.parent.dependent(node, config)?;
         if let Some(owner) = owner {
             owner.add_dependent(&manager);
         }
         Ok(manager)
+    }
+
+    pub(crate) fn claim_sender(&self, scripts: Arc<impl ClaimScripts>) -> Arc<dyn SendAsScript> {
+        let counters = Arc::clone(&self.parent.counters().queues);
+        Arc::new(ClaimSender { scripts, node: self.node.clone(), counters })
     }
 
     /// Runs a task in the background, in this process only.
@@ -148,26 +107,6 @@ impl<R: Runtime> ScriptRunner<R> {
         fork::spawn_until_dropped(self.runtime(), future).ok()?.await.ok()
     }
 
-    /// Runs a script in the role of a lease's command, and returns the reply, however late. The token and the ttl of
-    /// the command come before `arguments`. A script in the role of a delete runs again until its reply is final.
-    /// An `urgent` one does not wait for the test of an idle connection, because the program may be about to end.
-    pub fn send(
-        &self,
-        script: &'static LuaScript,
-        keys: &[&str],
-        arguments: &[&[u8]],
-        command: &Command,
-        urgent: bool,
-    ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static + use<R> {
-        let options = SendOptions { urgent, ..SendOptions::default() };
-        let request = Request::script(&script.0, keys, arguments, command.deadline, options)
-            .in_role_of(&command.intent);
-        // The lease of the command counts a failure, even if there is never a reply.
-        let counters = Arc::clone(&self.parent.counters().queues);
-        let reply = self.node.send_and_wait(&request).map(error_as_fault);
-        reply.inspect_ok(move |reply| counters.count(script.1, reply))
-    }
-
     /// Runs a script once, when there is room for it. It has `timeout` from then on, and fails sooner if the calls before it
     /// have no reply in time. The future may be polled anywhere, and returns `None` as [`in_task`](Self::in_task) does.
     pub async fn call(
@@ -187,7 +126,7 @@ impl<R: Runtime> ScriptRunner<R> {
         let reply = error_as_fault(self.calls.add(self.runtime(), &self.node, request, timeout).await.ok()?);
         let counters = &self.parent.counters().queues;
         match &reply {
-            Ok(reply) => counters.count(script.1, reply),
+            Ok(reply) => counters.count(script.kind(), reply),
             Err(fault) if fault.cause().kind() == CauseKind::Closed => {}
             Err(_) => counters.count_error(),
         }
@@ -204,12 +143,5 @@ impl<R: Runtime> ScriptRunner<R> {
     /// Tells up to `count` managers behind the first in a line that they are the first too.
     pub async fn wake_line(&self, key: &str, count: u64) {
         wake_line(self.runtime(), &self.node, key, count, self.parent.config().operation_timeout()).await;
-    }
-}
-
-fn error_as_fault(reply: Result<Reply, Fault>) -> Result<Reply, Fault> {
-    match reply? {
-        Reply::Error(error) => Err(script_fault(error)),
-        reply => Ok(reply),
     }
 }

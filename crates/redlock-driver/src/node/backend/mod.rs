@@ -7,8 +7,9 @@
 //! | a `Transport` | [`UserTransport`] |
 //! | a `MemoryServer` | [`InMemory`] |
 //!
-//! The last three reply through futures, which [`tasks`] runs.
+//! The last three reply through futures, which [`tasks`] runs. The [`claims`] of a queue use the back end of their queue.
 
+mod claims;
 mod health;
 mod in_memory;
 mod per_runtime;
@@ -24,6 +25,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use redlock_core::{Cause, Fault, Instant, Reply};
 
+pub(crate) use self::claims::SendAsScript;
 use self::health::Observer;
 pub(super) use self::in_memory::InMemory;
 use self::in_memory::LastRestart;

@@ -161,6 +161,12 @@ impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {
     ) -> Result<RequestId, Box<Request>> {
         let (id, index) = if self.runtime.here().is_some_and(|it| is_same(self.first_runtime.get(), &it)) {
             (either!(self.first, it => it.send(now, request, sink, options))?, 0)
+        } else if request.is_script()
+            && self.runtime.here().is_none()
+            && lock(&self.state).instances.len() > 1
+        {
+            // A claim ends outside of any runtime. Its own runtime has to send that, because the others may not be running.
+            return Err(request.into());
         } else {
             let (index, connection) = self.instance();
             (either!(connection, it => it.send(now, request, sink, options))?, index)

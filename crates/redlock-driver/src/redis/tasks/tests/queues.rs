@@ -1,10 +1,10 @@
 //! What the scripts of a queue need of a node, beyond what leases need.
 
-use redlock_core::Config;
+use redlock_core::{Config, Token, Ttl};
 
 use super::*;
 use crate::api::manager::Manager;
-use crate::api::queue::{LuaScript, QueueScript, ScriptRunner};
+use crate::api::queue::{ClaimCall, ClaimScripts, LuaScript, QueueScript, ScriptRunner};
 use crate::node::{IntoNode, Node};
 use crate::redis::socket::Connect as _;
 
@@ -14,9 +14,39 @@ fn runner(server: &FakeServer, node: impl IntoNode<FakeServer>) -> ScriptRunner<
     Manager::single_on(server.clone(), node, Config::default()).unwrap().script_runner().unwrap()
 }
 
-async fn run(runner: &ScriptRunner<FakeServer>, role: &Request, urgent: bool) -> Sent {
-    let (command, _) = role.to_command();
-    let sent = tokio::spawn(runner.send(&SCRIPT, &["k"], &[], &command, urgent));
+/// Runs the same script for each command of a claim.
+struct SameScript {
+    urgent: bool,
+}
+
+impl ClaimScripts for SameScript {
+    type Pending = ();
+
+    fn claim(&self, _: Token, _: Ttl, _: u64) -> (ClaimCall, ()) {
+        self.prolong()
+    }
+
+    fn prolong(&self) -> (ClaimCall, ()) {
+        (ClaimCall::new(&SCRIPT, &["k"], &[], self.urgent), ())
+    }
+
+    fn end(&self, _: Token) -> Option<(ClaimCall, ())> {
+        Some(self.prolong())
+    }
+
+    fn on_unsent(&self, (): ()) {}
+
+    fn on_reply(&self, (): (), reply: Result<Reply, Fault>) -> Result<Reply, Fault> {
+        reply
+    }
+}
+
+async fn run(runner: &ScriptRunner<FakeServer>, request: &Request, urgent: bool) -> Sent {
+    let (sender, now) = (runner.claim_sender(Arc::new(SameScript { urgent })), runner.runtime().now());
+    let request = request.clone();
+    let sent = tokio::spawn(async move {
+        reply_to(request, |request, sink, _| sender.send(now, request, sink), |id| sender.cancel(id)).await
+    });
     settle().await;
     sent
 }

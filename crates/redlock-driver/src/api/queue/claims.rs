@@ -1,0 +1,124 @@
+//! Sends each command of a claim as one script, and passes its reply straight to the lease.
+
+use std::sync::{Arc, Mutex};
+
+use redlock_core::{CommandId, Fault, Instant, Reply, Token, Ttl};
+
+use super::script::{LuaScript, error_as_fault};
+use crate::lease::{QueueCounters, QueueScript};
+use crate::node::{Node, SendAsScript};
+use crate::request::{ReplySink, Request, RequestId, Role, SendOptions};
+use crate::runtime::lock;
+
+/// Chooses the script for each command of a claim, and reads its reply. The methods do no I/O.
+pub trait ClaimScripts: Send + Sync + 'static {
+    /// What a call keeps until its reply.
+    type Pending: Send + 'static;
+
+    /// Returns the call for an acquire. `proposal` is the smallest fencing token that it may return.
+    fn claim(&self, token: Token, ttl: Ttl, proposal: u64) -> (ClaimCall, Self::Pending);
+
+    /// Returns the call for an extension.
+    fn prolong(&self) -> (ClaimCall, Self::Pending);
+
+    /// Returns the call for a release, which is repeated until its reply is final. `None` if the token has no item.
+    fn end(&self, token: Token) -> Option<(ClaimCall, Self::Pending)>;
+
+    /// Takes back a call that could not be sent, because no runtime runs on this thread. A task asks for it again.
+    fn on_unsent(&self, pending: Self::Pending);
+
+    /// Converts the reply to a call into the reply that the lease expects.
+    ///
+    /// # Errors
+    /// The fault in `reply`, or one for a reply that the script cannot have.
+    fn on_reply(&self, pending: Self::Pending, reply: Result<Reply, Fault>) -> Result<Reply, Fault>;
+}
+
+/// A script with its keys and arguments.
+#[derive(Debug)]
+pub struct ClaimCall {
+    request: Request,
+    kind: QueueScript,
+    options: SendOptions,
+}
+
+impl ClaimCall {
+    /// Makes a call. The token and the ttl of the command come before `arguments`. An `urgent` call does not wait for the
+    /// test of an idle connection, because the program may be about to end.
+    #[must_use]
+    pub fn new(script: &'static LuaScript, keys: &[&str], arguments: &[&[u8]], urgent: bool) -> Self {
+        let options = SendOptions { urgent, ..SendOptions::default() };
+        let request = Request::script(&script.0, keys, arguments, Instant::EPOCH, options);
+        Self { request, kind: script.kind(), options }
+    }
+}
+
+/// Sends the calls of `scripts` to the node of their queue.
+pub(super) struct ClaimSender<S> {
+    pub(super) scripts: Arc<S>,
+    pub(super) node: Node,
+    pub(super) counters: Arc<QueueCounters>,
+}
+
+impl<S: ClaimScripts> ClaimSender<S> {
+    fn call_for(&self, request: &Request) -> Option<(ClaimCall, S::Pending)> {
+        let proposal = request.details.as_ref().and_then(|details| details.extras.proposal);
+        match request.role {
+            Role::Acquire => Some(self.scripts.claim(request.token?, request.ttl?, proposal.unwrap_or(0))),
+            Role::Extend => Some(self.scripts.prolong()),
+            Role::Release => self.scripts.end(request.token?),
+            Role::Other => None,
+        }
+    }
+}
+
+impl<S: ClaimScripts> SendAsScript for ClaimSender<S> {
+    fn send(
+        &self,
+        now: Instant,
+        request: Request,
+        lease: Arc<dyn ReplySink>,
+    ) -> Result<RequestId, Box<Request>> {
+        let Some((ClaimCall { request: script, kind, options }, pending)) = self.call_for(&request) else {
+            // A request that has its reply is never cancelled, so it needs no id.
+            lease.on_reply(now, request.id, Ok(Reply::Int(0)));
+            return Ok(RequestId::default());
+        };
+        let (scripts, counters) = (Arc::clone(&self.scripts), Arc::clone(&self.counters));
+        let sink = Arc::new(ClaimSink { scripts, counters, kind, lease, pending: Mutex::new(Some(pending)) });
+        self.node.send(now, script.in_place_of(&request), Arc::clone(&sink) as _, options).map_err(|_| {
+            if let Some(pending) = sink.take_pending() {
+                self.scripts.on_unsent(pending);
+            }
+            request.into()
+        })
+    }
+
+    fn cancel(&self, request: RequestId) {
+        self.node.cancel(request);
+    }
+}
+
+/// Counts and converts the reply to one call.
+struct ClaimSink<S: ClaimScripts> {
+    scripts: Arc<S>,
+    counters: Arc<QueueCounters>,
+    kind: QueueScript,
+    lease: Arc<dyn ReplySink>,
+    pending: Mutex<Option<S::Pending>>,
+}
+
+impl<S: ClaimScripts> ClaimSink<S> {
+    fn take_pending(&self) -> Option<S::Pending> {
+        lock(&self.pending).take()
+    }
+}
+
+impl<S: ClaimScripts> ReplySink for ClaimSink<S> {
+    fn on_reply(self: Arc<Self>, now: Instant, id: CommandId, reply: Result<Reply, Fault>) -> usize {
+        let Some(pending) = self.take_pending() else { return 0 };
+        // Failures are counted by the lease, which also sees the calls that never get a reply.
+        let reply = error_as_fault(reply).inspect(|reply| self.counters.count(self.kind, reply));
+        Arc::clone(&self.lease).on_reply(now, id, self.scripts.on_reply(pending, reply))
+    }
+}

@@ -1,0 +1,50 @@
+//! The back end of the leases that are claims of a queue. Their requests go to the node of the queue.
+
+use std::future::ready;
+use std::sync::Arc;
+
+use redlock_core::{Cause, CauseKind, Fault, Instant};
+
+use super::Backend;
+use super::tasks::ReplyFuture;
+use crate::request::{NodeState, ReplySink, Request, RequestId, SendOptions};
+
+/// Sends the requests of a lease as scripts of a queue. [`Node`](crate::Node) documents the methods.
+pub(crate) trait SendAsScript: Send + Sync {
+    fn send(
+        &self,
+        now: Instant,
+        request: Request,
+        sink: Arc<dyn ReplySink>,
+    ) -> Result<RequestId, Box<Request>>;
+
+    fn cancel(&self, request: RequestId);
+}
+
+/// Connections, timeouts and health belong to the node of the queue.
+impl Backend for Arc<dyn SendAsScript> {
+    fn send(
+        &self,
+        now: Instant,
+        request: Request,
+        sink: Arc<dyn ReplySink>,
+        _: SendOptions,
+    ) -> Result<RequestId, Box<Request>> {
+        (**self).send(now, request, sink)
+    }
+
+    /// Refuses the request, because a claim has no key that could be read.
+    fn send_and_wait(self: Arc<Self>, _: &Request) -> ReplyFuture {
+        Box::pin(ready(Err(Fault::NotExecuted(Cause::new(CauseKind::Rejected)))))
+    }
+
+    fn cancel(&self, request: RequestId) {
+        (**self).cancel(request);
+    }
+
+    fn handle_timeout(&self) {}
+
+    fn health(&self, _: Instant) -> (NodeState, Option<Arc<str>>) {
+        (NodeState::Unused, None)
+    }
+}
