@@ -16,10 +16,8 @@ pub(super) fn provide() -> Result<PathBuf, String> {
                 "cargo-semver-checks {VERSION} is built, which takes many minutes, but is done only once"
             );
             let install = ["install", "--locked", "cargo-semver-checks", "--version", VERSION, "--root"];
-            // Its own release profile makes the program little faster, and the build much longer.
-            let quick = [("LTO", "off"), ("CODEGEN_UNITS", "16"), ("OPT_LEVEL", "1")];
-            let quick = quick.map(|(name, value)| (format!("CARGO_PROFILE_RELEASE_{name}"), value));
-            execute(cargo(&install).arg(folder).envs(quick))
+            // Optimization would cost more time in the build than it saves in the comparisons.
+            execute(cargo(&install).arg(folder).arg("--debug").env("CARGO_PROFILE_DEV_DEBUG", "false"))
         })?;
     Ok(folder.join("bin/cargo-semver-checks"))
 }
