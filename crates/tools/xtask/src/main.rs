@@ -99,7 +99,7 @@ fn main() -> ExitCode {
         Ok(Task::Servers(entries)) => servers::run(&entries),
         Ok(Task::Sim(options)) => programs::sim(&options),
         Ok(Task::Test(options)) => test::run(&options),
-        Ok(Task::Upgrade(prefix)) => test::upgrade(&prefix, None),
+        Ok(Task::Upgrade(prefix)) => test::upgrade(&prefix, None, false),
         Ok(Task::Help) => {
             print!("{HELP}");
             Ok(())

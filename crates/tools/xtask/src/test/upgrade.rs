@@ -12,7 +12,7 @@ use crate::servers;
 
 /// Runs the tests with each released state whose commit begins with `prefix`, on servers that are started with
 /// `server`. Without one, finds or fetches a program.
-pub(crate) fn run(prefix: &str, server: Option<&Path>) -> Result<(), String> {
+pub(crate) fn run(prefix: &str, server: Option<&Path>, long: bool) -> Result<(), String> {
     let mut commits = released::commits()?;
     commits.retain(|commit| commit.starts_with(prefix));
     if commits.is_empty() {
@@ -24,7 +24,7 @@ pub(crate) fn run(prefix: &str, server: Option<&Path>) -> Result<(), String> {
     };
     let tests = some_test_programs(&[TEST])?;
     let test = TestProgram::find(&tests, TEST)?;
-    let environment = TestEnvironment::new(server, false)?;
+    let environment = TestEnvironment::new(server, long)?;
     let mut jobs = Vec::new();
     for commit in commits {
         let checkout = released::checkout(&commit)?;

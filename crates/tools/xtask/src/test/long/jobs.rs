@@ -177,9 +177,9 @@ fn lint_each_crate() -> Result<NotRun, String> {
 
 fn upgrade_on_both_servers() -> Result<NotRun, String> {
     let valkey = Valkey::provide()?;
-    upgrade::run("", None)?;
+    upgrade::run("", None, true)?;
     if let Some(program) = valkey.program() {
-        upgrade::run("", Some(&program.path))?;
+        upgrade::run("", Some(&program.path), false)?;
     }
     Ok(valkey.not_run().into_iter().collect())
 }
