@@ -48,7 +48,8 @@ fn the_server_under_test_matches_the_documentation() {
     let kind = version.split(' ').next().unwrap();
     let line = PAGE.lines().find(|line| line.starts_with(&format!("| {kind} | ")));
     let line = line.unwrap_or_else(|| panic!("docs/servers.md has no {kind}"));
-    let documented = line.split('|').nth(3).unwrap().trim();
+    // Advice may follow the first sentence of the cell.
+    let documented = line.split('|').nth(3).unwrap().trim().split(". ").next().unwrap();
     assert_eq!(seen.summary("works", "does not work"), documented, "{version}: {seen:#?}");
 }
 

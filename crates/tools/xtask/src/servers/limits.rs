@@ -42,8 +42,10 @@ const NO_PASSWORDS: Limit = Limit {
     tests: &["connection::changed_password_is_used", "connection::many_distant_clients_get_each_item_once"],
 };
 
-const NO_WAKING: Limit =
-    Limit { why: "it has no CLIENT TRACKING", tests: &["wake_on_release::", "idle_workers::"] };
+const NO_WAKING: Limit = Limit {
+    why: "it has no CLIENT TRACKING",
+    tests: &["wake_on_release::", "idle_workers::", "cost_idle_workers_nothing"],
+};
 
 const NO_RESTARTS: Limit =
     Limit { why: "a restart guard does not see its restarts", tests: &["restart_guard::"] };
@@ -105,6 +107,7 @@ const OTHER_ADMINISTRATION: Limit = Limit {
         "deployments::",
         "error_codes::error_inside_a_script_has_a_remedy",
         "error_codes::real_servers_reply_with_the_expected_codes",
+        "faults::end_outlasts_a_short_refusal",
         "faults::part_of_a_script_in_the_log_loses_no_item",
         "holders::watch_follows_a_key_to_another_shard",
         "limits::workers_alone_drain_a_full_server",
