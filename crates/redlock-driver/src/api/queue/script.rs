@@ -33,7 +33,7 @@ impl LuaScript {
         self.0.script
     }
 
-    /// Returns which script this is, for tests.
+    /// Returns which script this is.
     #[must_use]
     pub const fn kind(&self) -> QueueScript {
         self.1
