@@ -50,6 +50,12 @@ const FOLDERS_APART: [&str; 3] = ["tests/mixed/", "tests/tls/", "crates/redlock-
 pub(super) const CENTRAL: Build =
     Build(&["-p", "redlock-core", "-p", "redlock-driver", "-p", "redlock-tokio"]);
 
+/// The simulation of the library.
+pub(super) const SIMULATION: Build = Build(&["-p", "redlock-simulation"]);
+
+/// The packages with the drills and the tests of contention.
+pub(super) const UNDER_LOAD: Build = Build(&["-p", "redlock-tls-tests", "-p", "redlock-tokio"]);
+
 /// All packages except the bench, which needs the libraries that it compares redlock with.
 pub(super) const BUILDS: [Build; 2] = [COMMON, APART];
 
@@ -73,11 +79,6 @@ pub(super) fn some_test_programs(sources: &[&str]) -> Result<Vec<TestProgram>, S
         }
     }
     Ok(programs)
-}
-
-/// Builds the simulation of the library with optimization, which pays for the seeds of a long run.
-pub(super) fn optimized_simulation() -> Result<Vec<TestProgram>, String> {
-    Build(&["-p", "redlock-simulation"]).test_programs(&["--profile=optimized-test"])
 }
 
 /// Builds and lints the bench, checks its documentation, and runs its tests.
@@ -120,6 +121,14 @@ impl Build {
     /// Builds and returns these tests, without lints.
     pub(super) fn test_programs(self, targets: &[&str]) -> Result<Vec<TestProgram>, String> {
         test_programs(cargo(&["test", "--locked", "--no-run"]).args(self.0).args(targets))
+    }
+
+    /// Builds the tests of these files with optimization, and without lints.
+    pub(super) fn optimized_test_programs(self, sources: &[&str]) -> Result<Vec<TestProgram>, String> {
+        let targets: BTreeSet<_> = sources.iter().copied().map(target_option).collect();
+        test_programs(
+            cargo(&["test", "--locked", "--no-run", "--profile=optimized-test"]).args(self.0).args(targets),
+        )
     }
 
     /// Runs the examples in the documentation.

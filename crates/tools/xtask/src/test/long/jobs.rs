@@ -1,9 +1,10 @@
 //! Lists the long jobs. Each must end within 20 minutes on two cores, and only `ordinary` runs the short forms of tests.
 
-use super::selection::{NotRun, SIMULATION, Selection, tests};
+use super::selection::{NotRun, Selection, tests};
 use crate::cargo::{Workspace, execute};
+use crate::test::builds::{self, Build, SIMULATION, UNDER_LOAD};
 use crate::test::valkey::Valkey;
-use crate::test::{builds, ordinary, upgrade};
+use crate::test::{ordinary, upgrade};
 use crate::{api, fuzz, packages};
 
 /// A part of the checks of a release that needs no other part.
@@ -15,7 +16,8 @@ pub(in crate::test) struct LongJob {
 /// What a job does.
 pub(super) enum Work {
     Task(fn() -> Result<NotRun, String>),
-    Tests(&'static [Selection]),
+    /// Tests, and their packages if these are built with optimization.
+    Tests(&'static [Selection], Option<Build>),
 }
 
 /// Finds the job with this name. The error lists all names.
@@ -29,7 +31,7 @@ pub(in crate::test) fn find(name: &str) -> Result<&'static LongJob, String> {
 pub(super) const JOBS: &[LongJob] = &[
     task("ordinary", ordinary::run),
     job("adapters", ADAPTERS),
-    job("contention", CONTENTION),
+    optimized("contention", UNDER_LOAD, CONTENTION),
     job(
         "frozen-node",
         &[tests("crates/redlock-tokio/tests/frozen_node_under_load.rs", &["frozen_node_under_load"])],
@@ -37,10 +39,10 @@ pub(super) const JOBS: &[LongJob] = &[
     job("queues", &[KILLED_WORKERS, QUEUE, QUEUE.on_valkey()]),
     job("program", &[PROGRAM]),
     job("etcd", &[ETCD]),
-    job("drills", OPERATIONS),
-    job("planned-failovers", &[tests(DRILLS, &["planned::", "--test-threads=3"])]),
-    job("outages", &[tests(DRILLS, &["repeated::", "paused::"])]),
-    job("simulation", &[SEEDS]),
+    optimized("drills", UNDER_LOAD, OPERATIONS),
+    optimized("planned-failovers", UNDER_LOAD, &[tests(DRILLS, &["planned::", "--test-threads=3"])]),
+    optimized("outages", UNDER_LOAD, &[tests(DRILLS, &["repeated::", "paused::"])]),
+    optimized("simulation", SIMULATION, &[SEEDS]),
     job("random", &[DIFFERENTIAL, DIFFERENTIAL.on_valkey(), NODE_MACHINE]),
     job("model", MODELS),
     task("fuzz", || fuzz::run(&fuzz::Options::default()).map(all_ran)),
@@ -112,7 +114,8 @@ const ETCD: Selection = tests(
     &["log_in_once_each", "lead_to_no_second_holder", "overlapping_sets_have_one_holder"],
 );
 
-/// Drills have the default timeouts, which the load of other tests would exceed. They mostly wait, so many run at a time.
+/// Drills have the default timeouts, which expire on a busy machine. Optimized drills mostly wait, so several run at a time.
+/// Without optimization, the clients of one Sentinel drill take up to 60 % of a core.
 const DRILLS: &str = "tests/tls/tests/drills/main.rs";
 
 const OPERATIONS: &[Selection] = &[
@@ -131,7 +134,7 @@ const OPERATIONS: &[Selection] = &[
 ];
 
 const SEEDS: Selection = tests(
-    SIMULATION,
+    "tests/simulation/src/lib.rs",
     &[
         "all_checks",
         "steady_users",
@@ -156,7 +159,11 @@ const MODELS: &[Selection] = &[
 ];
 
 const fn job(name: &'static str, selections: &'static [Selection]) -> LongJob {
-    LongJob { name, work: Work::Tests(selections) }
+    LongJob { name, work: Work::Tests(selections, None) }
+}
+
+const fn optimized(name: &'static str, build: Build, selections: &'static [Selection]) -> LongJob {
+    LongJob { name, work: Work::Tests(selections, Some(build)) }
 }
 
 const fn task(name: &'static str, run: fn() -> Result<NotRun, String>) -> LongJob {
@@ -197,7 +204,7 @@ mod tests {
     }
 
     fn selections() -> impl Iterator<Item = &'static Selection> {
-        JOBS.iter().flat_map(|job| if let Work::Tests(selections) = job.work { selections } else { &[] })
+        JOBS.iter().flat_map(|job| if let Work::Tests(selections, _) = job.work { selections } else { &[] })
     }
 
     /// Returns the sources that contain this text, except those of xtask.

@@ -20,7 +20,7 @@ pub(super) fn run(names: &[&str]) -> Result<(), String> {
         let started = now();
         let outcome = Steps::new().run(&format!("job {}", job.name), || match job.work {
             Work::Task(task) => task(),
-            Work::Tests(selections) => selection::run(selections),
+            Work::Tests(selections, optimized) => selection::run(selections, optimized),
         });
         results.add(job.name, &outcome, started.elapsed())?;
         failures.extend(outcome.err().inspect(|reason| println!("{reason}")));

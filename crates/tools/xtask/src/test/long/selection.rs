@@ -1,7 +1,7 @@
 //! Builds test programs, and runs some of their tests in the long form.
 
 use crate::servers;
-use crate::test::builds::{self, TestProgram};
+use crate::test::builds::{self, Build, TestProgram};
 use crate::test::environment::TestEnvironment;
 use crate::test::side_by_side::{self, Job};
 use crate::test::valkey::Valkey;
@@ -9,9 +9,6 @@ use crate::test::{quiet, suite};
 
 /// The tests or servers that a job had to leave out on this machine.
 pub(super) type NotRun = Vec<String>;
-
-/// The only test program that is built with optimization. It shares its job with no other.
-pub(super) const SIMULATION: &str = "tests/simulation/src/lib.rs";
 
 /// Some tests of one program.
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +26,7 @@ pub(super) const fn tests(source: &'static str, arguments: &'static [&'static st
 }
 
 /// Runs the programs side by side, and the tests that need a quiet machine alone.
-pub(super) fn run(selections: &[Selection]) -> Result<NotRun, String> {
+pub(super) fn run(selections: &[Selection], optimized: Option<Build>) -> Result<NotRun, String> {
     let redis = TestEnvironment::new(servers::provide()?.program, true)?;
     servers::provide_etcd()?;
     let valkey =
@@ -37,9 +34,10 @@ pub(super) fn run(selections: &[Selection]) -> Result<NotRun, String> {
     let program = valkey.as_ref().and_then(Valkey::program);
     let second = TestEnvironment::new(program.map(|program| program.path.clone()), true)?;
 
-    let programs = match &selections.iter().map(|selection| selection.source).collect::<Vec<_>>()[..] {
-        [SIMULATION] => builds::optimized_simulation()?,
-        sources => builds::some_test_programs(sources)?,
+    let sources: Vec<_> = selections.iter().map(|selection| selection.source).collect();
+    let programs = match optimized {
+        Some(build) => build.optimized_test_programs(&sources)?,
+        None => builds::some_test_programs(&sources)?,
     };
     let mut jobs = Vec::new();
     for selection in selections {
