@@ -18,6 +18,8 @@ pub(super) struct FailoverState<S> {
     view: View,
     /// When the view was taken.
     viewed_at: Instant,
+    /// A view has had a verdict, so later terms can be compared with its term.
+    has_term: bool,
     /// The primary of the last verdict that had one.
     primary: Option<Primary>,
     /// When the last failover has ended that this node has seen.
@@ -33,6 +35,7 @@ impl<S> NodeMachine<S> {
         self.failover = Some(Box::new(FailoverState {
             view: View::default(),
             viewed_at: Instant::EPOCH,
+            has_term: false,
             primary: self.failover.take().and_then(|state| state.primary),
             finished_at: None,
             held: VecDeque::new(),
@@ -50,7 +53,8 @@ impl<S> NodeMachine<S> {
         let (last, verdict) = (mem::replace(&mut state.view, view.clone()), &view.verdict);
         let has_moved = matches!(verdict, Verdict::Primary(new)
             if state.primary.replace(new.clone()).is_some_and(|old| old != *new));
-        let is_new_term = last.term != view.term && last.verdict != Verdict::Undecided;
+        let is_new_term = last.term != view.term && state.has_term;
+        state.has_term |= *verdict != Verdict::Undecided;
         if is_unfinished(&last) || has_moved || is_new_term {
             state.finished_at = Some(now);
         }

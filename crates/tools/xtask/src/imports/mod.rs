@@ -51,4 +51,21 @@ mod tests {
     fn workspace_keeps_the_rules() {
         assert_eq!(check(), Ok(()));
     }
+
+    /// No code imports from a file of unit tests, so the compiler does not notice if its `mod` is lost.
+    #[test]
+    fn each_file_of_unit_tests_is_declared() {
+        let mut sources = Sources::new();
+        read(&workspace_root().join("crates"), "crates/", &mut sources).unwrap();
+        let text = |file: &str| fs::read_to_string(workspace_root().join(file)).unwrap_or_default();
+        for file in sources.keys().filter(|file| file.contains("/src/") && file.ends_with("tests.rs")) {
+            let (folder, name) = file.rsplit_once('/').unwrap();
+            let mut siblings = sources.keys().filter(|it| Path::new(it).parent() == Some(Path::new(folder)));
+            let has_path = siblings.any(|it| text(it).contains(&format!("#[path = \"{name}\"]")));
+            let parents =
+                [".rs", "/mod.rs", "/lib.rs", "/main.rs"].map(|end| text(&format!("{folder}{end}")));
+            let declaration = format!("mod {};", name.trim_end_matches(".rs"));
+            assert!(has_path || parents.concat().contains(&declaration), "no module declares {file}");
+        }
+    }
 }

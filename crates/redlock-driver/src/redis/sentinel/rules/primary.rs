@@ -14,7 +14,8 @@ use super::{FailoverStage, Listing, Primary, SentinelReport, UNKNOWN_SERVICE, Ve
 ///
 /// - A reply of the primary counts if the reports of all sentinels [vouch](super::schedule) for it, because only the sentinel
 ///   that leads a failover knows of it. A sentinel that has failed is left out until its next report.
-/// - The first verdict waits for all sentinels, but no longer than [`FIRST_REPORTS`] after the first report.
+/// - The first verdict waits for all sentinels, but no longer than [`FIRST_REPORTS`] after the first report. If its
+///   primary or its sentinels then fail, requests wait for the remaining first reports.
 /// - The report with the highest epoch names the primary. The last report of a sentinel that fails still counts, so an
 ///   outdated sentinel cannot lead back to a former primary.
 /// - If the epoch of a sentinel goes down, or it forgets the primary, an operator has set it up again. The reports of
@@ -62,8 +63,12 @@ impl SentinelMachine {
         asked_at: Instant,
         (report, listing): (SentinelReport, Option<Listing>),
     ) {
-        let Some(sentinel) = self.roster.get_mut(key) else { return };
         let id = listing.as_ref().and_then(|listing| listing.id.as_ref());
+        // A load balancer may lead to a sentinel that is known under another address. The wait for its primary goes on.
+        let is_same =
+            |it: &&Sentinel| id.is_some() && it.id.as_ref() == id && it.primary() == Some(&report.primary);
+        let unusable_since = self.roster.sentinels.iter().filter(is_same).find_map(|it| it.unusable_since);
+        let Some(sentinel) = self.roster.get_mut(key) else { return };
         let is_other = id.zip(sentinel.id.as_ref()).is_some_and(|(new, old)| new != old);
         let former = is_other.then(|| sentinel.clone());
         sentinel.report.take_if(|_| is_other);
@@ -76,7 +81,7 @@ impl SentinelMachine {
             sentinel.round_trip = now.saturating_since(asked_at).min(LONGEST_ROUND_TRIP);
             let last = sentinel.report.replace((asked_at, report.clone())).map(|(_, last)| last);
             if last.as_ref().is_none_or(|last| last.primary != report.primary) {
-                sentinel.unusable_since = None;
+                sentinel.unusable_since = unusable_since;
             }
             if let Some(last) = last {
                 self.compare_epochs(&last, &report);
@@ -234,7 +239,11 @@ impl SentinelMachine {
         if self.roster.sentinels.iter().any(replaces) {
             return Verdict::Failover;
         }
-        if !self.roster.sentinels.iter().any(Sentinel::replies) {
+        let has_reports = self.roster.sentinels.iter().any(Sentinel::replies);
+        if is_asking && (!has_reports || latest.unusable_since.is_some_and(is_recent)) {
+            return Verdict::Undecided;
+        }
+        if !has_reports {
             return Verdict::NoSentinel;
         }
         let primary = primary.clone();
@@ -282,3 +291,7 @@ const LONGEST_DOUBT: Duration = Duration::from_secs(5);
 
 /// A report that has taken longer shows a pause of the client or the sentinel, and not their distance.
 const LONGEST_ROUND_TRIP: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+#[path = "primary_tests.rs"]
+mod tests;

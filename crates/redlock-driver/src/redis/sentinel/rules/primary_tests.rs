@@ -1,15 +1,7 @@
-use std::time::Duration;
+use redlock_core::CauseKind;
 
-use redlock_core::{Cause, CauseKind, Instant};
-
-use super::machine::SentinelMachine;
-use super::report::{FailoverStage, Listing, Peer, Primary, SentinelReport, Verdict};
-
-
-
-
-
-
+use super::super::Peer;
+use super::*;
 
 const OLD: u16 = 1;
 const NEW: u16 = 2;
@@ -98,6 +90,22 @@ fn first_verdict_does_not_wait_long_for_a_silent_sentinel_but_replies_do() {
 }
 
 #[test]
+fn requests_wait_for_distant_sentinels_if_the_first_one_or_its_primary_fails() {
+    for sentinel_fails in [false, true] {
+        let mut machine = with_url(&["a:1", "b:1"]);
+        tell(&mut machine, 0, 0, (5, OLD, FailoverStage::None));
+        assert_eq!(decide(&mut machine, 100), uses(OLD));
+        if sentinel_fails {
+            fail(&mut machine, 0);
+        } else {
+            machine.on_dialled(at(110), &primary(OLD), false);
+        }
+        assert_eq!(decide(&mut machine, 110), Verdict::Undecided);
+        assert_eq!(tell(&mut machine, 150, 1, (6, NEW, FailoverStage::None)), uses(NEW));
+    }
+}
+
+#[test]
 fn failover_lasts_until_the_promotion() {
     let mut machine = agreed();
     assert_eq!(tell(&mut machine, 103, 2, (5, OLD, FailoverStage::Started)), Verdict::Failover);
@@ -148,6 +156,17 @@ fn sentinel_that_a_load_balancer_has_left_is_followed_at_its_own_address() {
 }
 
 #[test]
+fn load_balancer_does_not_prolong_the_wait_for_a_primary_that_cannot_be_used() {
+    let mut machine = with_url(&["balancer:1"]);
+    list(&mut machine, 0, "a", &["b"]);
+    machine.on_dialled(at(0), &primary(OLD), false);
+    for (reached, other) in [("b", "a"), ("a", "b")] {
+        list(&mut machine, 0, reached, &[other]);
+        assert_eq!(machine.next_timeout(at(1_000)), Some(at(5_000)));
+    }
+}
+
+#[test]
 fn outdated_sentinel_does_not_lead_back() {
     let mut machine = agreed();
     assert_eq!(tell(&mut machine, 1, 1, (6, NEW, FailoverStage::None)), uses(NEW));
@@ -183,5 +202,3 @@ fn majority_wins_against_a_later_primary_that_cannot_be_used() {
     assert_eq!(tell(&mut machine, 6_000, 0, (9, NEW, FailoverStage::None)), uses(OLD));
     assert_eq!(tell(&mut machine, 7_000, 1, (9, NEW, FailoverStage::None)), uses(NEW));
 }
-
-

@@ -87,10 +87,10 @@ impl Roster {
             // A sentinel that was followed under another address keeps its report. If it was left out, calls do not wait
             // for it a second time.
             let known = former.into_iter().chain(&self.sentinels).find(|it| it.id == id);
-            let (report, failure) =
-                known.map(|it| (it.report.clone(), it.failure.clone())).unwrap_or_default();
+            let Sentinel { report, failure, unusable_since, .. } = known.cloned().unwrap_or_default();
             let (key, found) = (self.next_key, Some(peer));
-            self.sentinels.push(Sentinel { key, name, found, id, report, failure, ..Sentinel::default() });
+            let new = Sentinel { key, name, found, id, ..Sentinel::default() };
+            self.sentinels.push(Sentinel { report, failure, unusable_since, ..new });
             self.next_key += 1;
         }
     }
