@@ -107,6 +107,7 @@ impl<R: Runtime> LeaseInner<R> {
         request.is_abandoned = state.completions.abandoned;
         let is_plain = overridden.is_none() && state.machine.state() == LeaseState::Acquiring;
         let acquires = request.token_of(Role::Acquire).filter(|_| is_plain);
+        let follows_unanswered = state.in_flight.iter().any(|it| it.node == node);
         state.in_flight.iter_mut().filter(|it| it.node == node).for_each(|it| it.acquires = None);
         let asked = if *request.description == SET { Asked::Set } else { Asked::Other(request.role) };
         state.in_flight.push(InFlight { id, node, asked, request: None, acquires, traced });
@@ -127,7 +128,8 @@ impl<R: Runtime> LeaseInner<R> {
         let urgent = state.completions.abandoned && !self.context.leases.is_closed();
         drop(state);
         let reply_timeout = self.spec.config().operation_timeout();
-        let sent = self.send_to_node(now, request, SendOptions { more_follows, urgent, reply_timeout });
+        let options = SendOptions { follows_unanswered, more_follows, urgent, reply_timeout };
+        let sent = self.send_to_node(now, request, options);
         let mut state = self.lock();
         match sent {
             Ok(request) => state.on_sent(id, request),

@@ -23,6 +23,8 @@ pub(crate) struct RequestId(pub(crate) u64);
 /// Says how soon a request is to be written and answered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SendOptions {
+    /// An earlier command of the same lease to this node has no reply yet.
+    pub(crate) follows_unanswered: bool,
     /// Another request is about to follow, which may share a packet with this one.
     pub(crate) more_follows: bool,
     /// The request must not wait for the test of an idle connection. After a lease was dropped, the runtime may be

@@ -89,6 +89,9 @@ impl<R: Connect> ClusterConnection<R> {
         if request.is_read() {
             self.probe_down_shards(&request);
         }
+        if let Some(token) = request.token_of(Role::Release).filter(|_| options.follows_unanswered) {
+            self.nodes().iter().for_each(|node| node.input(|machine, _| machine.on_release_sent(token)));
+        }
         let id = self.shard(self.owner(&request.key)).send(now, request, sink, options)?;
         self.start_monitor();
         Ok(id)

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use redlock_core::{Cause, CauseKind, Fault, Instant, Reply};
+use redlock_core::{Cause, CauseKind, Fault, Instant, Reply, Token};
 
 use super::machine::{NodeMachine, Output, Phase};
 use super::pipeline::{Answer, Entry, Pipeline};
@@ -140,10 +140,22 @@ impl<S> NodeMachine<S> {
         leaving
     }
 
+    /// Notes that the release of a token is on its way to any primary. If the acquire paused or moved after that, it would
+    /// lock the resource for a caller that has given up.
+    pub(crate) fn on_release_sent(&mut self, token: Token) {
+        let leaving = self.shard.iter_mut().flat_map(|shard| &mut shard.leaving).map(|(entry, _)| entry);
+        let written = self.current.iter_mut().chain(&mut self.retired).flat_map(Pipeline::entries_mut);
+        for entry in leaving.chain(written).chain(&mut self.waiting) {
+            entry.overtaken |= entry.request.token_of(Role::Acquire) == Some(token);
+        }
+    }
+
     /// Takes a request from the machine of another primary.
     pub(crate) fn adopt(&mut self, now: Instant, mut entry: Entry<S>) {
         if self.is_closed() {
             self.give_up(entry, Cause::new(CauseKind::Closed));
+        } else if entry.overtaken && entry.request.role == Role::Acquire {
+            self.give_up(entry, Cause::new(CauseKind::Timeout));
         } else if let Some(repeat) = &mut entry.repeat {
             // `repeat_later` counts a failure, but this release has only moved to another primary.
             repeat.failures = repeat.failures.saturating_sub(1);
@@ -256,7 +268,20 @@ pub(crate) const MOST_REDIRECTS: u8 = 4;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::redis::testing::delete;
+    use crate::redis::testing::{delete, set};
+
+    #[test]
+    fn acquire_does_not_move_to_another_primary_behind_its_release() {
+        let ([mut old, mut new], now) = ([(); 2].map(|()| NodeMachine::new(None)), Instant::EPOCH);
+        old.join_cluster(Arc::default());
+        for token in [1, 2] {
+            old.send(now, set(token, 10), token, SendOptions::default());
+        }
+        old.on_release_sent(delete(1, 10).token.unwrap());
+        old.take_leaving(true, |_| true).into_iter().for_each(|(entry, _)| new.adopt(now, entry));
+        assert_eq!(new.waiting.iter().map(|entry| entry.sink).collect::<Vec<_>>(), [Some(2)]);
+        assert!(matches!(new.replies.pop_front().unwrap().into_parts(), (1, _, Err(Fault::NotExecuted(_)))));
+    }
 
     #[test]
     fn repeated_release_stays_at_the_target_of_an_ask_until_that_is_replaced() {

@@ -35,8 +35,8 @@ pub(crate) struct Entry<S> {
     pub(super) place: (u16, Option<[u8; 2]>),
     /// A script for several deletes did not find its token.
     pub(super) missed: bool,
-    /// The release of its token has been answered before it.
-    pub(super) overtaken: bool,
+    /// Another try would come behind the release of its token.
+    pub(crate) overtaken: bool,
     is_retry: bool,
     is_copied: bool,
     /// Why another try may have been executed.
