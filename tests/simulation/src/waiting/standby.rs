@@ -4,7 +4,7 @@ use futures_util::future::join;
 use redlock_driver::{Error, Renewal};
 
 use crate::choices::duration;
-use crate::scenario::Scenario;
+use crate::scenario::{NodeFault, Scenario};
 use crate::several::setup::{HOUR, attempts, hold, names, simulate, simulate_with, timed};
 use crate::world::handle::{World, pause};
 use crate::world::history::Role;
@@ -89,6 +89,42 @@ fn caller_of_several_resources_is_quiet_beside_an_old_key() {
             assert!(attempts(world) < 15, "{} attempts with an old key at node {old}", attempts(world));
         });
     }
+}
+
+#[test]
+fn caller_of_several_resources_is_quiet_if_a_release_leaves_an_old_key() {
+    simulate(3, 2, 1, async |world, managers| {
+        let first = hold(&managers[0], &["b".to_owned()]).await;
+        let both = managers[1].lock_all(["a", "b"]);
+        world.spawn(async move { drop(both.acquire_within(HOUR).await) });
+        pause(500).await;
+        let _second = hold(&managers[0], &["a".to_owned()]).await;
+        pause(10).await;
+        let now = world.state().instant();
+        world.state().servers[0].memory.remove(now, "a");
+        world.state().servers[1].has_old_keys_until = 10_000;
+        drop(first);
+        pause(5_000).await;
+        assert!(attempts(world) < 15, "{} attempts", attempts(world));
+    });
+}
+
+#[test]
+fn renewal_of_a_place_that_is_executed_after_a_stall_delays_no_standby() {
+    simulate(1, 3, 1, async |world, managers| {
+        let held = hold(&managers[0], &["a".to_owned()]).await;
+        let impatient = managers[1].lock("a");
+        world.spawn(async move { drop(impatient.acquire_within(duration(3_000)).await) });
+        pause(500).await;
+        world.state().begin_fault(NodeFault::Freeze, 0, 8_000);
+        pause(8_050).await;
+        let standby = managers[2].lock("a");
+        let standby = world.spawn(async move { drop(standby.acquire_within(HOUR).await.unwrap()) });
+        pause(100).await;
+        drop(held);
+        let (took, _) = timed(world, standby).await;
+        assert!(took < 20, "{took} ms");
+    });
 }
 
 #[test]

@@ -146,9 +146,11 @@ impl<R: Runtime> Waiter<R> {
                 Poll::Pending
             };
         };
+        let polls_refusals = self.machine.step(self.runtime.now()) == WaitStep::WatchRefusals;
         self.machine.on_woken(self.watch.trigger != Some(Trigger::Change));
         // A renewal causes a hint too. If it was a release, the next read of the key causes another one.
-        let is_taken = (!self.watch.was_held()).then_some(false);
+        let is_taken =
+            (!self.watch.was_held(|node| !polls_refusals || refused.contains(node))).then_some(false);
         Poll::Ready(Advice {
             skip_until: *self.skip_until.insert(self.machine.skip_until()),
             hints,

@@ -52,8 +52,10 @@ impl ReleaseWatch {
     }
 
     /// Whether the last reads have shown a holder: at all nodes that were read, or at so many that no attempt can succeed.
-    pub(super) fn was_held(&self) -> bool {
-        let reads = || self.watches.values().filter(|it| it.watch.is_some()).filter_map(|it| it.last_read);
+    /// Only nodes for which `is_polled` is true count, because the reads of the others may be outdated.
+    pub(super) fn was_held(&self, is_polled: impl Fn(&NodeId) -> bool) -> bool {
+        let watches = || self.watches.iter().filter(|(node, it)| it.watch.is_some() && is_polled(node));
+        let reads = || watches().filter_map(|(_, it)| it.last_read);
         let held = reads().filter(|read| *read != KeyState::Free).count();
         held > self.nodes.len() - quorum(self.nodes.len()) || (held > 0 && held == reads().count())
     }

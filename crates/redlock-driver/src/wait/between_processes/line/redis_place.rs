@@ -10,10 +10,13 @@
 //! places at the front that have expired.
 
 use std::future::{pending, poll_fn};
+use std::pin::pin;
 use std::task::{Poll, ready};
 use std::time::Duration;
 
-use redlock_core::{Cause, CauseKind, Reply};
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, Either, select};
+use redlock_core::{Cause, CauseKind, Fault, Reply};
 
 use super::PositionSender;
 use crate::node::Node;
@@ -47,30 +50,57 @@ impl<R: Runtime> ScriptPlace<R> {
 
     /// Joins the line, reports each position until the receiver is dropped, and leaves.
     pub(super) async fn run(mut self, positions: &mut PositionSender) -> Result<(), Cause> {
-        let result = self.stay(positions).await;
-        if self.number == 0 || (result.is_ok() && self.call("leave").await.is_ok()) {
-            return result;
+        let mut late = None;
+        let result = self.stay(positions, &mut late).await;
+        let has_left = self.number == 0 || (result.is_ok() && self.leave(self.number).await.is_ok());
+        if !has_left || late.is_some() {
+            // The place would hold up the line until it expires. Its caller goes on to the next node meanwhile.
+            let _ = fork::spawn(&self.runtime.clone(), self.clean_up(late));
         }
-        // After a failover or a broken connection, the place would hold up the line until it expires. Its caller goes on
-        // to the next node meanwhile.
-        let (runtime, end) = (self.runtime.clone(), self.runtime.now().saturating_add(self.ttl()));
-        let _ = fork::spawn(&runtime, async move {
-            while self.runtime.now() < end
-                && self.call("leave").await.is_err_and(|it| it.kind() != CauseKind::Closed)
-            {
-                timeout::sleep(&self.runtime, RENEWAL / 4).await;
-            }
-        });
         result
     }
 
-    async fn stay(&mut self, positions: &mut PositionSender) -> Result<(), Cause> {
+    /// Leaves the line after a failure. A server that has stalled executes the `late` call when it goes on, which makes a
+    /// new place. Only the reply tells its number.
+    async fn clean_up(self, late: Option<PendingReply>) {
+        let end = self.runtime.now().saturating_add(LONGEST_STALL);
+        let late = pin!(async { parse(timeout::timeout_at(&self.runtime, end, late?).await?).ok() });
+        let reply = match select(late, pin!(self.leave_until_expiry(self.number))).await {
+            Either::Left((None, leave)) => return leave.await,
+            Either::Left((reply, _)) => reply,
+            Either::Right(((), late)) => late.await,
+        };
+        if let Some([number, ..]) = reply {
+            self.leave_until_expiry(number).await;
+        }
+    }
+
+    /// Tries to remove a place for as long as it can exist.
+    async fn leave_until_expiry(&self, number: i64) {
+        let end = self.runtime.now().saturating_add(self.ttl());
+        while number != 0
+            && self.runtime.now() < end
+            && self.leave(number).await.is_err_and(|it| it.kind() != CauseKind::Closed)
+        {
+            timeout::sleep(&self.runtime, RENEWAL / 4).await;
+        }
+    }
+
+    async fn leave(&self, number: i64) -> Result<(), Cause> {
+        self.call("leave", number, &mut None).await.map(drop)
+    }
+
+    async fn stay(
+        &mut self,
+        positions: &mut PositionSender,
+        late: &mut Option<PendingReply>,
+    ) -> Result<(), Cause> {
         let (mut watch, mut known) = (None, None);
         loop {
             let sent = self.runtime.now();
             // If the place is dropped meanwhile, this call still runs to its end: leaving the line needs the number in
             // its reply.
-            let [number, first, left, is_free] = self.call("stay").await?;
+            let [number, first, left, is_free] = self.call("stay", self.number, late).await?;
             if number == first {
                 watch = None;
             } else if number != self.number || watch.is_none() {
@@ -117,34 +147,48 @@ impl<R: Runtime> ScriptPlace<R> {
     }
 
     /// Returns the number of this place, that of the first one, the milliseconds until that one expires, and 1 if this is
-    /// the first and the resource is free.
-    async fn call(&self, action: &str) -> Result<[i64; 4], Cause> {
+    /// the first and the resource is free. After a timeout, `late` has the reply that is still to come.
+    async fn call(
+        &self,
+        action: &str,
+        number: i64,
+        late: &mut Option<PendingReply>,
+    ) -> Result<[i64; 4], Cause> {
         let deadline = self.runtime.now().saturating_add(reply_timeout(self.operation_timeout));
-        let (ttl, number) = (self.ttl().as_millis().to_string(), self.number.to_string());
+        let (ttl, number) = (self.ttl().as_millis().to_string(), number.to_string());
         let arguments = [&*ttl, &number, action, &self.resource].map(str::as_bytes);
         let options = SendOptions { reply_timeout: self.operation_timeout, ..SendOptions::default() };
         let request = Request::script(&SCRIPT, &[&self.line], &arguments, deadline, options);
-        let reply = loop {
-            let reply = timeout::timeout_at(&self.runtime, deadline, self.node.send_and_wait(&request)).await;
+        loop {
+            let mut pending = self.node.send_and_wait(&request).boxed();
+            let Some(reply) = timeout::timeout_at(&self.runtime, deadline, &mut pending).await else {
+                *late = Some(pending);
+                return Err(Cause::new(CauseKind::Timeout));
+            };
             let next = self.runtime.now().saturating_add(OVERLOAD_PAUSE);
             // A burst of other leases can fill the node's room for commands. The call is repeated then, because after a
             // failure the manager would avoid this node for all lines.
-            let is_full = matches!(&reply, Some(Err(fault)) if fault.cause().kind() == CauseKind::Overloaded);
+            let is_full = matches!(&reply, Err(fault) if fault.cause().kind() == CauseKind::Overloaded);
             if !is_full || next >= deadline {
-                break reply;
+                return parse(reply);
             }
             timeout::sleep_until(&self.runtime, next).await;
-        };
-        match reply.ok_or_else(|| Cause::new(CauseKind::Timeout))?.map_err(|fault| fault.cause().clone())? {
-            Reply::Array(numbers) => match numbers[..] {
-                [Reply::Int(number), Reply::Int(first), Reply::Int(left), Reply::Int(is_free)] => {
-                    Ok([number, first, left, is_free])
-                }
-                _ => Err(Cause::new(CauseKind::UnexpectedReply)),
-            },
-            Reply::Error(error) => Err(script_fault(error).cause().clone()),
-            _ => Err(Cause::new(CauseKind::UnexpectedReply)),
         }
+    }
+}
+
+type PendingReply = BoxFuture<'static, Result<Reply, Fault>>;
+
+fn parse(reply: Result<Reply, Fault>) -> Result<[i64; 4], Cause> {
+    match reply.map_err(|fault| fault.cause().clone())? {
+        Reply::Array(numbers) => match numbers[..] {
+            [Reply::Int(number), Reply::Int(first), Reply::Int(left), Reply::Int(is_free)] => {
+                Ok([number, first, left, is_free])
+            }
+            _ => Err(Cause::new(CauseKind::UnexpectedReply)),
+        },
+        Reply::Error(error) => Err(script_fault(error).cause().clone()),
+        _ => Err(Cause::new(CauseKind::UnexpectedReply)),
     }
 }
 
@@ -204,6 +248,9 @@ static SCRIPT: Description = Description::new(include_str!("place.lua"));
 
 /// The pause before the script is offered again to a node that has too many unanswered commands.
 const OVERLOAD_PAUSE: Duration = Duration::from_millis(20);
+
+/// How long the reply to a call is awaited after its timeout.
+const LONGEST_STALL: Duration = Duration::from_secs(30);
 
 /// Bounds the time for which one call blocks the server.
 const MOST_WOKEN: u64 = 256;
