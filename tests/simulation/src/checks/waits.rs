@@ -188,6 +188,9 @@ impl State {
         let cut_off =
             rivals().filter(|it| self.has_line(it) && self.disturbed_nodes(it.client, since) > spare);
         delays.extend(cut_off.map(attempt).max().map(|attempt| ("first is cut off", 2 * attempt)));
+        if call.kind == LockKind::LockAny && self.disturbed_nodes(call.client, since) > 0 {
+            delays.push(("attempt for another resource", millis(call.config.operation_timeout())));
+        }
         if has_watches && self.waits.expired_at >= Some(since) {
             delays.push(("unreported expiry", FIRST_TOUCH));
         }

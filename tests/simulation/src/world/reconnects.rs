@@ -48,7 +48,9 @@ impl State {
             return;
         }
         let (client, node, since) = (link.client, link.node, *link.too_old_at.get_or_insert(self.now));
-        let may_be_used = self.now <= since + RECOVERY + self.scenario.timeout
+        // The handshake of the next connection may wait behind those of other clients.
+        let ready_at = self.backlog.busy_until.get(&link.server).map_or(since, |at| since.max(*at));
+        let may_be_used = self.now <= ready_at + RECOVERY + self.scenario.timeout
             || self.is_disturbed(client, node, since.saturating_sub(LIFETIME));
         self.require(
             "age",

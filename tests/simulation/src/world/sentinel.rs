@@ -158,7 +158,12 @@ impl State {
 
     /// Drops all that is sent on the open connections to a sentinel. New connections work.
     pub(crate) fn silence_connections(&mut self, sentinel: usize) {
-        self.links.iter_mut().filter(|link| link.server == sentinel).for_each(|link| link.is_silent = true);
+        for link in self.links.iter_mut().filter(|link| link.server == sentinel) {
+            // A connection takes two round trips to its first report. If it died before, its client could not tell that from a
+            // silent leader, which the guarantees exclude.
+            let round_trip = 2 * (self.scenario.clients[link.client].distances[sentinel] + 1);
+            link.is_silent |= link.opened_at + 2 * round_trip < self.now;
+        }
     }
 
     /// Notes that calls may wait or fail until this time.

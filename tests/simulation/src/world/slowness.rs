@@ -32,7 +32,7 @@ pub(crate) struct Backlog {
     /// The resolver says that no host exists.
     pub(crate) are_names_gone: bool,
     /// For each server, when it has done the handshakes that have arrived.
-    busy_until: BTreeMap<usize, Millis>,
+    pub(super) busy_until: BTreeMap<usize, Millis>,
     /// For each client, the microsecond in which its last byte leaves.
     sending_until: BTreeMap<usize, u64>,
     /// For each client and server, the handshakes since that server last had nothing to do.

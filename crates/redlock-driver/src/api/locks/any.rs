@@ -24,6 +24,9 @@ use crate::wait::{AcquireMode, PoolKey};
 /// search, so that a thousand of them cost the nodes about what one does. They are served in order, and chance decides
 /// between managers. A waiting caller may acquire more than one resource, and releases the others at once.
 ///
+/// A caller first tries the resources one after the other. If slow nodes leave an attempt undecided, a free resource is
+/// tried up to one `operation_timeout` later.
+///
 /// The settings start as those of the manager. Invalid settings are reported by the acquire, before anything is sent.
 ///
 /// ```
