@@ -27,6 +27,9 @@ pub(super) fn check(data: &[u8], parsed: &RedisResult<Value>) {
             (Ok(whole), Ok(reply)) => {
                 assert_eq!(format!("{whole:?}"), format!("{reply:?}"), "in chunks of {length}");
             }
+            // A server at its `maxclients` closes the connection after this error, so it is no reply.
+            (Ok(Value::ServerError(error)), Err(_))
+                if error.details().is_some_and(|text| text.starts_with("max number of clients")) => {}
             // In chunks, the parser accepts some lists of impossible length. No list is a valid reply to any command.
             (Err(_), Err(_) | Ok(Value::Array(_) | Value::Map(_) | Value::Set(_))) => {}
             (whole, reply) => panic!("{whole:?} as a whole, {reply:?} in chunks of {length}"),
