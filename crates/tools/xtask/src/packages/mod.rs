@@ -63,7 +63,8 @@ fn unpack(workspace: &Workspace, folder: &Path) -> Result<(), String> {
     execute(&mut cargo(&["package", "--workspace", "--allow-dirty", "--no-verify", "--exclude-lockfile"]))?;
     workspace.published().into_iter().map(origin::package).try_for_each(|package| {
         let archive = workspace.target_directory().join("package").join(format!("{package}.crate"));
-        let files = output(Command::new("tar").arg("-xvzf").arg(archive).arg("-C").arg(folder))?;
+        // Files in a package have a fixed time. Without `-m`, cargo would take the build of an earlier run as up to date.
+        let files = output(Command::new("tar").arg("-xmvzf").arg(archive).arg("-C").arg(folder))?;
         contents::check(&package, &files)
     })
 }
