@@ -69,6 +69,10 @@ async fn each_kind_of_refusal_is_found_by_a_lease_or_a_probe_and_ends() {
     ];
     for (code, switch) in kinds {
         let (server, warnings) = (Server::builder().direct().password("secret").start(), Warnings::record());
+        // Before Redis 6.2.7, scripts ignore `min-replicas-to-write`.
+        if code == "NOREPLICAS" && server.info("redis_version").as_deref() == Some("6.2.6") {
+            continue;
+        }
         let [leasing, probing, reading] = [(); 3].map(|()| single(server.url()));
         switch(&server, true);
         leasing.lock("a").try_acquire().await.unwrap_err();
