@@ -33,6 +33,10 @@ pub(crate) fn run() -> Result<(), String> {
     let server = Server::start(&program, &folder)?;
     // Kept from one run to the next, so that other crates are built only once.
     let target = workspace.target_directory().join("packages");
+    // Cargo takes the build of an earlier commit as up to date: files in a package have a fixed time, and `cargo install`
+    // does not compare those of a git checkout.
+    let ours = workspace.published().into_iter().flat_map(|name| ["--package", name]);
+    execute(cargo(&["clean"]).args(ours).env(TARGET, &target))?;
     let packages = Origin::packages(packages, &workspace)?;
     let git = Origin::git(folder.join("git"), &workspace_root())?;
     for origin in [&packages, &git] {
@@ -63,8 +67,7 @@ fn unpack(workspace: &Workspace, folder: &Path) -> Result<(), String> {
     execute(&mut cargo(&["package", "--workspace", "--allow-dirty", "--no-verify", "--exclude-lockfile"]))?;
     workspace.published().into_iter().map(origin::package).try_for_each(|package| {
         let archive = workspace.target_directory().join("package").join(format!("{package}.crate"));
-        // Files in a package have a fixed time. Without `-m`, cargo would take the build of an earlier run as up to date.
-        let files = output(Command::new("tar").arg("-xmvzf").arg(archive).arg("-C").arg(folder))?;
+        let files = output(Command::new("tar").arg("-xvzf").arg(archive).arg("-C").arg(folder))?;
         contents::check(&package, &files)
     })
 }
