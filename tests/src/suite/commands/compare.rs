@@ -111,8 +111,10 @@ pub async fn concurrent_releases_get_their_own_results<R: Adapter>() {
     // The manager learns here how this server deletes.
     manager.lock("first").acquire().await.unwrap().release().await.unwrap();
     let before = server.command_calls("evalsha") + server.command_calls("eval");
-    for round in 0..20 {
-        let locks: Vec<_> = (0..50).map(|number| manager.lock(format!("{round}:{number}"))).collect();
+    // If the node's task keeps up with this one, the first 32 batches have one or two deletes each, which are not joined.
+    // So a round needs far more leases than that.
+    for round in 0..5 {
+        let locks: Vec<_> = (0..200).map(|number| manager.lock(format!("{round}:{number}"))).collect();
         let leases = join_all(locks.iter().map(|lock| lock.acquire())).await;
         let leases: Vec<Lease<R>> = leases.into_iter().map(Result::unwrap).collect();
         let name = |number: usize| format!("{round}:{number}");
