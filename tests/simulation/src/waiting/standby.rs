@@ -4,7 +4,7 @@ use futures_util::future::join;
 use redlock_driver::{Error, Renewal};
 
 use crate::choices::duration;
-use crate::scenario::{NodeFault, Scenario};
+use crate::scenario::Scenario;
 use crate::several::setup::{HOUR, attempts, hold, names, simulate, simulate_with, timed};
 use crate::world::handle::{World, pause};
 use crate::world::history::Role;
@@ -111,13 +111,18 @@ fn caller_of_several_resources_is_quiet_if_a_release_leaves_an_old_key() {
 
 #[test]
 fn renewal_of_a_place_that_is_executed_after_a_stall_delays_no_standby() {
-    simulate(1, 3, 1, async |world, managers| {
+    // Without TLS, a new connection would take the call that leaves the line during the stall.
+    let with_tls = |it: &mut Scenario| (it.slowness.look_up, it.slowness.handshake) = (Some(0), Some(2));
+    simulate_with(with_tls, 1, 3, 1, async |world, managers| {
         let held = hold(&managers[0], &["a".to_owned()]).await;
         let impatient = managers[1].lock("a");
         world.spawn(async move { drop(impatient.acquire_within(duration(3_000)).await) });
         pause(500).await;
-        world.state().begin_fault(NodeFault::Freeze, 0, 8_000);
-        pause(8_050).await;
+        world.state().freeze(0, 8_000);
+        // This call times out before the renewal, so that nothing more is written behind that on its connection.
+        let (failed_after, lease) = timed(world, managers[1].lock("b").try_acquire()).await;
+        assert!(lease.is_err());
+        pause(8_050 - failed_after).await;
         let standby = managers[2].lock("a");
         let standby = world.spawn(async move { drop(standby.acquire_within(HOUR).await.unwrap()) });
         pause(100).await;
