@@ -72,7 +72,6 @@ async fn dead_letters_that_are_put_back_meanwhile_stay() {
     let (server, count) =
         (&servers[0], if std::env::var_os("REDLOCK_LONG").is_some() { 1_000_000 } else { 10_000 });
     fill(server, count);
-    cmd("CONFIG").arg("RESETSTAT").exec(&mut server.connection()).unwrap();
     cmd("SLOWLOG").arg("RESET").exec(&mut server.connection()).unwrap();
     server.config_set("slowlog-log-slower-than", "20000");
     let [cleaner, worker] = [(); 2].map(|()| queue(&server.url(), "jobs", |settings| settings));

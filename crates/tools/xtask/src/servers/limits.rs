@@ -104,6 +104,7 @@ const OTHER_ADMINISTRATION: Limit = Limit {
         "broken_node::a_node_that_pauses_its_clients",
         "broken_node::a_node_that_restarts_empty",
         "cluster",
+        "dead_letters::blocking_call_makes_room_on_a_full_server",
         "deployments::",
         "error_codes::error_inside_a_script_has_a_remedy",
         "error_codes::real_servers_reply_with_the_expected_codes",
