@@ -254,3 +254,25 @@ fn orphans(work: &Work) -> BTreeSet<i32> {
     let living: BTreeSet<_> = work.living().map(|process| process.pid).collect();
     work.living().filter(|process| !living.contains(&process.parent)).map(|process| process.pid).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::run::work::table::Table;
+
+    #[test]
+    fn group_that_the_table_does_not_show_gets_the_signal_once() {
+        for scope in [Scope::Program, Scope::Group, Scope::All] {
+            for (group, targets) in
+                [(GroupState::Exists, &[Target::CommandGroup][..]), (GroupState::Empty, &[])]
+            {
+                let mut work = Work::new(100);
+                work.command = None;
+                work.refresh(Table { group, ..Table::default() });
+                let mut delivery = Delivery::new(Signal::TERM, scope);
+                assert_eq!(delivery.begin(&mut work), targets, "{scope:?}, {group:?}");
+                assert_eq!(delivery.follow_up(&mut work, true), [], "{scope:?}, {group:?}");
+            }
+        }
+    }
+}
