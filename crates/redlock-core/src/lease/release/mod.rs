@@ -216,7 +216,8 @@ impl ReleaseTally {
     fn count_only_confirmed(&mut self, nodes: &[NodeState], in_time: bool, end: &EarlyEnd, now: Instant) {
         (self.done, self.pending) = (0, 0);
         for (index, NodeState { vote, release_view, .. }) in nodes.iter().enumerate() {
-            let confirmed = vote.is_yes() && end.counts_yes_of(index, now);
+            // A repair without a reply may arrive after the span, and store our token again.
+            let confirmed = vote.is_yes() && release_view.is_free(vote) && end.counts_yes_of(index, now);
             self.done += usize::from(confirmed);
             // A node that never had our key cannot confirm, so its reply is not awaited.
             let may_confirm = *release_view != ReleaseView::NONE && release_view.awaits_reply(vote);
