@@ -140,7 +140,7 @@ fn primary_is_killed_and_failed_over() {
     if !may_own_servers() {
         return;
     }
-    let deployment = SentinelDeployment::builder().down_after(Duration::from_secs(1));
+    let deployment = SentinelDeployment::builder().down_after(SentinelDeployment::SHORTEST_DOWN_AFTER);
     // After a split vote of the sentinels, the next one must come before the lease of the job ends.
     let deployment = deployment.failover_timeout(Duration::from_secs(2)).start();
     let (service, mut scrapes) = start(&deployment.url(), &Log::new());

@@ -108,6 +108,12 @@ impl SentinelDeployment {
     /// The name of the primary at the sentinels.
     pub const SERVICE: &str = "mymaster";
 
+    /// The least value for [`down_after`](SentinelBuilder::down_after) with which a crash causes only one failover.
+    ///
+    /// A sentinel dials its primary once a second at most, also after a switch (`sentinelReconnectInstance` in `sentinel.c`).
+    /// That wait counts as silence of the new primary.
+    pub const SHORTEST_DOWN_AFTER: Duration = Duration::from_millis(1_500);
+
     /// Starts a primary, a replica, and a sentinel that promotes it about 3 s after the primary stops replying.
     ///
     /// # Panics
@@ -139,7 +145,7 @@ impl SentinelDeployment {
 
     fn smallest() -> SentinelBuilder {
         SentinelBuilder { replicas: 1, sentinels: 1, server: Server::builder().direct(), ..Self::builder() }
-            .down_after(Duration::from_secs(1))
+            .down_after(Self::SHORTEST_DOWN_AFTER)
             .failover_timeout(Duration::from_secs(2))
     }
 
