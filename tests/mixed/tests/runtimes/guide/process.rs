@@ -51,6 +51,8 @@ impl Site {
         command
             .env(IS_PROGRAM, "1")
             .env("RUST_LIB_BACKTRACE", "0")
+            // The released worker reads this one, and its keys have no prefix.
+            .env("REDIS_URL", format!("redis://:admin@{}", self.server.address()))
             .env("REDLOCK_NODES", format!("redis://locker:{password}@{}", self.server.address()));
         command.current_dir(&self.folder).stdin(Stdio::piped()).stdout(log.try_clone().unwrap()).stderr(log);
         Process(command.spawn().unwrap())

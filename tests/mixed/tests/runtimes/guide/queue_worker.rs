@@ -1,7 +1,8 @@
 //! The queue worker.
 
-use std::fs;
+use std::fs::{self, File};
 use std::process::Command;
+use std::thread;
 
 use redlock_tests::harness::{HANG_LIMIT, wait_until};
 use redlock_tests::manual::commands;
@@ -30,6 +31,12 @@ mod printed {
     pub(super) const MAIN: fn() = main;
 }
 
+#[allow(clippy::all, deprecated, reason = "released files are not edited")]
+mod released {
+    include!(concat!(std::env!("OUT_DIR"), "/released-guide/queue-worker/1.rs"));
+    pub(super) const MAIN: fn() = main;
+}
+
 const PNG: &[u8] = b"\x89PNG";
 
 /// The process that adds items.
@@ -40,10 +47,13 @@ struct Producer {
 
 impl Producer {
     fn new(site: &Site) -> Self {
+        Self::of_queue(site, "lock:{thumbnails}")
+    }
+
+    fn of_queue(site: &Site, name: &str) -> Self {
         fs::create_dir(site.folder.join("uploads")).unwrap();
         let config = Config::builder().ttl(10 * HANG_LIMIT).operation_timeout(HANG_LIMIT).build().unwrap();
-        let images =
-            Claims::new(&Manager::single(site.server.url(), config).unwrap(), "lock:{thumbnails}").unwrap();
+        let images = Claims::new(&Manager::single(site.server.url(), config).unwrap(), name).unwrap();
         Self { images, runtime: Runtime::new().unwrap() }
     }
 
@@ -135,13 +145,29 @@ fn item_of_a_paused_worker_goes_to_another_one() {
 fn work_that_hangs_in_a_thread_is_tried_again_and_does_not_prevent_a_stop() {
     let Some(site) = Site::start(printed::MAIN) else { return };
     let producer = Producer::new(&site);
-    // No process writes to the pipe, so reading it never ends.
-    assert!(Command::new("mkfifo").arg(site.folder.join("uploads/1.png")).status().unwrap().success());
     producer.upload(&site, 1, None);
+    stop_while_the_work_hangs(&site, &producer);
+}
+
+/// Takes the place of the released test of this case: see `tests/released/README.md`.
+#[test]
+fn released_worker_stops_although_its_work_hangs() {
+    let Some(site) = Site::start(released::MAIN) else { return };
+    let producer = Producer::of_queue(&site, "thumbnails");
+    producer.runtime.block_on(producer.images.add("image-1", "uploads/1.png")).unwrap();
+    stop_while_the_work_hangs(&site, &producer);
+}
+
+fn stop_while_the_work_hangs(site: &Site, producer: &Producer) {
+    // No process writes to the pipe, so reading it never ends.
+    let pipe = site.folder.join("uploads/1.png");
+    assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
     let worker = site.spawn();
-    wait_until("it works", HANG_LIMIT, || {
-        producer.runtime.block_on(producer.images.counts()).unwrap().claimed == 1
-    });
+    // The server counts a claim before the worker has its reply, and a stop in between gives the item back. Opening the pipe
+    // ends only when the work has begun.
+    let opening = thread::spawn(|| File::create(pipe).unwrap());
+    wait_until("it works", HANG_LIMIT, || opening.is_finished());
+    let _writer = opening.join().unwrap();
     worker.stop();
     assert_eq!(site.count("\"image-1\" is tried again in 10s: timed out"), 1);
     producer.await_counts([0, 1, 0]);

@@ -76,6 +76,10 @@ fn tools() -> Result<(), String> {
 const LONGEST: [&str; 7] =
     ["simulation", "drills", "black_box", "etcd/tests", "runtimes", "tests/cluster/", "real_servers"];
 
+/// A released test with a race of its own. `tests/released/README.md` names the test that takes its place.
+const REPLACED: &str =
+    "released_guide::queue_worker::work_that_hangs_in_a_thread_is_tried_again_and_does_not_prevent_a_stop";
+
 /// The result of the tests.
 struct Tested {
     count: Count,
@@ -98,9 +102,8 @@ fn run_tests(steps: &mut Steps, servers: &Servers, valkey: &Valkey) -> Result<Te
         suite::skip_repetitions(&mut all);
         let mut jobs = Vec::new();
         for job in &all {
-            jobs.extend(
-                job.only(|test| !PARTS.iter().any(|part| part.source == job.name && part.has(test)))?,
-            );
+            let has_run = |test: &str| PARTS.iter().any(|part| part.source == job.name && part.has(test));
+            jobs.extend(job.only(|test| !has_run(test) && test != REPLACED)?);
         }
         if let Some(program) = valkey.program() {
             jobs.extend(matrix::jobs(&programs, program, &second)?);
