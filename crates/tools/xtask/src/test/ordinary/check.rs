@@ -73,8 +73,19 @@ fn tools() -> Result<(), String> {
 }
 
 /// The test programs that take longest. They start first, so that none of them runs alone at the end.
-const LONGEST: [&str; 7] =
-    ["simulation", "drills", "black_box", "etcd/tests", "runtimes", "tests/cluster/", "real_servers"];
+const LONGEST: [&str; 11] = [
+    "simulation",
+    "drills",
+    "black_box",
+    "etcd/tests",
+    "runtimes",
+    "tests/cluster/",
+    "real_servers",
+    "tests/queue/",
+    "killed_workers",
+    "contended",
+    "tests/requests/",
+];
 
 /// A released test with a race of its own. `tests/released/README.md` names the test that takes its place.
 const REPLACED: &str =
