@@ -100,8 +100,12 @@ pub(crate) fn move_a_name() {
 
 /// Promotes the first replica of a shard.
 pub(crate) fn fail_over(load: &Load, cluster: &Cluster, shard: usize) {
-    let old = &cluster.shards()[shard];
-    let step = || promote(&cluster.replicas()[shard], "CLUSTER FAILOVER");
+    let (old, new) = (&cluster.shards()[shard], &cluster.replicas()[shard]);
+    // After a diskless sync, a replica gets no writes for up to a second. The primary would pause its clients for that time.
+    let offset = |server: &Server| server.info("master_repl_offset").unwrap().parse::<u64>().unwrap();
+    let written = offset(old);
+    wait_until("the replica gets new writes", HANG_LIMIT, || offset(new) > written);
+    let step = || promote(new, "CLUSTER FAILOVER");
     if old.info("redis_version").unwrap().starts_with("6.2.") {
         // Redis 6.2 pauses the old primary for 10 s, also if the failover ends earlier (redis/redis#10985). Until then
         // it neither replies to writes nor applies those of the new primary. The pause also blocks `PUBLISH`.
