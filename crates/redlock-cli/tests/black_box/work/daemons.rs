@@ -79,18 +79,21 @@ fn daemon_outlives_ctrl_c_and_a_signal_for_the_script_itself() {
 #[test]
 fn what_a_daemon_starts_later_is_no_work_but_what_the_work_starts_is() {
     let job = Job::new();
-    let starter =
-        "until [ -e signals ]; do [ -e starter ] || exit; sleep 0.02; done; (sh daemon &); sh daemon";
+    let starter = "echo >detached
+        until [ -e signals ]; do [ -e starter ] || exit; sleep 0.02; done; (sh daemon &); sh daemon";
     fs::write(job.files.path("starter"), starter).unwrap();
     let script = "(setsid sh starter &); trap '(setsid sh stubborn &)' TERM; sh worker; sh stubborn";
     let mut leader = job.start(&mut job.command(&["--renew", "100ms", "--grace", "100ms"], script));
     job.await_workers(1);
+    // Until it has called `setsid`, the starter is in the group of the command, and so a part of the work.
+    job.files.await_line("detached");
     leader.signal(Signal::TERM);
     job.await_workers(3);
     wait_until("both daemons run", HANG_LIMIT, || job.files.read("daemons").matches('\n').count() == 2);
     job.delete_key();
     assert_eq!(leader.finish().code, 76);
-    assert!(!job.has_workers() && !job.files.read("signals").contains("daemon"));
+    let signals = job.files.read("signals");
+    assert!(!job.has_workers() && !signals.contains("daemon"), "{signals}");
     assert!(job.files.read("daemons").lines().all(|pid| is_alive(pid.parse().unwrap())));
 }
 
