@@ -11,8 +11,7 @@ use std::ops::Range;
 use std::sync::Mutex;
 use std::{mem, process};
 
-use rustix::io::{FdFlags, fcntl_setfd};
-use rustix::net::{AddressFamily, SocketType, bind, socket, sockopt};
+use redis::io::tcp::socket2::{Domain, Socket, Type};
 
 /// An address of this machine (`127.0.0.1:port`) that refuses connections.
 ///
@@ -34,10 +33,9 @@ pub(crate) fn free_port() -> u16 {
 
 fn is_free(port: u16) -> bool {
     // It does not listen: a child that another thread starts now would keep it open, and it would accept clients.
-    let probe = socket(AddressFamily::INET, SocketType::STREAM, None).expect("a socket");
-    fcntl_setfd(&probe, FdFlags::CLOEXEC).expect("a flag of all sockets");
-    sockopt::set_socket_reuseaddr(&probe, true).expect("an option of all sockets");
-    bind(&probe, &SocketAddr::from((Ipv4Addr::LOCALHOST, port))).is_ok()
+    let probe = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
+    probe.set_reuse_address(true).expect("an option of all sockets");
+    probe.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into()).is_ok()
 }
 
 /// Listens on a free port.

@@ -50,8 +50,8 @@ fn properties(caller: &str, prefix: &[String], on_terminal: bool) -> BTreeSet<(S
             _ => {}
         }
     }
-    // Terminals of other tests may be open too. Pipes and terminals have other numbers in each run.
-    for line in output(&["ls", "-l", "/proc/self/fd"]).lines().filter(|line| !line.contains("ptmx")) {
+    // Pipes and terminals have other numbers in each run.
+    for line in output(&["ls", "-l", "/proc/self/fd"]).lines() {
         if let Some((start, file)) = line.split_once(" -> ").filter(|(_, file)| !file.starts_with("/proc")) {
             add(
                 &format!("descriptor {}", start.rsplit(' ').next().unwrap()),

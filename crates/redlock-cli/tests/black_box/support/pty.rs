@@ -20,7 +20,8 @@ pub(crate) struct Pty {
 impl Pty {
     /// Starts a program with the terminal as its standard input, output and error.
     pub(crate) fn start(command: &Command) -> Self {
-        let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
+        // Other tests start programs meanwhile, which must not inherit the descriptor.
+        let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap();
         grantpt(&master).unwrap();
         unlockpt(&master).unwrap();
         let name = ptsname(&master, Vec::new()).unwrap().into_string().unwrap();
