@@ -43,10 +43,12 @@ fn steady_users_are_served() {
     run_seeds(run, 8, [Redirect::Moved.name()].into_iter());
 }
 
-/// `CLUSTER FAILOVER` pauses the old primary, which is not the first to hear of its successor.
+/// `CLUSTER FAILOVER` pauses the old primary, which is not the first to hear of its successor. In half of the runs, the
+/// client is blocked when the redirect arrives.
 #[test]
 fn call_that_a_planned_failover_has_paused_follows_its_redirect() {
-    for (seed, promoted_after) in (0..).zip((0..1_200).step_by(25)) {
+    let cases = [false, true].map(|is_blocked| (0..1_200).step_by(10).map(move |after| (is_blocked, after)));
+    for (seed, (is_blocked, promoted_after)) in (0..).zip(cases.into_iter().flatten()) {
         play(seed, &[5_000], async move |world| {
             let lease = manager(&world, 0).lock("{a}1").acquire().await.unwrap();
             let (late_by, owners) = (150, [1, 2, 4, 1]);
@@ -54,12 +56,18 @@ fn call_that_a_planned_failover_has_paused_follows_its_redirect() {
             world.state().fail_member(0, ClusterEvent::Frozen, until);
             let promote = async {
                 pause(promoted_after).await;
-                let cluster = &mut world.state().clusters[0];
-                cluster.owners = owners;
-                cluster.views.fill(owners);
+                world.state().clusters[0].owners = owners;
+                world.state().clusters[0].views.fill(owners);
+                if is_blocked {
+                    pause(late_by).await;
+                    world.state().block(0, 500);
+                }
             };
             let (released, ()) = join(lease.release(), promote).await;
-            assert!(released.is_ok(), "promoted after {promoted_after} ms: {released:?}");
+            assert!(
+                released.is_ok(),
+                "promoted after {promoted_after} ms, blocked: {is_blocked}: {released:?}"
+            );
         });
     }
 }

@@ -23,6 +23,8 @@ pub(super) struct ShardState<S> {
     leaving: Vec<Leaving<S>>,
     /// The first check since the last reply at which a reply was missing.
     silent_since: Option<Instant>,
+    /// How often the task of the node was asked to read since then, while the map did not have this primary.
+    silent_reads: u8,
     /// At the last check, the map did not have this primary.
     was_replaced: bool,
     /// A reply since the last check has said that slots have moved or have no primary.
@@ -70,6 +72,7 @@ impl<S> NodeMachine<S> {
             last_id,
             leaving: Vec::new(),
             silent_since: None,
+            silent_reads: 0,
             was_replaced: false,
             doubts_map: false,
             heard_at: Instant::EPOCH,
@@ -187,13 +190,21 @@ impl<S> NodeMachine<S> {
         if !mem::replace(&mut shard.was_replaced, is_replaced) && is_replaced {
             shard.silent_since = None;
         }
+        shard.silent_reads = shard.silent_since.map_or(0, |_| shard.silent_reads);
         shard.silent_since = (is_waiting || is_replaced).then(|| shard.silent_since.unwrap_or(now));
         let is_silent = shard.silent_since.is_some_and(|since| now.saturating_since(since) >= SILENCE);
         let doubts_map = mem::take(&mut shard.doubts_map) || (is_silent && !is_replaced);
+        // On a busy runtime, the redirects may have arrived long before the task reads them. So time alone shows no silence.
+        let has_read = !self.outputs.contains(&Output::Read);
+        let has_read_enough = has_read && shard.silent_reads == SILENT_READS;
+        if is_replaced && has_read && !has_read_enough {
+            shard.silent_reads += 1;
+            self.outputs.push_back(Output::Read);
+        }
         if is_replaced {
             self.releases.repeat_recent(now);
         }
-        if is_silent && is_replaced {
+        if is_silent && is_replaced && has_read_enough {
             let cause = Cause::described(CauseKind::Disconnected, "the cluster has replaced this primary");
             while let Some(generation) =
                 self.retired.first().or(self.current.as_ref()).map(|it| it.generation)
@@ -259,6 +270,9 @@ pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// gets this long again.
 const SILENCE: Duration = Duration::from_millis(200);
 
+/// How often the task must also have read nothing before a replaced primary is left: once for each check in [`SILENCE`].
+const SILENT_READS: u8 = 4;
+
 /// How long a server with recent releases may be idle until it is probed. A cluster takes far longer to replace it.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -290,11 +304,14 @@ mod tests {
         let mut entry = Entry::new(RequestId(1), delete(1, 10), None);
         (entry.repeat, entry.asking) = (Some(machine.releases.first_repeat(&entry.request)), true);
         machine.adopt(now, entry);
-        for (silences, is_replaced) in [(0, false), (1, false), (2, true)] {
-            machine.check_shard(now.saturating_add(silences * SILENCE), is_replaced);
-            assert!(machine.take_leaving(true, |_| true).is_empty());
-        }
-        machine.check_shard(now.saturating_add(3 * SILENCE), true);
-        assert_eq!(machine.take_leaving(true, |_| true).len(), 1);
+        let mut leaves = |check: u32, is_replaced, task_runs| {
+            machine.check_shard(now.saturating_add(check * CHECK_INTERVAL), is_replaced);
+            while task_runs && machine.poll_output().is_some() {}
+            !machine.take_leaving(true, |_| true).is_empty()
+        };
+        assert!(!(0..8).any(|check| leaves(check, false, true)));
+        // Checks do not count while the task of the node does not run.
+        assert!(!(8..20).any(|check| leaves(check, true, false)));
+        assert_eq!((20..30).find(|check| leaves(*check, true, true)), Some(24));
     }
 }

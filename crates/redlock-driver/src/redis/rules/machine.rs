@@ -124,6 +124,8 @@ pub(crate) enum Output {
     CancelDial,
     /// There are requests for another primary of the cluster.
     Redirected,
+    /// Read the replies that have arrived. The task does that before it takes any output.
+    Read,
     /// Drop the connection of this generation, and its calls.
     Close(u64),
     /// The connection of this generation is not in use any more.

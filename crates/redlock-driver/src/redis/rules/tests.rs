@@ -252,6 +252,7 @@ impl World {
                 Output::Left(..)
                 | Output::Redial { .. }
                 | Output::Redirected
+                | Output::Read
                 | Output::Moved
                 | Output::WaitRefused(_)
                 | Output::NotReplaced(_) => {}

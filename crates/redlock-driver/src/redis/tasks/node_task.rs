@@ -251,7 +251,7 @@ impl<R: Connect> NodeTask<R> {
                 Output::Left(_, Reason::Broken(_)) | Output::Moved | Output::Failover { .. } => {
                     self.shared.tracking.disconnect();
                 }
-                Output::Health(_) | Output::NotReplaced(_) | Output::Redial { .. } => {}
+                Output::Read | Output::Health(_) | Output::NotReplaced(_) | Output::Redial { .. } => {}
             }
         }
     }
@@ -340,6 +340,7 @@ fn log(node: &str, output: &Output) {
         Output::Dial
         | Output::CancelDial
         | Output::Redirected
+        | Output::Read
         | Output::AskSentinels(_)
         | Output::WaitRefused(_)
         | Output::Close(_) => {}
