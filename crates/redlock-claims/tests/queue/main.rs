@@ -15,7 +15,7 @@ mod stored;
 mod suspects;
 mod unlisted;
 
-/// The tests of the released states. The other modules do not repeat them.
+/// The tests of the released states.
 #[rustfmt::skip]
 #[allow(clippy::all, deprecated, unused, reason = "released files are not edited")]
 #[path = "../../../../tests/released"]
@@ -45,6 +45,8 @@ mod released {
     mod cut_reasons;
     #[path = "9ec0e89/redlock-claims/tests/queue/memory/crashes.rs"]
     mod suspects;
+    #[path = "f61c7b3/redlock-claims/tests/queue/batches/dead_letters.rs"]
+    mod dead_letters;
 }
 
 use self::released::support;

@@ -34,4 +34,8 @@ mod released {
     mod shared_fencing;
     #[path = "127be6e/redlock-tokio/tests/in_memory/health.rs"]
     mod health;
+    #[path = "f61c7b3/redlock-tokio/tests/in_memory/health.rs"]
+    mod listener;
+    #[path = "f61c7b3/redlock-tokio/tests/in_memory/spellings.rs"]
+    mod spellings;
 }
