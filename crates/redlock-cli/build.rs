@@ -15,10 +15,21 @@ fn main() {
         );
     }
     let commit = commit_of_package().or_else(commit_of_checkout);
-    let commit = commit.map(|id| format!("commit {id:.9}, ")).unwrap_or_default();
-    let features = env::var("CARGO_CFG_FEATURE").unwrap_or_default().replace(',', ", ");
-    let features = if features.is_empty() { "none" } else { &features };
-    println!("cargo::rustc-env=REDLOCK_VERSION={} ({commit}features: {features})", env!("CARGO_PKG_VERSION"));
+    let commit = commit
+        .map(|id| format!("commit {id:.9}, "))
+        .unwrap_or_default();
+    let features = env::var("CARGO_CFG_FEATURE")
+        .unwrap_or_default()
+        .replace(',', ", ");
+    let features = if features.is_empty() {
+        "none"
+    } else {
+        &features
+    };
+    println!(
+        "cargo::rustc-env=REDLOCK_VERSION={} ({commit}features: {features})",
+        env!("CARGO_PKG_VERSION")
+    );
 }
 
 /// Reads the commit that `cargo package` has recorded.
@@ -32,7 +43,8 @@ fn commit_of_checkout() -> Option<String> {
     rev_parse(&["--show-prefix"]).filter(|folder| folder == "crates/redlock-cli/")?;
     for name in ["HEAD", "logs/HEAD"] {
         // If a named file is missing, cargo runs this script in each build.
-        if let Some(file) = rev_parse(&["--git-path", name]).filter(|file| Path::new(file).exists()) {
+        if let Some(file) = rev_parse(&["--git-path", name]).filter(|file| Path::new(file).exists())
+        {
             println!("cargo::rerun-if-changed={file}");
         }
     }
@@ -40,6 +52,13 @@ fn commit_of_checkout() -> Option<String> {
 }
 
 fn rev_parse(arguments: &[&str]) -> Option<String> {
-    let output = Command::new("git").arg("rev-parse").args(arguments).output().ok()?;
-    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    let output = Command::new("git")
+        .arg("rev-parse")
+        .args(arguments)
+        .output()
+        .ok()?;
+    output
+        .status
+        .success()
+        .then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

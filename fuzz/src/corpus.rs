@@ -5,8 +5,11 @@ use std::panic::catch_unwind;
 use std::path::Path;
 
 fn replay(target: &str, run: fn(&[u8])) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target);
-    let files = fs::read_dir(&folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("corpus")
+        .join(target);
+    let files =
+        fs::read_dir(&folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
     let mut paths: Vec<_> = files.map(|file| file.unwrap().path()).collect();
     paths.sort();
     let failing: Vec<_> = paths
@@ -17,7 +20,12 @@ fn replay(target: &str, run: fn(&[u8])) {
         })
         .collect();
     assert!(failing.is_empty(), "{target} fails on {failing:?}");
-    assert!(paths.len() >= MIN_FILES, "{}: only {} files", folder.display(), paths.len());
+    assert!(
+        paths.len() >= MIN_FILES,
+        "{}: only {} files",
+        folder.display(),
+        paths.len()
+    );
     println!("{target}: {} inputs", paths.len());
 }
 

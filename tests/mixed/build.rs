@@ -19,13 +19,22 @@ fn main() -> Result<(), Box<dyn Error>> {
             extract(&readme, &out.join(folder.file_name()))?;
         }
     }
-    extract(Path::new("../../docs/connecting.md"), &out.join("guide/connecting"))?;
+    extract(
+        Path::new("../../docs/connecting.md"),
+        &out.join("guide/connecting"),
+    )?;
     for chapter in ["first-lock", "leader", "queue-worker", "testing"] {
-        extract(Path::new(&format!("../../docs/guide/{chapter}.md")), &out.join("guide").join(chapter))?;
+        extract(
+            Path::new(&format!("../../docs/guide/{chapter}.md")),
+            &out.join("guide").join(chapter),
+        )?;
     }
     for chapter in ["leader", "queue-worker", "testing"] {
         let released = format!("../released/127be6e/docs/guide/{chapter}.md");
-        extract(Path::new(&released), &out.join("released-guide").join(chapter))?;
+        extract(
+            Path::new(&released),
+            &out.join("released-guide").join(chapter),
+        )?;
     }
     Ok(())
 }
@@ -37,7 +46,11 @@ fn extract(readme: &Path, out: &Path) -> Result<(), Box<dyn Error>> {
     let examples = manual::code_blocks(&page).filter(|(language, _)| language.starts_with("rust"));
     for (number, (_, code)) in examples.enumerate() {
         let code = without_addresses(code);
-        let code = if code.contains("fn ") { code } else { format!("{{\n{code}}}") };
+        let code = if code.contains("fn ") {
+            code
+        } else {
+            format!("{{\n{code}}}")
+        };
         fs::write(out.join(format!("{number}.rs")), code)?;
     }
     Ok(())
@@ -46,5 +59,7 @@ fn extract(readme: &Path, out: &Path) -> Result<(), Box<dyn Error>> {
 /// Replaces each string that is a URL by the address of a server of the test.
 fn without_addresses(code: &str) -> String {
     let urls = code.split('"').filter(|text| text.contains("://"));
-    urls.fold(code.to_owned(), |code, url| code.replace(&format!("\"{url}\""), "crate::readmes::next_url()"))
+    urls.fold(code.to_owned(), |code, url| {
+        code.replace(&format!("\"{url}\""), "crate::readmes::next_url()")
+    })
 }

@@ -56,7 +56,11 @@ async fn main() -> Result<(), Failure> {
     };
     let lock = |resource: &str| {
         let lock = manager.lock(resource);
-        if urls.len() == 1 { lock.fencing(format!("{resource}-fence")) } else { lock }
+        if urls.len() == 1 {
+            lock.fencing(format!("{resource}-fence"))
+        } else {
+            lock
+        }
     };
     let mut lease = None;
     let mut lines = io::stdin().lines();
@@ -90,7 +94,12 @@ async fn main() -> Result<(), Failure> {
                 let mut tasks = JoinSet::new();
                 for &resource in resources {
                     let note = format!("{resource} {name}");
-                    tasks.spawn(contend(lock(resource), note, Arc::clone(&file), Arc::clone(&stop)));
+                    tasks.spawn(contend(
+                        lock(resource),
+                        note,
+                        Arc::clone(&file),
+                        Arc::clone(&stop),
+                    ));
                 }
                 lines.next().transpose()?;
                 stop.store(true, Ordering::Relaxed);
@@ -107,7 +116,10 @@ async fn main() -> Result<(), Failure> {
 
 /// The fencing token after a space, if there is one.
 fn token(lease: &Lease) -> String {
-    lease.fencing_token().map(|token| format!(" {token}")).unwrap_or_default()
+    lease
+        .fencing_token()
+        .map(|token| format!(" {token}"))
+        .unwrap_or_default()
 }
 
 async fn contend(lock: Lock, note: String, file: Arc<File>, stop: Arc<AtomicBool>) {

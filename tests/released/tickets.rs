@@ -29,19 +29,28 @@ async fn main() -> Result<(), Box<dyn StdError>> {
     let [label, resource, urls @ ..] = arguments.as_slice() else {
         return Err("usage: tickets LABEL RESOURCE URL...".into());
     };
-    let config = Config::builder().ttl(10 * LIMIT).operation_timeout(LIMIT).build()?;
+    let config = Config::builder()
+        .ttl(10 * LIMIT)
+        .operation_timeout(LIMIT)
+        .build()?;
     let manager = match urls {
         [url] => Manager::single(url, config)?,
         urls => Manager::redlock(urls, config)?,
     };
-    let lock = manager.lock(resource.as_str()).label(label.as_str()).fencing(format!("{resource}-fence"));
+    let lock = manager
+        .lock(resource.as_str())
+        .label(label.as_str())
+        .fencing(format!("{resource}-fence"));
     let token = |lease: &Lease| lease.fencing_token().ok_or("no fencing token");
     let mut held = None;
     for line in io::stdin().lines() {
         let line = line?;
         match line.split(' ').collect::<Vec<_>>()[..] {
             ["acquire"] => println!("{}", token(held.insert(lock.acquire().await?))?),
-            ["hand_over"] => println!("{}", held.take().ok_or("no lease")?.hand_over(5 * LIMIT).await?),
+            ["hand_over"] => println!(
+                "{}",
+                held.take().ok_or("no lease")?.hand_over(5 * LIMIT).await?
+            ),
             ["take_over", ticket] => match lock.take_over(&ticket.parse()?).await {
                 Err(Error::LockLost(_)) => println!("lost"),
                 lease => println!("{}", token(held.insert(lease?))?),

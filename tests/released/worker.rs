@@ -51,8 +51,13 @@ impl Missing for Claim<Tokio> {}
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = env::args().skip(1).collect();
-    let [url, name] = arguments.as_slice() else { return Err("usage: worker URL QUEUE".into()) };
-    let config = Config::builder().ttl(10 * LIMIT).operation_timeout(LIMIT).build()?;
+    let [url, name] = arguments.as_slice() else {
+        return Err("usage: worker URL QUEUE".into());
+    };
+    let config = Config::builder()
+        .ttl(10 * LIMIT)
+        .operation_timeout(LIMIT)
+        .build()?;
     let queue = Claims::new(&Manager::single(url, config)?, name.as_str())?;
     let queue = queue.configure(|settings| settings.attempts(2).auto_renew(Renewal::Off))?;
     let mut held = None;
@@ -61,18 +66,32 @@ async fn main() -> Result<(), Box<dyn Error>> {
         match line.split(' ').collect::<Vec<_>>()[..] {
             ["add", id, payload, "0"] => println!("{:?}", queue.add(id, payload).await?),
             ["add", id, payload, delay] => {
-                println!("{:?}", queue.add_in(Duration::from_millis(delay.parse()?), id, payload).await?);
+                println!(
+                    "{:?}",
+                    queue
+                        .add_in(Duration::from_millis(delay.parse()?), id, payload)
+                        .await?
+                );
             }
             ["update", id, payload] => println!("{:?}", queue.add_or_update(id, payload).await?),
             [command @ ("claim" | "try")] => {
-                let patience = if command == "try" { Duration::from_millis(5) } else { LIMIT };
+                let patience = if command == "try" {
+                    Duration::from_millis(5)
+                } else {
+                    LIMIT
+                };
                 let Some(claim) = queue.claim_within(patience).await? else {
                     println!("none");
                     continue;
                 };
                 let claim = held.insert(claim);
                 let token = claim.fencing_token().ok_or("no fencing token")?;
-                println!("{} {} {} {token}", claim.id(), str::from_utf8(claim.payload())?, claim.attempt());
+                println!(
+                    "{} {} {} {token}",
+                    claim.id(),
+                    str::from_utf8(claim.payload())?,
+                    claim.attempt()
+                );
             }
             [end @ ("complete" | "retry" | "expire")] => {
                 let claim = held.take().ok_or("no claim")?;
@@ -80,7 +99,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
                     "complete" => claim.complete().await?,
                     "retry" => claim.retry_in(Duration::from_millis(1)).await?,
                     // As after a crash: the claim runs out, and is not given back.
-                    _ => claim.extend(Duration::from_secs(3)).await.map(|()| mem::forget(claim))?,
+                    _ => claim
+                        .extend(Duration::from_secs(3))
+                        .await
+                        .map(|()| mem::forget(claim))?,
                 }
                 println!("done");
             }
@@ -99,10 +121,20 @@ async fn main() -> Result<(), Box<dyn Error>> {
             ["add_many", ref ids @ ..] => {
                 let items = Vec::from_iter(ids.iter().map(|id| (*id, "payload")));
                 let added: Result<Vec<_>, _> = queue.add_many(&items).await.into_iter().collect();
-                println!("{}", added?.iter().filter(|added| **added == Added::New).count());
+                println!(
+                    "{}",
+                    added?.iter().filter(|added| **added == Added::New).count()
+                );
             }
             ["counts"] => {
-                let Counts { ready, later, claimed, failed, completed, .. } = queue.counts().await?;
+                let Counts {
+                    ready,
+                    later,
+                    claimed,
+                    failed,
+                    completed,
+                    ..
+                } = queue.counts().await?;
                 println!("{ready} {later} {claimed} {failed} {completed}");
             }
             ["failed"] => {

@@ -5,15 +5,25 @@ use std::sync::LazyLock;
 
 /// Returns the language and the text of each block of code.
 pub fn code_blocks(page: &str) -> impl Iterator<Item = (&str, &str)> {
-    page.split("```").skip(1).step_by(2).filter_map(|block| block.split_once('\n'))
+    page.split("```")
+        .skip(1)
+        .step_by(2)
+        .filter_map(|block| block.split_once('\n'))
 }
 
 /// Returns the head and the rows of the first table, without emphasis and targets of links.
 pub fn table(page: &str) -> Vec<Vec<String>> {
     let is_row = |line: &&str| line.starts_with('|');
-    let rows = page.lines().skip_while(|line| !is_row(line)).take_while(is_row);
-    let plain =
-        |cell: &str| cell.split_once("](").map_or(cell, |(text, _)| text).trim().replace(['[', '`', '*'], "");
+    let rows = page
+        .lines()
+        .skip_while(|line| !is_row(line))
+        .take_while(is_row);
+    let plain = |cell: &str| {
+        cell.split_once("](")
+            .map_or(cell, |(text, _)| text)
+            .trim()
+            .replace(['[', '`', '*'], "")
+    };
     rows.filter(|row| !row.starts_with("| ---"))
         .map(|row| row.trim_matches('|').split('|').map(plain).collect())
         .collect()
@@ -26,8 +36,14 @@ pub fn table(page: &str) -> Vec<Vec<String>> {
 #[expect(clippy::expect_used, reason = "a test fails by panicking")]
 pub fn column(page: &str, name: &str) -> Vec<(String, String)> {
     let rows = table(page);
-    let index = rows[0].iter().position(|head| head == name).expect("the table has the column");
-    rows[1..].iter().map(|row| (row[0].clone(), row[index].clone())).collect()
+    let index = rows[0]
+        .iter()
+        .position(|head| head == name)
+        .expect("the table has the column");
+    rows[1..]
+        .iter()
+        .map(|row| (row[0].clone(), row[index].clone()))
+        .collect()
 }
 
 /// Returns each command of the `console` blocks, with the output that is printed below it.
@@ -37,8 +53,13 @@ pub fn column(page: &str, name: &str) -> Vec<(String, String)> {
 #[expect(clippy::expect_used, reason = "a test fails by panicking")]
 pub fn commands<const N: usize>(page: &str) -> [(&str, &str); N] {
     let blocks = code_blocks(page).filter(|(language, _)| *language == "console");
-    let commands = blocks.flat_map(|(_, text)| text.split("$ ")).filter_map(|text| text.split_once('\n'));
-    commands.collect::<Vec<_>>().try_into().expect("the test names each command of the page")
+    let commands = blocks
+        .flat_map(|(_, text)| text.split("$ "))
+        .filter_map(|text| text.split_once('\n'));
+    commands
+        .collect::<Vec<_>>()
+        .try_into()
+        .expect("the test names each command of the page")
 }
 
 /// Compares output with what a page shows, word by word and line by line.
@@ -48,7 +69,10 @@ pub fn commands<const N: usize>(page: &str) -> [(&str, &str); N] {
 /// process, a host, an address and a wait.
 #[track_caller]
 pub fn assert_output(printed: &str, output: &str) {
-    assert!(is_same_output(printed, output), "the page shows:\n{printed}\nbut the output is:\n{output}");
+    assert!(
+        is_same_output(printed, output),
+        "the page shows:\n{printed}\nbut the output is:\n{output}"
+    );
 }
 
 /// Returns the text of `docs/operations.md`. It is read at run time, so that an edit does not rebuild all tests.
@@ -68,8 +92,12 @@ pub fn operations() -> &'static str {
 /// If there is no such command.
 #[expect(clippy::expect_used, reason = "a test fails by panicking")]
 pub fn acl_rules(start: &str) -> &'static str {
-    let mut commands = operations().lines().filter_map(|line| line.strip_prefix("ACL SETUSER locker "));
-    commands.find(|rules| rules.starts_with(start)).expect(start)
+    let mut commands = operations()
+        .lines()
+        .filter_map(|line| line.strip_prefix("ACL SETUSER locker "));
+    commands
+        .find(|rules| rules.starts_with(start))
+        .expect(start)
 }
 
 /// Returns the line of `redis.conf` for the documented user, with the [`acl_rules`] of each of `further`.
@@ -78,9 +106,15 @@ pub fn acl_rules(start: &str) -> &'static str {
 /// If one of them is not documented.
 #[expect(clippy::expect_used, reason = "a test fails by panicking")]
 pub fn locker(password: &str, further: &[&str]) -> String {
-    let user =
-        operations().lines().find(|line| line.starts_with("user locker ")).expect("the user is documented");
-    further.iter().fold(user.replace("PASSWORD", password), |line, start| line + " " + acl_rules(start))
+    let user = operations()
+        .lines()
+        .find(|line| line.starts_with("user locker "))
+        .expect("the user is documented");
+    further
+        .iter()
+        .fold(user.replace("PASSWORD", password), |line, start| {
+            line + " " + acl_rules(start)
+        })
         + "\n"
 }
 
@@ -89,15 +123,23 @@ fn is_same_output(printed: &str, output: &str) -> bool {
     let is_sample = |word: &str| SAMPLES.iter().any(|sample| word.starts_with(sample));
     let (printed, output) = (words(printed), words(output));
     printed.len() == output.len()
-        && printed.iter().zip(output).all(|(&shown, word)| shown == word || is_sample(shown))
+        && printed
+            .iter()
+            .zip(output)
+            .all(|(&shown, word)| shown == word || is_sample(shown))
 }
 
 /// Splits a text into words and line breaks. A number with a unit of time becomes `TIME`.
 fn words(text: &str) -> Vec<&str> {
     let mut words: Vec<&str> = Vec::new();
-    for word in text.lines().flat_map(|line| line.split_whitespace().chain(["\n"])) {
+    for word in text
+        .lines()
+        .flat_map(|line| line.split_whitespace().chain(["\n"]))
+    {
         match words.last_mut() {
-            Some(last) if ["s", "min"].contains(&word) && last.parse::<f64>().is_ok() => *last = "TIME",
+            Some(last) if ["s", "min"].contains(&word) && last.parse::<f64>().is_ok() => {
+                *last = "TIME"
+            }
             _ => words.push(word),
         }
     }
@@ -112,9 +154,12 @@ mod tests {
     fn only_samples_times_and_widths_may_differ() {
         let printed = "2 items on web-3\nfor 4 min\n";
         assert!(is_same_output(printed, "2  items on a\r\nfor 0.1 s\r\n"));
-        for other in
-            ["3 items on a\nfor 1 s", "2 items on a for 1 s", "2 items on a", "2 items on a\nfor 1 s\nb"]
-        {
+        for other in [
+            "3 items on a\nfor 1 s",
+            "2 items on a for 1 s",
+            "2 items on a",
+            "2 items on a\nfor 1 s\nb",
+        ] {
             assert!(!is_same_output(printed, other), "{other}");
         }
     }

@@ -7,12 +7,21 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use redlock_tokio::{Config, Error, Manager, Renewal};
 
-async fn ship(State(manager): State<Manager>, Path(order): Path<i64>) -> (StatusCode, &'static str) {
-    let lock = manager.lock(format!("lock:orders:{order}")).auto_renew(Renewal::ThirdOfTtl);
-    let shipped = lock.run(async |_lease| tokio::time::sleep(Duration::from_secs(5)).await).await;
+async fn ship(
+    State(manager): State<Manager>,
+    Path(order): Path<i64>,
+) -> (StatusCode, &'static str) {
+    let lock = manager
+        .lock(format!("lock:orders:{order}"))
+        .auto_renew(Renewal::ThirdOfTtl);
+    let shipped = lock
+        .run(async |_lease| tokio::time::sleep(Duration::from_secs(5)).await)
+        .await;
     match shipped.map_err(Error::from) {
         Ok(()) => (StatusCode::OK, "shipped\n"),
-        Err(Error::NotAcquired(failure)) if failure.is_taken() => (StatusCode::CONFLICT, "in progress\n"),
+        Err(Error::NotAcquired(failure)) if failure.is_taken() => {
+            (StatusCode::CONFLICT, "in progress\n")
+        }
         Err(error) => {
             eprintln!("{error}");
             (StatusCode::SERVICE_UNAVAILABLE, "try again later\n")

@@ -4,7 +4,10 @@
 //! compile the driver again: the example `quickstart` of `redlock-tokio` takes 1 s instead of 5 s. The adapters for
 //! tokio, smol and async-std have the same file.
 
-#![allow(dead_code, reason = "nothing is called, and the linker drops what a program does not use")]
+#![allow(
+    dead_code,
+    reason = "nothing is called, and the linker drops what a program does not use"
+)]
 
 use std::pin::Pin;
 use std::time::Duration;

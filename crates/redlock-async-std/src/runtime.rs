@@ -4,8 +4,8 @@ use std::future::Future;
 
 use redis::{Client, RedisResult};
 use redlock_driver::{
-    AdapterConnection, Connect, Instant, LookUp, NotRunning, PushSender, Route, Runtime, SuspendAwareClock,
-    catch_panic, smol_io, system_look_up,
+    AdapterConnection, Connect, Instant, LookUp, NotRunning, PushSender, Route, Runtime,
+    SuspendAwareClock, catch_panic, smol_io, system_look_up,
 };
 
 /// The async-std runtime, which starts by itself. So a lease can be acquired on any thread.

@@ -5,7 +5,10 @@ use redlock_tests::harness::shared_primaries;
 
 #[test]
 fn async_std_conforms() {
-    println!("{}", async_std::task::block_on(redlock_conformance::check(AsyncStd::default())).unwrap());
+    println!(
+        "{}",
+        async_std::task::block_on(redlock_conformance::check(AsyncStd::default())).unwrap()
+    );
 }
 
 #[test]
@@ -13,6 +16,10 @@ fn async_std_connects() {
     let url = shared_primaries(1)[0].url();
     println!(
         "{}",
-        async_std::task::block_on(redlock_conformance::check_connect(AsyncStd::default(), &url)).unwrap()
+        async_std::task::block_on(redlock_conformance::check_connect(
+            AsyncStd::default(),
+            &url
+        ))
+        .unwrap()
     );
 }

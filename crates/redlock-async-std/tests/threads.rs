@@ -8,11 +8,19 @@ use redlock_tests::suite::lease::acquire;
 /// Checks the names of all threads. Tokio names its threads after itself.
 #[test]
 fn contended_lease_starts_no_tokio_thread() {
-    async_std::task::block_on(acquire::waiting_caller_acquires_after_release_and_expiry::<AsyncStd>());
+    async_std::task::block_on(acquire::waiting_caller_acquires_after_release_and_expiry::<
+        AsyncStd,
+    >());
     let threads: Vec<String> = std::fs::read_dir("/proc/self/task")
         .expect("this process' threads")
         .filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("comm")).ok())
         .collect();
-    assert!(threads.iter().any(|name| name.starts_with("async-std")), "{threads:?}");
-    assert!(!threads.iter().any(|name| name.contains("tokio")), "{threads:?}");
+    assert!(
+        threads.iter().any(|name| name.starts_with("async-std")),
+        "{threads:?}"
+    );
+    assert!(
+        !threads.iter().any(|name| name.contains("tokio")),
+        "{threads:?}"
+    );
 }

@@ -24,7 +24,10 @@ pub struct HolderWatch {
 
 impl HolderWatch {
     pub(crate) const fn new(manager: Arc<CloseOnDrop>, watch: redlock_driver::HolderWatch) -> Self {
-        Self { watch: Some(watch), _manager: manager }
+        Self {
+            watch: Some(watch),
+            _manager: manager,
+        }
     }
 
     /// Does what `next` does, but also returns `None` if nothing has changed within `limit`. The watch then goes on.
@@ -32,7 +35,10 @@ impl HolderWatch {
         if is_forked() {
             return self.watch.take().map(|_| Err(Error::NoRuntime));
         }
-        match block_on(select(pin!(self.watch.as_mut()?.next()), Timer::after(limit))) {
+        match block_on(select(
+            pin!(self.watch.as_mut()?.next()),
+            Timer::after(limit),
+        )) {
             Either::Left((state, _)) => state,
             Either::Right(_) => None,
         }

@@ -26,7 +26,10 @@ impl Lease {
         manager: Arc<CloseOnDrop>,
         lease: redlock_driver::Lease<BackgroundThread>,
     ) -> Self {
-        Self { lease, _manager: manager }
+        Self {
+            lease,
+            _manager: manager,
+        }
     }
 
     /// Whether the lease is held. Reads the clock and needs no network.
@@ -121,7 +124,10 @@ impl Lease {
         wait(|| self.lease.hand_over(span))
     }
 
-    pub(crate) fn run_and_release<T>(self, work: impl FnOnce(&Self) -> T) -> Result<T, RunError<T>> {
+    pub(crate) fn run_and_release<T>(
+        self,
+        work: impl FnOnce(&Self) -> T,
+    ) -> Result<T, RunError<T>> {
         let done = work(&self);
         match self.release() {
             Err(Error::LockLost(lost)) => Err(RunError::LostMeanwhile { lost, done }),

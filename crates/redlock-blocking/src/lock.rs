@@ -20,52 +20,76 @@ pub struct Lock {
 
 /// Settings.
 impl Lock {
-    pub(crate) const fn new(manager: Arc<CloseOnDrop>, lock: redlock_driver::Lock<BackgroundThread>) -> Self {
+    pub(crate) const fn new(
+        manager: Arc<CloseOnDrop>,
+        lock: redlock_driver::Lock<BackgroundThread>,
+    ) -> Self {
         Self { lock, manager }
     }
 
     /// Sets the time after which a lease expires if it is not renewed.
     #[must_use]
     pub fn ttl(self, ttl: Duration) -> Self {
-        Self { lock: self.lock.ttl(ttl), ..self }
+        Self {
+            lock: self.lock.ttl(ttl),
+            ..self
+        }
     }
 
     /// Renews the lease in the background while it is held, also while its thread is busy. A duration is the interval;
     /// [`Renewal`] has other choices.
     #[must_use]
     pub fn auto_renew(self, renewal: impl Into<Renewal>) -> Self {
-        Self { lock: self.lock.auto_renew(renewal), ..self }
+        Self {
+            lock: self.lock.auto_renew(renewal),
+            ..self
+        }
     }
 
     /// Keeps the resource locked for this long, also if the lease is released or dropped before.
     #[must_use]
     pub fn hold_at_least(self, span: Duration) -> Self {
-        Self { lock: self.lock.hold_at_least(span), ..self }
+        Self {
+            lock: self.lock.hold_at_least(span),
+            ..self
+        }
     }
 
     /// Takes a fencing token with each lease: a number that is larger than those of earlier holders.
     #[must_use]
     pub fn fencing(self, key: impl Into<Arc<str>>) -> Self {
-        Self { lock: self.lock.fencing(key), ..self }
+        Self {
+            lock: self.lock.fencing(key),
+            ..self
+        }
     }
 
     /// Takes a fencing token from a counter that several resources share. Acquires of the others cannot make this one
     /// fail. On several nodes, leases on different resources may get equal tokens.
     #[must_use]
     pub fn shared_fencing(self, key: impl Into<Arc<str>>) -> Self {
-        Self { lock: self.lock.shared_fencing(key), ..self }
+        Self {
+            lock: self.lock.shared_fencing(key),
+            ..self
+        }
     }
 
     /// Stores this text, the host, the process id and the time with each lease. See [`redlock_driver::Lock::label`].
     #[must_use]
     pub fn label(self, label: impl Into<Arc<str>>) -> Self {
-        Self { lock: self.lock.label(label), ..self }
+        Self {
+            lock: self.lock.label(label),
+            ..self
+        }
     }
 
     /// Changes any of the settings.
     #[must_use]
     pub fn configure(self, change: impl FnOnce(ConfigBuilder) -> ConfigBuilder) -> Self {
-        Self { lock: self.lock.configure(change), ..self }
+        Self {
+            lock: self.lock.configure(change),
+            ..self
+        }
     }
 }
 

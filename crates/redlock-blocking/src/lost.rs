@@ -27,8 +27,12 @@ pub enum LeaseEnd {
 }
 
 impl Lost {
-    pub(crate) fn new(parts: impl IntoIterator<Item = redlock_driver::Lost<BackgroundThread>>) -> Self {
-        Self { parts: parts.into_iter().collect() }
+    pub(crate) fn new(
+        parts: impl IntoIterator<Item = redlock_driver::Lost<BackgroundThread>>,
+    ) -> Self {
+        Self {
+            parts: parts.into_iter().collect(),
+        }
     }
 
     /// Waits until the lease has ended.
@@ -56,7 +60,11 @@ impl Lost {
 
     /// Resolves at the first loss, or when all leases are released.
     async fn end(&self) -> LeaseEnd {
-        let mut held: Vec<_> = self.parts.iter().map(|part| Box::pin(part.clone().or_released())).collect();
+        let mut held: Vec<_> = self
+            .parts
+            .iter()
+            .map(|part| Box::pin(part.clone().or_released()))
+            .collect();
         // Each poll looks at all leases, so a loss that has happened is found also with a limit of zero.
         while !held.is_empty() {
             match select_all(held).await {

@@ -37,7 +37,10 @@ impl Manager {
     /// - [`ConfigError::InvalidNode`] for an address that cannot be used.
     /// - [`ConfigError::RestartGuardUnsupported`] for a node that cannot have a restart guard.
     /// - [`ConfigError::ReplicasUnsupported`] for a node whose replicas cannot be asked.
-    pub fn single(node: impl IntoNode<BackgroundThread>, config: Config) -> Result<Self, ConfigError> {
+    pub fn single(
+        node: impl IntoNode<BackgroundThread>,
+        config: Config,
+    ) -> Result<Self, ConfigError> {
         redlock_driver::Manager::single(node, config).map(Self::new)
     }
 
@@ -56,7 +59,9 @@ impl Manager {
     }
 
     fn new(manager: redlock_driver::Manager<BackgroundThread>) -> Self {
-        Self { shared: Arc::new(CloseOnDrop { manager }) }
+        Self {
+            shared: Arc::new(CloseOnDrop { manager }),
+        }
     }
 
     /// Makes a lock for `resource`, which is the key in Redis. Nothing is sent yet. An invalid name is reported by the
@@ -81,12 +86,18 @@ impl Manager {
     /// It takes 128 resources at most. For more, or for resources of several managers or slots, use
     /// [`Locks`](crate::Locks).
     pub fn lock_all<M>(&self, resources: impl IntoResources<M>) -> Lock {
-        Lock::new(Arc::clone(&self.shared), self.shared.manager.lock_all(resources))
+        Lock::new(
+            Arc::clone(&self.shared),
+            self.shared.manager.lock_all(resources),
+        )
     }
 
     /// Makes a lock for one of these resources, whichever is free. Nothing is sent yet.
     pub fn lock_any<M>(&self, resources: impl IntoResources<M>) -> AnyLock {
-        AnyLock::new(Arc::clone(&self.shared), self.shared.manager.lock_any(resources))
+        AnyLock::new(
+            Arc::clone(&self.shared),
+            self.shared.manager.lock_any(resources),
+        )
     }
 
     /// Reads who holds `resource`. The result is old when it arrives: use it for messages and routing only.
@@ -99,7 +110,10 @@ impl Manager {
 
     /// Reports what [`holder`](Self::holder) returns: first the present state, and then each change. Nothing is sent yet.
     pub fn watch_holder(&self, resource: impl Into<Arc<str>>) -> HolderWatch {
-        HolderWatch::new(Arc::clone(&self.shared), self.shared.manager.watch_holder(resource))
+        HolderWatch::new(
+            Arc::clone(&self.shared),
+            self.shared.manager.watch_holder(resource),
+        )
     }
 
     /// The settings with which locks start.

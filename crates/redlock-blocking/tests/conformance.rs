@@ -5,7 +5,10 @@ use redlock_tests::harness::shared_primaries;
 
 #[test]
 fn background_thread_conforms() {
-    println!("{}", async_io::block_on(redlock_conformance::check(BackgroundThread::default())).unwrap());
+    println!(
+        "{}",
+        async_io::block_on(redlock_conformance::check(BackgroundThread::default())).unwrap()
+    );
 }
 
 #[test]
@@ -13,6 +16,10 @@ fn background_thread_connects() {
     let url = shared_primaries(1)[0].url();
     println!(
         "{}",
-        async_io::block_on(redlock_conformance::check_connect(BackgroundThread::default(), &url)).unwrap()
+        async_io::block_on(redlock_conformance::check_connect(
+            BackgroundThread::default(),
+            &url
+        ))
+        .unwrap()
     );
 }

@@ -47,12 +47,19 @@ impl<R: Runtime> Claims<R> {
     ///
     /// # Errors
     /// As for [`add`](Self::add).
-    pub async fn add_in(&self, delay: Duration, id: &str, payload: impl AsRef<[u8]>) -> Result<Added, Error> {
+    pub async fn add_in(
+        &self,
+        delay: Duration,
+        id: &str,
+        payload: impl AsRef<[u8]>,
+    ) -> Result<Added, Error> {
         let payload = payload.as_ref();
         check_item(id, payload)?;
         let delayed = (!delay.is_zero()).then(|| add_call(&self.queue.keys, self.config(), delay));
         let call = delayed.as_ref().unwrap_or(&self.queue.add);
-        let (_, digits) = self.add_first(call, vec![[id.into(), payload.into()]]).await;
+        let (_, digits) = self
+            .add_first(call, vec![[id.into(), payload.into()]])
+            .await;
         read_added(&digits, 0)
     }
 
@@ -95,8 +102,15 @@ impl<R: Runtime> Claims<R> {
     /// fails, the later items are not sent: they have its cause, as [`Fault::NotExecuted`]. An item with [`Fault::Unknown`] may
     /// have been added.
     #[must_use = "each item may have failed"]
-    pub async fn add_many(&self, items: &[(impl AsRef<str>, impl AsRef<[u8]>)]) -> Vec<Result<Added, Error>> {
-        let item = |at: usize| items.get(at).map(|(id, payload)| (id.as_ref(), payload.as_ref()));
+    pub async fn add_many(
+        &self,
+        items: &[(impl AsRef<str>, impl AsRef<[u8]>)],
+    ) -> Vec<Result<Added, Error>> {
+        let item = |at: usize| {
+            items
+                .get(at)
+                .map(|(id, payload)| (id.as_ref(), payload.as_ref()))
+        };
         let (mut results, mut most) = (Vec::with_capacity(items.len()), ScriptCall::MOST_ITEMS);
         // The reply to the last batch, and the places in it that are not read yet.
         let (mut digits, mut unread) = (Ok(Box::default()), 0..0);
@@ -137,8 +151,17 @@ impl<R: Runtime> Claims<R> {
     pub async fn add_or_update(&self, id: &str, payload: impl AsRef<[u8]>) -> Result<Added, Error> {
         let payload = payload.as_ref();
         check_item(id, payload)?;
-        let (keys, ttl) = (self.queue.keys.all(), delay_argument(self.config().ttl().as_duration()));
-        let is_new = self.change(&scripts::UPDATE, &keys, &[id.as_bytes(), payload, ttl.as_bytes()]).await?;
+        let (keys, ttl) = (
+            self.queue.keys.all(),
+            delay_argument(self.config().ttl().as_duration()),
+        );
+        let is_new = self
+            .change(
+                &scripts::UPDATE,
+                &keys,
+                &[id.as_bytes(), payload, ttl.as_bytes()],
+            )
+            .await?;
         Ok(if is_new { Added::New } else { Added::Known })
     }
 
@@ -150,14 +173,20 @@ impl<R: Runtime> Claims<R> {
     ) -> (usize, Result<Box<[u8]>, Error>) {
         match self.queue.scripts.call_with_items(call, items).await {
             Some((count, Ok(Reply::Text(digits)))) if digits.len() == count => (count, Ok(digits)),
-            Some((count, reply)) => (count, Err(Error::Server(reply.err().unwrap_or_else(unexpected)))),
+            Some((count, reply)) => (
+                count,
+                Err(Error::Server(reply.err().unwrap_or_else(unexpected))),
+            ),
             None => (0, Err(LeaseError::NoRuntime.into())),
         }
     }
 }
 
 /// Copies the first valid items, as many as one script takes and `most` at most.
-fn copy_batch<'a>(items: impl Iterator<Item = (&'a str, &'a [u8])>, most: usize) -> Vec<[Vec<u8>; 2]> {
+fn copy_batch<'a>(
+    items: impl Iterator<Item = (&'a str, &'a [u8])>,
+    most: usize,
+) -> Vec<[Vec<u8>; 2]> {
     const { assert!(MAX_ID + MAX_PAYLOAD <= ScriptCall::MOST_BYTES) };
     let mut size = 0;
     let valid = items.filter(|(id, payload)| check_item(id, payload).is_ok());
@@ -165,12 +194,18 @@ fn copy_batch<'a>(items: impl Iterator<Item = (&'a str, &'a [u8])>, most: usize)
         size += id.len() + payload.len();
         size <= ScriptCall::MOST_BYTES
     });
-    first.map(|(id, payload)| [id.into(), payload.into()]).collect()
+    first
+        .map(|(id, payload)| [id.into(), payload.into()])
+        .collect()
 }
 
 fn read_added(digits: &Result<Box<[u8]>, Error>, at: usize) -> Result<Added, Error> {
     let digit = digits.as_ref().map_err(Error::clone)?.get(at);
-    Ok(if digit == Some(&b'1') { Added::New } else { Added::Known })
+    Ok(if digit == Some(&b'1') {
+        Added::New
+    } else {
+        Added::Known
+    })
 }
 
 const fn check_item(id: &str, payload: &[u8]) -> Result<(), Error> {

@@ -37,7 +37,9 @@ impl<R: Runtime> Claims<R> {
     /// [`Error::Server`] if the server has not replied as expected. Repeat the call to delete the rest.
     pub async fn clear_failed(&self, older_than: Duration) -> Result<u64, Error> {
         let mut deleted = 0;
-        self.clear_failed_counting(older_than, &mut deleted).await.map(|()| deleted)
+        self.clear_failed_counting(older_than, &mut deleted)
+            .await
+            .map(|()| deleted)
     }
 
     /// Does the same as [`clear_failed`](Self::clear_failed), and adds the number to `deleted`, also after an error.
@@ -45,7 +47,11 @@ impl<R: Runtime> Claims<R> {
     /// # Errors
     /// As for [`clear_failed`](Self::clear_failed). The step that has failed is not counted.
     #[doc(hidden)]
-    pub async fn clear_failed_counting(&self, older_than: Duration, deleted: &mut u64) -> Result<(), Error> {
+    pub async fn clear_failed_counting(
+        &self,
+        older_than: Duration,
+        deleted: &mut u64,
+    ) -> Result<(), Error> {
         self.all_steps(
             &scripts::CLEAR,
             b"dead",
@@ -62,9 +68,13 @@ impl<R: Runtime> Claims<R> {
     #[doc(hidden)]
     pub async fn count_failed(&self, older_than: Duration) -> Result<u64, Error> {
         let mut count = 0;
-        self.step(&scripts::COUNTS, &[b"dead", delay_argument(older_than).as_bytes()], &mut count)
-            .await
-            .map(|_| count)
+        self.step(
+            &scripts::COUNTS,
+            &[b"dead", delay_argument(older_than).as_bytes()],
+            &mut count,
+        )
+        .await
+        .map(|_| count)
     }
 
     /// Revives the items that are set aside at this moment, and adds their number to `revived`.
@@ -73,13 +83,23 @@ impl<R: Runtime> Claims<R> {
     /// As for [`revive`](Self::revive). The step that has failed is not counted.
     #[doc(hidden)]
     pub async fn revive_all(&self, revived: &mut u64) -> Result<(), Error> {
-        let Keys { items, ready, failed, added, .. } = &self.queue.keys;
+        let Keys {
+            items,
+            ready,
+            failed,
+            added,
+            ..
+        } = &self.queue.keys;
         // Items that fail again go to the end of the list. Without this limit they would be revived for ever.
         let mut left = self.counts().await?.failed;
         while left > 0 {
             let (keys, most) = ([&**items, ready, failed, added], left.to_string());
             let count = match self
-                .call(&scripts::REVIVE_OLDEST, &keys, &[most.as_bytes(), self.has_replicas()])
+                .call(
+                    &scripts::REVIVE_OLDEST,
+                    &keys,
+                    &[most.as_bytes(), self.has_replicas()],
+                )
                 .await?
             {
                 Reply::Int(0) => break,
@@ -108,7 +128,8 @@ impl<R: Runtime> Claims<R> {
                 left = self.clear_some(list, deleted).await?;
             }
         }
-        self.all_steps(&scripts::CLEAR, b"items", &[self.has_replicas()], deleted).await
+        self.all_steps(&scripts::CLEAR, b"items", &[self.has_replicas()], deleted)
+            .await
     }
 
     /// Counts the stored items, also those that are in no list. While the queue changes, the result is approximate. Needs the
@@ -119,7 +140,9 @@ impl<R: Runtime> Claims<R> {
     #[doc(hidden)]
     pub async fn count_stored(&self) -> Result<u64, Error> {
         let mut count = 0;
-        self.all_steps(&scripts::COUNTS, b"stored", &[], &mut count).await.map(|()| count)
+        self.all_steps(&scripts::COUNTS, b"stored", &[], &mut count)
+            .await
+            .map(|()| count)
     }
 
     /// Compares the stored items with the entries of the lists: `Greater` if items are in no list, and `Less` if entries
@@ -129,7 +152,10 @@ impl<R: Runtime> Claims<R> {
     /// As for [`counts`](Self::counts).
     #[doc(hidden)]
     pub async fn compare_keys(&self) -> Result<Ordering, Error> {
-        match self.call(&scripts::COUNTS, &self.queue.keys.all(), &[b"fields"]).await? {
+        match self
+            .call(&scripts::COUNTS, &self.queue.keys.all(), &[b"fields"])
+            .await?
+        {
             Reply::Int(sign) => Ok(sign.cmp(&0)),
             _ => Err(Error::Server(unexpected())),
         }
@@ -137,7 +163,12 @@ impl<R: Runtime> Claims<R> {
 
     /// Makes one step, and returns the length of the list.
     async fn clear_some(&self, key: &str, deleted: &mut u64) -> Result<u64, Error> {
-        self.step(&scripts::CLEAR, &[key.as_bytes(), b"0", self.has_replicas()], deleted).await
+        self.step(
+            &scripts::CLEAR,
+            &[key.as_bytes(), b"0", self.has_replicas()],
+            deleted,
+        )
+        .await
     }
 
     /// Makes steps until the cursor is 0 again. The arguments are `what`, the cursor and `rest`.
@@ -150,8 +181,13 @@ impl<R: Runtime> Claims<R> {
     ) -> Result<(), Error> {
         let mut cursor = 0;
         loop {
-            cursor =
-                self.step(script, &[&[what, cursor.to_string().as_bytes()], rest].concat(), total).await?;
+            cursor = self
+                .step(
+                    script,
+                    &[&[what, cursor.to_string().as_bytes()], rest].concat(),
+                    total,
+                )
+                .await?;
             if cursor == 0 {
                 return Ok(());
             }

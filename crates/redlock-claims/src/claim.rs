@@ -34,7 +34,12 @@ impl<R: Runtime> Claim<R> {
         queue: Arc<Queue<R>>,
         operation_timeout: Duration,
     ) -> Self {
-        Self { lease, item, queue, operation_timeout }
+        Self {
+            lease,
+            item,
+            queue,
+            operation_timeout,
+        }
     }
 
     /// The id with which the item was added.
@@ -171,17 +176,26 @@ impl<R: Runtime> Claim<R> {
     }
 
     async fn end(self, end: End) -> Result<(), Error> {
-        let Self { lease, queue, operation_timeout, .. } = self;
+        let Self {
+            lease,
+            queue,
+            operation_timeout,
+            ..
+        } = self;
         let accepted = queue.tokens.set_end(lease.token(), end);
         let lost = match lease.release().await {
             Err(Error::LockLost(lost)) => lost,
-            Err(Error::NotReleased(replies)) => return Err(Error::NotReleased(queue.explain(replies))),
+            Err(Error::NotReleased(replies)) => {
+                return Err(Error::NotReleased(queue.explain(replies)));
+            }
             ended => return ended,
         };
         // The validity is over, but the server accepts the end if no other worker has got the item.
         let runtime = queue.scripts.runtime();
         let limit = runtime.now().saturating_add(operation_timeout);
-        let Some(accepted) = accepted else { return Err(lost.into()) };
+        let Some(accepted) = accepted else {
+            return Err(lost.into());
+        };
         if within(&queue.scripts, limit, accepted).await == Some(Ok(true)) {
             Ok(())
         } else {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use futures_util::lock::Mutex;
 use redlock_driver::{
-    Config, ConfigBuilder, Error as LeaseError, Lock, LuaScript, Manager, NotAcquiredReason, Renewal, Reply,
-    Runtime, ScriptRunner,
+    Config, ConfigBuilder, Error as LeaseError, Lock, LuaScript, Manager, NotAcquiredReason,
+    Renewal, Reply, Runtime, ScriptRunner,
 };
 
 use crate::claim::Claim;
@@ -73,9 +73,18 @@ impl<R: Runtime> Claims<R> {
     /// # Errors
     /// [`Error::Lease`] for settings that cannot work, and [`Error::Unsupported`] for `restart_guard`, `hold_at_least`
     /// and `repair`.
-    pub fn configure(self, change: impl FnOnce(ConfigBuilder) -> ConfigBuilder) -> Result<Self, Error> {
+    pub fn configure(
+        self,
+        change: impl FnOnce(ConfigBuilder) -> ConfigBuilder,
+    ) -> Result<Self, Error> {
         let settings = change(self.config().to_builder());
-        Self::build(&self.queue.parent, self.queue.scripts.clone(), self.name, settings, Some(self.owner))
+        Self::build(
+            &self.queue.parent,
+            self.queue.scripts.clone(),
+            self.name,
+            settings,
+            Some(self.owner),
+        )
     }
 
     /// Makes a handle for another queue that shares the connections and the settings. For the program `redlock`, and not
@@ -114,10 +123,19 @@ impl<R: Runtime> Claims<R> {
         }
         let fence = Arc::clone(&keys.items);
         let queue = Arc::new(Queue::new(parent.clone(), scripts, keys, &config));
-        let manager = queue.scripts.manager(Arc::clone(&queue), config, owner.as_ref())?;
+        let manager = queue
+            .scripts
+            .manager(Arc::clone(&queue), config, owner.as_ref())?;
         let owner = owner.unwrap_or_else(|| manager.clone());
         let lock = manager.lock(Arc::clone(&name)).fencing(fence);
-        Ok(Self { name, queue, manager, lock, owner, turn: Arc::default() })
+        Ok(Self {
+            name,
+            queue,
+            manager,
+            lock,
+            owner,
+            turn: Arc::default(),
+        })
     }
 
     /// Claims the next item, or returns `None` if there is none at the moment.
@@ -138,7 +156,9 @@ impl<R: Runtime> Claims<R> {
                 Ok(lease) => break lease,
                 Err(LeaseError::NotAcquired(failure)) if failure.is_taken() => {}
                 // A worker ends at one error, whether `close` finds it asking or waiting.
-                Err(LeaseError::NotAcquired(failure)) if failure.reason == NotAcquiredReason::Cancelled => {
+                Err(LeaseError::NotAcquired(failure))
+                    if failure.reason == NotAcquiredReason::Cancelled =>
+                {
                     return Err(LeaseError::Closed.into());
                 }
                 Err(error) => return Err(error.into()),
@@ -160,7 +180,9 @@ impl<R: Runtime> Claims<R> {
     ///
     /// The attempts count, because the work may have begun. To avoid that, [`release`](Claim::release) the claims.
     pub async fn close(&self) {
-        self.owner.close_within(self.config().operation_timeout()).await;
+        self.owner
+            .close_within(self.config().operation_timeout())
+            .await;
     }
 
     /// The settings of the claims.
@@ -176,7 +198,10 @@ impl<R: Runtime> Claims<R> {
         keys: &[&str],
         arguments: &[&[u8]],
     ) -> Result<bool, Error> {
-        match self.call(script, keys, &[arguments, &[self.has_replicas()]].concat()).await? {
+        match self
+            .call(script, keys, &[arguments, &[self.has_replicas()]].concat())
+            .await?
+        {
             Reply::Int(changed @ (0 | 1)) => Ok(changed == 1),
             _ => Err(Error::Server(unexpected())),
         }
@@ -193,8 +218,14 @@ impl<R: Runtime> Claims<R> {
         keys: &[&str],
         arguments: &[&[u8]],
     ) -> Result<Reply, Error> {
-        let reply = self.queue.scripts.call(script, keys, arguments, self.config().operation_timeout());
-        reply.await.ok_or(LeaseError::NoRuntime)?.map_err(Error::Server)
+        let reply =
+            self.queue
+                .scripts
+                .call(script, keys, arguments, self.config().operation_timeout());
+        reply
+            .await
+            .ok_or(LeaseError::NoRuntime)?
+            .map_err(Error::Server)
     }
 }
 
@@ -216,6 +247,8 @@ impl<R> Clone for Claims<R> {
 
 impl<R> fmt::Debug for Claims<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Claims").field("name", &self.name).finish_non_exhaustive()
+        f.debug_struct("Claims")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
     }
 }

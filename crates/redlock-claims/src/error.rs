@@ -18,10 +18,14 @@ pub enum Error {
     #[error("the queue cannot be used: {}{}", .0, remedy(.0))]
     Server(Fault),
     /// The manager has several independent nodes, which have no common queue, or a node that is etcd or a transport.
-    #[error("a queue needs one logical Redis: make a manager with `Manager::single` and an address")]
+    #[error(
+        "a queue needs one logical Redis: make a manager with `Manager::single` and an address"
+    )]
     NoServer,
     /// A setting of the manager or of the queue does not work for claims.
-    #[error("{setting} does not work for claims: leave it out, or use another manager for the queue")]
+    #[error(
+        "{setting} does not work for claims: leave it out, or use another manager for the queue"
+    )]
     Unsupported {
         /// The setting.
         setting: &'static str,
@@ -64,8 +68,7 @@ impl Error {
         match self {
             Self::Server(fault) => !fault.cause().is_lasting(),
             Self::Lease(LeaseError::NotAcquired(failure)) => {
-                let lasts =
-                    |outcome: &_| matches!(outcome, Outcome::Fault(fault) if fault.cause().is_lasting());
+                let lasts = |outcome: &_| matches!(outcome, Outcome::Fault(fault) if fault.cause().is_lasting());
                 failure.reason != NotAcquiredReason::Cancelled
                     && !failure.quorum.nodes.iter().any(|node| lasts(&node.outcome))
             }
@@ -85,7 +88,9 @@ fn describe_lease(error: &LeaseError, f: &mut fmt::Formatter<'_>) -> fmt::Result
             write!(f, "no item was claimed: {}", failure.quorum)
         }
         LeaseError::NotAcquired(failure) => write!(f, "no item was claimed: {}", failure.reason),
-        LeaseError::NotReleased(replies) => write!(f, "the end of the claim is not confirmed: {replies}"),
+        LeaseError::NotReleased(replies) => {
+            write!(f, "the end of the claim is not confirmed: {replies}")
+        }
         LeaseError::LockLost(lost) => write!(f, "the claim was lost: {}", lost.reason),
         LeaseError::Closed => f.write_str("the queue or its manager is closed"),
         error => write!(f, "{error}"),
@@ -107,6 +112,11 @@ impl From<ConfigError> for Error {
 /// Returns the remedy for an error of a cluster. The other remedies speak of locks.
 fn remedy(fault: &Fault) -> String {
     let codes = ["MOVED", "ASK", "CLUSTERDOWN", "CROSSSLOT", "TRYAGAIN"].map(Some);
-    let remedy = fault.cause().remedy().filter(|_| codes.contains(&fault.cause().code()));
-    remedy.map(|remedy| format!(" (remedy: {remedy})")).unwrap_or_default()
+    let remedy = fault
+        .cause()
+        .remedy()
+        .filter(|_| codes.contains(&fault.cause().code()));
+    remedy
+        .map(|remedy| format!(" (remedy: {remedy})"))
+        .unwrap_or_default()
 }

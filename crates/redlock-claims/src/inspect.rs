@@ -63,14 +63,26 @@ impl<R: Runtime> Claims<R> {
         self.list(List::Claimed, last.position.clone(), most).await
     }
 
-    async fn list(&self, list: List, mut after: Option<Position>, most: u32) -> Result<Vec<Item>, Error> {
-        let Keys { items, claimed, failed, .. } = &self.queue.keys;
+    async fn list(
+        &self,
+        list: List,
+        mut after: Option<Position>,
+        most: u32,
+    ) -> Result<Vec<Item>, Error> {
+        let Keys {
+            items,
+            claimed,
+            failed,
+            ..
+        } = &self.queue.keys;
         let (mut found, most) = (Vec::new(), usize::try_from(most).unwrap_or(usize::MAX));
         while found.len() < most {
             let count = (most - found.len()).min(PAGE).to_string();
             let mut arguments = vec![list.name(), count.as_bytes()];
             arguments.extend(after.iter().flatten().map(|part| &**part));
-            let Reply::Array(page) = self.call(&scripts::LIST, &[items, claimed, failed], &arguments).await?
+            let Reply::Array(page) = self
+                .call(&scripts::LIST, &[items, claimed, failed], &arguments)
+                .await?
             else {
                 return Err(Error::Server(unexpected()));
             };
@@ -80,7 +92,10 @@ impl<R: Runtime> Claims<R> {
             for entry in page {
                 let (position, item) = list.read_entry(entry).ok_or(Error::Server(unexpected()))?;
                 after = Some(position);
-                found.extend(item.map(|item| Item { position: after.clone(), ..item }));
+                found.extend(item.map(|item| Item {
+                    position: after.clone(),
+                    ..item
+                }));
             }
         }
         Ok(found)
@@ -92,8 +107,19 @@ impl<R: Runtime> Claims<R> {
     /// # Errors
     /// As for [`failed`](Self::failed).
     pub async fn revive(&self, id: &str) -> Result<bool, Error> {
-        let Keys { items, ready, failed, added, .. } = &self.queue.keys;
-        self.change(&scripts::REVIVE, &[items, ready, failed, added], &[id.as_bytes()]).await
+        let Keys {
+            items,
+            ready,
+            failed,
+            added,
+            ..
+        } = &self.queue.keys;
+        self.change(
+            &scripts::REVIVE,
+            &[items, ready, failed, added],
+            &[id.as_bytes()],
+        )
+        .await
     }
 
     /// Deletes an item, in whatever state it is. A worker that has it loses its claim, and learns that at its next
@@ -106,7 +132,8 @@ impl<R: Runtime> Claims<R> {
     /// # Errors
     /// As for [`failed`](Self::failed).
     pub async fn remove(&self, id: &str) -> Result<bool, Error> {
-        self.change(&scripts::REMOVE, &self.queue.keys.all(), &[id.as_bytes()]).await
+        self.change(&scripts::REMOVE, &self.queue.keys.all(), &[id.as_bytes()])
+            .await
     }
 }
 
@@ -130,14 +157,21 @@ impl List {
 
     /// Reads an entry of a page. It has no item if the payload was deleted.
     fn read_entry(self, entry: Reply) -> Option<(Position, Option<Item>)> {
-        let Reply::Array(fields) = entry else { return None };
-        let [Reply::Text(score), Reply::Text(member), ..] = fields.as_slice() else { return None };
+        let Reply::Array(fields) = entry else {
+            return None;
+        };
+        let [Reply::Text(score), Reply::Text(member), ..] = fields.as_slice() else {
+            return None;
+        };
         let (position, time) = ([score.clone(), member.clone()], read_time(score));
         let Ok([_, member, payload, attempt, extra]) = <[Reply; 5]>::try_from(fields) else {
             return Some((position, None));
         };
         let item = match (self, extra) {
-            (Self::Claimed, id) => Item { claimed_until: time, ..Item::from_reply([id, payload, attempt])? },
+            (Self::Claimed, id) => Item {
+                claimed_until: time,
+                ..Item::from_reply([id, payload, attempt])?
+            },
             (Self::Failed, Reply::Text(reason)) => {
                 let (reason, is_reason_cut) = read_reason(&reason);
                 Item {

@@ -36,7 +36,9 @@ pub(crate) type Position = [Box<[u8]>; 2];
 impl Item {
     /// Reads the id, the payload and the number of the attempt.
     pub(crate) fn from_reply(fields: [Reply; 3]) -> Option<Self> {
-        let [Reply::Text(id), Reply::Text(payload), Reply::Int(attempt)] = fields else { return None };
+        let [Reply::Text(id), Reply::Text(payload), Reply::Int(attempt)] = fields else {
+            return None;
+        };
         // Another program may have added an id that is not UTF-8.
         let id = String::from_utf8_lossy(&id).into();
         let attempt = u32::try_from(attempt).unwrap_or(u32::MAX);
@@ -59,10 +61,16 @@ impl fmt::Debug for Item {
         item.field("id", &self.id);
         match str::from_utf8(&self.payload) {
             Ok(text) => item.field("payload", &text),
-            Err(_) => item.field("payload", &format_args!("b\"{}\"", self.payload.escape_ascii())),
+            Err(_) => item.field(
+                "payload",
+                &format_args!("b\"{}\"", self.payload.escape_ascii()),
+            ),
         };
         item.field("attempt", &self.attempt);
-        for (name, time) in [("claimed_until", self.claimed_until), ("failed_at", self.failed_at)] {
+        for (name, time) in [
+            ("claimed_until", self.claimed_until),
+            ("failed_at", self.failed_at),
+        ] {
             if let Some(Ok(time)) = time.map(|time| time.duration_since(SystemTime::UNIX_EPOCH)) {
                 item.field(name, &format_args!("{time:?} after 1970"));
             }
@@ -89,8 +97,13 @@ pub(crate) fn stored_reason(reason: &str) -> Box<str> {
 
 /// Returns the text of a stored reason, and whether it was cut.
 pub(crate) fn read_reason(stored: &[u8]) -> (Option<Box<str>>, bool) {
-    let start = stored.strip_suffix(CUT.as_bytes()).filter(|_| stored.len() > MAX_REASON);
-    ((!stored.is_empty()).then(|| String::from_utf8_lossy(start.unwrap_or(stored)).into()), start.is_some())
+    let start = stored
+        .strip_suffix(CUT.as_bytes())
+        .filter(|_| stored.len() > MAX_REASON);
+    (
+        (!stored.is_empty()).then(|| String::from_utf8_lossy(start.unwrap_or(stored)).into()),
+        start.is_some(),
+    )
 }
 
 /// The largest payload, in bytes.

@@ -25,7 +25,9 @@ pub(crate) struct Keys {
 impl Keys {
     pub(crate) fn new(queue: &str) -> Result<Self, Error> {
         // A cluster takes what stands between the first `{` and the next `}`, unless that is empty.
-        let tag = queue.split_once('{').and_then(|(_, rest)| rest.split_once('}'));
+        let tag = queue
+            .split_once('{')
+            .and_then(|(_, rest)| rest.split_once('}'));
         let prefix = match tag {
             Some((tag, _)) if !tag.is_empty() => queue.to_owned(),
             _ if !queue.is_empty() && !queue.contains(['{', '}']) => format!("{{{queue}}}"),
@@ -44,6 +46,13 @@ impl Keys {
 
     /// Returns all keys, in the order in which scripts take them.
     pub(crate) fn all(&self) -> [&str; 6] {
-        [&self.items, &self.ready, &self.later, &self.claimed, &self.failed, &self.added]
+        [
+            &self.items,
+            &self.ready,
+            &self.later,
+            &self.claimed,
+            &self.failed,
+            &self.added,
+        ]
     }
 }

@@ -35,12 +35,31 @@ pub(crate) struct Queue<R> {
 }
 
 impl<R: Runtime> Queue<R> {
-    pub(crate) fn new(parent: Manager<R>, scripts: ScriptRunner<R>, keys: Keys, config: &Config) -> Self {
-        let (Keys { items, ready, claimed, added, .. }, attempts) = (&keys, config.attempts().get());
+    pub(crate) fn new(
+        parent: Manager<R>,
+        scripts: ScriptRunner<R>,
+        keys: Keys,
+        config: &Config,
+    ) -> Self {
+        let (
+            Keys {
+                items,
+                ready,
+                claimed,
+                added,
+                ..
+            },
+            attempts,
+        ) = (&keys, config.attempts().get());
         Self {
             add: add_call(&keys, config, Duration::ZERO),
             claim: claim_call(&keys, attempts, 0),
-            complete: ClaimCall::new(&scripts::COMPLETE, &[items, ready, claimed, added], &[], false),
+            complete: ClaimCall::new(
+                &scripts::COMPLETE,
+                &[items, ready, claimed, added],
+                &[],
+                false,
+            ),
             parent,
             scripts,
             keys,
@@ -79,7 +98,12 @@ impl<R: Runtime> Queue<R> {
     }
 
     /// Takes the item out of the reply to a claim. To the machine of the lease, an empty queue is a key that is taken.
-    fn on_claim(&self, token: Token, ttl: Ttl, reply: Result<Reply, Fault>) -> Result<Reply, Fault> {
+    fn on_claim(
+        &self,
+        token: Token,
+        ttl: Ttl,
+        reply: Result<Reply, Fault>,
+    ) -> Result<Reply, Fault> {
         let now = self.scripts.runtime().now();
         let until = now.saturating_add(ttl.as_duration());
         let nothing = || self.tokens.on_reply(now, until, token, None);
@@ -91,9 +115,10 @@ impl<R: Runtime> Queue<R> {
             }
             Ok(Reply::Int(millis)) => {
                 nothing();
-                self.unfinished.fetch_add(usize::from(millis == 0), Ordering::Relaxed);
-                let due =
-                    u64::try_from(millis).map(|millis| now.saturating_add(Duration::from_millis(millis)));
+                self.unfinished
+                    .fetch_add(usize::from(millis == 0), Ordering::Relaxed);
+                let due = u64::try_from(millis)
+                    .map(|millis| now.saturating_add(Duration::from_millis(millis)));
                 *self.next_due.lock().unwrap_or_else(PoisonError::into_inner) = due.ok();
                 Ok(Reply::Int(0))
             }
@@ -117,19 +142,32 @@ impl<R: Runtime> ClaimScripts for Queue<R> {
     type Pending = PendingCall;
 
     fn claim(&self, token: Token, ttl: Ttl, proposal: u64) -> (ClaimCall, PendingCall) {
-        let call =
-            if proposal == 0 { self.claim.clone() } else { claim_call(&self.keys, self.attempts, proposal) };
+        let call = if proposal == 0 {
+            self.claim.clone()
+        } else {
+            claim_call(&self.keys, self.attempts, proposal)
+        };
         (call, PendingCall::Claim(token, ttl))
     }
 
     fn prolong(&self) -> (ClaimCall, PendingCall) {
         let Keys { items, claimed, .. } = &self.keys;
-        (ClaimCall::new(&scripts::PROLONG, &[items, claimed], &[], false), PendingCall::Prolong)
+        (
+            ClaimCall::new(&scripts::PROLONG, &[items, claimed], &[], false),
+            PendingCall::Prolong,
+        )
     }
 
     fn end(&self, token: Token) -> Option<(ClaimCall, PendingCall)> {
         let ending = self.tokens.end(token)?;
-        let Keys { items, ready, later, claimed, failed, added } = &self.keys;
+        let Keys {
+            items,
+            ready,
+            later,
+            claimed,
+            failed,
+            added,
+        } = &self.keys;
         let give_back = |delay, attempt: &str, most: u32, reason: &str| {
             let keys = [&**items, ready, later, claimed, failed, added];
             let (delay, most) = (delay_argument(delay), most.to_string());
@@ -144,7 +182,12 @@ impl<R: Runtime> ClaimScripts for Queue<R> {
             // With a limit of one attempt, only an item that was updated meanwhile is handed out again.
             End::SetAside(reason) => give_back(at_once, "failed", 1, reason),
             End::Unused => give_back(at_once, "unused", most, "no attempt was left"),
-            End::Dropped => give_back(at_once, "dropped", most, "the last claim was dropped or lost"),
+            End::Dropped => give_back(
+                at_once,
+                "dropped",
+                most,
+                "the last claim was dropped or lost",
+            ),
         };
         Some((call, PendingCall::End(token, ending)))
     }
@@ -158,7 +201,16 @@ impl<R: Runtime> ClaimScripts for Queue<R> {
     fn on_reply(&self, pending: PendingCall, reply: Result<Reply, Fault>) -> Result<Reply, Fault> {
         match (pending, &reply) {
             (PendingCall::Claim(token, ttl), _) => return self.on_claim(token, ttl, reply),
-            (PendingCall::End(_, Ending { accepted: Some(accepted), .. }), Ok(Reply::Int(ended))) => {
+            (
+                PendingCall::End(
+                    _,
+                    Ending {
+                        accepted: Some(accepted),
+                        ..
+                    },
+                ),
+                Ok(Reply::Int(ended)),
+            ) => {
                 // The caller may have gone away.
                 let _ = accepted.send(*ended == 1);
             }
@@ -172,7 +224,12 @@ impl<R: Runtime> ClaimScripts for Queue<R> {
 pub(crate) fn add_call(keys: &Keys, config: &Config, delay: Duration) -> ScriptCall {
     let [delay, ttl] = [delay, config.ttl().as_duration()].map(delay_argument);
     let arguments = [delay.as_bytes(), ttl.as_bytes(), replicas_argument(config)];
-    ScriptCall::new(&scripts::ADD, &keys.all(), &arguments, config.operation_timeout())
+    ScriptCall::new(
+        &scripts::ADD,
+        &keys.all(),
+        &arguments,
+        config.operation_timeout(),
+    )
 }
 
 /// Returns the last argument of a script that replicas confirm.
@@ -181,7 +238,14 @@ pub(crate) const fn replicas_argument(config: &Config) -> &'static [u8] {
 }
 
 fn claim_call(keys: &Keys, attempts: u32, proposal: u64) -> ClaimCall {
-    let Keys { items, ready, later, claimed, failed, .. } = keys;
+    let Keys {
+        items,
+        ready,
+        later,
+        claimed,
+        failed,
+        ..
+    } = keys;
     let arguments = [attempts.into(), proposal].map(|number| number.to_string());
     ClaimCall::new(
         &scripts::CLAIM,

@@ -98,7 +98,8 @@ pub(crate) static ADD: LuaScript = script!(
 .replicated();
 
 /// Adds an item and replies 1, or gives it a new payload with all attempts and replies 0.
-pub(crate) static UPDATE: LuaScript = script!(Update, "lua/unlisted.lua", "lua/update.lua").replicated();
+pub(crate) static UPDATE: LuaScript =
+    script!(Update, "lua/unlisted.lua", "lua/update.lua").replicated();
 
 /// Claims the next item: that of a claim that has run out, or one that was given back. After these, items whose delay is
 /// over take turns with those that are ready.
@@ -115,8 +116,13 @@ pub(crate) static UPDATE: LuaScript = script!(Update, "lua/unlisted.lua", "lua/u
 ///
 /// `claim_many.lua` runs joined calls. While only new items are due, they share all commands but `LINDEX` and `LREM`: workers
 /// need no permission for a command that takes several entries of a list.
-pub(crate) static CLAIM: LuaScript =
-    script!(Claim, "lua/later.lua", "lua/claim.lua", "lua/claim_many.lua").joinable();
+pub(crate) static CLAIM: LuaScript = script!(
+    Claim,
+    "lua/later.lua",
+    "lua/claim.lua",
+    "lua/claim_many.lua"
+)
+.joinable();
 
 /// Sets the end of a claim, and replies 1, or 0 if the token has no item.
 pub(crate) static PROLONG: LuaScript = script!(Prolong, "lua/prolong.lua");
@@ -132,7 +138,8 @@ pub(crate) static COMPLETE: LuaScript = script!(Complete, "lua/complete.lua").jo
 pub(crate) static GIVE_BACK: LuaScript = script!(GiveBack, "lua/later.lua", "lua/give_back.lua");
 
 /// Counts the items that can be claimed now.
-pub(crate) static BACKLOG: LuaScript = script!(Backlog, "lua/later.lua", "lua/due.lua", "lua/backlog.lua");
+pub(crate) static BACKLOG: LuaScript =
+    script!(Backlog, "lua/later.lua", "lua/due.lua", "lua/backlog.lua");
 
 /// Counts the items that are ready, delayed, claimed and set aside, those that were completed, and those that are due.
 ///
@@ -143,7 +150,8 @@ pub(crate) static BACKLOG: LuaScript = script!(Backlog, "lua/later.lua", "lua/du
 ///
 /// With `dead` and an age it counts the items that were set aside at least that long ago, and with `stored` and a cursor the
 /// payloads in a part of `items`. Both reply as [`CLEAR`] does.
-pub(crate) static COUNTS: LuaScript = script!(Counts, "lua/later.lua", "lua/due.lua", "lua/counts.lua");
+pub(crate) static COUNTS: LuaScript =
+    script!(Counts, "lua/later.lua", "lua/due.lua", "lua/counts.lua");
 
 /// Returns a page of `claimed` or `failed`, behind a time and a member if these are given. Each entry has its time as text
 /// and its member. Unless the item was deleted, its payload and its number of attempts follow, and then the id of a
@@ -157,7 +165,8 @@ pub(crate) static REVIVE: LuaScript = script!(Revive, "lua/revive.lua").replicat
 pub(crate) static REMOVE: LuaScript = script!(Remove, "lua/remove.lua").replicated();
 
 /// Revives the oldest items that were set aside, as many as its argument says and 256 at most. Replies how many.
-pub(crate) static REVIVE_OLDEST: LuaScript = script!(ReviveOldest, "lua/revive_oldest.lua").replicated();
+pub(crate) static REVIVE_OLDEST: LuaScript =
+    script!(ReviveOldest, "lua/revive_oldest.lua").replicated();
 
 /// Deletes up to 256 items of the list that its argument names, or with `items` and a cursor those that are in no list. Of
 /// `claimed`, it deletes only items whose claim has run out.
@@ -166,8 +175,13 @@ pub(crate) static REVIVE_OLDEST: LuaScript = script!(ReviveOldest, "lua/revive_o
 /// carries that time. If an entry of `failed` is left of an item that lives, only the entry is deleted.
 ///
 /// The reply is the number of deleted items, and as text the length of the list or the next cursor. That is 0 at the end.
-pub(crate) static CLEAR: LuaScript =
-    script!(Clear, "lua/unlisted.lua", "lua/clear_failed.lua", "lua/clear.lua").replicated();
+pub(crate) static CLEAR: LuaScript = script!(
+    Clear,
+    "lua/unlisted.lua",
+    "lua/clear_failed.lua",
+    "lua/clear.lua"
+)
+.replicated();
 
 /// All scripts, for the tests of this workspace. Not part of the API.
 pub static SCRIPTS: [&LuaScript; 13] = [

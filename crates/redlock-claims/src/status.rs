@@ -49,7 +49,9 @@ impl<R: Runtime> Claims<R> {
     /// # Errors
     /// [`Error::Server`] if the server has not replied as expected.
     pub async fn counts(&self) -> Result<Counts, Error> {
-        let Reply::Array(numbers) = self.count(&[]).await? else { return Err(Error::Server(unexpected())) };
+        let Reply::Array(numbers) = self.count(&[]).await? else {
+            return Err(Error::Server(unexpected()));
+        };
         read_counts(&numbers).ok_or(Error::Server(unexpected()))
     }
 
@@ -68,18 +70,24 @@ impl<R: Runtime> Claims<R> {
     }
 
     async fn count(&self, arguments: &[&[u8]]) -> Result<Reply, Error> {
-        self.call(&scripts::COUNTS, &self.queue.keys.all(), arguments).await
+        self.call(&scripts::COUNTS, &self.queue.keys.all(), arguments)
+            .await
     }
 }
 
 fn read_status(numbers: &[Reply]) -> Option<Status> {
     let (age, counts) = numbers.split_last()?;
-    Some(Status { counts: read_counts(counts)?, oldest_age: number(age).map(Duration::from_millis) })
+    Some(Status {
+        counts: read_counts(counts)?,
+        oldest_age: number(age).map(Duration::from_millis),
+    })
 }
 
 fn read_counts(numbers: &[Reply]) -> Option<Counts> {
-    let [ready, later, claimed, failed, completed, due] =
-        <&[Reply; 6]>::try_from(numbers).ok()?.each_ref().map(number);
+    let [ready, later, claimed, failed, completed, due] = <&[Reply; 6]>::try_from(numbers)
+        .ok()?
+        .each_ref()
+        .map(number);
     Some(Counts {
         ready: ready?,
         later: later?,

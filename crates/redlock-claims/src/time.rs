@@ -30,5 +30,9 @@ pub(crate) async fn within<F: Future>(
 pub(crate) fn delay_argument(delay: Duration) -> String {
     // More than a thousand years.
     const LONGEST: u128 = 1 << 45;
-    delay.as_nanos().div_ceil(1_000_000).min(LONGEST).to_string()
+    delay
+        .as_nanos()
+        .div_ceil(1_000_000)
+        .min(LONGEST)
+        .to_string()
 }

@@ -57,7 +57,10 @@ pub(crate) struct Ending {
 impl Tokens {
     /// Notes the reply to a claim. The entry is forgotten after `until` if nothing asks for it.
     pub(crate) fn on_reply(&self, now: Instant, until: Instant, token: Token, item: Option<Item>) {
-        let State { entries, replies_until_cleanup } = &mut *self.lock();
+        let State {
+            entries,
+            replies_until_cleanup,
+        } = &mut *self.lock();
         // Entries of callers that went away may be left. A cleanup comes after as many replies as the last one has
         // left entries, so each reply costs the same.
         *replies_until_cleanup = replies_until_cleanup.checked_sub(1).unwrap_or_else(|| {
@@ -67,7 +70,10 @@ impl Tokens {
             });
             entries.len()
         });
-        let entry = item.map_or(Entry::Nothing { until }, |item| Entry::Answered { item, until });
+        let entry = item.map_or(Entry::Nothing { until }, |item| Entry::Answered {
+            item,
+            until,
+        });
         entries.insert(token, entry);
     }
 
@@ -99,13 +105,18 @@ impl Tokens {
         match self.lock().entries.remove(&token) {
             Some(Entry::Nothing { .. }) => None,
             Some(Entry::Delivered(end, accepted)) => Some(Ending { end, accepted }),
-            Some(Entry::Answered { .. }) | None => Some(Ending { end: End::Unused, accepted: None }),
+            Some(Entry::Answered { .. }) | None => Some(Ending {
+                end: End::Unused,
+                accepted: None,
+            }),
         }
     }
 
     /// Undoes [`end`](Self::end), so that its next call has the same result.
     pub(crate) fn restore(&self, token: Token, Ending { end, accepted }: Ending) {
-        self.lock().entries.insert(token, Entry::Delivered(end, accepted));
+        self.lock()
+            .entries
+            .insert(token, Entry::Delivered(end, accepted));
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

@@ -45,15 +45,27 @@ impl<R: Runtime> Claims<R> {
             turn = within(&self.queue.scripts, end, self.turn.lock()).await;
             claimed = self.try_claim().await;
         }
-        let mut waiter = self.queue.scripts.idle_waiter(&self.queue.keys.added, self.config());
+        let mut waiter = self
+            .queue
+            .scripts
+            .idle_waiter(&self.queue.keys.added, self.config());
         while turn.is_some() && !is_final(&claimed) && runtime.now() < end {
             let (manager, is_empty) = (self.manager.clone(), claimed.is_ok());
             let due = self.queue.next_due().filter(|_| is_empty);
             let wait = async move {
-                select(pin!(manager.closing()), pin!(waiter.wait(is_empty, due, end))).await;
+                select(
+                    pin!(manager.closing()),
+                    pin!(waiter.wait(is_empty, due, end)),
+                )
+                .await;
                 waiter
             };
-            waiter = self.queue.scripts.in_task(wait).await.ok_or(LeaseError::NoRuntime)?;
+            waiter = self
+                .queue
+                .scripts
+                .in_task(wait)
+                .await
+                .ok_or(LeaseError::NoRuntime)?;
             claimed = self.try_claim().await;
         }
         let was_in_line = waiter.is_in_line();
@@ -67,17 +79,30 @@ impl<R: Runtime> Claims<R> {
 
     /// Wakes a waiting process for each item that can be claimed.
     async fn wake_others(self) {
-        let Keys { items, ready, later, claimed, added, .. } = &self.queue.keys;
+        let Keys {
+            items,
+            ready,
+            later,
+            claimed,
+            added,
+            ..
+        } = &self.queue.keys;
         // The next worker in line takes one of the `items` without being woken.
-        if let Ok(Reply::Int(items @ 2..)) =
-            self.call(&scripts::BACKLOG, &[items, ready, later, claimed], &[]).await
+        if let Ok(Reply::Int(items @ 2..)) = self
+            .call(&scripts::BACKLOG, &[items, ready, later, claimed], &[])
+            .await
         {
-            self.queue.scripts.wake_line(added, items.unsigned_abs() - 1).await;
+            self.queue
+                .scripts
+                .wake_line(added, items.unsigned_abs() - 1)
+                .await;
         }
     }
 }
 
 /// Whether waiting would not change the result.
 fn is_final<R: Runtime>(claimed: &Result<Option<Claim<R>>, Error>) -> bool {
-    claimed.as_ref().map_or_else(|error| !error.is_transient(), Option::is_some)
+    claimed
+        .as_ref()
+        .map_or_else(|error| !error.is_transient(), Option::is_some)
 }

@@ -5,7 +5,9 @@ use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
 use redlock_tokio::Renewal;
-use redlock_tokio::topology::{Finding, FindingKind, NodeFacts, Role, Severity, TopologyReport, Trial};
+use redlock_tokio::topology::{
+    Finding, FindingKind, NodeFacts, Role, Severity, TopologyReport, Trial,
+};
 use serde_json::{Value, json};
 
 use crate::args::CheckArgs;
@@ -18,12 +20,17 @@ use crate::runtime::block_on;
 pub(crate) fn run(args: &CheckArgs) -> Result<Code, Failure> {
     let target = Target::from_args(&args.nodes)?;
     // `run` renews its leases, so the test lease has the same settings.
-    let config =
-        args.durability.config(args.ttl, args.nodes.timeout).auto_renew(Renewal::ThirdOfTtl).build()?;
+    let config = args
+        .durability
+        .config(args.ttl, args.nodes.timeout)
+        .auto_renew(Renewal::ThirdOfTtl)
+        .build()?;
     let manager = target.manager(config)?;
     // A step that is slow gets the time to end, so that its time can be told.
     let timeout = args.nodes.timeout.unwrap_or(Duration::from_secs(10));
-    let trial = Trial::default().key_prefix(args.key_prefix.as_str()).fencing(args.fencing);
+    let trial = Trial::default()
+        .key_prefix(args.key_prefix.as_str())
+        .fencing(args.fencing);
     let report = block_on(async { Ok(manager.verify_with(timeout, &trial).await?) })?;
     print(&if args.json {
         escape_json(&format!("{:#}\n", to_json(&report, target.advice)))
@@ -42,7 +49,9 @@ pub(crate) fn run(args: &CheckArgs) -> Result<Code, Failure> {
 /// A recent start alone is no fault: a server that may forget locks at a restart has a warning for that too.
 fn worst(report: &TopologyReport) -> Option<Severity> {
     let is_fault = |finding: &Finding| !matches!(finding.kind, FindingKind::Young { .. });
-    report.worst().filter(|_| report.findings.iter().any(is_fault))
+    report
+        .worst()
+        .filter(|_| report.findings.iter().any(is_fault))
 }
 
 /// Formats one finding per line. The report has the worst first.
@@ -52,11 +61,16 @@ fn to_text(report: &TopologyReport, advice: Advice, colour: bool) -> String {
             1 => "the node is sound\n".to_owned(),
             count => format!("all {count} nodes are sound\n"),
         };
-        return report.findings.iter().fold(verdict, |text, finding| format!("{text}note: {finding}\n"));
+        return report
+            .findings
+            .iter()
+            .fold(verdict, |text, finding| format!("{text}note: {finding}\n"));
     }
     let line = |finding: &Finding| {
         let name = severity_name(finding.severity);
-        let text = finding.to_string().replace(&finding.kind.remedy(), &remedy(finding, advice));
+        let text = finding
+            .to_string()
+            .replace(&finding.kind.remedy(), &remedy(finding, advice));
         if !colour {
             return format!("{name}: {text}\n");
         }
@@ -76,7 +90,8 @@ fn to_json(report: &TopologyReport, advice: Advice) -> Value {
         Some(Severity::Warning) => "warnings",
         Some(Severity::Error) => "errors",
     };
-    let nodes = |names: &[std::sync::Arc<str>]| names.iter().map(ToString::to_string).collect::<Vec<_>>();
+    let nodes =
+        |names: &[std::sync::Arc<str>]| names.iter().map(ToString::to_string).collect::<Vec<_>>();
     let findings: Vec<Value> = report
         .findings
         .iter()
@@ -100,9 +115,10 @@ fn to_json(report: &TopologyReport, advice: Advice) -> Value {
 /// Returns what to do about a finding, in terms of the options of this program.
 fn remedy(finding: &Finding, advice: Advice) -> String {
     match &finding.kind {
-        FindingKind::Unreachable { cause } | FindingKind::NoLease { cause, .. } => {
-            advice.remedy(cause).unwrap_or("docs/errors.md lists what can cause this").to_owned()
-        }
+        FindingKind::Unreachable { cause } | FindingKind::NoLease { cause, .. } => advice
+            .remedy(cause)
+            .unwrap_or("docs/errors.md lists what can cause this")
+            .to_owned(),
         kind @ (FindingKind::ForgetsOnRestart { .. } | FindingKind::ForgetsOnCrash { .. }) => {
             kind.remedy() + " (--restart-guard)"
         }

@@ -65,7 +65,10 @@ pub(crate) struct Failure {
 
 impl Failure {
     pub(crate) fn new(code: Code, message: impl Into<String>) -> Self {
-        Self { code, message: message.into() }
+        Self {
+            code,
+            message: message.into(),
+        }
     }
 
     /// Creates the error for a wrong option or environment variable. The message says what to write instead.
@@ -89,10 +92,16 @@ impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {
         Self::usage(match &error {
             ConfigError::TooShort { field, value, min } => {
-                format!("{} {value:?} is too short: make it at least {min:?}", option_name(field))
+                format!(
+                    "{} {value:?} is too short: make it at least {min:?}",
+                    option_name(field)
+                )
             }
             ConfigError::TooLong { field, value, max } => {
-                format!("{} {value:?} is too long: make it at most {max:?}", option_name(field))
+                format!(
+                    "{} {value:?} is too long: make it at most {max:?}",
+                    option_name(field)
+                )
             }
             ConfigError::Empty { field } => format!("{} is empty: name a key", option_name(field)),
             ConfigError::NodeCount { given } => format!(
@@ -104,7 +113,8 @@ impl From<ConfigError> for Failure {
             }
             // Among the nodes of this program, only etcd has this limit.
             ConfigError::ReplicasUnsupported { .. } => {
-                "--replicas is for Redis: etcd always waits for a majority of its members".to_owned()
+                "--replicas is for Redis: etcd always waits for a majority of its members"
+                    .to_owned()
             }
             ConfigError::ResourcesCrossSlot { first, second } => format!(
                 "on a cluster the resources of one lease must share a slot, and {first:?} and {second:?} do not: give \
@@ -146,9 +156,20 @@ pub(crate) fn not_acquired_code(failure: &NotAcquired) -> Code {
     }
     let quorum = &failure.quorum;
     let failed = |outcome: &Outcome| matches!(outcome, Outcome::Fault(_) | Outcome::Silent { .. });
-    let reachable = quorum.nodes.iter().filter(|report| !failed(&report.outcome)).count();
-    let refused = quorum.nodes.iter().any(|report| report.outcome == Outcome::No);
-    if refused && reachable >= quorum.required { Code::TAKEN } else { Code::UNREACHABLE }
+    let reachable = quorum
+        .nodes
+        .iter()
+        .filter(|report| !failed(&report.outcome))
+        .count();
+    let refused = quorum
+        .nodes
+        .iter()
+        .any(|report| report.outcome == Outcome::No);
+    if refused && reachable >= quorum.required {
+        Code::TAKEN
+    } else {
+        Code::UNREACHABLE
+    }
 }
 
 /// Returns the command line option for a setting of the library.
@@ -183,13 +204,21 @@ mod tests {
                 outcome: outcome.clone(),
             })
             .collect();
-        QuorumError { operation: Operation::Acquire, succeeded: 0, required: 2, nodes }.into()
+        QuorumError {
+            operation: Operation::Acquire,
+            succeeded: 0,
+            required: 2,
+            nodes,
+        }
+        .into()
     }
 
     #[test]
     fn taken_needs_a_refusal_and_a_quorum_of_reachable_nodes() {
         let down = || Outcome::Fault(Fault::NotExecuted(Cause::new(CauseKind::Unreachable)));
-        let silent = || Outcome::Silent { waited: Duration::from_millis(500) };
+        let silent = || Outcome::Silent {
+            waited: Duration::from_millis(500),
+        };
         let table = [
             (vec![Outcome::No, Outcome::No, down()], Code::TAKEN),
             (vec![Outcome::Yes, Outcome::No, Outcome::No], Code::TAKEN),
@@ -200,7 +229,11 @@ mod tests {
             (vec![down(), down(), down()], Code::UNREACHABLE),
         ];
         for (outcomes, code) in table {
-            assert_eq!(not_acquired_code(&not_acquired(&outcomes)), code, "{outcomes:?}");
+            assert_eq!(
+                not_acquired_code(&not_acquired(&outcomes)),
+                code,
+                "{outcomes:?}"
+            );
         }
     }
 
@@ -215,8 +248,15 @@ mod tests {
     #[test]
     fn errors_name_the_option_instead_of_the_setting() {
         let min = Duration::from_millis(4);
-        let error = ConfigError::TooShort { field: "ttl", value: Duration::from_millis(2), min };
+        let error = ConfigError::TooShort {
+            field: "ttl",
+            value: Duration::from_millis(2),
+            min,
+        };
         let failure = Failure::from(error);
-        assert_eq!(failure, Failure::usage("--ttl 2ms is too short: make it at least 4ms"));
+        assert_eq!(
+            failure,
+            Failure::usage("--ttl 2ms is too short: make it at least 4ms")
+        );
     }
 }

@@ -40,7 +40,11 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => {
             // `--help` and `--version` arrive here too. They go to standard output and succeed.
-            let code = if error.use_stderr() { Code::USAGE } else { Code::OK };
+            let code = if error.use_stderr() {
+                Code::USAGE
+            } else {
+                Code::OK
+            };
             // The message repeats arguments, and these may contain control characters. So it is made again from
             // escaped arguments.
             let args = env::args_os().map(|arg| printable(&arg.to_string_lossy()).into_owned());

@@ -34,7 +34,8 @@ pub(crate) fn print_page(subcommand: Option<&str>) -> Result<Code, Failure> {
             command.clone().display_name(format!("redlock-{name}"))
         }
     };
-    let text = render(command).map_err(|error| Failure::internal("cannot make the manual page", error))?;
+    let text =
+        render(command).map_err(|error| Failure::internal("cannot make the manual page", error))?;
     print(&text);
     Ok(Code::OK)
 }
@@ -44,7 +45,9 @@ fn render(mut command: clap::Command) -> io::Result<String> {
     let usage = command.render_usage().to_string().replace("Usage:", "");
     let (page, mut text) = (Man::new(command.override_usage(usage)), Vec::new());
     // clap_mangen leaves out an empty date, and `man` then takes the source for the date.
-    page.date(" ").source(concat!("redlock ", env!("CARGO_PKG_VERSION"))).render(&mut text)?;
+    page.date(" ")
+        .source(concat!("redlock ", env!("CARGO_PKG_VERSION")))
+        .render(&mut text)?;
     Ok(lay_out(&String::from_utf8_lossy(&text)))
 }
 
@@ -54,7 +57,9 @@ fn lay_out(page: &str) -> String {
     let (lines, mut text) = (page.lines().collect::<Vec<_>>(), String::new());
     let is_indented = |line: &str| line.starts_with("  ");
     let (mut is_after_help, mut is_example) = (false, false);
-    let mut blocks = lines.chunk_by(|one, next| is_indented(one) && is_indented(next)).peekable();
+    let mut blocks = lines
+        .chunk_by(|one, next| is_indented(one) && is_indented(next))
+        .peekable();
     while let Some(block) = blocks.next() {
         let has_body = blocks.peek().is_some_and(|next| is_indented(next[0]));
         match block[0] {
@@ -68,7 +73,12 @@ fn lay_out(page: &str) -> String {
             line if is_indented(line) => text += &format!(".RS\n{}.RE\n.IP\n", list(block)),
             line if is_after_help && has_body => {
                 is_example = line.starts_with("Example");
-                text += &format!(".SH {}\n", line.trim_end_matches(':').to_uppercase().replace("(AQ", "(Aq"));
+                text += &format!(
+                    ".SH {}\n",
+                    line.trim_end_matches(':')
+                        .to_uppercase()
+                        .replace("(AQ", "(Aq")
+                );
             }
             line => text += &format!("{line}\n"),
         }

@@ -17,7 +17,9 @@ pub(crate) const VARIABLE: &str = "REDLOCK_TICKET";
 
 /// Returns whether this is the value of a lease of `redlock acquire`, whose process has ended.
 pub(crate) fn is_marked(value: &Value) -> bool {
-    let mark = value.token().and_then(|token| u32::from_str_radix(token.get(8..16)?, 16).ok());
+    let mark = value
+        .token()
+        .and_then(|token| u32::from_str_radix(token.get(8..16)?, 16).ok());
     mark == Some(u32::from_be_bytes(MARK))
 }
 
@@ -33,13 +35,16 @@ pub(crate) fn read(option: Option<&str>) -> Result<Option<Ticket>, Failure> {
         (None, Some(text)) => (VARIABLE, text.to_string_lossy().into_owned()),
         (None, None) => return Ok(None),
     };
-    pasted::trim_stored(&text).parse().map(Some).map_err(|error| {
-        Failure::usage(if pasted::is_quoted(&text) {
-            format!("{place} has quotation marks around the ticket: leave them out")
-        } else if pasted::is_placeholder(&text) {
-            format!("{place} has a variable that was not replaced")
-        } else {
-            format!("{place}: {error}; give what redlock acquire has printed")
+    pasted::trim_stored(&text)
+        .parse()
+        .map(Some)
+        .map_err(|error| {
+            Failure::usage(if pasted::is_quoted(&text) {
+                format!("{place} has quotation marks around the ticket: leave them out")
+            } else if pasted::is_placeholder(&text) {
+                format!("{place} has a variable that was not replaced")
+            } else {
+                format!("{place}: {error}; give what redlock acquire has printed")
+            })
         })
-    })
 }

@@ -10,7 +10,9 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::Duration;
 
-use redlock_driver::{Config, Instant, Manager, MemoryServer, NotRunning, Runtime, SuspendAwareClock};
+use redlock_driver::{
+    Config, Instant, Manager, MemoryServer, NotRunning, Runtime, SuspendAwareClock,
+};
 
 /// A cheap handle. Its methods are all that a lease needs from a runtime.
 #[derive(Clone, Default)]
@@ -43,7 +45,10 @@ impl Runtime for Threads {
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> Result<(), NotRunning> {
         // The thread is detached. A panic ends only this thread.
-        thread::Builder::new().spawn(|| block_on(task)).map(drop).map_err(|_| NotRunning)
+        thread::Builder::new()
+            .spawn(|| block_on(task))
+            .map(drop)
+            .map_err(|_| NotRunning)
     }
 
     fn here(&self) -> Option<impl Eq + Send + Sync + 'static> {
@@ -72,7 +77,10 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 
 fn main() -> Result<(), Box<dyn Error>> {
     // Checks that the runtime does everything that a lease needs.
-    println!("{}", block_on(redlock_conformance::check(Threads::default()))?);
+    println!(
+        "{}",
+        block_on(redlock_conformance::check(Threads::default()))?
+    );
 
     let runtime = Threads::default();
     let nodes = [(); 3].map(|()| MemoryServer::new(runtime.clone()));

@@ -49,6 +49,6 @@
 
 #[doc(inline)]
 pub use redlock_driver::conformance::{
-    Check, EARLY, LATE, Report, Violation, check, check_connect, check_transport, checks, connect_checks,
-    transport_checks,
+    Check, EARLY, LATE, Report, Violation, check, check_connect, check_transport, checks,
+    connect_checks, transport_checks,
 };

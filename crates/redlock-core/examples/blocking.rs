@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use redis::{Client, Cmd, Connection, RedisError, Value};
 use redlock_core::{
-    Cause, CauseKind, Command, CommandId, Config, Event, Fault, Instant, Intent, LeaseMachine, LeaseSpec,
-    Output, Patience, Reply, ServerError, Token, Ttl, script,
+    Cause, CauseKind, Command, CommandId, Config, Event, Fault, Instant, Intent, LeaseMachine,
+    LeaseSpec, Output, Patience, Reply, ServerError, Token, Ttl, script,
 };
 
 type Outcome = Result<Reply, Fault>;
@@ -53,7 +53,10 @@ struct Blocking {
 
 impl Blocking {
     fn new(resource: &str, urls: &[String]) -> Result<Self, Box<dyn Error>> {
-        let clients: Vec<_> = urls.iter().map(|url| Client::open(&**url)).collect::<Result<_, _>>()?;
+        let clients: Vec<_> = urls
+            .iter()
+            .map(|url| Client::open(&**url))
+            .collect::<Result<_, _>>()?;
         // The name is the address and not the URL, because reports must not contain passwords.
         let name = |client: &Client| client.get_connection_info().addr().to_string().into();
         let names: Vec<_> = clients.iter().map(name).collect();
@@ -63,7 +66,10 @@ impl Blocking {
         let spec = LeaseSpec::new(resource, names, config)?;
         let machine = LeaseMachine::new(spec, Token::from_bytes(base), seed.into());
 
-        #[allow(clippy::disallowed_methods, reason = "this is the only place that reads the system clock")]
+        #[allow(
+            clippy::disallowed_methods,
+            reason = "this is the only place that reads the system clock"
+        )]
         let start = std::time::Instant::now();
         let (report, replies) = mpsc::sync_channel(QUEUE * clients.len());
         let node = |client: Client| {
@@ -72,21 +78,28 @@ impl Blocking {
             thread::spawn(move || serve(&client, start, &inbox, &report));
             commands
         };
-        Ok(Self { machine, start, nodes: clients.into_iter().map(node).collect(), replies })
+        Ok(Self {
+            machine,
+            start,
+            nodes: clients.into_iter().map(node).collect(),
+            replies,
+        })
     }
 
     /// Makes three requests, and waits for an event that ends each of them. Other events are only printed.
     fn work(&mut self) -> Result<(), Box<dyn Error>> {
         let patience = Patience::Attempts(self.machine.spec().config().attempts().get());
         self.machine.acquire(self.now(), patience)?;
-        let end = self.run(|event| matches!(event, Event::Acquired { .. } | Event::AcquireFailed(_)))?;
+        let end =
+            self.run(|event| matches!(event, Event::Acquired { .. } | Event::AcquireFailed(_)))?;
         if let Event::AcquireFailed(error) = end {
             return Err(error.into());
         }
         self.machine.extend(self.now(), Duration::from_secs(10))?;
         self.run(|event| matches!(event, Event::Extended { .. } | Event::ExtendFailed(_)))?;
         self.machine.release(self.now())?;
-        self.run(|event| matches!(event, Event::Released(_) | Event::ReleaseFailed(_))).map(drop)
+        self.run(|event| matches!(event, Event::Released(_) | Event::ReleaseFailed(_)))
+            .map(drop)
     }
 
     /// Drives the machine until an event satisfies `ends`, and returns that event.
@@ -114,7 +127,11 @@ impl Blocking {
 
     fn send(&mut self, command: Command) {
         let id = command.id;
-        self.print(&format!("{id} to {}: {}", command.node, command.intent.name()));
+        self.print(&format!(
+            "{id} to {}: {}",
+            command.node,
+            command.intent.name()
+        ));
         if self.nodes[command.node.index()].try_send(command).is_err() {
             let full = Fault::NotExecuted(Cause::new(CauseKind::Overloaded));
             self.machine.handle_reply(self.now(), id, Err(full));
@@ -123,7 +140,10 @@ impl Blocking {
 
     fn wait(&mut self, until: Option<Instant>) -> Result<(), Box<dyn Error>> {
         let until = until.unwrap_or(Instant::from_epoch(Duration::MAX));
-        match self.replies.recv_timeout(until.saturating_since(self.now())) {
+        match self
+            .replies
+            .recv_timeout(until.saturating_since(self.now()))
+        {
             Ok((id, outcome)) => {
                 self.print(&format!("{id} answered {outcome:?}"));
                 self.machine.handle_reply(self.now(), id, outcome);
@@ -153,15 +173,26 @@ fn serve(
 ) {
     let mut connection = None;
     for command in inbox {
-        let limit = command.deadline.since_epoch().saturating_sub(start.elapsed()).max(MIN_TIMEOUT);
+        let limit = command
+            .deadline
+            .since_epoch()
+            .saturating_sub(start.elapsed())
+            .max(MIN_TIMEOUT);
         let result = call(client, &mut connection, &command, limit);
         // After a timeout the reply may still come, and must not be taken for that of the next command.
         connection = connection.filter(|_| result.is_ok());
-        let Ok(()) = report.send((command.id, result)) else { return };
+        let Ok(()) = report.send((command.id, result)) else {
+            return;
+        };
     }
 }
 
-fn call(client: &Client, open: &mut Option<Connection>, command: &Command, limit: Duration) -> Outcome {
+fn call(
+    client: &Client,
+    open: &mut Option<Connection>,
+    command: &Command,
+    limit: Duration,
+) -> Outcome {
     let cause = |kind, error: RedisError| Cause::with_detail(kind, error.to_string());
     // An error before the command is sent means that it was not executed.
     let unsent = |error| Fault::NotExecuted(cause(CauseKind::Unreachable, error));
@@ -171,26 +202,45 @@ fn call(client: &Client, open: &mut Option<Connection>, command: &Command, limit
     };
     connection.set_read_timeout(Some(limit)).map_err(unsent)?;
     connection.set_write_timeout(Some(limit)).map_err(unsent)?;
-    request(command).query(connection).map(reply).or_else(|error: RedisError| match error.code() {
-        Some(code) => Ok(Reply::Error(ServerError::new(code, error.detail().unwrap_or_default()))),
-        None if error.is_timeout() => Err(Fault::Unknown(Cause::new(CauseKind::Timeout))),
-        None => Err(Fault::Unknown(cause(CauseKind::Disconnected, error))),
-    })
+    request(command)
+        .query(connection)
+        .map(reply)
+        .or_else(|error: RedisError| match error.code() {
+            Some(code) => Ok(Reply::Error(ServerError::new(
+                code,
+                error.detail().unwrap_or_default(),
+            ))),
+            None if error.is_timeout() => Err(Fault::Unknown(Cause::new(CauseKind::Timeout))),
+            None => Err(Fault::Unknown(cause(CauseKind::Disconnected, error))),
+        })
 }
 
 fn request(command: &Command) -> Cmd {
     let (key, token) = (&*command.key, command.intent.token().to_hex());
     let eval = |text: &str, keys: &[&str], ttl: Option<&Ttl>| {
-        let mut request = redis::cmd("EVAL").arg(text).arg(keys.len()).arg(keys).arg(token.as_bytes()).take();
+        let mut request = redis::cmd("EVAL")
+            .arg(text)
+            .arg(keys.len())
+            .arg(keys)
+            .arg(token.as_bytes())
+            .take();
         request.arg(ttl.map(|ttl| ttl.as_millis())).take()
     };
     match &command.intent {
-        Intent::SetNxPx { ttl, .. } => {
-            redis::cmd("SET").arg(key).arg(token.as_bytes()).arg("NX").arg("PX").arg(ttl.as_millis()).take()
+        Intent::SetNxPx { ttl, .. } => redis::cmd("SET")
+            .arg(key)
+            .arg(token.as_bytes())
+            .arg("NX")
+            .arg("PX")
+            .arg(ttl.as_millis())
+            .take(),
+        Intent::FencedAcquire { fence, ttl, .. } => {
+            eval(script::FENCED_ACQUIRE, &[key, fence], Some(ttl))
         }
-        Intent::FencedAcquire { fence, ttl, .. } => eval(script::FENCED_ACQUIRE, &[key, fence], Some(ttl)),
         Intent::CompareAndDelete { .. } => eval(script::COMPARE_AND_DELETE, &[key], None),
-        Intent::CompareAndPexpire { ttl, .. } => eval(script::COMPARE_AND_PEXPIRE, &[key], Some(ttl)),
+        Intent::CompareAndPexpire { ttl, .. } => {
+            eval(script::COMPARE_AND_PEXPIRE, &[key], Some(ttl))
+        }
     }
 }
 

@@ -73,12 +73,14 @@ pub use command::ErrorClass;
 #[doc(hidden)]
 pub use command::Override;
 pub use command::{
-    Command, CommandExtras, DelayedRelease, Fault, Intent, Reply, ServerError, Vote, interpret, script,
+    Command, CommandExtras, DelayedRelease, Fault, Intent, Reply, ServerError, Vote, interpret,
+    script,
 };
 pub use config::{Config, ConfigBuilder, ConfigError, DriftFactor, Renewal, Ttl};
 pub use error::{
-    AlreadyHeld, Error, ExtendError, FencingUnsupported, HolderUnknown, LockLost, LossReason, NodeReport,
-    NotAcquired, NotAcquiredReason, NotHeld, Obstacle, Operation, Outcome, QuorumError, ReleaseOutcome,
+    AlreadyHeld, Error, ExtendError, FencingUnsupported, HolderUnknown, LockLost, LossReason,
+    NodeReport, NotAcquired, NotAcquiredReason, NotHeld, Obstacle, Operation, Outcome, QuorumError,
+    ReleaseOutcome,
 };
 #[doc(hidden)]
 pub use holder::{HolderInfo, KeyReading, StoredValue, Verdict};

@@ -62,7 +62,11 @@ impl Quarantine {
     /// Creates the guard of a node whose server is not known yet, and therefore does not vote.
     #[must_use]
     pub const fn new(guard: Duration) -> Self {
-        Self { guard, server: None, unknown: None }
+        Self {
+            guard,
+            server: None,
+            unknown: None,
+        }
     }
 
     /// Records which server answered on a new connection, and for how long it has been running.
@@ -79,11 +83,20 @@ impl Quarantine {
         match &mut self.server {
             Some(server) if *server.run_id == *run_id => server.last_seen = now,
             before => {
-                let replaced =
-                    before.as_ref().is_some_and(|before| age > now.saturating_since(before.last_seen));
-                let votes_from = if replaced { now.saturating_add(self.guard) } else { votes_from };
-                *before =
-                    Some(ObservedServer { run_id: run_id.into(), last_seen: now, votes_from, replaced });
+                let replaced = before
+                    .as_ref()
+                    .is_some_and(|before| age > now.saturating_since(before.last_seen));
+                let votes_from = if replaced {
+                    now.saturating_add(self.guard)
+                } else {
+                    votes_from
+                };
+                *before = Some(ObservedServer {
+                    run_id: run_id.into(),
+                    last_seen: now,
+                    votes_from,
+                    replaced,
+                });
             }
         }
     }
@@ -128,15 +141,25 @@ impl Quarantine {
             (None, Some(server)) => {
                 let left = server.votes_from.saturating_since(now);
                 let ago = self.guard.saturating_sub(left).as_secs();
-                let what = if server.replaced { "replaced by another server" } else { "restarted" };
+                let what = if server.replaced {
+                    "replaced by another server"
+                } else {
+                    "restarted"
+                };
                 // Rounded up, because zero would mean that the quarantine is over.
                 let left = left.as_millis().div_ceil(1_000);
                 format!("{what} {ago} s ago, no votes for {left} s more")
             }
         };
         let is_known = self.unknown.is_none() && self.server.is_some();
-        let problem = if is_known { Problem::Other } else { Problem::UnknownAge };
-        Err(Fault::NotExecuted(Cause::described(CauseKind::Quarantined, why).with_problem(problem)))
+        let problem = if is_known {
+            Problem::Other
+        } else {
+            Problem::UnknownAge
+        };
+        Err(Fault::NotExecuted(
+            Cause::described(CauseKind::Quarantined, why).with_problem(problem),
+        ))
     }
 }
 
@@ -159,11 +182,17 @@ mod tests {
     }
 
     fn acquire() -> Intent {
-        Intent::SetNxPx { token: TOKEN, ttl: Ttl::from_millis(1_000).unwrap() }
+        Intent::SetNxPx {
+            token: TOKEN,
+            ttl: Ttl::from_millis(1_000).unwrap(),
+        }
     }
 
     fn refusal(quarantine: &Quarantine, now: Instant) -> Option<alloc::string::String> {
-        quarantine.check(now, &acquire()).err().map(|fault| fault.to_string())
+        quarantine
+            .check(now, &acquire())
+            .err()
+            .map(|fault| fault.to_string())
     }
 
     #[test]
@@ -240,7 +269,11 @@ mod tests {
     fn server_with_unknown_uptime_does_not_vote() {
         let mut quarantine = Quarantine::new(GUARD);
         assert!(!quarantine.is_known());
-        assert!(refusal(&quarantine, at(1_000_000)).unwrap().ends_with("not known yet"));
+        assert!(
+            refusal(&quarantine, at(1_000_000))
+                .unwrap()
+                .ends_with("not known yet")
+        );
         quarantine.observe(at(0), "a", secs(100));
         quarantine.observe_unknown("NOPERM; grant +info");
         assert!(!quarantine.is_known());
@@ -249,17 +282,32 @@ mod tests {
             "in quarantine: no votes, because its age is not known: NOPERM; grant +info"
         );
         quarantine.observe(at(1_000_000), "a", secs(2_000));
-        assert_eq!((refusal(&quarantine, at(1_000_000)), quarantine.is_known()), (None, true));
+        assert_eq!(
+            (refusal(&quarantine, at(1_000_000)), quarantine.is_known()),
+            (None, true)
+        );
     }
 
     #[test]
     fn only_acquires_are_refused() {
         let quarantine = Quarantine::new(GUARD);
         let ttl = Ttl::from_millis(1_000).unwrap();
-        let fenced = Intent::FencedAcquire { fence: "f".into(), token: TOKEN, ttl };
+        let fenced = Intent::FencedAcquire {
+            fence: "f".into(),
+            token: TOKEN,
+            ttl,
+        };
         let fault = quarantine.check(at(0), &fenced).unwrap_err();
-        assert!(matches!(&fault, Fault::NotExecuted(cause) if cause.kind() == CauseKind::Quarantined));
-        assert_eq!(quarantine.check(at(0), &Intent::CompareAndDelete { token: TOKEN }), Ok(()));
-        assert_eq!(quarantine.check(at(0), &Intent::CompareAndPexpire { token: TOKEN, ttl }), Ok(()));
+        assert!(
+            matches!(&fault, Fault::NotExecuted(cause) if cause.kind() == CauseKind::Quarantined)
+        );
+        assert_eq!(
+            quarantine.check(at(0), &Intent::CompareAndDelete { token: TOKEN }),
+            Ok(())
+        );
+        assert_eq!(
+            quarantine.check(at(0), &Intent::CompareAndPexpire { token: TOKEN, ttl }),
+            Ok(())
+        );
     }
 }

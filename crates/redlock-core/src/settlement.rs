@@ -125,7 +125,11 @@ impl Settlement {
     #[doc(hidden)]
     #[must_use]
     pub fn growing(self, longest_hold: Duration, has_common_order: bool) -> Self {
-        Self { longest_hold, has_common_order, ..self }
+        Self {
+            longest_hold,
+            has_common_order,
+            ..self
+        }
     }
 
     /// Starts to acquire all parts.
@@ -147,8 +151,15 @@ impl Settlement {
     #[doc(hidden)]
     #[must_use]
     pub fn resume_at(&self, now: Instant) -> Instant {
-        let longest = self.backoff.saturating_sub(self.longest_pause).min(self.end.saturating_since(now) / 3);
-        if self.has_common_order { now } else { now.saturating_add(self.part_of(now, longest)) }
+        let longest = self
+            .backoff
+            .saturating_sub(self.longest_pause)
+            .min(self.end.saturating_since(now) / 3);
+        if self.has_common_order {
+            now
+        } else {
+            now.saturating_add(self.part_of(now, longest))
+        }
     }
 
     /// Reports that a part was acquired.
@@ -168,7 +179,10 @@ impl Settlement {
         }
         if self.is_in_order() && self.parts.contains(&Part::Held) {
             let pause = self.longest_pause;
-            self.backoff = self.backoff.saturating_mul(4).clamp(pause / 4, pause.saturating_mul(64));
+            self.backoff = self
+                .backoff
+                .saturating_mul(4)
+                .clamp(pause / 4, pause.saturating_mul(64));
         }
         self.start_over()
     }
@@ -177,10 +191,17 @@ impl Settlement {
     pub fn lost(&mut self, now: Instant, part: usize) -> SettlementStep {
         if now < self.until {
             self.set(part, Part::Requested);
-            return SettlementStep::Acquire { parts: vec![part], until: self.until };
+            return SettlementStep::Acquire {
+                parts: vec![part],
+                until: self.until,
+            };
         }
         self.set(part, Part::Missing);
-        if self.is_over(now) { SettlementStep::Failed } else { self.start_over() }
+        if self.is_over(now) {
+            SettlementStep::Failed
+        } else {
+            self.start_over()
+        }
     }
 
     /// Whether no further acquire may start. An attempt may take longer than its acquire was to try.
@@ -213,8 +234,15 @@ impl Settlement {
             return self.start_over();
         }
         let pause = if self.is_in_order() {
-            let grown = if self.has_common_order { self.backoff.saturating_mul(8) } else { self.backoff / 8 };
-            grown.min(self.longest_hold).max(self.longest_pause).max(MIN_PAUSE)
+            let grown = if self.has_common_order {
+                self.backoff.saturating_mul(8)
+            } else {
+                self.backoff / 8
+            };
+            grown
+                .min(self.longest_hold)
+                .max(self.longest_pause)
+                .max(MIN_PAUSE)
         } else if first && !self.has_common_order {
             // The other client may be out of order too, by its own numbers. If both gave up at once, neither would win.
             self.longest_pause / 8
@@ -222,7 +250,9 @@ impl Settlement {
             // A part is held behind a missing one, so a long wait could block a client that keeps the order. While
             // `backoff` is small, the pause is zero and allows one attempt. It grows when the settlement has to start
             // over again and again: then the held part is seldom free, and is worth keeping for longer.
-            self.backoff.saturating_sub(self.longest_pause / 4).min(self.longest_pause / 2)
+            self.backoff
+                .saturating_sub(self.longest_pause / 4)
+                .min(self.longest_pause / 2)
         };
         // At most half of the time that is left, with the random part. So there is time to start over.
         let left = self.end.saturating_since(now);
@@ -239,20 +269,29 @@ impl Settlement {
 
     /// Waits for the first part that is not held, and for nothing else.
     fn start_over(&mut self) -> SettlementStep {
-        let part = self.parts.iter().position(|part| *part != Part::Held).unwrap_or_default();
+        let part = self
+            .parts
+            .iter()
+            .position(|part| *part != Part::Held)
+            .unwrap_or_default();
         self.parts.fill(Part::Missing);
         self.requested = 0;
         self.set(part, Part::Requested);
         self.first = false;
         self.until = self.end;
-        SettlementStep::StartOver { part, until: self.end }
+        SettlementStep::StartOver {
+            part,
+            until: self.end,
+        }
     }
 
     /// Requests the first missing parts, this many at most.
     fn request_missing(&mut self, most: usize, until: Instant) -> SettlementStep {
         let missing = (0..self.parts.len()).filter(|part| self.parts[*part] == Part::Missing);
         let parts: Vec<_> = missing.take(most).collect();
-        parts.iter().for_each(|part| self.set(*part, Part::Requested));
+        parts
+            .iter()
+            .for_each(|part| self.set(*part, Part::Requested));
         self.until = until;
         SettlementStep::Acquire { parts, until }
     }
@@ -283,8 +322,12 @@ mod tests {
 
     fn until(step: SettlementStep) -> Instant {
         match step {
-            SettlementStep::Acquire { until, .. } | SettlementStep::StartOver { until, .. } => until,
-            SettlementStep::Wait | SettlementStep::Done | SettlementStep::Failed => panic!("{step:?}"),
+            SettlementStep::Acquire { until, .. } | SettlementStep::StartOver { until, .. } => {
+                until
+            }
+            SettlementStep::Wait | SettlementStep::Done | SettlementStep::Failed => {
+                panic!("{step:?}")
+            }
         }
     }
 
@@ -306,11 +349,18 @@ mod tests {
         for seed in 0..100 {
             let [in_order, out_of_order] = [0, 1].map(|held| {
                 let mut settlement = Settlement::new(2, LONGEST, at(1_000_000), seed);
-                assert_eq!(until(settlement.start(at(0))), at(0), "it does not wait for several parts");
+                assert_eq!(
+                    until(settlement.start(at(0))),
+                    at(0),
+                    "it does not wait for several parts"
+                );
                 assert_eq!(settlement.acquired(at(2), held), SettlementStep::Wait);
                 until(settlement.refused(at(2), 1 - held))
             });
-            assert!((at(27)..=at(40)).contains(&out_of_order) && (at(202)..=at(302)).contains(&in_order));
+            assert!(
+                (at(27)..=at(40)).contains(&out_of_order)
+                    && (at(202)..=at(302)).contains(&in_order)
+            );
             pauses.push(in_order);
         }
         pauses.sort_unstable();
@@ -321,7 +371,13 @@ mod tests {
     #[test]
     fn contended_parts_are_acquired_one_after_the_other() {
         let mut settlement = Settlement::new(3, LONGEST, at(1_000), 1);
-        assert_eq!(settlement.start_in_order(), SettlementStep::StartOver { part: 0, until: at(1_000) });
+        assert_eq!(
+            settlement.start_in_order(),
+            SettlementStep::StartOver {
+                part: 0,
+                until: at(1_000)
+            }
+        );
         assert_eq!(settlement.resume_at(at(0)), at(0));
         for part in 0..2 {
             let step = settlement.acquired(at(1), part);
@@ -336,7 +392,13 @@ mod tests {
         let _ = settlement.start(at(0));
         assert_eq!(settlement.refused(at(1), 2), SettlementStep::Wait);
         assert_eq!(settlement.refused(at(1), 0), SettlementStep::Wait);
-        assert_eq!(settlement.refused(at(1), 1), SettlementStep::StartOver { part: 0, until: at(1_000) });
+        assert_eq!(
+            settlement.refused(at(1), 1),
+            SettlementStep::StartOver {
+                part: 0,
+                until: at(1_000)
+            }
+        );
     }
 
     #[test]
@@ -346,22 +408,39 @@ mod tests {
         assert_eq!(settlement.acquired(at(1), 1), SettlementStep::Wait);
         let pause_end = until(settlement.refused(at(3), 0));
         assert!(pause_end >= at(12) && pause_end <= at(17));
-        assert_eq!(settlement.refused(pause_end, 0), SettlementStep::StartOver { part: 0, until: at(30) });
-        assert_eq!(until(settlement.acquired(at(29), 0)), at(30), "no time is left for another pause");
+        assert_eq!(
+            settlement.refused(pause_end, 0),
+            SettlementStep::StartOver {
+                part: 0,
+                until: at(30)
+            }
+        );
+        assert_eq!(
+            until(settlement.acquired(at(29), 0)),
+            at(30),
+            "no time is left for another pause"
+        );
         assert_eq!(settlement.refused(at(30), 1), SettlementStep::Failed);
     }
 
     #[test]
     fn without_time_there_is_one_attempt() {
         let mut settlement = Settlement::new(3, LONGEST, at(5), 1);
-        assert_eq!(settlement.start(at(5)), SettlementStep::Acquire { parts: vec![0, 1, 2], until: at(5) });
+        assert_eq!(
+            settlement.start(at(5)),
+            SettlementStep::Acquire {
+                parts: vec![0, 1, 2],
+                until: at(5)
+            }
+        );
         assert_eq!(settlement.acquired(at(6), 2), SettlementStep::Wait);
         assert_eq!(settlement.refused(at(6), 0), SettlementStep::Failed);
     }
 
     #[test]
     fn zero_pause_does_not_hold_leases_for_ever() {
-        let mut settlement = Settlement::new(2, Duration::ZERO, Instant::from_epoch(Duration::MAX), 1);
+        let mut settlement =
+            Settlement::new(2, Duration::ZERO, Instant::from_epoch(Duration::MAX), 1);
         assert!(until(settlement.start(at(0))) <= at(2));
         assert_eq!(settlement.acquired(at(0), 0), SettlementStep::Wait);
         assert!(until(settlement.refused(at(0), 1)) <= at(2));
@@ -373,8 +452,20 @@ mod tests {
         let _ = settlement.start_in_order();
         let pause_end = until(settlement.acquired(at(1), 0));
         assert_eq!(settlement.acquired(at(2), 1), SettlementStep::Done);
-        assert_eq!(settlement.lost(at(3), 0), SettlementStep::Acquire { parts: vec![0], until: pause_end });
+        assert_eq!(
+            settlement.lost(at(3), 0),
+            SettlementStep::Acquire {
+                parts: vec![0],
+                until: pause_end
+            }
+        );
         assert_eq!(settlement.acquired(pause_end, 0), SettlementStep::Done);
-        assert_eq!(settlement.lost(pause_end, 1), SettlementStep::StartOver { part: 1, until: at(1_000) });
+        assert_eq!(
+            settlement.lost(pause_end, 1),
+            SettlementStep::StartOver {
+                part: 1,
+                until: at(1_000)
+            }
+        );
     }
 }

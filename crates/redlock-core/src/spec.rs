@@ -88,7 +88,9 @@ impl LeaseSpec {
         }
         for (index, node) in nodes.iter().enumerate() {
             if nodes[..index].contains(node) {
-                return Err(ConfigError::DuplicateNode { node: node.as_ref().into() });
+                return Err(ConfigError::DuplicateNode {
+                    node: node.as_ref().into(),
+                });
             }
         }
         let derived = Derived::from(&config);
@@ -135,15 +137,22 @@ impl LeaseSpec {
         let mut resources = resources.into();
         resources.sort_unstable();
         resources.dedup();
-        let first = resources.first().ok_or(ConfigError::Empty { field: "resource" })?;
+        let first = resources
+            .first()
+            .ok_or(ConfigError::Empty { field: "resource" })?;
         // An empty name would be the first.
         let spec = self.for_resource(Arc::clone(first))?;
         match resources.len() {
             1 => Ok(spec),
-            given if given > Self::MAX_RESOURCES => {
-                Err(ConfigError::TooMany { field: "resources", given, max: Self::MAX_RESOURCES })
-            }
-            _ => Ok(Self(Arc::new(Parts { several: Some(resources.into()), ..(*spec.0).clone() }))),
+            given if given > Self::MAX_RESOURCES => Err(ConfigError::TooMany {
+                field: "resources",
+                given,
+                max: Self::MAX_RESOURCES,
+            }),
+            _ => Ok(Self(Arc::new(Parts {
+                several: Some(resources.into()),
+                ..(*spec.0).clone()
+            }))),
         }
     }
 
@@ -166,10 +175,16 @@ impl LeaseSpec {
     pub fn with_fencing(mut self, key: impl Into<Arc<str>>) -> Result<Self, Error> {
         let key = key.into();
         if key.is_empty() {
-            return Err(ConfigError::Empty { field: "fencing key" }.into());
+            return Err(ConfigError::Empty {
+                field: "fencing key",
+            }
+            .into());
         }
         if self.resources().contains(&key) {
-            return Err(ConfigError::FencingKeyIsResource { key: key.as_ref().into() }.into());
+            return Err(ConfigError::FencingKeyIsResource {
+                key: key.as_ref().into(),
+            }
+            .into());
         }
         Arc::make_mut(&mut self.0).fence = Some(key);
         Ok(self)
@@ -213,7 +228,10 @@ impl LeaseSpec {
     /// Returns all resources of the lease, in the order of their names.
     #[must_use]
     pub fn resources(&self) -> &[Arc<str>] {
-        self.0.several.as_deref().unwrap_or_else(|| slice::from_ref(self.resource()))
+        self.0
+            .several
+            .as_deref()
+            .unwrap_or_else(|| slice::from_ref(self.resource()))
     }
 
     /// Returns the resources, if there are several.
@@ -284,12 +302,17 @@ mod tests {
     #[test]
     fn fencing_proposes_numbers_on_several_nodes_or_on_request() {
         let by_clock = Config::builder().fencing_by_clock(true).build().unwrap();
-        for (count, config, proposes) in
-            [(1, Config::default(), false), (1, by_clock, true), (3, Config::default(), true)]
-        {
+        for (count, config, proposes) in [
+            (1, Config::default(), false),
+            (1, by_clock, true),
+            (3, Config::default(), true),
+        ] {
             let spec = LeaseSpec::new("lock", nodes(count), config).unwrap();
             assert!(!spec.proposes_fencing());
-            assert_eq!(spec.with_fencing("fence").unwrap().proposes_fencing(), proposes);
+            assert_eq!(
+                spec.with_fencing("fence").unwrap().proposes_fencing(),
+                proposes
+            );
         }
     }
 
@@ -309,19 +332,32 @@ mod tests {
         assert_eq!(size_of::<LeaseSpec>(), size_of::<usize>());
         let spec = LeaseSpec::new("r", nodes(1), Config::default()).unwrap();
         let fenced = spec.clone().with_fencing("f").unwrap();
-        assert_eq!((spec.fencing_key(), fenced.fencing_key().is_some()), (None, true));
+        assert_eq!(
+            (spec.fencing_key(), fenced.fencing_key().is_some()),
+            (None, true)
+        );
         assert_ne!(spec, fenced);
     }
 
     #[test]
     fn derived_values_match_the_settings() {
-        let config = Config::builder().ttl(Duration::from_millis(1_234)).drift_factor(0.02).build().unwrap();
+        let config = Config::builder()
+            .ttl(Duration::from_millis(1_234))
+            .drift_factor(0.02)
+            .build()
+            .unwrap();
         let spec = LeaseSpec::new("r", nodes(1), config.clone()).unwrap();
         assert_eq!(spec.operation_timeout(), config.operation_timeout());
         let drift = config.drift();
-        assert_eq!(spec.longest_life(), config.ttl().as_duration() + drift.drift(config.ttl()));
+        assert_eq!(
+            spec.longest_life(),
+            config.ttl().as_duration() + drift.drift(config.ttl())
+        );
         for ttl in [1, 500, 1_234, 9_999].map(|millis| Ttl::from_millis(millis).unwrap()) {
-            assert_eq!(spec.valid_until(Instant::EPOCH, ttl), drift.valid_until(Instant::EPOCH, ttl));
+            assert_eq!(
+                spec.valid_until(Instant::EPOCH, ttl),
+                drift.valid_until(Instant::EPOCH, ttl)
+            );
         }
     }
 
@@ -329,33 +365,58 @@ mod tests {
     fn duplicate_node_is_refused() {
         let twice: Vec<Arc<str>> = ["a", "b", "a"].map(Into::into).into();
         let refused = LeaseSpec::new("r", twice, Config::default()).unwrap_err();
-        assert_eq!(refused.to_string(), "a is given twice: nodes must be independent of each other");
+        assert_eq!(
+            refused.to_string(),
+            "a is given twice: nodes must be independent of each other"
+        );
     }
 
     #[test]
     fn for_resource_keeps_nodes_and_settings() {
-        let config = Config::builder().ttl(Duration::from_secs(7)).build().unwrap();
+        let config = Config::builder()
+            .ttl(Duration::from_secs(7))
+            .build()
+            .unwrap();
         let spec = LeaseSpec::new("r", nodes(1), config.clone()).unwrap();
-        let other = spec.with_fencing("f").unwrap().for_resource("other").unwrap();
+        let other = spec
+            .with_fencing("f")
+            .unwrap()
+            .for_resource("other")
+            .unwrap();
         assert_eq!(other, LeaseSpec::new("other", nodes(1), config).unwrap());
     }
 
     #[test]
     fn several_resources_are_a_set() {
         let spec = LeaseSpec::new("r", nodes(1), Config::default()).unwrap();
-        let names = |names: &[&str]| names.iter().map(|name| Arc::from(*name)).collect::<Vec<_>>();
+        let names = |names: &[&str]| {
+            names
+                .iter()
+                .map(|name| Arc::from(*name))
+                .collect::<Vec<_>>()
+        };
         let several = spec.for_resources(names(&["b", "a", "b"])).unwrap();
-        assert_eq!((several.resources(), &**several.resource()), (&names(&["a", "b"])[..], "a"));
+        assert_eq!(
+            (several.resources(), &**several.resource()),
+            (&names(&["a", "b"])[..], "a")
+        );
         assert_eq!(several, spec.for_resources(names(&["a", "b"])).unwrap());
-        assert_eq!(spec.for_resources(names(&["a", "a"])).unwrap(), spec.for_resource("a").unwrap());
+        assert_eq!(
+            spec.for_resources(names(&["a", "a"])).unwrap(),
+            spec.for_resource("a").unwrap()
+        );
         assert!(several.with_fencing("b").is_err());
         for empty in [&[][..], &["a", ""]] {
             let refused = spec.for_resources(names(empty)).unwrap_err();
             assert_eq!(refused, ConfigError::Empty { field: "resource" });
         }
-        let most: Vec<Arc<str>> =
-            (0..=LeaseSpec::MAX_RESOURCES).map(|number| format!("{number}").into()).collect();
-        assert_eq!(spec.for_resources(&most[1..]).unwrap().resources().len(), LeaseSpec::MAX_RESOURCES);
+        let most: Vec<Arc<str>> = (0..=LeaseSpec::MAX_RESOURCES)
+            .map(|number| format!("{number}").into())
+            .collect();
+        assert_eq!(
+            spec.for_resources(&most[1..]).unwrap().resources().len(),
+            LeaseSpec::MAX_RESOURCES
+        );
         assert_eq!(
             spec.for_resources(most).unwrap_err().to_string(),
             "129 resources are too many: at most 128 are allowed"
@@ -376,6 +437,12 @@ mod tests {
             spec.clone().with_fencing("r"),
             Err(Error::Config(ConfigError::FencingKeyIsResource { .. }))
         ));
-        assert_eq!(spec.with_fencing("f").unwrap().fencing_key().map(AsRef::as_ref), Some("f"));
+        assert_eq!(
+            spec.with_fencing("f")
+                .unwrap()
+                .fencing_key()
+                .map(AsRef::as_ref),
+            Some("f")
+        );
     }
 }

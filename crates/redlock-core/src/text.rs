@@ -32,7 +32,9 @@ pub fn printable(text: &str) -> Cow<'_, str> {
 /// Names a node in a message: `Redis at a:6379`, or `etcd at a:2379` for the name `etcd://a:2379`.
 #[must_use]
 pub fn server_at(node: &str) -> String {
-    let (system, address) = node.strip_prefix("etcd://").map_or(("Redis", node), |members| ("etcd", members));
+    let (system, address) = node
+        .strip_prefix("etcd://")
+        .map_or(("Redis", node), |members| ("etcd", members));
     [system, " at ", &printable(address)].concat()
 }
 
@@ -45,7 +47,11 @@ fn needs_escape(character: char) -> bool {
 #[must_use]
 pub fn with_address(text: &str, node: &str) -> String {
     let is_address = node.contains(':') && !node.contains(['@', '/', ' ']);
-    if is_address { text.replace("HOST:PORT", &printable(node)) } else { text.into() }
+    if is_address {
+        text.replace("HOST:PORT", &printable(node))
+    } else {
+        text.into()
+    }
 }
 
 #[cfg(test)]
@@ -54,8 +60,16 @@ mod tests {
 
     #[test]
     fn text_is_unchanged() {
-        for text in ["", "orders:{42}:lock", r#"C:\new "x" 'y'"#, "Grüße, 世界 👩‍🚀"] {
-            assert!(matches!(printable(text), Cow::Borrowed(same) if same == text), "{text}");
+        for text in [
+            "",
+            "orders:{42}:lock",
+            r#"C:\new "x" 'y'"#,
+            "Grüße, 世界 👩‍🚀",
+        ] {
+            assert!(
+                matches!(printable(text), Cow::Borrowed(same) if same == text),
+                "{text}"
+            );
         }
     }
 

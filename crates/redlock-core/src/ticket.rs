@@ -50,9 +50,9 @@ impl FromStr for Ticket {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let text = text.trim();
         match text.split_at_checked(PREFIX.len()) {
-            Some((prefix, digits)) if prefix.eq_ignore_ascii_case(PREFIX) => {
-                parse_token(digits).map(Self).ok_or(ParseTicketError::Malformed)
-            }
+            Some((prefix, digits)) if prefix.eq_ignore_ascii_case(PREFIX) => parse_token(digits)
+                .map(Self)
+                .ok_or(ParseTicketError::Malformed),
             _ if text.is_empty() => Err(ParseTicketError::Empty),
             _ if parse_token(text).is_some() => Err(ParseTicketError::BareToken),
             _ => Err(ParseTicketError::Malformed),
@@ -76,7 +76,10 @@ pub enum ParseTicketError {
 }
 
 fn parse_token(text: &str) -> Option<Token> {
-    let (mut bytes, mut digits) = ([0; Token::LEN], text.chars().map(|digit| digit.to_digit(16)));
+    let (mut bytes, mut digits) = (
+        [0; Token::LEN],
+        text.chars().map(|digit| digit.to_digit(16)),
+    );
     for byte in &mut bytes {
         *byte = u8::try_from(digits.next()?? * 16 + digits.next()??).ok()?;
     }
@@ -114,7 +117,11 @@ mod tests {
             format!("ticket\u{2013}{DIGITS}"),
             format!("\"ticket-{DIGITS}\""),
         ] {
-            assert_eq!(text.parse::<Ticket>(), Err(ParseTicketError::Malformed), "{text}");
+            assert_eq!(
+                text.parse::<Ticket>(),
+                Err(ParseTicketError::Malformed),
+                "{text}"
+            );
         }
     }
 }

@@ -63,7 +63,10 @@ mod tests {
     fn arithmetic_saturates() {
         let last = Instant::from_epoch(Duration::MAX);
         assert_eq!(last.saturating_add(Duration::from_secs(1)), last);
-        assert_eq!(Instant::EPOCH.saturating_sub(Duration::from_secs(1)), Instant::EPOCH);
+        assert_eq!(
+            Instant::EPOCH.saturating_sub(Duration::from_secs(1)),
+            Instant::EPOCH
+        );
         assert_eq!(Instant::EPOCH.saturating_since(last), Duration::ZERO);
     }
 }

@@ -38,7 +38,9 @@ impl Token {
     #[must_use]
     pub const fn for_attempt(mut self, attempt: u32) -> Self {
         let [.., a, b, c, d] = self.0;
-        let [a, b, c, d] = u32::from_be_bytes([a, b, c, d]).wrapping_add(attempt).to_be_bytes();
+        let [a, b, c, d] = u32::from_be_bytes([a, b, c, d])
+            .wrapping_add(attempt)
+            .to_be_bytes();
         self.0[Self::LEN - 4] = a;
         self.0[Self::LEN - 3] = b;
         self.0[Self::LEN - 2] = c;
@@ -81,7 +83,12 @@ const PAIRS: [[u8; 2]; 256] = {
 
 impl fmt::Debug for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Token(..{:02x}{:02x})", self.0[Self::LEN - 2], self.0[Self::LEN - 1])
+        write!(
+            f,
+            "Token(..{:02x}{:02x})",
+            self.0[Self::LEN - 2],
+            self.0[Self::LEN - 1]
+        )
     }
 }
 
@@ -209,7 +216,10 @@ mod tests {
         assert_eq!(hex.as_str(), "ab0000000000000000000000000000000000000f");
         for byte in 0..=u8::MAX {
             let hex = Token::from_bytes([byte; Token::LEN]).to_hex();
-            assert_eq!(hex.as_str(), alloc::format!("{byte:02x}").repeat(Token::LEN));
+            assert_eq!(
+                hex.as_str(),
+                alloc::format!("{byte:02x}").repeat(Token::LEN)
+            );
         }
     }
 

@@ -2,7 +2,12 @@
 //!
 //! `PROPTEST_CASES` makes longer runs.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic is how a test fails")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic is how a test fails"
+)]
 
 mod lease_events;
 #[path = "support/scenario.rs"]
@@ -22,7 +27,10 @@ use tally::Tally;
 /// Runs more cases than usual, because each case is cheap and failures are rare.
 fn more_cases() -> ProptestConfig {
     let usual = ProptestConfig::default();
-    ProptestConfig { cases: usual.cases.saturating_mul(2), ..usual }
+    ProptestConfig {
+        cases: usual.cases.saturating_mul(2),
+        ..usual
+    }
 }
 
 proptest! {

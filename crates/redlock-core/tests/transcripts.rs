@@ -4,7 +4,11 @@
 //!
 //! A file starts with a comment that says what it shows. `##` starts a case, which has a machine of its own.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a panic is how a test fails")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::panic,
+    reason = "a panic is how a test fails"
+)]
 
 #[path = "support/notation.rs"]
 mod notation;
@@ -25,14 +29,22 @@ use render::Renderer;
 fn outputs_match_the_transcripts() {
     let update = std::env::var_os("UPDATE_TRANSCRIPTS").is_some();
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/transcripts");
-    let mut files: Vec<_> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let mut files: Vec<_> = fs::read_dir(folder)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .collect();
     files.sort();
     assert!(files.len() > 20, "transcripts are missing");
     let mut differences = Vec::new();
     for file in files {
         let written = fs::read_to_string(&file).unwrap();
-        assert!(written.starts_with("# "), "{}: the first line must say what the file shows", file.display());
-        let played = play(&written).unwrap_or_else(|problem| panic!("{}: {problem}", file.display()));
+        assert!(
+            written.starts_with("# "),
+            "{}: the first line must say what the file shows",
+            file.display()
+        );
+        let played =
+            play(&written).unwrap_or_else(|problem| panic!("{}: {problem}", file.display()));
         if update {
             fs::write(&file, played).unwrap();
         } else if let Some(line) = first_difference(&written, &played) {
@@ -73,7 +85,16 @@ fn first_difference(written: &str, played: &str) -> Option<String> {
         return None;
     }
     let (old, new): (Vec<_>, Vec<_>) = (written.lines().collect(), played.lines().collect());
-    let number = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
+    let number = old
+        .iter()
+        .zip(&new)
+        .take_while(|(old, new)| old == new)
+        .count();
     let line = |lines: &[&str]| lines.get(number).unwrap_or(&"(end of file)").to_string();
-    Some(format!("{}\n  reviewed: {}\n       now: {}", number + 1, line(&old), line(&new)))
+    Some(format!(
+        "{}\n  reviewed: {}\n       now: {}",
+        number + 1,
+        line(&old),
+        line(&new)
+    ))
 }

@@ -9,15 +9,18 @@ use thiserror::Error;
 #[must_use]
 pub fn io_cause(error: &io::Error) -> Option<Cause> {
     #[cfg(unix)]
-    if let Some(rustix::io::Errno::MFILE | rustix::io::Errno::NFILE) = rustix::io::Errno::from_io_error(error)
+    if let Some(rustix::io::Errno::MFILE | rustix::io::Errno::NFILE) =
+        rustix::io::Errno::from_io_error(error)
     {
         return Some(Problem::NoDescriptor.cause());
     }
     match error.kind() {
         // The system reports both alike.
-        io::ErrorKind::AddrNotAvailable => {
-            Some(Problem::NoPort.cause().and(", or no local address of this IP version"))
-        }
+        io::ErrorKind::AddrNotAvailable => Some(
+            Problem::NoPort
+                .cause()
+                .and(", or no local address of this IP version"),
+        ),
         _ => Some(error.get_ref()?.downcast_ref::<WithCause>()?.0.clone()),
     }
 }

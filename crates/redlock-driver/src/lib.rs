@@ -51,7 +51,9 @@ pub use api::locks::parts;
 pub use api::locks::{AnyLock, Leases, Locks};
 pub use api::manager::Manager;
 #[doc(hidden)]
-pub use api::queue::{ClaimCall, ClaimScripts, IdleWaiter, LuaScript, QueueScript, ScriptCall, ScriptRunner};
+pub use api::queue::{
+    ClaimCall, ClaimScripts, IdleWaiter, LuaScript, QueueScript, ScriptCall, ScriptRunner,
+};
 pub use futures_util::Stream;
 #[doc(hidden)]
 pub use io_cause::{io_cause, io_error_with};
@@ -77,7 +79,9 @@ pub use redis::socket::{AnyConnection, LookUp, Route, system_look_up};
 pub use redis::{Connect, Connection, MAX_UNANSWERED, PackedPipeline, PushSender};
 #[doc(hidden)]
 pub use redlock_core::Problem;
-pub use redlock_core::{Command, CommandExtras, CommandId, DelayedRelease, Intent, Reply, ServerError};
+pub use redlock_core::{
+    Command, CommandExtras, CommandId, DelayedRelease, Intent, Reply, ServerError,
+};
 pub use renamed::*;
 #[doc(hidden)]
 pub use runtime::on_thread;
@@ -94,10 +98,11 @@ pub mod topology {
 /// The items that do not depend on the runtime. Adapters re-export all of them.
 pub mod shared_api {
     pub use redlock_core::{
-        AlreadyHeld, Cause, CauseKind, Config, ConfigBuilder, ConfigError, ConnectStep, Error, Fault,
-        FencingToken, FencingUnsupported, HolderUnknown, Instant, LockLost, LossReason, MemoryNode, NodeId,
-        NodeReport, NotAcquired, NotAcquiredReason, NotHeld, Obstacle, Operation, Outcome, ParseTicketError,
-        Party, Pttl, QuorumError, Renewal, Ticket, Token, TokenHex, Ttl, printable,
+        AlreadyHeld, Cause, CauseKind, Config, ConfigBuilder, ConfigError, ConnectStep, Error,
+        Fault, FencingToken, FencingUnsupported, HolderUnknown, Instant, LockLost, LossReason,
+        MemoryNode, NodeId, NodeReport, NotAcquired, NotAcquiredReason, NotHeld, Obstacle,
+        Operation, Outcome, ParseTicketError, Party, Pttl, QuorumError, Renewal, Ticket, Token,
+        TokenHex, Ttl, printable,
     };
 
     pub use redis::{BasicAuth, StreamingCredentialsProvider};

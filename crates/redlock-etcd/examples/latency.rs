@@ -47,7 +47,8 @@ async fn main() -> Result<()> {
     println!("| | acquire | extend | release | change of holder | in writes | in requests |");
     println!("| --- | ---: | ---: | ---: | ---: | ---: | ---: |");
     for subject in &subjects {
-        let [acquire, extend, release, change, request] = [0, 1, 2, 3, 4].map(|step| subject.median(step));
+        let [acquire, extend, release, change, request] =
+            [0, 1, 2, 3, 4].map(|step| subject.median(step));
         let (name, writes, requests) = (subject.name, change / release, change / request);
         println!(
             "| {name} | {acquire:.1} | {extend:.1} | {release:.1} | {change:.1} | {writes:.1} | {requests:.0} |"
@@ -57,18 +58,24 @@ async fn main() -> Result<()> {
 }
 
 fn config() -> std::result::Result<Config, redlock_tokio::ConfigError> {
-    Config::builder().ttl(Duration::from_secs(30)).operation_timeout(Duration::from_secs(10)).build()
+    Config::builder()
+        .ttl(Duration::from_secs(30))
+        .operation_timeout(Duration::from_secs(10))
+        .build()
 }
 
 /// Sends a request that writes nothing.
 type Request = Box<dyn Fn() -> BoxFuture<'static, ()>>;
 
 async fn ping(server: &Server) -> Result<Request> {
-    let connection = redis::Client::open(server.url())?.get_multiplexed_async_connection().await?;
+    let connection = redis::Client::open(server.url())?
+        .get_multiplexed_async_connection()
+        .await?;
     Ok(Box::new(move || {
         let mut connection = connection.clone();
         Box::pin(async move {
-            let _: redis::RedisResult<String> = redis::cmd("PING").query_async(&mut connection).await;
+            let _: redis::RedisResult<String> =
+                redis::cmd("PING").query_async(&mut connection).await;
         })
     }))
 }
@@ -92,7 +99,12 @@ impl Subject {
         request: Request,
         manager: impl Fn() -> std::result::Result<Manager, redlock_tokio::ConfigError>,
     ) -> Result<Self> {
-        Ok(Self { name, request, managers: [manager()?, manager()?], times: Vec::new() })
+        Ok(Self {
+            name,
+            request,
+            managers: [manager()?, manager()?],
+            times: Vec::new(),
+        })
     }
 
     /// Returns how long it takes to acquire, to extend and to release a lease, and from the release by one manager until the
@@ -120,7 +132,13 @@ impl Subject {
         next??.release().await?;
         let watch = Stopwatch::start();
         (self.request)().await;
-        Ok([acquired, extended - acquired, released - extended, handed_over, watch.elapsed()])
+        Ok([
+            acquired,
+            extended - acquired,
+            released - extended,
+            handed_over,
+            watch.elapsed(),
+        ])
     }
 
     fn median(&self, step: usize) -> f64 {

@@ -11,7 +11,10 @@ use crate::cluster::{CallError, Cluster};
 /// Asks all members how they are. Fails if one of them does not reply, has an alarm, or is too old.
 pub(crate) async fn check(cluster: Arc<Cluster>) -> Result<(), Cause> {
     let end = cluster.runtime().now().saturating_add(TIMEOUT);
-    let statuses = cluster.call_each(&StatusRequest {}, end).await.map_err(|error| error.cause)?;
+    let statuses = cluster
+        .call_each(&StatusRequest {}, end)
+        .await
+        .map_err(|error| error.cause)?;
     let problems: Vec<_> = statuses
         .into_iter()
         .filter_map(|(member, status)| Some(format!("member {member}: {}", problem(status)?)))
@@ -41,7 +44,9 @@ fn problem(status: Result<StatusResponse, CallError>) -> Option<String> {
 ///
 /// Before 3.5.6, a crash may leave members with different revisions, which are the fencing tokens.
 fn upgrade_for(version: &str) -> Option<&'static str> {
-    let mut numbers = version.split(['.', '-', '+']).map_while(|number| number.parse::<u32>().ok());
+    let mut numbers = version
+        .split(['.', '-', '+'])
+        .map_while(|number| number.parse::<u32>().ok());
     match (numbers.next()?, numbers.next()?, numbers.next()?) {
         (3, ..4, _) | (3, 4, ..22) => Some("3.4.22"),
         (3, 5, ..6) => Some("3.5.6"),
@@ -64,15 +69,21 @@ mod tests {
         for version in ["3.4.22", "3.5.6", "3.5.30", "3.6.0", "4.0.0", "unknown"] {
             assert_eq!(problem(Ok(status(version, &[]))), None);
         }
-        for (version, minimum) in
-            [("3.3.27", "3.4.22"), ("3.4.21", "3.4.22"), ("3.5.0-rc.1", "3.5.6"), ("3.5.5", "3.5.6")]
-        {
+        for (version, minimum) in [
+            ("3.3.27", "3.4.22"),
+            ("3.4.21", "3.4.22"),
+            ("3.5.0-rc.1", "3.5.6"),
+            ("3.5.5", "3.5.6"),
+        ] {
             assert!(
                 problem(Ok(status(version, &[]))).is_some_and(|text| text.contains(minimum)),
                 "{version}"
             );
         }
-        assert_eq!(problem(Ok(status("3.4.23", &["alarm:NOSPACE"]))).as_deref(), Some("alarm:NOSPACE"));
+        assert_eq!(
+            problem(Ok(status("3.4.23", &["alarm:NOSPACE"]))).as_deref(),
+            Some("alarm:NOSPACE")
+        );
         let silent = CallError::passing(Cause::new(CauseKind::Timeout));
         assert_eq!(problem(Err(silent)).as_deref(), Some("no answer in time"));
     }

@@ -38,11 +38,19 @@ struct First {
 
 impl Lines {
     pub(crate) fn new(cluster: Arc<Cluster>, keys: Arc<Keys>) -> Self {
-        Self { cluster, keys, first: Mutex::default(), waiters: Sender::default() }
+        Self {
+            cluster,
+            keys,
+            first: Mutex::default(),
+            waiters: Sender::default(),
+        }
     }
 
     /// Takes a place until the stream is dropped. The stream says whether it is the first, and ends after any error.
-    pub(crate) fn join(self: &Arc<Self>, key: &Arc<str>) -> impl Stream<Item = bool> + Send + use<> {
+    pub(crate) fn join(
+        self: &Arc<Self>,
+        key: &Arc<str>,
+    ) -> impl Stream<Item = bool> + Send + use<> {
         let (is_first, changes) = channel(false);
         let (lines, key, waiter) = (Arc::clone(self), Arc::clone(key), self.waiters.subscribe());
         // Without a runtime the task is dropped, which ends the stream.
@@ -86,12 +94,21 @@ impl Lines {
     /// If the key is free and others wait for it, they get a moment to take it. A race with them would cost the loser
     /// three writes. A refusal without that wait could be wrong, because they may have crashed.
     pub(crate) async fn is_taken(&self, key: &Arc<str>, end: Instant) -> Result<bool, CallError> {
-        let is_first = match self.first().get_mut(key).map(|first| mem::take(&mut first.is_free)) {
+        let is_first = match self
+            .first()
+            .get_mut(key)
+            .map(|first| mem::take(&mut first.is_free))
+        {
             Some(true) => return Ok(false),
             known => known.is_some(),
         };
         let others_wait = async {
-            !is_first && self.cluster.call(&places(key), end).await.is_ok_and(|reply| !reply.kvs.is_empty())
+            !is_first
+                && self
+                    .cluster
+                    .call(&places(key), end)
+                    .await
+                    .is_ok_and(|reply| !reply.kvs.is_empty())
         };
         let (found, others_wait) = tokio::join!(self.keys.read(key.as_bytes(), end), others_wait);
         let is_taken = found?.is_some();
@@ -99,24 +116,44 @@ impl Lines {
             return Ok(is_taken);
         }
         let moment = LONGEST_YIELD.min(end.saturating_since(self.cluster.runtime().now()) / 3);
-        let taken =
-            watch(Arc::clone(&self.cluster), key.as_bytes().to_vec()).any(|value| ready(value.is_some()));
+        let taken = watch(Arc::clone(&self.cluster), key.as_bytes().to_vec())
+            .any(|value| ready(value.is_some()));
         Ok(self.cluster.until(self.cluster.after(moment), taken).await == Some(true))
     }
 
     /// Stays in the line until an error. Sets `lease` before a place can have it.
-    async fn wait(&self, key: &Arc<str>, is_first: &Sender<bool>, lease: &mut Option<i64>) -> Option<()> {
+    async fn wait(
+        &self,
+        key: &Arc<str>,
+        is_first: &Sender<bool>,
+        lease: &mut Option<i64>,
+    ) -> Option<()> {
         // A user without the right to the places is refused before the first write.
         self.cluster.call(&places(key), self.end()).await.ok()?;
         loop {
-            let id = *lease.insert(self.keys.grant(Ttl::new(PLACE_TTL).ok()?, self.end()).await.ok()?);
+            let id = *lease.insert(
+                self.keys
+                    .grant(Ttl::new(PLACE_TTL).ok()?, self.end())
+                    .await
+                    .ok()?,
+            );
             let in_line = async {
                 let place = [place(key, id).into()];
-                let created =
-                    self.keys.create(&place, &[], id, None, &mut Tries::default(), self.end()).await;
-                let Ok(Acquired::At(created)) = created else { return None };
+                let created = self
+                    .keys
+                    .create(&place, &[], id, None, &mut Tries::default(), self.end())
+                    .await;
+                let Ok(Acquired::At(created)) = created else {
+                    return None;
+                };
                 self.advance(key, created, is_first).await.ok()?;
-                self.first().insert(Arc::clone(key), First { lease: id, is_free: false });
+                self.first().insert(
+                    Arc::clone(key),
+                    First {
+                        lease: id,
+                        is_free: false,
+                    },
+                );
                 is_first.send_replace(true);
                 pending().await
             };
@@ -131,12 +168,17 @@ impl Lines {
     }
 
     /// Resolves when all places are gone that were created before this revision.
-    async fn advance(&self, key: &str, created: i64, is_first: &Sender<bool>) -> Result<(), CallError> {
+    async fn advance(
+        &self,
+        key: &str,
+        created: i64,
+        is_first: &Sender<bool>,
+    ) -> Result<(), CallError> {
         let last_before = places(key).created_before(created);
         while let Some(ahead) = self.cluster.call(&last_before, self.end()).await?.kvs.pop() {
             is_first.send_replace(false);
-            let deleted =
-                watch(Arc::clone(&self.cluster), ahead.key.clone()).any(|value| ready(value.is_none()));
+            let deleted = watch(Arc::clone(&self.cluster), ahead.key.clone())
+                .any(|value| ready(value.is_none()));
             tokio::select! {
                 true = deleted => {}
                 read = self.read_until_deleted(&ahead.key) => read?,
@@ -159,7 +201,13 @@ impl Lines {
     async fn keep_alive(&self, id: i64) -> Result<(), CallError> {
         loop {
             self.pause().await;
-            if self.cluster.call(&LeaseKeepAliveRequest { id }, self.end()).await?.ttl <= 0 {
+            if self
+                .cluster
+                .call(&LeaseKeepAliveRequest { id }, self.end())
+                .await?
+                .ttl
+                <= 0
+            {
                 return Ok(());
             }
         }
@@ -170,7 +218,14 @@ impl Lines {
         let Some(id) = lease else { return };
         self.forget(key, id);
         // After an error the place expires.
-        let _ = self.cluster.change(&LeaseRevokeRequest { id }, &mut Tries::default(), self.end()).await;
+        let _ = self
+            .cluster
+            .change(
+                &LeaseRevokeRequest { id },
+                &mut Tries::default(),
+                self.end(),
+            )
+            .await;
     }
 
     fn forget(&self, key: &str, lease: i64) {
@@ -181,7 +236,10 @@ impl Lines {
     }
 
     async fn pause(&self) {
-        self.cluster.runtime().sleep_until(self.cluster.after(PLACE_TTL / 4)).await;
+        self.cluster
+            .runtime()
+            .sleep_until(self.cluster.after(PLACE_TTL / 4))
+            .await;
     }
 
     fn end(&self) -> Instant {
@@ -195,7 +253,8 @@ impl Lines {
 
 /// Whether this key is the place of a waiter.
 pub(crate) fn is_place(key: &[u8]) -> bool {
-    key.split_last_chunk::<16>().is_some_and(|(start, _)| start.ends_with(MARKER.as_bytes()))
+    key.split_last_chunk::<16>()
+        .is_some_and(|(start, _)| start.ends_with(MARKER.as_bytes()))
 }
 
 fn place(key: &str, lease: i64) -> String {

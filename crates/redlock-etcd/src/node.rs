@@ -63,8 +63,13 @@ impl EtcdNode {
     /// `--client-cert-auth` and authentication, the common name of the certificate is the user.
     #[cfg(feature = "tls")]
     #[must_use]
-    pub fn client_certificate(mut self, certificate: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> Self {
-        self.tls.set_client_certificate(certificate.as_ref(), key.as_ref());
+    pub fn client_certificate(
+        mut self,
+        certificate: impl AsRef<[u8]>,
+        key: impl AsRef<[u8]>,
+    ) -> Self {
+        self.tls
+            .set_client_certificate(certificate.as_ref(), key.as_ref());
         self
     }
 
@@ -86,8 +91,11 @@ impl EtcdNode {
     }
 
     fn cluster(self, runtime: &Tokio) -> Result<Cluster, ConfigError> {
-        let endpoints =
-            self.members.iter().map(|member| self.endpoint(member)).collect::<Result<Vec<_>, _>>()?;
+        let endpoints = self
+            .members
+            .iter()
+            .map(|member| self.endpoint(member))
+            .collect::<Result<Vec<_>, _>>()?;
         if endpoints.is_empty() {
             return Err(invalid("etcd", "no member is named"));
         }
@@ -98,37 +106,58 @@ impl EtcdNode {
     fn endpoint(&self, member: &str) -> Result<Endpoint, ConfigError> {
         let (scheme, address) = member.split_once("://").unwrap_or(("http", member));
         if let Some((_, address)) = address.rsplit_once('@') {
-            return Err(invalid(address, "give the user and the password with EtcdNode::user"));
+            return Err(invalid(
+                address,
+                "give the user and the password with EtcdNode::user",
+            ));
         }
         let url = match scheme {
             "http" | "https" => format!("{scheme}://{address}"),
-            _ => return Err(invalid(address, "the URL must begin with http:// or https://")),
+            _ => {
+                return Err(invalid(
+                    address,
+                    "the URL must begin with http:// or https://",
+                ));
+            }
         };
-        let endpoint = Endpoint::from_shared(url).map_err(|error| invalid(address, &error.to_string()))?;
+        let endpoint =
+            Endpoint::from_shared(url).map_err(|error| invalid(address, &error.to_string()))?;
         if endpoint.uri().port().is_none() {
             return Err(invalid(address, "the port is missing"));
         }
         if scheme == "https" {
             #[cfg(feature = "tls")]
-            return self.tls.apply(endpoint).map_err(|reason| invalid(address, &reason));
+            return self
+                .tls
+                .apply(endpoint)
+                .map_err(|reason| invalid(address, &reason));
             #[cfg(not(feature = "tls"))]
-            return Err(invalid(address, "redlock-etcd was built without its feature `tls`"));
+            return Err(invalid(
+                address,
+                "redlock-etcd was built without its feature `tls`",
+            ));
         }
         Ok(endpoint)
     }
 
     /// The addresses of the members.
     fn name(&self) -> String {
-        let addresses = self.members.iter().map(|member| match member.split_once("://") {
-            Some((_, address)) => address,
-            None => member,
-        });
+        let addresses = self
+            .members
+            .iter()
+            .map(|member| match member.split_once("://") {
+                Some((_, address)) => address,
+                None => member,
+            });
         addresses.collect::<Vec<_>>().join(",")
     }
 }
 
 fn invalid(address: &str, reason: &str) -> ConfigError {
-    ConfigError::InvalidNode { node: address.into(), reason: reason.into() }
+    ConfigError::InvalidNode {
+        node: address.into(),
+        reason: reason.into(),
+    }
 }
 
 impl IntoNode<Tokio> for EtcdNode {
@@ -142,7 +171,10 @@ impl IntoNode<Tokio> for EtcdNode {
 impl fmt::Debug for EtcdNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let user = self.user.as_ref().map(|(name, _)| name);
-        f.debug_struct("EtcdNode").field("members", &self.name()).field("user", &user).finish_non_exhaustive()
+        f.debug_struct("EtcdNode")
+            .field("members", &self.name())
+            .field("user", &user)
+            .finish_non_exhaustive()
     }
 }
 
@@ -152,14 +184,20 @@ mod tests {
 
     fn error(members: &[&str]) -> String {
         let node = EtcdNode::new(members.iter().copied());
-        node.into_node(&Tokio::default()).map(|node| node.name().to_string()).unwrap_err().to_string()
+        node.into_node(&Tokio::default())
+            .map(|node| node.name().to_string())
+            .unwrap_err()
+            .to_string()
     }
 
     #[test]
     fn node_is_named_after_its_members() {
         let node = EtcdNode::new(["http://a:2379", "b:2379"]).user("locker", "secret");
         assert!(!format!("{node:?}").contains("secret"), "{node:?}");
-        assert_eq!(&**node.into_node(&Tokio::default()).unwrap().name(), "etcd://a:2379,b:2379");
+        assert_eq!(
+            &**node.into_node(&Tokio::default()).unwrap().name(),
+            "etcd://a:2379,b:2379"
+        );
     }
 
     #[test]
@@ -168,6 +206,9 @@ mod tests {
         assert!(error(&["redis://a:2379"]).contains("http://"));
         assert!(error(&["a"]).contains("port"));
         let error = error(&["http://locker:secret@a:2379"]);
-        assert!(error.contains("EtcdNode::user") && !error.contains("secret"), "{error}");
+        assert!(
+            error.contains("EtcdNode::user") && !error.contains("secret"),
+            "{error}"
+        );
     }
 }

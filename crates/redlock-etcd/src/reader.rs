@@ -46,19 +46,40 @@ impl KeyReader {
     /// # Errors
     /// Why no member has replied.
     pub async fn read(&self, resource: &str, limit: Duration) -> Result<Option<HeldKey>, Cause> {
-        let (range, end) = (RangeRequest::of(resource.as_bytes()), self.cluster.after(limit));
+        let (range, end) = (
+            RangeRequest::of(resource.as_bytes()),
+            self.cluster.after(limit),
+        );
         let mut reads = 0;
-        while let Some(key) = self.cluster.call(&range, end).await.map_err(|error| error.cause)?.kvs.pop() {
+        while let Some(key) = self
+            .cluster
+            .call(&range, end)
+            .await
+            .map_err(|error| error.cause)?
+            .kvs
+            .pop()
+        {
             if key.lease == 0 {
-                return Ok(Some(HeldKey { value: key.value, expires_in: None }));
+                return Ok(Some(HeldKey {
+                    value: key.value,
+                    expires_in: None,
+                }));
             }
             let time = LeaseTimeToLiveRequest { id: key.lease };
-            let left = self.cluster.call(&time, end).await.map_err(|error| error.cause)?.ttl;
+            let left = self
+                .cluster
+                .call(&time, end)
+                .await
+                .map_err(|error| error.cause)?
+                .ttl;
             reads += 1;
             // Negative if that etcd lease has ended since. An extension ends it too, and the key stays.
             if left >= 0 || reads == MOST_READS {
                 let left = Duration::from_secs(u64::try_from(left).unwrap_or(0));
-                return Ok(Some(HeldKey { value: key.value, expires_in: Some(left) }));
+                return Ok(Some(HeldKey {
+                    value: key.value,
+                    expires_in: Some(left),
+                }));
             }
         }
         Ok(None)
@@ -66,12 +87,24 @@ impl KeyReader {
 
     /// Lists one page of the keys that begin with `prefix` and expire, without the places of waiters.
     #[doc(hidden)]
-    pub async fn list(&self, prefix: &str, from: Option<&[u8]>, limit: Duration) -> Result<KeyPage, Cause> {
+    pub async fn list(
+        &self,
+        prefix: &str,
+        from: Option<&[u8]>,
+        limit: Duration,
+    ) -> Result<KeyPage, Cause> {
         let mut range = RangeRequest::with_prefix(prefix, PAGE);
         range.key = from.map_or(range.key, <[u8]>::to_vec);
-        let reply =
-            self.cluster.call(&range, self.cluster.after(limit)).await.map_err(|error| error.cause)?;
-        let next = reply.kvs.last().filter(|_| reply.more).map(|last| [&last.key[..], &[0]].concat());
+        let reply = self
+            .cluster
+            .call(&range, self.cluster.after(limit))
+            .await
+            .map_err(|error| error.cause)?;
+        let next = reply
+            .kvs
+            .last()
+            .filter(|_| reply.more)
+            .map(|last| [&last.key[..], &[0]].concat());
         let with_lease = reply.kvs.iter().filter(|found| found.lease != 0);
         let mut keys: Vec<_> = with_lease.map(|found| found.key.clone()).collect();
         if keys.is_empty() {
@@ -84,11 +117,16 @@ impl KeyReader {
 
     /// Returns those of these consecutive keys that have a lease, in order. Asks whether any of them has one, and then
     /// the same for each half. Waits for each reply for at most `limit`.
-    async fn find_expiring(&self, keys: &[KeyValue], limit: Duration) -> Result<Vec<Vec<u8>>, Cause> {
+    async fn find_expiring(
+        &self,
+        keys: &[KeyValue],
+        limit: Duration,
+    ) -> Result<Vec<Vec<u8>>, Cause> {
         let (mut parts, mut expiring) = (vec![keys], Vec::new());
         while !parts.is_empty() {
             let asked = parts.split_off(parts.len().saturating_sub(QUESTIONS_AT_ONCE));
-            let replies = try_join_all(asked.iter().map(|part| self.has_lease(part, limit))).await?;
+            let replies =
+                try_join_all(asked.iter().map(|part| self.has_lease(part, limit))).await?;
             for (part, has_lease) in asked.into_iter().zip(replies) {
                 match part {
                     _ if !has_lease => {}
@@ -102,18 +140,40 @@ impl KeyReader {
     }
 
     async fn has_lease(&self, keys: &[KeyValue], limit: Duration) -> Result<bool, Cause> {
-        let Some((first, last)) = keys.first().zip(keys.last()) else { return Ok(false) };
-        let (question, end) = (transaction::none_expires(&first.key, &last.key), self.cluster.after(limit));
-        let reply = self.cluster.change(&question, &mut Tries::default(), end).await;
-        reply.map(|reply| !reply.succeeded).map_err(|error| error.cause)
+        let Some((first, last)) = keys.first().zip(keys.last()) else {
+            return Ok(false);
+        };
+        let (question, end) = (
+            transaction::none_expires(&first.key, &last.key),
+            self.cluster.after(limit),
+        );
+        let reply = self
+            .cluster
+            .change(&question, &mut Tries::default(), end)
+            .await;
+        reply
+            .map(|reply| !reply.succeeded)
+            .map_err(|error| error.cause)
     }
 
     /// Deletes the key if it has this value, and returns whether it had. Its etcd lease stays, because it may have
     /// further keys, which their holder still uses.
     #[doc(hidden)]
-    pub async fn delete(&self, resource: &str, value: &[u8], limit: Duration) -> Result<bool, Fault> {
-        let (delete, mut tries) = (transaction::delete([resource.as_bytes()], value), Tries::default());
-        match self.cluster.change(&delete, &mut tries, self.cluster.after(limit)).await {
+    pub async fn delete(
+        &self,
+        resource: &str,
+        value: &[u8],
+        limit: Duration,
+    ) -> Result<bool, Fault> {
+        let (delete, mut tries) = (
+            transaction::delete([resource.as_bytes()], value),
+            Tries::default(),
+        );
+        match self
+            .cluster
+            .change(&delete, &mut tries, self.cluster.after(limit))
+            .await
+        {
             Ok(reply) if reply.succeeded || !tries.may_be_executed() => Ok(reply.succeeded),
             // Another try may have deleted the key.
             Ok(_) => Err(Fault::Unknown(Cause::new(CauseKind::Disconnected))),

@@ -20,11 +20,16 @@ impl Tls {
 
     /// Returns an endpoint that uses TLS, or the reason why it cannot.
     pub(crate) fn apply(&self, endpoint: Endpoint) -> Result<Endpoint, String> {
-        let authority = self.authority.clone().ok_or("give its CA certificate with EtcdNode::authority")?;
+        let authority = self
+            .authority
+            .clone()
+            .ok_or("give its CA certificate with EtcdNode::authority")?;
         let mut config = ClientTlsConfig::new().ca_certificate(authority);
         if let Some(identity) = &self.identity {
             config = config.identity(identity.clone());
         }
-        endpoint.tls_config(config).map_err(|error| error.to_string())
+        endpoint
+            .tls_config(config)
+            .map_err(|error| error.to_string())
     }
 }

@@ -8,8 +8,8 @@ use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, TryFutureExt as _};
 use redlock_core::{HolderInfo, StoredValue};
 use redlock_driver::{
-    Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, Instant, Intent, Reply, Runtime as _,
-    Stream, Transport, Ttl,
+    Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, Instant, Intent, Reply,
+    Runtime as _, Stream, Transport, Ttl,
 };
 use tokio::runtime::Handle;
 
@@ -35,7 +35,13 @@ impl EtcdTransport {
         let keys = Arc::new(Keys::new(Arc::clone(&cluster)));
         let releases = Arc::new(Releases::new(cluster.runtime().clone(), Arc::clone(&keys)));
         let lines = Arc::new(Lines::new(Arc::clone(&cluster), Arc::clone(&keys)));
-        Self { cluster, keys, extensions: Extensions::default(), releases, lines }
+        Self {
+            cluster,
+            keys,
+            extensions: Extensions::default(),
+            releases,
+            lines,
+        }
     }
 
     fn execute(
@@ -56,62 +62,113 @@ impl EtcdTransport {
                 self.extend(command, resources, value, ttl)
             }
             Intent::CompareAndPexpire { .. } | Intent::CompareAndDelete { .. } => {
-                let release = Release { resources, token, holder: holder.cloned(), delayed };
+                let release = Release {
+                    resources,
+                    token,
+                    holder: holder.cloned(),
+                    delayed,
+                };
                 Box::pin(
-                    Arc::clone(&self.releases).send(release, self.before(command.deadline)).map_ok(yes_or_no),
+                    Arc::clone(&self.releases)
+                        .send(release, self.before(command.deadline))
+                        .map_ok(yes_or_no),
                 )
             }
         }
     }
 
-    fn acquire(&self, command: &Command, resources: Resources, value: StoredValue, ttl: Ttl) -> Execution {
-        let (Self { cluster, keys, releases, lines, .. }, end) =
-            (self.clone(), self.before(command.deadline));
-        let (token, is_fenced) =
-            (command.intent.token(), matches!(command.intent, Intent::FencedAcquire { .. }));
+    fn acquire(
+        &self,
+        command: &Command,
+        resources: Resources,
+        value: StoredValue,
+        ttl: Ttl,
+    ) -> Execution {
+        let (
+            Self {
+                cluster,
+                keys,
+                releases,
+                lines,
+                ..
+            },
+            end,
+        ) = (self.clone(), self.before(command.deadline));
+        let (token, is_fenced) = (
+            command.intent.token(),
+            matches!(command.intent, Intent::FencedAcquire { .. }),
+        );
         Box::pin(async move {
             // A read is faster than a write, and would find the key of a lease that this manager has just ended.
             let third = end.saturating_since(cluster.runtime().now()) / 3;
-            cluster.until(cluster.after(third), releases.finished(&resources)).await;
+            cluster
+                .until(cluster.after(third), releases.finished(&resources))
+                .await;
             let mut tries = Tries::default();
             let (taken, place) = match &*resources {
-                [key] => {
-                    (lines.is_taken(key, end).await.map(|taken| taken.then_some(0)), lines.first_place(key))
-                }
+                [key] => (
+                    lines
+                        .is_taken(key, end)
+                        .await
+                        .map(|taken| taken.then_some(0)),
+                    lines.first_place(key),
+                ),
                 // Their transaction may have no room for a place, which then goes when the caller leaves the line.
                 several => (keys.first_taken(several, end).await, None),
             };
             let acquired = match taken.transpose() {
                 Some(taken) => taken.map(Acquired::Taken),
                 None => {
-                    keys.acquire(&resources, value.as_bytes(), ttl, place.as_deref(), &mut tries, end).await
+                    keys.acquire(
+                        &resources,
+                        value.as_bytes(),
+                        ttl,
+                        place.as_deref(),
+                        &mut tries,
+                        end,
+                    )
+                    .await
                 }
             };
             if !tries.may_be_executed() {
                 releases.on_refused(token);
             }
-            Ok(match acquired.map_err(|error| tries.into_fault(error.cause))? {
-                // The revision grows with each change of the database, so it needs no counter.
-                Acquired::At(revision) if is_fenced => Reply::Int(revision),
-                Acquired::At(_) => Reply::Ok,
-                // As `Reply::taken_key` reads it, so that the caller waits for this key.
-                Acquired::Taken(index) if resources.len() > 1 => {
-                    Reply::Array([Reply::Int(i64::try_from(index + 1).unwrap_or(1))].into())
-                }
-                Acquired::Taken(_) if is_fenced => Reply::Int(0),
-                Acquired::Taken(_) => Reply::Nil,
-            })
+            Ok(
+                match acquired.map_err(|error| tries.into_fault(error.cause))? {
+                    // The revision grows with each change of the database, so it needs no counter.
+                    Acquired::At(revision) if is_fenced => Reply::Int(revision),
+                    Acquired::At(_) => Reply::Ok,
+                    // As `Reply::taken_key` reads it, so that the caller waits for this key.
+                    Acquired::Taken(index) if resources.len() > 1 => {
+                        Reply::Array([Reply::Int(i64::try_from(index + 1).unwrap_or(1))].into())
+                    }
+                    Acquired::Taken(_) if is_fenced => Reply::Int(0),
+                    Acquired::Taken(_) => Reply::Nil,
+                },
+            )
         })
     }
 
-    fn extend(&self, command: &Command, resources: Resources, value: StoredValue, ttl: Ttl) -> Execution {
+    fn extend(
+        &self,
+        command: &Command,
+        resources: Resources,
+        value: StoredValue,
+        ttl: Ttl,
+    ) -> Execution {
         let (keys, end) = (Arc::clone(&self.keys), self.before(command.deadline));
         // Not in the task, because tasks may start in any order.
-        let extension = self.extensions.begin(&command.key, command.intent.token(), ttl);
+        let extension = self
+            .extensions
+            .begin(&command.key, command.intent.token(), ttl);
         Box::pin(async move {
             let mut tries = Tries::default();
-            let extended = keys.extend(&resources, value.as_bytes(), &extension, &mut tries, end).await;
-            extended.map(yes_or_no).map_err(|error| tries.into_fault(error.cause))
+            let extended = keys
+                .extend(&resources, value.as_bytes(), &extension, &mut tries, end)
+                .await;
+            extended
+                .map(yes_or_no)
+                .map_err(|error| tries.into_fault(error.cause))
         })
     }
 
@@ -123,7 +180,10 @@ impl EtcdTransport {
 }
 
 impl Transport for EtcdTransport {
-    fn send(&self, command: &Command) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
+    fn send(
+        &self,
+        command: &Command,
+    ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
         in_task(self.execute(command, &CommandExtras::default(), None, None))
     }
 
@@ -148,7 +208,10 @@ impl Transport for EtcdTransport {
         Some(in_task(self.execute(command, extras, Some(release), None)))
     }
 
-    fn watch(&self, key: &Arc<str>) -> Option<impl Stream<Item = Option<Vec<u8>>> + Send + 'static> {
+    fn watch(
+        &self,
+        key: &Arc<str>,
+    ) -> Option<impl Stream<Item = Option<Vec<u8>>> + Send + 'static> {
         let (lines, key) = (Arc::clone(&self.lines), Arc::clone(key));
         let values = watch(Arc::clone(&self.cluster), key.as_bytes().to_vec());
         Some(values.inspect(move |value| lines.on_watched(&key, value.is_none())))
@@ -177,10 +240,16 @@ impl Transport for EtcdTransport {
         key: &Arc<str>,
         deadline: Instant,
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
-        let (keys, key, end) = (Arc::clone(&self.keys), Arc::clone(key), self.before(deadline));
+        let (keys, key, end) = (
+            Arc::clone(&self.keys),
+            Arc::clone(key),
+            self.before(deadline),
+        );
         async move {
-            let found =
-                keys.read(key.as_bytes(), end).await.map_err(|error| Fault::NotExecuted(error.cause))?;
+            let found = keys
+                .read(key.as_bytes(), end)
+                .await
+                .map_err(|error| Fault::NotExecuted(error.cause))?;
             Ok(found.map_or(Reply::Nil, |found| Reply::Text(found.value.into())))
         }
     }
@@ -222,7 +291,10 @@ type Execution = BoxFuture<'static, Result<Reply, Fault>>;
 async fn in_task(execution: Execution) -> Result<Reply, Fault> {
     let closed = || Cause::new(CauseKind::Closed);
     let runtime = Handle::try_current().map_err(|_| Fault::NotExecuted(closed()))?;
-    runtime.spawn(execution).await.unwrap_or_else(|_| Err(Fault::Unknown(closed())))
+    runtime
+        .spawn(execution)
+        .await
+        .unwrap_or_else(|_| Err(Fault::Unknown(closed())))
 }
 
 fn yes_or_no(yes: bool) -> Reply {

@@ -5,8 +5,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use redis::{Client, RedisResult};
 use redlock_driver::{
-    AdapterConnection, Connect, Instant, LookUp, NotRunning, PushSender, Route, Runtime, SuspendAwareClock,
-    catch_panic, smol_io, system_look_up,
+    AdapterConnection, Connect, Instant, LookUp, NotRunning, PushSender, Route, Runtime,
+    SuspendAwareClock, catch_panic, smol_io, system_look_up,
 };
 
 /// smol's global executor, which starts by itself. So a lease can be acquired on any thread.
@@ -28,7 +28,8 @@ impl Runtime for Smol {
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> Result<(), NotRunning> {
         // smol starts its threads with the first task. If it cannot, it panics, and tries again with the next task.
-        catch_unwind(AssertUnwindSafe(|| smol::spawn(catch_panic(task)).detach())).map_err(|_| NotRunning)
+        catch_unwind(AssertUnwindSafe(|| smol::spawn(catch_panic(task)).detach()))
+            .map_err(|_| NotRunning)
     }
 
     fn here(&self) -> Option<impl Eq + Send + Sync + 'static> {

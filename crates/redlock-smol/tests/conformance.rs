@@ -5,11 +5,17 @@ use redlock_tests::harness::shared_primaries;
 
 #[test]
 fn smol_conforms() {
-    println!("{}", smol::block_on(redlock_conformance::check(Smol::default())).unwrap());
+    println!(
+        "{}",
+        smol::block_on(redlock_conformance::check(Smol::default())).unwrap()
+    );
 }
 
 #[test]
 fn smol_connects() {
     let url = shared_primaries(1)[0].url();
-    println!("{}", smol::block_on(redlock_conformance::check_connect(Smol::default(), &url)).unwrap());
+    println!(
+        "{}",
+        smol::block_on(redlock_conformance::check_connect(Smol::default(), &url)).unwrap()
+    );
 }

@@ -102,7 +102,9 @@ async fn job(tick: u128) {
     reason = "processes agree on ticks by the time of day; leases do not use it"
 )]
 fn clock(late: Duration) -> Result<Duration, SystemTimeError> {
-    Ok(SystemTime::now().duration_since(UNIX_EPOCH)?.saturating_sub(late))
+    Ok(SystemTime::now()
+        .duration_since(UNIX_EPOCH)?
+        .saturating_sub(late))
 }
 
 /// The delay of the clock, and the URLs of the nodes.
@@ -111,8 +113,12 @@ fn arguments() -> Result<(Duration, Vec<String>), Box<dyn StdError>> {
     let mut words = env::args().skip(1);
     while let Some(word) = words.next() {
         if word == "--late" {
-            late =
-                Duration::from_millis(words.next().ok_or("--late needs a number of milliseconds")?.parse()?);
+            late = Duration::from_millis(
+                words
+                    .next()
+                    .ok_or("--late needs a number of milliseconds")?
+                    .parse()?,
+            );
         } else {
             urls.push(word);
         }

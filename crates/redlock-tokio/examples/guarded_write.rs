@@ -23,20 +23,28 @@ use rusqlite::{Connection, params};
 type Failure = Box<dyn Error + Send + Sync>;
 
 async fn example() -> Result<(), Failure> {
-    let config = Config::builder().ttl(Duration::from_millis(500)).attempts(20).build()?;
+    let config = Config::builder()
+        .ttl(Duration::from_millis(500))
+        .attempts(20)
+        .build()?;
     let manager = match env::args().nth(1) {
         Some(url) => Manager::single(url, config)?,
         None => Manager::single(MemoryServer::new(Tokio::default()), config)?,
     };
     // The counter for the tokens stays in Redis after the release. It must not be lost while the resource remembers its
     // values, so use a Redis with persistence and without eviction.
-    let lock = manager.lock("lock:example:{stock}").fencing("lock:example:{stock}:fence");
+    let lock = manager
+        .lock("lock:example:{stock}")
+        .fencing("lock:example:{stock}:fence");
     let database = Database::create()?;
 
     // The first holder checks its lease, and is paused before it can write.
     let lease = lock.acquire().await?;
     let stale = lease.require_fencing_token()?;
-    println!("first holder:  token {stale}, lease valid: {}; about to write, paused ...", lease.is_valid());
+    println!(
+        "first holder:  token {stale}, lease valid: {}; about to write, paused ...",
+        lease.is_valid()
+    );
 
     // The second holder is another task. It waits until the key of the first one has expired.
     let path = database.path.clone();
@@ -61,7 +69,10 @@ async fn example() -> Result<(), Failure> {
     // A check of the lease would not help: the pause could come right after it.
     let stock = Stock::open(&database.path)?;
     let written = stock.write(99, stale)?;
-    println!("first holder:  ... goes on: token {stale}, writes 99: {}", verdict(written));
+    println!(
+        "first holder:  ... goes on: token {stale}, writes 99: {}",
+        verdict(written)
+    );
     if let Err(error) = lease.release().await {
         println!("first holder:  release: {error}");
     }
@@ -69,11 +80,19 @@ async fn example() -> Result<(), Failure> {
 
     let items = stock.read()?;
     println!("in stock: {items}");
-    if written || items != 40 { Err("a stale write went through".into()) } else { Ok(()) }
+    if written || items != 40 {
+        Err("a stale write went through".into())
+    } else {
+        Ok(())
+    }
 }
 
 const fn verdict(written: bool) -> &'static str {
-    if written { "done" } else { "REFUSED, there was a newer holder" }
+    if written {
+        "done"
+    } else {
+        "REFUSED, there was a newer holder"
+    }
 }
 
 /// The protected resource.
@@ -83,7 +102,9 @@ struct Stock {
 
 impl Stock {
     fn open(path: &Path) -> Result<Self, rusqlite::Error> {
-        Ok(Self { connection: Connection::open(path)? })
+        Ok(Self {
+            connection: Connection::open(path)?,
+        })
     }
 
     /// Writes, unless a higher token has been used before. The check and the write are one statement, so that no pause
@@ -98,7 +119,8 @@ impl Stock {
     }
 
     fn read(&self) -> Result<u32, rusqlite::Error> {
-        self.connection.query_row("SELECT items FROM stock", [], |row| row.get(0))
+        self.connection
+            .query_row("SELECT items FROM stock", [], |row| row.get(0))
     }
 }
 

@@ -34,7 +34,11 @@ async fn example(url: &str) -> Result<(), Error> {
         }
         asked => asked?,
     };
-    println!("acquired {}, valid for {:.1?} if never renewed", lease.resource(), lease.valid_for());
+    println!(
+        "acquired {}, valid for {:.1?} if never renewed",
+        lease.resource(),
+        lease.valid_for()
+    );
 
     // Pass this number to the resource that the lease protects. It can then refuse holders with older numbers, as in
     // the example guarded_write.
@@ -84,8 +88,12 @@ async fn proofread(pages: u32) {
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    let url = env::args().nth(1).unwrap_or_else(|| "redis://127.0.0.1:6379".to_owned());
-    let Err(error) = example(&url).await else { return ExitCode::SUCCESS };
+    let url = env::args()
+        .nth(1)
+        .unwrap_or_else(|| "redis://127.0.0.1:6379".to_owned());
+    let Err(error) = example(&url).await else {
+        return ExitCode::SUCCESS;
+    };
     eprintln!("{error}");
     if let Error::NotAcquired(failure) = error
         && failure.reason == NotAcquiredReason::Unreachable

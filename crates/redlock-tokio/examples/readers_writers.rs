@@ -33,7 +33,9 @@ impl ReadWriteLock {
         // The braces keep the keys together on a Redis Cluster.
         let slots = || (0..SLOTS).map(|slot| format!("lock:{{{name}}}:slot:{slot}"));
         Self {
-            gate: manager.lock(format!("lock:{{{name}}}:gate")).auto_renew(Renewal::ThirdOfTtl),
+            gate: manager
+                .lock(format!("lock:{{{name}}}:gate"))
+                .auto_renew(Renewal::ThirdOfTtl),
             one_slot: manager.lock_any(slots()).auto_renew(Renewal::ThirdOfTtl),
             all_slots: manager.lock_all(slots()).auto_renew(Renewal::ThirdOfTtl),
         }
@@ -43,13 +45,17 @@ impl ReadWriteLock {
         let begun = Instant::now();
         // It is released when it is dropped. If it is lost, only the order suffers: the slots exclude.
         let _gate = self.gate.acquire_within(patience).await?;
-        self.one_slot.acquire_within(patience.saturating_sub(begun.elapsed())).await
+        self.one_slot
+            .acquire_within(patience.saturating_sub(begun.elapsed()))
+            .await
     }
 
     pub(crate) async fn write(&self, patience: Duration) -> Result<Lease, Error> {
         let begun = Instant::now();
         let _gate = self.gate.acquire_within(patience).await?;
-        self.all_slots.acquire_within(patience.saturating_sub(begun.elapsed())).await
+        self.all_slots
+            .acquire_within(patience.saturating_sub(begun.elapsed()))
+            .await
     }
 }
 
@@ -58,7 +64,10 @@ pub(crate) async fn example(url: Option<String>) -> Result<(), Error> {
         Some(url) => Manager::single(url, Config::default())?,
         None => Manager::single(MemoryServer::new(Tokio::default()), Config::default())?,
     };
-    let (document, patience) = (ReadWriteLock::new(&manager, "document:7"), Duration::from_secs(10));
+    let (document, patience) = (
+        ReadWriteLock::new(&manager, "document:7"),
+        Duration::from_secs(10),
+    );
     let worked = tokio::try_join!(
         work("the first reader", document.read(patience)),
         work("the second reader", document.read(patience)),
@@ -69,7 +78,10 @@ pub(crate) async fn example(url: Option<String>) -> Result<(), Error> {
     worked.map(drop)
 }
 
-async fn work(name: &str, acquire: impl Future<Output = Result<Lease, Error>>) -> Result<(), Error> {
+async fn work(
+    name: &str,
+    acquire: impl Future<Output = Result<Lease, Error>>,
+) -> Result<(), Error> {
     let lease = acquire.await?;
     println!("{name} begins");
     lease.run(sleep(Duration::from_millis(300))).await?;
@@ -79,7 +91,9 @@ async fn work(name: &str, acquire: impl Future<Output = Result<Lease, Error>>) -
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    let Err(error) = example(env::args().nth(1)).await else { return ExitCode::SUCCESS };
+    let Err(error) = example(env::args().nth(1)).await else {
+        return ExitCode::SUCCESS;
+    };
     eprintln!("{error}");
     ExitCode::FAILURE
 }

@@ -4,9 +4,9 @@ use std::future::Future;
 
 use redis::{Client, ConnectionAddr, RedisResult};
 use redlock_driver::{
-    AdapterConnection, Connect, ConnectStep, Instant, LookUp, NotRunning, PushSender, Route, Runtime,
-    SuspendAwareClock, dial, dial_route, dial_settings, handshake, happy_eyeballs, listen, set_tcp_options,
-    system_look_up,
+    AdapterConnection, Connect, ConnectStep, Instant, LookUp, NotRunning, PushSender, Route,
+    Runtime, SuspendAwareClock, dial, dial_route, dial_settings, handshake, happy_eyeballs, listen,
+    set_tcp_options, system_look_up,
 };
 use tokio::net::TcpStream;
 #[cfg(unix)]
@@ -26,7 +26,10 @@ pub struct Tokio {
 impl Default for Tokio {
     /// Starts the clock at zero. Needs no running runtime.
     fn default() -> Self {
-        Self { epoch: tokio::time::Instant::now(), suspension: SuspendAwareClock::new() }
+        Self {
+            epoch: tokio::time::Instant::now(),
+            suspension: SuspendAwareClock::new(),
+        }
     }
 }
 
@@ -43,7 +46,9 @@ impl Runtime for Tokio {
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> Result<(), NotRunning> {
         // `tokio::spawn` would panic without a runtime. Dropping the handle detaches the task.
-        Handle::try_current().map(|handle| drop(handle.spawn(task))).map_err(|_| NotRunning)
+        Handle::try_current()
+            .map(|handle| drop(handle.spawn(task)))
+            .map_err(|_| NotRunning)
     }
 
     fn here(&self) -> Option<impl Eq + Send + Sync + 'static> {
@@ -76,7 +81,9 @@ impl Connect for Tokio {
         host: &str,
         pushes: Option<PushSender>,
     ) -> impl Future<Output = RedisResult<Option<Self::Connection>>> + Send + 'static {
-        let opening = self.clone().open(client.clone(), Some(host.to_owned()), pushes);
+        let opening = self
+            .clone()
+            .open(client.clone(), Some(host.to_owned()), pushes);
         async { opening.await.map(Some) }
     }
 
@@ -111,12 +118,15 @@ impl Tokio {
                 let stream = UnixStream::connect(path).await?;
                 Ok(match pushes {
                     Some(pushes) => listen(&self, &client, stream, pushes).await?.into(),
-                    None => handshake(&client, stream, UnixStream::into_split).await?.into(),
+                    None => handshake(&client, stream, UnixStream::into_split)
+                        .await?
+                        .into(),
                 })
             }
             _ => {
-                let config =
-                    pushes.into_iter().fold(dial_settings(), |it, pushes| it.set_push_sender(pushes));
+                let config = pushes
+                    .into_iter()
+                    .fold(dial_settings(), |it, pushes| it.set_push_sender(pushes));
                 Ok(dial(&client, &config).await?.into())
             }
         }
@@ -128,13 +138,18 @@ impl Tokio {
             // The client does the TLS handshake.
             return Ok(dial_route(&client, &route).await?.into());
         }
-        let stream =
-            happy_eyeballs(&self, route.addresses.clone().into_iter().map(TcpStream::connect)).await?;
+        let stream = happy_eyeballs(
+            &self,
+            route.addresses.clone().into_iter().map(TcpStream::connect),
+        )
+        .await?;
         set_tcp_options(&stream, info.tcp_settings())?;
         route.reach(ConnectStep::Login);
         Ok(match route.pushes {
             Some(pushes) => listen(&self, &client, stream, pushes).await?.into(),
-            None => handshake(&client, stream, TcpStream::into_split).await?.into(),
+            None => handshake(&client, stream, TcpStream::into_split)
+                .await?
+                .into(),
         })
     }
 }

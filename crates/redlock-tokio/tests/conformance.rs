@@ -7,23 +7,37 @@ use redlock_tokio::{IntoNode as _, Node, Tokio};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tokio_conforms() {
-    println!("{}", redlock_conformance::check(Tokio::default()).await.unwrap());
+    println!(
+        "{}",
+        redlock_conformance::check(Tokio::default()).await.unwrap()
+    );
 }
 
 #[tokio::test]
 async fn tokio_conforms_on_one_thread() {
-    println!("{}", redlock_conformance::check(Tokio::default()).await.unwrap());
+    println!(
+        "{}",
+        redlock_conformance::check(Tokio::default()).await.unwrap()
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn tokio_conforms_in_paused_time() {
-    println!("{}", redlock_conformance::check(Tokio::default()).await.unwrap());
+    println!(
+        "{}",
+        redlock_conformance::check(Tokio::default()).await.unwrap()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tokio_connects() {
     let url = shared_primaries(1)[0].url();
-    println!("{}", redlock_conformance::check_connect(Tokio::default(), &url).await.unwrap());
+    println!(
+        "{}",
+        redlock_conformance::check_connect(Tokio::default(), &url)
+            .await
+            .unwrap()
+    );
 }
 
 /// The checks demand of a transport only what Redis does.
@@ -31,5 +45,10 @@ async fn tokio_connects() {
 async fn redis_conforms_as_a_transport() {
     let runtime = Tokio::default();
     let nodes: Arc<[Node]> = [shared_primaries(1)[0].url().into_node(&runtime).unwrap()].into();
-    println!("{}", redlock_conformance::check_transport(runtime, nodes).await.unwrap());
+    println!(
+        "{}",
+        redlock_conformance::check_transport(runtime, nodes)
+            .await
+            .unwrap()
+    );
 }

@@ -1,6 +1,11 @@
 //! A node that is frozen under load: memory, tasks and connections stay bounded, and nothing is left afterwards.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a test fails by panicking"
+)]
 
 use std::fs;
 use std::sync::Arc;
@@ -38,7 +43,9 @@ impl Usage {
         let memory = status
             .lines()
             .find_map(|line| line.strip_prefix("VmRSS:"))
-            .map_or(0, |line| line.trim().trim_end_matches(" kB").parse().unwrap());
+            .map_or(0, |line| {
+                line.trim().trim_end_matches(" kB").parse().unwrap()
+            });
         Self {
             memory,
             tasks: Handle::current().metrics().num_alive_tasks(),
@@ -60,9 +67,17 @@ impl Usage {
 /// The number of a server's clients, without those of this test, of which the last one may still be there.
 fn clients(node: &Server) -> usize {
     let mut connection = node.connection();
-    redis::cmd("CLIENT").arg(&["SETNAME", "asks"]).exec(&mut connection).unwrap();
-    let list: String = redis::cmd("CLIENT").arg("LIST").query(&mut connection).unwrap();
-    list.lines().filter(|line| !line.contains(" name=asks ")).count()
+    redis::cmd("CLIENT")
+        .arg(&["SETNAME", "asks"])
+        .exec(&mut connection)
+        .unwrap();
+    let list: String = redis::cmd("CLIENT")
+        .arg("LIST")
+        .query(&mut connection)
+        .unwrap();
+    list.lines()
+        .filter(|line| !line.contains(" name=asks "))
+        .count()
 }
 
 /// Stops the callers when this is dropped, even if the test fails.
@@ -82,7 +97,11 @@ fn frozen_node_under_load_uses_bounded_resources() {
     let seconds = Duration::from_secs;
     let spans = if std::env::var_os("REDLOCK_LONG").is_some() {
         // The times for which the node is frozen and thawed.
-        vec![(seconds(150), seconds(30)), (seconds(30), seconds(30)), (seconds(240), seconds(120))]
+        vec![
+            (seconds(150), seconds(30)),
+            (seconds(30), seconds(30)),
+            (seconds(240), seconds(120)),
+        ]
     } else {
         vec![(seconds(2), seconds(1))]
     };
@@ -92,8 +111,14 @@ fn frozen_node_under_load_uses_bounded_resources() {
 }
 
 async fn load(nodes: Vec<Server>, spans: Vec<(Duration, Duration)>) {
-    let config =
-        |operation| Config::builder().ttl(TTL).operation_timeout(operation).attempts(1).build().unwrap();
+    let config = |operation| {
+        Config::builder()
+            .ttl(TTL)
+            .operation_timeout(operation)
+            .attempts(1)
+            .build()
+            .unwrap()
+    };
     let all: Vec<_> = nodes.iter().map(|node| node.url()).collect();
     let manager = Manager::redlock(&all, config(LONG_TIMEOUT)).unwrap();
     // This manager has only the frozen node.
@@ -110,7 +135,11 @@ async fn load(nodes: Vec<Server>, spans: Vec<(Duration, Duration)>) {
                 while !stop.load(Ordering::Relaxed) {
                     let cycle = async { lock.acquire().await?.release().await };
                     // On a busy machine, working nodes may reply late too.
-                    let count = if cycle.await.is_ok() { &cycles } else { &missed };
+                    let count = if cycle.await.is_ok() {
+                        &cycles
+                    } else {
+                        &missed
+                    };
                     count.fetch_add(1, Ordering::Relaxed);
                 }
             })
@@ -142,7 +171,10 @@ async fn load(nodes: Vec<Server>, spans: Vec<(Duration, Duration)>) {
         let worst = watch(&manager, working, frozen).await;
         nodes[2].thaw();
         println!("frozen for {frozen:?}: {worst:?}");
-        assert!(worst.memory < calm.memory + 128 * 1_024, "{worst:?}, {calm:?} before");
+        assert!(
+            worst.memory < calm.memory + 128 * 1_024,
+            "{worst:?}, {calm:?} before"
+        );
         // The connection in use, and up to four that it has replaced.
         assert!(worst.running < 5 * MAX_UNANSWERED, "{worst:?}");
         assert!(worst.connections <= 2 * (1 + 4), "{worst:?}");
@@ -152,17 +184,29 @@ async fn load(nodes: Vec<Server>, spans: Vec<(Duration, Duration)>) {
             "{done} cycles, {late} of them not in time, {} faults",
             faults.load(Ordering::Relaxed) - refused
         );
-        assert!(done > 100 && late * 100 < done, "two of three nodes are enough: {late} late");
-        assert!(faults.load(Ordering::Relaxed) > refused, "the frozen node caused no error");
+        assert!(
+            done > 100 && late * 100 < done,
+            "two of three nodes are enough: {late} late"
+        );
+        assert!(
+            faults.load(Ordering::Relaxed) > refused,
+            "the frozen node caused no error"
+        );
 
         let (served, watched) = (manager.lock("served"), Stopwatch::start());
         while clients_of_all(&nodes) < 3 || alone.lock("served-alone").acquire().await.is_err() {
-            assert!(watched.elapsed() < HANG_LIMIT, "the manager does not reconnect");
+            assert!(
+                watched.elapsed() < HANG_LIMIT,
+                "the manager does not reconnect"
+            );
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         drop(served.acquire_within(HANG_LIMIT).await.unwrap());
         println!("thawed, served again after {:.1?}", watched.elapsed());
-        println!("thawed for {thawed:?}: {:?}", watch(&manager, &nodes, thawed).await);
+        println!(
+            "thawed for {thawed:?}: {:?}",
+            watch(&manager, &nodes, thawed).await
+        );
     }
     drop(running);
     for caller in callers {
@@ -196,10 +240,17 @@ async fn assert_nothing_is_left(nodes: &[Server], managers: [Manager; 2]) {
     };
     let keys = || nodes.iter().map(|node| node.keys().len()).sum::<usize>();
     until("keys are left", Box::new(|| keys() == 0)).await;
-    until("clean-ups are left", Box::new(|| managers.iter().all(|manager| manager.stats().running == 0)))
-        .await;
+    until(
+        "clean-ups are left",
+        Box::new(|| managers.iter().all(|manager| manager.stats().running == 0)),
+    )
+    .await;
     // One connection for each node of each manager.
-    until("connections are left", Box::new(|| clients_of_all(nodes) == 3 + 1)).await;
+    until(
+        "connections are left",
+        Box::new(|| clients_of_all(nodes) == 3 + 1),
+    )
+    .await;
     println!(
         "without load, nothing left after {:.1?}: {:?}",
         watch.elapsed(),
@@ -208,7 +259,15 @@ async fn assert_nothing_is_left(nodes: &[Server], managers: [Manager; 2]) {
     for manager in managers {
         manager.close().await;
     }
-    until("connections are left open", Box::new(|| clients_of_all(nodes) == 0)).await;
-    until("tasks are left", Box::new(|| Handle::current().metrics().num_alive_tasks() == 0)).await;
+    until(
+        "connections are left open",
+        Box::new(|| clients_of_all(nodes) == 0),
+    )
+    .await;
+    until(
+        "tasks are left",
+        Box::new(|| Handle::current().metrics().num_alive_tasks() == 0),
+    )
+    .await;
     println!("closed, nothing left after {:.1?}", watch.elapsed());
 }

@@ -54,7 +54,10 @@ async fn control_characters_are_escaped_in_logs() {
     let log = Log::default();
     subscriber::set_global_default(log.clone()).unwrap();
 
-    let config = Config::builder().operation_timeout(HANG_LIMIT).build().unwrap();
+    let config = Config::builder()
+        .operation_timeout(HANG_LIMIT)
+        .build()
+        .unwrap();
     let manager = Manager::single(MemoryServer::new(Tokio::default()), config.clone()).unwrap();
     let lease = manager.lock(CONTROL).acquire().await.unwrap();
     assert_eq!(lease.resource(), CONTROL, "the name itself is not changed");
@@ -64,15 +67,41 @@ async fn control_characters_are_escaped_in_logs() {
 
     let server = FakeServer::with_error("ERR no\u{1b}[2J\u{9b}2J");
     let manager = Manager::single(server.url(), config).unwrap();
-    let refused = manager.lock(CONTROL).try_acquire().await.unwrap_err().to_string();
+    let refused = manager
+        .lock(CONTROL)
+        .try_acquire()
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(refused.contains(r"ERR no\x1b[2J\u{9b}2J"), "{refused}");
     manager.close().await;
 
     let fields = log.0.lock().unwrap().clone();
-    assert!(fields.iter().any(|field| field == r"resource=orders\x1b[2J\n"), "{fields:?}");
-    assert!(fields.iter().any(|field| field.starts_with("cause=") && field.contains(r"\x1b")), "{fields:?}");
-    let times =
-        |name| fields.iter().filter_map(|field| field.strip_prefix(name)?.parse::<f64>().ok()).count();
-    assert_eq!((times("waited_ms="), times("held_ms=")), (3, 1), "{fields:?}");
-    assert!(fields.iter().all(|field| !field.contains(char::is_control)), "{fields:?}");
+    assert!(
+        fields
+            .iter()
+            .any(|field| field == r"resource=orders\x1b[2J\n"),
+        "{fields:?}"
+    );
+    assert!(
+        fields
+            .iter()
+            .any(|field| field.starts_with("cause=") && field.contains(r"\x1b")),
+        "{fields:?}"
+    );
+    let times = |name| {
+        fields
+            .iter()
+            .filter_map(|field| field.strip_prefix(name)?.parse::<f64>().ok())
+            .count()
+    };
+    assert_eq!(
+        (times("waited_ms="), times("held_ms=")),
+        (3, 1),
+        "{fields:?}"
+    );
+    assert!(
+        fields.iter().all(|field| !field.contains(char::is_control)),
+        "{fields:?}"
+    );
 }

@@ -7,7 +7,9 @@ mod holders;
 use std::future::Future;
 
 fn block_on(test: impl Future<Output = ()>) {
-    tokio::runtime::Runtime::new().expect("a runtime").block_on(test);
+    tokio::runtime::Runtime::new()
+        .expect("a runtime")
+        .block_on(test);
 }
 
 redlock_tests::suite!(redlock_tokio::Tokio, block_on);

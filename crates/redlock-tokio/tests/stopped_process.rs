@@ -3,7 +3,12 @@
 //!
 //! The client is another process of this test program, which runs the ignored test.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a test fails by panicking"
+)]
 
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
@@ -25,7 +30,9 @@ const DATABASE: &str = "REDLOCK_STOPPED_DATABASE";
 #[test]
 fn continued_process_notices_the_loss_and_its_late_write_is_refused() {
     // On a busy machine the client may not continue at once.
-    let told = (0..5).map(|_| stop_for_too_long()).find(|took| *took < Duration::from_millis(300));
+    let told = (0..5)
+        .map(|_| stop_for_too_long())
+        .find(|took| *took < Duration::from_millis(300));
     let told = told.expect("the client notices the loss within 300 ms in one of five tries");
     report(
         "client stopped beyond its ttl (SIGSTOP), and continued",
@@ -44,10 +51,17 @@ fn stop_for_too_long() -> Duration {
     let first: u64 = client.expect("held ").parse().unwrap();
 
     client.signal("STOP");
-    wait_until("its key has expired", HANG_LIMIT, || node.get(&key).is_none());
+    wait_until("its key has expired", HANG_LIMIT, || {
+        node.get(&key).is_none()
+    });
     let second = runtime().block_on(async {
         let manager = Manager::single(node.url(), config()).unwrap();
-        let lease = manager.lock(&*key).fencing(format!("{key}-fence")).acquire().await.unwrap();
+        let lease = manager
+            .lock(&*key)
+            .fencing(format!("{key}-fence"))
+            .acquire()
+            .await
+            .unwrap();
         let token = lease.fencing_token().unwrap();
         assert!(database.write("second", token));
         lease.release().await.unwrap();
@@ -60,7 +74,11 @@ fn stop_for_too_long() -> Duration {
     let reason = client.expect("lost ");
     let took = watch.elapsed();
     assert_eq!(reason, "its validity ran out");
-    assert_eq!(client.expect("wrote "), "false", "the stale write went through");
+    assert_eq!(
+        client.expect("wrote "),
+        "false",
+        "the stale write went through"
+    );
     assert_eq!(database.written_by(), "second");
     assert_eq!(client.expect("released "), "lost");
     assert!(client.child.wait().unwrap().success());
@@ -73,11 +91,18 @@ fn stop_for_too_long() -> Duration {
 #[test]
 #[ignore = "run by the other test, as a process of its own"]
 fn client_process() {
-    let [url, key, path] = [URL, KEY, DATABASE].map(|name| env::var(name).expect("run by the other test"));
-    let database = Database { path: path.into(), owned: false };
+    let [url, key, path] =
+        [URL, KEY, DATABASE].map(|name| env::var(name).expect("run by the other test"));
+    let database = Database {
+        path: path.into(),
+        owned: false,
+    };
     runtime().block_on(async {
         let manager = Manager::single(url, config()).unwrap();
-        let lock = manager.lock(&*key).fencing(format!("{key}-fence")).auto_renew(Renewal::ThirdOfTtl);
+        let lock = manager
+            .lock(&*key)
+            .fencing(format!("{key}-fence"))
+            .auto_renew(Renewal::ThirdOfTtl);
         let lease = lock.acquire().await.unwrap();
         let token = lease.fencing_token().unwrap();
         assert!(database.write("first", token));
@@ -87,12 +112,23 @@ fn client_process() {
         assert!(!lease.is_valid());
         println!("\nlost {reason}");
         println!("wrote {}", database.write("first, late", token));
-        println!("released {}", if lease.release().await.is_err() { "lost" } else { "held" });
+        println!(
+            "released {}",
+            if lease.release().await.is_err() {
+                "lost"
+            } else {
+                "held"
+            }
+        );
     });
 }
 
 fn config() -> Config {
-    Config::builder().ttl(TTL).operation_timeout(HANG_LIMIT).build().unwrap()
+    Config::builder()
+        .ttl(TTL)
+        .operation_timeout(HANG_LIMIT)
+        .build()
+        .unwrap()
 }
 
 fn runtime() -> tokio::runtime::Runtime {
@@ -137,7 +173,9 @@ impl Client {
     }
 
     fn signal(&self, name: &str) {
-        let sent = Command::new("kill").args([&format!("-{name}"), &self.child.id().to_string()]).status();
+        let sent = Command::new("kill")
+            .args([&format!("-{name}"), &self.child.id().to_string()])
+            .status();
         assert!(sent.unwrap().success());
     }
 }
@@ -177,11 +215,16 @@ impl Database {
     /// Returns `false` if the write was refused.
     fn write(&self, by: &str, token: FencingToken) -> bool {
         let update = "UPDATE work SET by = ?1, fence = ?2 WHERE fence <= ?2";
-        self.open().execute(update, params![by, i64::try_from(token.get()).unwrap()]).unwrap() == 1
+        self.open()
+            .execute(update, params![by, i64::try_from(token.get()).unwrap()])
+            .unwrap()
+            == 1
     }
 
     fn written_by(&self) -> String {
-        self.open().query_row("SELECT by FROM work", [], |row| row.get(0)).unwrap()
+        self.open()
+            .query_row("SELECT by FROM work", [], |row| row.get(0))
+            .unwrap()
     }
 }
 

@@ -34,10 +34,16 @@ async fn held_leases_share_one_task() {
     for lease in leases {
         lease.release().await.unwrap();
     }
-    until("the timer task ends with the last lease", || tasks() == with_one - 1).await;
+    until("the timer task ends with the last lease", || {
+        tasks() == with_one - 1
+    })
+    .await;
     let _lease = manager.lock("r").acquire().await.unwrap();
     let renewed = manager.stats().renewed;
-    until("a new task renews the lease", || manager.stats().renewed > renewed).await;
+    until("a new task renews the lease", || {
+        manager.stats().renewed > renewed
+    })
+    .await;
 }
 
 /// A runtime ends its tasks at their next `await`. So an acquire must yield even when the runtime shuts down.
@@ -90,7 +96,9 @@ fn runtime_ends_only_its_own_leases() {
     drop(first);
     assert_eq!(second.block_on(goes.lost()), LossReason::Closed);
     let renewed = manager.stats().renewed;
-    second.block_on(until("the other lease is renewed", || manager.stats().renewed > renewed));
+    second.block_on(until("the other lease is renewed", || {
+        manager.stats().renewed > renewed
+    }));
     assert!(stays.is_valid());
     second.block_on(stays.release()).unwrap();
 }

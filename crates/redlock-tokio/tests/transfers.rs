@@ -2,7 +2,11 @@
 //!
 //! The processes make 50 transfers in each task, or 5,000 with `REDLOCK_LONG`. They are other runs of this test program, which run the ignored test.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a test fails by panicking"
+)]
 
 use std::env;
 use std::process::{Child, Command, Stdio};
@@ -33,18 +37,36 @@ fn no_money_is_lost_on_three_nodes() {
 }
 
 fn transfer_on(nodes: &[Primary]) {
-    let (prefix, count) =
-        (unique("transfers"), if env::var_os("REDLOCK_LONG").is_some() { 5_000 } else { 50 });
+    let (prefix, count) = (
+        unique("transfers"),
+        if env::var_os("REDLOCK_LONG").is_some() {
+            5_000
+        } else {
+            50
+        },
+    );
     let urls: Vec<_> = nodes.iter().map(Primary::url).collect();
-    let accounts: Vec<_> = (0..ACCOUNTS).map(|number| balance_key(&prefix, number)).collect();
+    let accounts: Vec<_> = (0..ACCOUNTS)
+        .map(|number| balance_key(&prefix, number))
+        .collect();
     let bank = &nodes[0];
-    accounts.iter().for_each(|account| bank.set(account, &START_BALANCE.to_string()));
+    accounts
+        .iter()
+        .for_each(|account| bank.set(account, &START_BALANCE.to_string()));
 
     let begun = Stopwatch::start();
     let start = |_| {
         let mut command = Command::new(env::current_exe().unwrap());
-        command.args(["--exact", "process_with_four_tasks", "--ignored", "--nocapture"]);
-        command.env(URLS, urls.join(" ")).env(PREFIX, &prefix).env(COUNT, count.to_string());
+        command.args([
+            "--exact",
+            "process_with_four_tasks",
+            "--ignored",
+            "--nocapture",
+        ]);
+        command
+            .env(URLS, urls.join(" "))
+            .env(PREFIX, &prefix)
+            .env(COUNT, count.to_string());
         command.stdout(Stdio::piped()).spawn().unwrap()
     };
     let processes: [Child; PROCESSES] = std::array::from_fn(start);
@@ -54,8 +76,15 @@ fn transfer_on(nodes: &[Primary]) {
             let output = process.wait_with_output().unwrap();
             let text = String::from_utf8(output.stdout).unwrap();
             assert!(output.status.success(), "{text}");
-            let (_, waited) = text.split_once("longest wait: ").expect("a line with the longest wait");
-            waited.split_whitespace().next().unwrap().parse::<u64>().unwrap()
+            let (_, waited) = text
+                .split_once("longest wait: ")
+                .expect("a line with the longest wait");
+            waited
+                .split_whitespace()
+                .next()
+                .unwrap()
+                .parse::<u64>()
+                .unwrap()
         })
         .max()
         .unwrap();
@@ -66,9 +95,16 @@ fn transfer_on(nodes: &[Primary]) {
         transfers as f64 / begun.elapsed().as_secs_f64()
     );
 
-    let balances = accounts.iter().map(|account| bank.get(account).unwrap().parse::<i64>().unwrap());
-    assert_eq!(balances.sum::<i64>(), START_BALANCE * i64::try_from(ACCOUNTS).unwrap());
-    accounts.iter().for_each(|account| assert!(bank.del(account)));
+    let balances = accounts
+        .iter()
+        .map(|account| bank.get(account).unwrap().parse::<i64>().unwrap());
+    assert_eq!(
+        balances.sum::<i64>(),
+        START_BALANCE * i64::try_from(ACCOUNTS).unwrap()
+    );
+    accounts
+        .iter()
+        .for_each(|account| assert!(bank.del(account)));
 }
 
 fn balance_key(prefix: &str, account: usize) -> String {
@@ -82,19 +118,31 @@ async fn process_with_four_tasks() {
     let [urls, prefix, count] =
         [URLS, PREFIX, COUNT].map(|name| env::var(name).expect("run by the other tests"));
     let urls: Vec<_> = urls.split(' ').collect();
-    let config = Config::builder().operation_timeout(HANG_LIMIT).build().unwrap();
+    let config = Config::builder()
+        .operation_timeout(HANG_LIMIT)
+        .build()
+        .unwrap();
     let manager = match urls[..] {
         [url] => Manager::single(url, config),
         _ => Manager::redlock(urls.iter().copied(), config),
     };
     let (manager, count) = (manager.unwrap(), count.parse().unwrap());
-    let settings =
-        redis::AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
+    let settings = redis::AsyncConnectionConfig::new()
+        .set_connection_timeout(None)
+        .set_response_timeout(None);
     let client = redis::Client::open(urls[0]).unwrap();
-    let bank = client.get_multiplexed_async_connection_with_config(&settings).await.unwrap();
+    let bank = client
+        .get_multiplexed_async_connection_with_config(&settings)
+        .await
+        .unwrap();
     let mut tasks = JoinSet::new();
     for _ in 0..TASKS {
-        tasks.spawn(transfer(manager.clone(), bank.clone(), prefix.clone(), count));
+        tasks.spawn(transfer(
+            manager.clone(),
+            bank.clone(),
+            prefix.clone(),
+            count,
+        ));
     }
     let longest = tasks.join_all().await.into_iter().max().unwrap();
     manager.close().await;

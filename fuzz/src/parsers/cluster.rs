@@ -9,17 +9,30 @@ use redlock_driver::{Connection as _, IntoNode as _, Node};
 use super::offline::Offline;
 
 pub(super) fn check(reply: &Value) {
-    if matches!(reply, Value::ServerError(_)) { redirect(reply) } else { map(reply) }
+    if matches!(reply, Value::ServerError(_)) {
+        redirect(reply)
+    } else {
+        map(reply)
+    }
 }
 
 fn map(reply: &Value) {
-    let port =
-        |range: &Value| from_redis_value_ref::<u16>(range.as_sequence()?.get(2)?.as_sequence()?.get(1)?).ok();
-    let ports: Vec<u16> = reply.as_sequence().unwrap_or_default().iter().filter_map(port).collect();
+    let port = |range: &Value| {
+        from_redis_value_ref::<u16>(range.as_sequence()?.get(2)?.as_sequence()?.get(1)?).ok()
+    };
+    let ports: Vec<u16> = reply
+        .as_sequence()
+        .unwrap_or_default()
+        .iter()
+        .filter_map(port)
+        .collect();
     let node = node(&Offline::new(reply.clone()));
     for (name, _) in finish(node.connect_to_primaries()).unwrap_or_default() {
         assert!(name.bytes().all(|byte| byte.is_ascii_graphic()), "{name:?}");
-        assert!(ports.iter().any(|port| name.ends_with(&format!(":{port}"))), "{name} is not in {reply:?}");
+        assert!(
+            ports.iter().any(|port| name.ends_with(&format!(":{port}"))),
+            "{name} is not in {reply:?}"
+        );
     }
     // This asks the members that the first map has named.
     drop(finish(node.connect_to_primaries()));
@@ -28,15 +41,24 @@ fn map(reply: &Value) {
 
 fn redirect(error: &Value) {
     let primary = Value::Array(vec![Value::BulkString("primary".into()), Value::Int(1)]);
-    let slots = Value::Array(vec![Value::Array(vec![Value::Int(0), Value::Int(16_383), primary])]);
-    let node = node(&Offline { slots, other: error.clone() });
+    let slots = Value::Array(vec![Value::Array(vec![
+        Value::Int(0),
+        Value::Int(16_383),
+        primary,
+    ])]);
+    let node = node(&Offline {
+        slots,
+        other: error.clone(),
+    });
     let connection = finish(node.connect_for("key")).expect("the map is valid");
     let reply = finish(connection.call(cmd("GET")));
     assert!(reply.is_err(), "{error:?} has led to {reply:?}");
 }
 
 fn node(runtime: &Offline) -> Node {
-    "redis+cluster://seed:1".into_node(runtime).expect("the URL is valid")
+    "redis+cluster://seed:1"
+        .into_node(runtime)
+        .expect("the URL is valid")
 }
 
 /// Returns the output of a future that only waits for [`Offline`], which replies at once.

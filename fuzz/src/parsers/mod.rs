@@ -41,13 +41,23 @@ fn url(text: &str) {
     };
     shown(text);
     // The credentials of a Unix socket are options, and what stands before an `@` is a part of its path.
-    let Some((scheme, rest)) = text.split_once("://") else { return };
-    let is_tcp = ["redis", "rediss", "valkey", "redis+cluster", "redis+sentinel"].contains(&scheme);
+    let Some((scheme, rest)) = text.split_once("://") else {
+        return;
+    };
+    let is_tcp = [
+        "redis",
+        "rediss",
+        "valkey",
+        "redis+cluster",
+        "redis+sentinel",
+    ]
+    .contains(&scheme);
     if is_tcp && !shown(text).contains(PASSWORD) && !rest.to_ascii_lowercase().contains(PASSWORD) {
         // In the second URL, the input is the rest of a password that was not encoded.
-        for url in
-            [format!("{scheme}://user:{PASSWORD}@{rest}"), format!("{scheme}://:{PASSWORD}{rest}@host")]
-        {
+        for url in [
+            format!("{scheme}://user:{PASSWORD}@{rest}"),
+            format!("{scheme}://:{PASSWORD}{rest}@host"),
+        ] {
             let shown = shown(&url);
             assert!(!shown.contains(PASSWORD), "{url:?} is shown as {shown}");
         }
@@ -58,18 +68,39 @@ fn value(data: &[u8], text: &str) {
     let shown = Holder::from_value(data).to_string();
     assert_eq!(printable(&shown), shown);
     let read = HolderInfo::parse(data).map(|(holder, _)| holder);
-    let labelled = HolderInfo { since_millis: 1, pid: 2, host: "host".into(), label: text.into() };
+    let labelled = HolderInfo {
+        since_millis: 1,
+        pid: 2,
+        host: "host".into(),
+        label: text.into(),
+    };
     let token = Token::from_bytes([0xab; Token::LEN]);
-    for holder in read.into_iter().chain((text.len() <= 256).then_some(labelled)) {
-        let values = [StoredValue::held(token, Some(&holder)), StoredValue::released(token, Some(&holder))];
+    for holder in read
+        .into_iter()
+        .chain((text.len() <= 256).then_some(labelled))
+    {
+        let values = [
+            StoredValue::held(token, Some(&holder)),
+            StoredValue::released(token, Some(&holder)),
+        ];
         let read_again = values.map(|value| HolderInfo::parse(value.as_bytes()));
-        assert_eq!(read_again, [Some((holder.clone(), false)), Some((holder, true))]);
+        assert_eq!(
+            read_again,
+            [Some((holder.clone(), false)), Some((holder, true))]
+        );
     }
 }
 
 fn ticket(text: &str) {
     let plain = text.trim().to_ascii_lowercase();
-    let is_token = |digits: &str| digits.len() == 40 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-    let expected = plain.strip_prefix("ticket-").is_some_and(is_token).then_some(plain);
-    assert_eq!(text.parse::<Ticket>().ok().map(|ticket| ticket.to_string()), expected);
+    let is_token =
+        |digits: &str| digits.len() == 40 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
+    let expected = plain
+        .strip_prefix("ticket-")
+        .is_some_and(is_token)
+        .then_some(plain);
+    assert_eq!(
+        text.parse::<Ticket>().ok().map(|ticket| ticket.to_string()),
+        expected
+    );
 }

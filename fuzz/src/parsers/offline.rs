@@ -16,7 +16,10 @@ pub(super) struct Offline {
 
 impl Offline {
     pub(super) const fn new(slots: Value) -> Self {
-        Self { slots, other: Value::Okay }
+        Self {
+            slots,
+            other: Value::Okay,
+        }
     }
 }
 
@@ -45,6 +48,11 @@ impl Connect for Offline {
 impl Connection for Offline {
     fn call(&self, command: Cmd) -> impl Future<Output = RedisResult<Value>> + Send + 'static {
         let asks_for_slots = matches!(command.args_iter().next(), Some(Arg::Simple(b"CLUSTER")));
-        ready(Ok(if asks_for_slots { &self.slots } else { &self.other }.clone()))
+        ready(Ok(if asks_for_slots {
+            &self.slots
+        } else {
+            &self.other
+        }
+        .clone()))
     }
 }

@@ -18,18 +18,26 @@ pub(super) fn check(data: &[u8], parsed: &RedisResult<Value>) {
         return;
     }
     // Any value that differs between inputs will do.
-    let odd = data.iter().fold(data.len(), |sum, byte| sum.wrapping_mul(31).wrapping_add(usize::from(*byte)));
+    let odd = data.iter().fold(data.len(), |sum, byte| {
+        sum.wrapping_mul(31).wrapping_add(usize::from(*byte))
+    });
     // Long inputs get longer chunks, because short ones would only take time.
     for length in [data.len() / 8 + 1 + odd % 8, data.len().max(1)] {
         let reply = reply(data, length);
         match (parsed, reply) {
             // The texts are compared because NaN is not equal to itself.
             (Ok(whole), Ok(reply)) => {
-                assert_eq!(format!("{whole:?}"), format!("{reply:?}"), "in chunks of {length}");
+                assert_eq!(
+                    format!("{whole:?}"),
+                    format!("{reply:?}"),
+                    "in chunks of {length}"
+                );
             }
             // A server at its `maxclients` closes the connection after this error, so it is no reply.
             (Ok(Value::ServerError(error)), Err(_))
-                if error.details().is_some_and(|text| text.starts_with("max number of clients")) => {}
+                if error
+                    .details()
+                    .is_some_and(|text| text.starts_with("max number of clients")) => {}
             // In chunks, the parser accepts some lists of impossible length. No list is a valid reply to any command.
             (Err(_), Err(_) | Ok(Value::Array(_) | Value::Map(_) | Value::Set(_))) => {}
             (whole, reply) => panic!("{whole:?} as a whole, {reply:?} in chunks of {length}"),
@@ -40,7 +48,12 @@ pub(super) fn check(data: &[u8], parsed: &RedisResult<Value>) {
 /// Sends a command on a stream that then returns these bytes, and returns the reply.
 fn reply(data: &[u8], length: usize) -> RedisResult<Value> {
     let request_sent = Arc::new(AtomicBool::new(false));
-    let source = Source { data: data.into(), at: 0, length, request_sent: Arc::clone(&request_sent) };
+    let source = Source {
+        data: data.into(),
+        at: 0,
+        length,
+        request_sent: Arc::clone(&request_sent),
+    };
     let connection = StreamConnection::new(source, Sink(request_sent));
     let mut call = pin!(connection.call(redis::cmd("PING")));
     let mut context = Context::from_waker(Waker::noop());
@@ -79,7 +92,11 @@ impl AsyncRead for Source {
 struct Sink(Arc<AtomicBool>);
 
 impl AsyncWrite for Sink {
-    fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.0.store(true, Ordering::Relaxed);
         Poll::Ready(Ok(bytes.len()))
     }

@@ -12,7 +12,8 @@ use std::task::{Context, Poll, Waker};
 
 use redis::{Arg, Cmd, RedisResult, Value, parse_redis_value};
 use redlock_core::{
-    Cause, CauseKind, Command, CommandId, Fault, Instant, Intent, NodeId, Reply, Token, Ttl, Vote, interpret,
+    Cause, CauseKind, Command, CommandId, Fault, Instant, Intent, NodeId, Reply, Token, Ttl, Vote,
+    interpret,
 };
 use redlock_driver::{Connection, Node, Transport};
 
@@ -45,13 +46,18 @@ pub fn reply_bytes(data: &[u8]) {
         _ => None,
     };
     let server = FakeServer::new(parsed);
-    for (intent, syntax) in intents()
-        .into_iter()
-        .flat_map(|intent| KnownSyntax::of(&intent).iter().map(move |syntax| (intent.clone(), *syntax)))
-    {
+    for (intent, syntax) in intents().into_iter().flat_map(|intent| {
+        KnownSyntax::of(&intent)
+            .iter()
+            .map(move |syntax| (intent.clone(), *syntax))
+    }) {
         let (reply, calls) = server.reply_to(&intent, syntax);
         let extends = matches!(intent, Intent::CompareAndPexpire { .. });
-        let class = if is_reply { oracle::classify(&shape) } else { ErrorClass::Other };
+        let class = if is_reply {
+            oracle::classify(&shape)
+        } else {
+            ErrorClass::Other
+        };
         let first = oracle::meaning(&shape, &intent, extends && syntax == KnownSyntax::Commands);
         let meaning = match first {
             // A reply that is invalid in one syntax may be valid in the next.
@@ -61,7 +67,11 @@ pub fn reply_bytes(data: &[u8]) {
         // The first acquire at a node is a script. This server rejects that, and everything after it, so nothing is
         // set.
         let is_first = matches!(intent, Intent::SetNxPx { .. }) && syntax == KnownSyntax::None;
-        let meaning = if is_first && class == ErrorClass::Rejected { Meaning::NotExecuted } else { meaning };
+        let meaning = if is_first && class == ErrorClass::Rejected {
+            Meaning::NotExecuted
+        } else {
+            meaning
+        };
         let vote = interpret(&intent, reply.clone());
         check_vote(&vote, &meaning, is_reply);
         if let Vote::Fault(fault) = &vote {
@@ -97,7 +107,9 @@ fn is_plausible(
     let is_clear = matches!(meaning, Meaning::Yes(_) | Meaning::No);
     match (intent, class) {
         // As a script, and then every command that could release the lease.
-        (Intent::SetNxPx { .. }, ErrorClass::Rejected | ErrorClass::Other) if syntax == KnownSyntax::None => {
+        (Intent::SetNxPx { .. }, ErrorClass::Rejected | ErrorClass::Other)
+            if syntax == KnownSyntax::None =>
+        {
             calls == 1 || (!is_clear && calls <= 5)
         }
         (Intent::SetNxPx { .. }, _) => calls == 1,
@@ -121,7 +133,11 @@ fn check_vote(vote: &Vote, meaning: &Meaning, parsed: bool) {
             let clear = parsed && matches!(meaning, Meaning::Yes(_) | Meaning::No);
             assert!(!clear, "{meaning:?} was taken for {fault:?}");
             let certain = matches!(fault, Fault::NotExecuted(_));
-            assert_eq!(certain, parsed && *meaning == Meaning::NotExecuted, "{fault:?}");
+            assert_eq!(
+                certain,
+                parsed && *meaning == Meaning::NotExecuted,
+                "{fault:?}"
+            );
         }
     }
 }
@@ -137,8 +153,14 @@ fn check_fault(fault: &Fault, shape: &Shape<'_>, intent: &Intent, parsed: bool) 
         _ => assert_ne!(cause.kind(), CauseKind::Server),
     }
     // The code word comes from the server. The rest of the line may quote the command.
-    let quoted = cause.detail().and_then(|detail| detail.split_once(' ')).map_or("", |(_, rest)| rest);
-    assert!(!quoted.contains(intent.token().to_hex().as_str()), "the token in {fault:?}");
+    let quoted = cause
+        .detail()
+        .and_then(|detail| detail.split_once(' '))
+        .map_or("", |(_, rest)| rest);
+    assert!(
+        !quoted.contains(intent.token().to_hex().as_str()),
+        "the token in {fault:?}"
+    );
 }
 
 fn intents() -> [Intent; 4] {
@@ -146,7 +168,11 @@ fn intents() -> [Intent; 4] {
     let ttl = Ttl::from_millis(1_000).expect("a ttl within bounds");
     [
         Intent::SetNxPx { token, ttl },
-        Intent::FencedAcquire { fence: "f".into(), token, ttl },
+        Intent::FencedAcquire {
+            fence: "f".into(),
+            token,
+            ttl,
+        },
         Intent::CompareAndDelete { token },
         Intent::CompareAndPexpire { token, ttl },
     ]
@@ -179,7 +205,11 @@ impl KnownSyntax {
             Some(Arg::Simple(b"EVAL" | b"EVALSHA")) => self == Self::Scripts,
             _ => false,
         };
-        if has { Ok(Value::Int(0)) } else { parse_redis_value(b"-ERR unknown command\r\n") }
+        if has {
+            Ok(Value::Int(0))
+        } else {
+            parse_redis_value(b"-ERR unknown command\r\n")
+        }
     }
 }
 
@@ -190,12 +220,17 @@ struct FakeServer {
 
 impl FakeServer {
     fn new(reply: RedisResult<Value>) -> Self {
-        Self { reply: Arc::new(reply) }
+        Self {
+            reply: Arc::new(reply),
+        }
     }
 
     /// Sends the intent through the driver. Returns the result and the number of calls.
     fn reply_to(&self, intent: &Intent, syntax: KnownSyntax) -> (Result<Reply, Fault>, usize) {
-        let (probing, calls) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicUsize::new(0)));
+        let (probing, calls) = (
+            Arc::new(AtomicBool::new(true)),
+            Arc::new(AtomicUsize::new(0)),
+        );
         let connection = FakeConnection {
             reply: Arc::clone(&self.reply),
             syntax,
@@ -204,12 +239,20 @@ impl FakeServer {
         };
         let nodes = [Node::connection("canned", connection)].into();
         if syntax != KnownSyntax::None {
-            let shown = execute(&nodes, Intent::CompareAndDelete { token: intent.token() });
+            let shown = execute(
+                &nodes,
+                Intent::CompareAndDelete {
+                    token: intent.token(),
+                },
+            );
             assert_eq!(shown, Ok(Reply::Int(0)));
         }
         probing.store(false, Ordering::Relaxed);
         calls.store(0, Ordering::Relaxed);
-        (execute(&nodes, intent.clone()), calls.load(Ordering::Relaxed))
+        (
+            execute(&nodes, intent.clone()),
+            calls.load(Ordering::Relaxed),
+        )
     }
 }
 

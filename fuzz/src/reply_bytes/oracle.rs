@@ -33,8 +33,10 @@ pub(super) fn meaning(shape: &Shape<'_>, intent: &Intent, set: bool) -> Meaning 
     let script = !matches!(intent, Intent::SetNxPx { .. });
     match (intent, shape) {
         (_, Shape::Error(code, _)) => match &**code {
-            "ASK" | "BUSY" | "CLUSTERDOWN" | "CROSSSLOT" | "LOADING" | "MASTERDOWN" | "MOVED" | "NOAUTH"
-            | "NOPERM" | "NOSCRIPT" | "READONLY" | "TRYAGAIN" | "WRONGPASS" => Meaning::NotExecuted,
+            "ASK" | "BUSY" | "CLUSTERDOWN" | "CROSSSLOT" | "LOADING" | "MASTERDOWN" | "MOVED"
+            | "NOAUTH" | "NOPERM" | "NOSCRIPT" | "READONLY" | "TRYAGAIN" | "WRONGPASS" => {
+                Meaning::NotExecuted
+            }
             "MISCONF" | "NOREPLICAS" | "OOM" | "WRONGTYPE" if !script => Meaning::NotExecuted,
             _ => Meaning::Unknown,
         },
@@ -71,17 +73,18 @@ pub(super) enum ErrorClass {
 }
 
 pub(super) fn classify(shape: &Shape<'_>) -> ErrorClass {
-    let Shape::Error(code, text) = shape else { return ErrorClass::Other };
+    let Shape::Error(code, text) = shape else {
+        return ErrorClass::Other;
+    };
     let text = text.to_ascii_lowercase();
     match &**code {
         "NOPERM" | "NOSCRIPT" => ErrorClass::Rejected,
         "ERR" if text.starts_with("unknown command") || text.starts_with("syntax error") => {
             ErrorClass::Rejected
         }
-        "ASK" | "BUSY" | "CLUSTERDOWN" | "CROSSSLOT" | "LOADING" | "MASTERDOWN" | "MISCONF" | "MOVED"
-        | "NOAUTH" | "NOREPLICAS" | "OOM" | "READONLY" | "TRYAGAIN" | "WRONGPASS" | "WRONGTYPE" => {
-            ErrorClass::Unavailable
-        }
+        "ASK" | "BUSY" | "CLUSTERDOWN" | "CROSSSLOT" | "LOADING" | "MASTERDOWN" | "MISCONF"
+        | "MOVED" | "NOAUTH" | "NOREPLICAS" | "OOM" | "READONLY" | "TRYAGAIN" | "WRONGPASS"
+        | "WRONGTYPE" => ErrorClass::Unavailable,
         _ => ErrorClass::Other,
     }
 }
@@ -90,12 +93,18 @@ pub(super) fn classify(shape: &Shape<'_>) -> ErrorClass {
 fn counter(text: &[u8]) -> Option<u64> {
     let digits = !text.is_empty() && text[0] != b'0' && text.iter().all(u8::is_ascii_digit);
     let sum = |sum: u64, digit: &u8| sum.checked_mul(10)?.checked_add(u64::from(digit - b'0'));
-    if digits { text.iter().try_fold(0, sum) } else { None }
+    if digits {
+        text.iter().try_fold(0, sum)
+    } else {
+        None
+    }
 }
 
 /// Reads the first value in `data`.
 pub(super) fn read(data: &[u8]) -> Shape<'_> {
-    Reader { rest: data }.value(MAX_DEPTH).unwrap_or(Shape::Broken)
+    Reader { rest: data }
+        .value(MAX_DEPTH)
+        .unwrap_or(Shape::Broken)
 }
 
 struct Reader<'a> {
@@ -126,10 +135,13 @@ impl<'a> Reader<'a> {
                 let count = self.count()?.unwrap_or_default();
                 self.skip(count, depth)?
             }
-            b'%' => self.count()?.and_then(|count| self.skip(count.checked_mul(2)?, depth))?,
+            b'%' => self
+                .count()?
+                .and_then(|count| self.skip(count.checked_mul(2)?, depth))?,
             // An attribute, which comes before the value that it describes.
             b'|' => {
-                self.count()?.and_then(|count| self.skip(count.checked_mul(2)?, depth))?;
+                self.count()?
+                    .and_then(|count| self.skip(count.checked_mul(2)?, depth))?;
                 self.value(depth)?
             }
             b',' | b'#' | b'(' => {
@@ -147,7 +159,9 @@ impl<'a> Reader<'a> {
 
     /// Reads a length and so many bytes. Returns `Some(None)` for a negative length.
     fn blob(&mut self) -> Option<Option<&'a [u8]>> {
-        let Some(length) = self.count()? else { return Some(None) };
+        let Some(length) = self.count()? else {
+            return Some(None);
+        };
         let text = self.take(length)?;
         (self.take(2)? == b"\r\n").then_some(Some(text))
     }
@@ -176,9 +190,15 @@ fn number(text: &[u8]) -> Option<i64> {
 }
 
 fn error(line: &[u8]) -> Shape<'_> {
-    let space = line.iter().position(|byte| *byte == b' ').unwrap_or(line.len());
+    let space = line
+        .iter()
+        .position(|byte| *byte == b' ')
+        .unwrap_or(line.len());
     let text = line.get(space + 1..).unwrap_or_default();
-    Shape::Error(String::from_utf8_lossy(&line[..space]), String::from_utf8_lossy(text))
+    Shape::Error(
+        String::from_utf8_lossy(&line[..space]),
+        String::from_utf8_lossy(text),
+    )
 }
 
 /// Deeper than the parser accepts.

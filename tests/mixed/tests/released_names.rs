@@ -72,11 +72,26 @@ mod others {
 #[test]
 fn driver_exports_the_types_of_a_transport() {
     let types = [
-        (TypeId::of::<redlock_driver::Command>(), TypeId::of::<redlock_core::Command>()),
-        (TypeId::of::<redlock_driver::CommandId>(), TypeId::of::<redlock_core::CommandId>()),
-        (TypeId::of::<redlock_driver::Intent>(), TypeId::of::<redlock_core::Intent>()),
-        (TypeId::of::<redlock_driver::Reply>(), TypeId::of::<redlock_core::Reply>()),
-        (TypeId::of::<redlock_driver::ServerError>(), TypeId::of::<redlock_core::ServerError>()),
+        (
+            TypeId::of::<redlock_driver::Command>(),
+            TypeId::of::<redlock_core::Command>(),
+        ),
+        (
+            TypeId::of::<redlock_driver::CommandId>(),
+            TypeId::of::<redlock_core::CommandId>(),
+        ),
+        (
+            TypeId::of::<redlock_driver::Intent>(),
+            TypeId::of::<redlock_core::Intent>(),
+        ),
+        (
+            TypeId::of::<redlock_driver::Reply>(),
+            TypeId::of::<redlock_core::Reply>(),
+        ),
+        (
+            TypeId::of::<redlock_driver::ServerError>(),
+            TypeId::of::<redlock_core::ServerError>(),
+        ),
     ];
     assert!(types.iter().all(|(driver, core)| driver == core));
 }

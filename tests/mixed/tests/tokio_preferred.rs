@@ -25,7 +25,9 @@ macro_rules! leases_work_all_the_same {
             #[test]
             fn waiting_caller_acquires_after_release_and_expiry() {
                 prefer_tokio();
-                $block_on(acquire::waiting_caller_acquires_after_release_and_expiry::<$adapter>());
+                $block_on(acquire::waiting_caller_acquires_after_release_and_expiry::<
+                    $adapter,
+                >());
             }
 
             #[test]

@@ -62,10 +62,18 @@ fn visit(setup: &Setup) -> (BTreeSet<&'static str>, usize) {
     let mut found: BTreeSet<_> = checker.discoveries().into_keys().collect();
     for property in setup.properties() {
         if !property.expectation.discovery_is_failure() {
-            assert!(found.remove(property.name), "never happens: {}", property.name);
+            assert!(
+                found.remove(property.name),
+                "never happens: {}",
+                property.name
+            );
         }
     }
-    println!("{} worlds, {} steps", checker.unique_state_count(), checker.state_count());
+    println!(
+        "{} worlds, {} steps",
+        checker.unique_state_count(),
+        checker.state_count()
+    );
     (found, checker.unique_state_count())
 }
 
@@ -77,8 +85,15 @@ fn visit(setup: &Setup) -> (BTreeSet<&'static str>, usize) {
 pub fn counterexample(setup: &Setup, property: &'static str) -> String {
     // Breadth-first search with one thread always finds the same shortest path.
     let finish = HasDiscoveries::AllOf([property].into());
-    let checker = setup.clone().checker().finish_when(finish).spawn_bfs().join();
-    let path = checker.discovery(property).unwrap_or_else(|| panic!("always holds: {property}"));
+    let checker = setup
+        .clone()
+        .checker()
+        .finish_when(finish)
+        .spawn_bfs()
+        .join();
+    let path = checker
+        .discovery(property)
+        .unwrap_or_else(|| panic!("always holds: {property}"));
     timeline(setup, path)
 }
 

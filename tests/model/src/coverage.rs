@@ -59,12 +59,17 @@ impl StepOutcome {
             Coverage::Hinted => self.hinted,
             Coverage::Repaired => self.repaired,
             Coverage::AcquiredBySecondStep => {
-                matches!(self.answered, Some(Override::RaiseCounter(_))) && self.covers(Coverage::Acquired)
+                matches!(self.answered, Some(Override::RaiseCounter(_)))
+                    && self.covers(Coverage::Acquired)
             }
             Coverage::TakenOver => {
-                matches!(self.answered, Some(Override::TakeOver(_))) && self.covers(Coverage::Acquired)
+                matches!(self.answered, Some(Override::TakeOver(_)))
+                    && self.covers(Coverage::Acquired)
             }
-            _ => self.events.iter().any(|(_, event)| matches_event(event, covered)),
+            _ => self
+                .events
+                .iter()
+                .any(|(_, event)| matches_event(event, covered)),
         }
     }
 }
@@ -74,7 +79,9 @@ fn matches_event(event: &Event, covered: Coverage) -> bool {
         Coverage::Acquired => matches!(event, Event::Acquired { .. }),
         Coverage::AcquiredLater => matches!(event, Event::Acquired { attempt: 2.., .. }),
         Coverage::NotAcquired => matches!(event, Event::AcquireFailed(_)),
-        Coverage::ExpiredWhileAcquiring => failed_with(event, NotAcquiredReason::ExpiredWhileAcquiring),
+        Coverage::ExpiredWhileAcquiring => {
+            failed_with(event, NotAcquiredReason::ExpiredWhileAcquiring)
+        }
         Coverage::Cancelled => failed_with(event, NotAcquiredReason::Cancelled),
         Coverage::NumbersDiffered => {
             matches!(event, Event::AttemptFailed { cause, .. } if cause.reason == NotAcquiredReason::FencingDisagreement)
@@ -84,11 +91,28 @@ fn matches_event(event: &Event, covered: Coverage) -> bool {
         Coverage::NotExtended => matches!(event, Event::ExtendFailed(_)),
         Coverage::Renewed => matches!(event, Event::Renewed { .. }),
         Coverage::NotRenewed => matches!(event, Event::RenewFailed { .. }),
-        Coverage::LostExpired => matches!(event, Event::Lost { reason: LossReason::Expired }),
-        Coverage::LostRefused => matches!(event, Event::Lost { reason: LossReason::Refused }),
-        Coverage::LostClosed => matches!(event, Event::Lost { reason: LossReason::Closed }),
+        Coverage::LostExpired => matches!(
+            event,
+            Event::Lost {
+                reason: LossReason::Expired
+            }
+        ),
+        Coverage::LostRefused => matches!(
+            event,
+            Event::Lost {
+                reason: LossReason::Refused
+            }
+        ),
+        Coverage::LostClosed => matches!(
+            event,
+            Event::Lost {
+                reason: LossReason::Closed
+            }
+        ),
         Coverage::Released => matches!(event, Event::Released(ReleaseOutcome::Released)),
-        Coverage::AlreadyExpired => matches!(event, Event::Released(ReleaseOutcome::AlreadyExpired)),
+        Coverage::AlreadyExpired => {
+            matches!(event, Event::Released(ReleaseOutcome::AlreadyExpired))
+        }
         Coverage::NotReleased => matches!(event, Event::ReleaseFailed(_)),
         Coverage::DeletedAgain
         | Coverage::Shortened

@@ -13,7 +13,9 @@ impl World {
                 }
                 self.client_actions(setup, actions);
                 self.server_actions(setup, actions);
-                self.each_connection(setup, |client, node| self.fine_traffic(setup, client, node, actions));
+                self.each_connection(setup, |client, node| {
+                    self.fine_traffic(setup, client, node, actions)
+                });
             }
             (Grain::Coarse, None) => {
                 if self.time_may_pass(setup) {
@@ -21,7 +23,9 @@ impl World {
                 }
                 self.client_actions(setup, actions);
                 self.server_actions(setup, actions);
-                self.each_connection(setup, |client, node| self.coarse_traffic(setup, client, node, actions));
+                self.each_connection(setup, |client, node| {
+                    self.coarse_traffic(setup, client, node, actions)
+                });
             }
             (Grain::Coarse, Some(from)) => {
                 actions.push(Action::Tick);
@@ -35,7 +39,11 @@ impl World {
     }
 
     fn time_may_pass(&self, setup: &Setup) -> bool {
-        let behind = self.connections.iter().filter(|connection| !connection.in_flight.is_empty()).count();
+        let behind = self
+            .connections
+            .iter()
+            .filter(|connection| !connection.in_flight.is_empty())
+            .count();
         self.now < setup.horizon && behind <= setup.behind
     }
 
@@ -43,7 +51,10 @@ impl World {
         for (client, state) in self.clients.iter().enumerate() {
             let possible_requests = state.possible_requests(setup, client).into_iter();
             actions.extend(possible_requests.map(|request| Action::Request { client, request }));
-            let due = state.machine.next_timeout().is_some_and(|(at, _)| at <= self.instant());
+            let due = state
+                .machine
+                .next_timeout()
+                .is_some_and(|(at, _)| at <= self.instant());
             if due && setup.timers == Timers::Late {
                 actions.push(Action::HandleTimer { client });
             }
@@ -57,8 +68,12 @@ impl World {
         for (server, node) in self.servers.iter().enumerate() {
             // At any other moment, it makes no difference that the key is gone.
             let matters = setup.clocks != Clocks::Wrong
-                || (0..self.clients.len())
-                    .any(|client| self.connection(setup, client, server).unexecuted().next().is_some());
+                || (0..self.clients.len()).any(|client| {
+                    self.connection(setup, client, server)
+                        .unexecuted()
+                        .next()
+                        .is_some()
+                });
             if matters && node.may_expire_early(setup, self.instant()) {
                 actions.push(Action::ExpireEarly { server });
             }
@@ -66,8 +81,12 @@ impl World {
                 actions.push(Action::TakeNumber { server });
             }
             match setup.sabotage {
-                Sabotage::RestartEmpty if self.sabotage_left => actions.push(Action::RestartEmpty { server }),
-                Sabotage::ClockJump if self.sabotage_left => actions.push(Action::JumpClock { server }),
+                Sabotage::RestartEmpty if self.sabotage_left => {
+                    actions.push(Action::RestartEmpty { server })
+                }
+                Sabotage::ClockJump if self.sabotage_left => {
+                    actions.push(Action::JumpClock { server })
+                }
                 _ => {}
             }
         }
@@ -77,24 +96,38 @@ impl World {
         let connection = self.connection(setup, client, node);
         if setup.grain == Grain::Whole {
             let positions = connection.executable(setup.order);
-            actions.extend(positions.map(|position| Action::Exchange { client, node, position }));
+            actions.extend(positions.map(|position| Action::Exchange {
+                client,
+                node,
+                position,
+            }));
         } else {
             self.executions(setup, client, node, actions);
         }
         if self.faults_left.refusals > 0 {
             let refusable = connection.executable(setup.order);
-            actions.extend(refusable.map(|position| Action::Refuse { client, node, position }));
+            actions.extend(refusable.map(|position| Action::Refuse {
+                client,
+                node,
+                position,
+            }));
         }
-        actions.extend(connection.deliverable(setup.order).map(|position| Action::Reply {
-            client,
-            node,
-            position,
-        }));
-        actions.extend((0..connection.leftovers.len()).map(|position| Action::ExecuteLeftover {
-            client,
-            node,
-            position,
-        }));
+        actions.extend(
+            connection
+                .deliverable(setup.order)
+                .map(|position| Action::Reply {
+                    client,
+                    node,
+                    position,
+                }),
+        );
+        actions.extend(
+            (0..connection.leftovers.len()).map(|position| Action::ExecuteLeftover {
+                client,
+                node,
+                position,
+            }),
+        );
         if self.faults_left.breaks > 0 && !connection.in_flight.is_empty() {
             actions.push(Action::BreakConnection { client, node });
         }
@@ -104,18 +137,33 @@ impl World {
         match self.connection(setup, client, node).in_flight.first() {
             None => {}
             Some(pending) if pending.reply.is_some() => {
-                actions.push(Action::Reply { client, node, position: 0 });
+                actions.push(Action::Reply {
+                    client,
+                    node,
+                    position: 0,
+                });
             }
             Some(_) => {
-                let others = self.connection(setup, other(client), node).unexecuted().count();
-                actions.extend((0..=others).map(|ahead| Action::ExecuteAndReply { client, node, ahead }));
+                let others = self
+                    .connection(setup, other(client), node)
+                    .unexecuted()
+                    .count();
+                actions.extend((0..=others).map(|ahead| Action::ExecuteAndReply {
+                    client,
+                    node,
+                    ahead,
+                }));
             }
         }
     }
 
     fn executions(&self, setup: &Setup, client: usize, node: usize, actions: &mut Vec<Action>) {
         let positions = self.connection(setup, client, node).executable(setup.order);
-        actions.extend(positions.map(|position| Action::Execute { client, node, position }));
+        actions.extend(positions.map(|position| Action::Execute {
+            client,
+            node,
+            position,
+        }));
     }
 
     fn each_connection(&self, setup: &Setup, mut act: impl FnMut(usize, usize)) {

@@ -17,17 +17,26 @@ pub(crate) const IN_TIME: &str = "every request ends in time";
 pub const NO_FLAW: &str = "nothing that was promised or said is untrue";
 
 pub(crate) fn properties(setup: &Setup) -> Vec<Property<Setup>> {
-    let mut properties = vec![Property::always(NO_FLAW, |_, world: &World| world.flaw.is_none())];
+    let mut properties = vec![Property::always(NO_FLAW, |_, world: &World| {
+        world.flaw.is_none()
+    })];
     if setup.clocks != Clocks::Wrong {
         properties.extend([
             Property::always(ONE_HOLDER, |_, world: &World| world.holders().count() <= 1),
-            Property::always(QUORUM_HOLDS_TOKEN, |setup, world: &World| world.quorum_holds_token(setup)),
-            Property::always(SPAN_IS_KEPT, |setup, world: &World| world.quorum_keeps_span(setup)),
+            Property::always(QUORUM_HOLDS_TOKEN, |setup, world: &World| {
+                world.quorum_holds_token(setup)
+            }),
+            Property::always(SPAN_IS_KEPT, |setup, world: &World| {
+                world.quorum_keeps_span(setup)
+            }),
         ]);
     }
     if setup.timers == Timers::Punctual {
         properties.push(Property::always(IN_TIME, |_, world: &World| {
-            !world.clients.iter().any(|state| state.is_overdue(world.now))
+            !world
+                .clients
+                .iter()
+                .any(|state| state.is_overdue(world.now))
         }));
     }
     properties.extend(setup.coverage.iter().copied().map(sometimes));

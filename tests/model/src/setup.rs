@@ -215,7 +215,9 @@ impl Setup {
         if let Some(span) = plan.hold_at_least {
             config = config.hold_at_least(ticks(span));
         }
-        let names: Vec<_> = (0..self.nodes).map(|node| format!("n{node}").into()).collect();
+        let names: Vec<_> = (0..self.nodes)
+            .map(|node| format!("n{node}").into())
+            .collect();
         let mut spec = LeaseSpec::new(RESOURCE, names, config.build().unwrap()).unwrap();
         if self.fenced {
             spec = spec.with_fencing(FENCING_KEY).unwrap();

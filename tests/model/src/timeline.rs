@@ -14,24 +14,37 @@ pub(crate) fn timeline(setup: &Setup, path: Path<World, Action>) -> String {
     let steps = path.into_vec();
     let mut text = String::new();
     for pair in steps.windows(2) {
-        let [(world, Some(action)), (next, _)] = pair else { continue };
-        let events = next
-            .outcome
-            .events
-            .iter()
-            .map(|(client, event)| format!("{}: {}", client_name(*client), describe_event(event)));
-        let mut line = |at: Instant, what: String| writeln!(text, "{:>3} ms  {what}", millis(at)).unwrap();
+        let [(world, Some(action)), (next, _)] = pair else {
+            continue;
+        };
+        let events =
+            next.outcome.events.iter().map(|(client, event)| {
+                format!("{}: {}", client_name(*client), describe_event(event))
+            });
+        let mut line =
+            |at: Instant, what: String| writeln!(text, "{:>3} ms  {what}", millis(at)).unwrap();
         match action {
             Action::Tick | Action::EndMoment => events.for_each(|what| line(next.instant(), what)),
             _ => line(
                 world.instant(),
-                events.fold(describe_action(setup, world, *action), |line, what| line + "; " + &what),
+                events.fold(describe_action(setup, world, *action), |line, what| {
+                    line + "; " + &what
+                }),
             ),
         }
     }
     if let Some((last, _)) = steps.last() {
-        let holders: Vec<String> = last.holders().map(|client| describe_holder(last, client)).collect();
-        writeln!(text, "{:>3} ms  held by: {}", millis(last.instant()), holders.join(", ")).unwrap();
+        let holders: Vec<String> = last
+            .holders()
+            .map(|client| describe_holder(last, client))
+            .collect();
+        writeln!(
+            text,
+            "{:>3} ms  held by: {}",
+            millis(last.instant()),
+            holders.join(", ")
+        )
+        .unwrap();
         if let Some(flaw) = last.flaw {
             writeln!(text, "        {flaw}").unwrap();
         }
@@ -46,37 +59,95 @@ fn describe_action(setup: &Setup, world: &World, action: Action) -> String {
     match action {
         Action::Tick | Action::EndMoment => "time goes on".to_owned(),
         Action::Request { client, request } => {
-            format!("{} asks to {}", client_name(client), describe_request(request))
+            format!(
+                "{} asks to {}",
+                client_name(client),
+                describe_request(request)
+            )
         }
         Action::Hint { client, node } => {
-            format!("{} is told that its key may have gone at n{node}", client_name(client))
+            format!(
+                "{} is told that its key may have gone at n{node}",
+                client_name(client)
+            )
         }
         Action::HandleTimer { client } => format!("{} handles a timer", client_name(client)),
-        Action::Execute { client, node, position } => {
+        Action::Execute {
+            client,
+            node,
+            position,
+        } => {
             let after = world.after(setup, action);
-            let reply = after.connection(setup, client, node).in_flight[position].reply.as_ref();
-            format!("n{node} carries out {}: {}", command(client, node, position), describe_reply(reply))
+            let reply = after.connection(setup, client, node).in_flight[position]
+                .reply
+                .as_ref();
+            format!(
+                "n{node} carries out {}: {}",
+                command(client, node, position),
+                describe_reply(reply)
+            )
         }
-        Action::ExecuteAndReply { client, node, ahead } => {
-            let first = if ahead > 0 { format!("{ahead} of the other's, then ") } else { String::new() };
-            format!("n{node} carries out {first}{} and answers", command(client, node, 0))
+        Action::ExecuteAndReply {
+            client,
+            node,
+            ahead,
+        } => {
+            let first = if ahead > 0 {
+                format!("{ahead} of the other's, then ")
+            } else {
+                String::new()
+            };
+            format!(
+                "n{node} carries out {first}{} and answers",
+                command(client, node, 0)
+            )
         }
-        Action::Exchange { client, node, position } => {
-            format!("n{node} carries out {} and answers", command(client, node, position))
+        Action::Exchange {
+            client,
+            node,
+            position,
+        } => {
+            format!(
+                "n{node} carries out {} and answers",
+                command(client, node, position)
+            )
         }
-        Action::TakeNumber { server } => format!("another resource takes a number at server {server}"),
-        Action::Reply { client, node, position } => {
-            let reply = world.connection(setup, client, node).in_flight[position].reply.as_ref();
+        Action::TakeNumber { server } => {
+            format!("another resource takes a number at server {server}")
+        }
+        Action::Reply {
+            client,
+            node,
+            position,
+        } => {
+            let reply = world.connection(setup, client, node).in_flight[position]
+                .reply
+                .as_ref();
             let to = command(client, node, position);
-            format!("{} hears from n{node} on {to}: {}", client_name(client), describe_reply(reply))
+            format!(
+                "{} hears from n{node} on {to}: {}",
+                client_name(client),
+                describe_reply(reply)
+            )
         }
-        Action::Refuse { client, node, position } => {
+        Action::Refuse {
+            client,
+            node,
+            position,
+        } => {
             format!("n{node} refuses {}", command(client, node, position))
         }
         Action::BreakConnection { client, node } => {
-            format!("the connection of {} to n{node} breaks", client_name(client))
+            format!(
+                "the connection of {} to n{node} breaks",
+                client_name(client)
+            )
         }
-        Action::ExecuteLeftover { client, node, position } => {
+        Action::ExecuteLeftover {
+            client,
+            node,
+            position,
+        } => {
             format!(
                 "n{node} carries out a lost {}",
                 describe_command(&world.connection(setup, client, node).leftovers[position])
@@ -108,7 +179,9 @@ fn describe_reply(reply: Option<&Result<Reply, Fault>>) -> &'static str {
 
 fn describe_event(event: &Event) -> String {
     match event {
-        Event::Acquired { valid_until, .. } => format!("acquired until {} ms", millis(*valid_until)),
+        Event::Acquired { valid_until, .. } => {
+            format!("acquired until {} ms", millis(*valid_until))
+        }
         Event::AttemptFailed { attempt, .. } => format!("attempt {attempt} failed"),
         Event::AcquireFailed(failure) => format!("not acquired, {}", failure.reason),
         Event::Extended { valid_until } => format!("extended until {} ms", millis(*valid_until)),
@@ -137,7 +210,11 @@ fn token_name(token: Token) -> String {
 }
 
 fn describe_holder(world: &World, client: usize) -> String {
-    let end = world.clients[client].machine.valid_until().map(millis).unwrap_or_default();
+    let end = world.clients[client]
+        .machine
+        .valid_until()
+        .map(millis)
+        .unwrap_or_default();
     format!("{} until {end} ms", client_name(client))
 }
 

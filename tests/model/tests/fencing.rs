@@ -1,42 +1,80 @@
 //! Fencing tokens of the real machine on three nodes. Keys expire at any moment, so leases overlap.
 
-use redlock_model::{Clocks, Coverage, Grain, NO_FLAW, Plan, Sabotage, Setup, counterexample, verify};
+use redlock_model::{
+    Clocks, Coverage, Grain, NO_FLAW, Plan, Sabotage, Setup, counterexample, verify,
+};
 
 /// Two clients without wall clocks. Keys expire at any moment, so no time has to pass.
 fn overlapping(counters: &[u8], coverage: &[Coverage]) -> Setup {
     let setup = Setup::new(3, 0, [Plan::once(), Plan::once()]);
     let (counters, coverage) = (counters.to_vec(), coverage.to_vec());
-    Setup { fenced: true, counters, clocks: Clocks::Wrong, grain: Grain::Coarse, coverage, ..setup }
+    Setup {
+        fenced: true,
+        counters,
+        clocks: Clocks::Wrong,
+        grain: Grain::Coarse,
+        coverage,
+        ..setup
+    }
 }
 
 #[test]
 fn equal_counters() {
-    verify(&overlapping(&[], &[Coverage::Acquired, Coverage::NumbersDiffered]), 17_974);
+    verify(
+        &overlapping(&[], &[Coverage::Acquired, Coverage::NumbersDiffered]),
+        17_974,
+    );
 }
 
 #[test]
 fn one_counter_is_ahead() {
-    let coverage = [Coverage::AcquiredLater, Coverage::NumbersDiffered, Coverage::FencingDisagreement];
+    let coverage = [
+        Coverage::AcquiredLater,
+        Coverage::NumbersDiffered,
+        Coverage::FencingDisagreement,
+    ];
     verify(&overlapping(&[1], &coverage), 1_211_039);
 }
 
 #[test]
 #[ignore = "slow: cargo xtask test --long"]
 fn all_counters_differ() {
-    verify(&overlapping(&[2, 1], &[Coverage::AcquiredLater, Coverage::FencingDisagreement]), 1_838_188);
+    verify(
+        &overlapping(
+            &[2, 1],
+            &[Coverage::AcquiredLater, Coverage::FencingDisagreement],
+        ),
+        1_838_188,
+    );
 }
 
 #[test]
 fn lost_counter_gives_a_token_twice() {
-    let setup = Setup { sabotage: Sabotage::RestartEmpty, ..overlapping(&[], &[]) };
+    let setup = Setup {
+        sabotage: Sabotage::RestartEmpty,
+        ..overlapping(&[], &[])
+    };
     let found = counterexample(&setup, NO_FLAW);
-    assert!(found.contains("two leases have the same fencing token"), "{found}");
+    assert!(
+        found.contains("two leases have the same fencing token"),
+        "{found}"
+    );
 }
 
 /// The same with a second step at both clients.
 fn shared(counters: &[u8], other_acquires: u8) -> Setup {
-    let plans = vec![Plan { shares_counter: true, ..Plan::once() }; 2];
-    Setup { plans, other_acquires, ..overlapping(counters, &[Coverage::AcquiredBySecondStep]) }
+    let plans = vec![
+        Plan {
+            shares_counter: true,
+            ..Plan::once()
+        };
+        2
+    ];
+    Setup {
+        plans,
+        other_acquires,
+        ..overlapping(counters, &[Coverage::AcquiredBySecondStep])
+    }
 }
 
 #[test]
@@ -66,8 +104,16 @@ fn shared_counter_beside_repetitions() {
 
 #[test]
 fn shared_counter_with_repair() {
-    let mut setup = Setup { horizon: 1, grain: Grain::Whole, ..shared(&[1], 0) };
-    setup.plans[0] = Plan { renewal: Some(1), repairs: true, ..setup.plans[0].clone() };
+    let mut setup = Setup {
+        horizon: 1,
+        grain: Grain::Whole,
+        ..shared(&[1], 0)
+    };
+    setup.plans[0] = Plan {
+        renewal: Some(1),
+        repairs: true,
+        ..setup.plans[0].clone()
+    };
     setup.coverage.push(Coverage::Repaired);
     verify(&setup, 164_071);
 }
@@ -75,7 +121,17 @@ fn shared_counter_with_repair() {
 #[test]
 fn shared_counter_with_a_weaker_second_step_gives_a_token_twice() {
     for sabotage in [Sabotage::OwnerNotCompared, Sabotage::LargerNumberCounts] {
-        let found = counterexample(&Setup { sabotage, grain: Grain::Whole, ..shared(&[], 2) }, NO_FLAW);
-        assert!(found.contains("two leases have the same fencing token"), "{sabotage:?}: {found}");
+        let found = counterexample(
+            &Setup {
+                sabotage,
+                grain: Grain::Whole,
+                ..shared(&[], 2)
+            },
+            NO_FLAW,
+        );
+        assert!(
+            found.contains("two leases have the same fencing token"),
+            "{sabotage:?}: {found}"
+        );
     }
 }

@@ -1,17 +1,33 @@
 //! Models with three nodes. The number of connections that may be behind is limited. Two are enough for the narrowest
 //! case, in which the majorities of two clients share a single node.
 
-use redlock_model::{Coverage, Grain, ONE_HOLDER, Order, Plan, Sabotage, Setup, counterexample, verify};
+use redlock_model::{
+    Coverage, Grain, ONE_HOLDER, Order, Plan, Sabotage, Setup, counterexample, verify,
+};
 
 fn three(horizon: u8, behind: usize, holder: Plan, coverage: &[Coverage]) -> Setup {
     let setup = Setup::new(3, horizon, [holder, Plan::once()]);
-    Setup { grain: Grain::Coarse, behind, coverage: coverage.to_vec(), ..setup }
+    Setup {
+        grain: Grain::Coarse,
+        behind,
+        coverage: coverage.to_vec(),
+        ..setup
+    }
 }
 
 #[test]
 fn contention() {
     verify(
-        &three(3, 2, Plan::once(), &[Coverage::Acquired, Coverage::NotAcquired, Coverage::LostExpired]),
+        &three(
+            3,
+            2,
+            Plan::once(),
+            &[
+                Coverage::Acquired,
+                Coverage::NotAcquired,
+                Coverage::LostExpired,
+            ],
+        ),
         703_591,
     );
 }
@@ -20,7 +36,16 @@ fn contention() {
 #[ignore = "slow: cargo xtask test --long"]
 fn contention_for_longer() {
     verify(
-        &three(4, 2, Plan::once(), &[Coverage::Acquired, Coverage::NotAcquired, Coverage::LostExpired]),
+        &three(
+            4,
+            2,
+            Plan::once(),
+            &[
+                Coverage::Acquired,
+                Coverage::NotAcquired,
+                Coverage::LostExpired,
+            ],
+        ),
         1_679_420,
     );
 }
@@ -29,14 +54,34 @@ fn contention_for_longer() {
 #[test]
 #[ignore = "slow: cargo xtask test --long"]
 fn contention_with_four_connections_behind() {
-    verify(&three(2, 4, Plan::once(), &[Coverage::Acquired, Coverage::NotAcquired]), 4_909_328);
+    verify(
+        &three(
+            2,
+            4,
+            Plan::once(),
+            &[Coverage::Acquired, Coverage::NotAcquired],
+        ),
+        4_909_328,
+    );
 }
 
 #[test]
 fn second_attempt() {
-    let holder = Plan { attempts: 2, ..Plan::once() };
+    let holder = Plan {
+        attempts: 2,
+        ..Plan::once()
+    };
     verify(
-        &three(4, 1, holder, &[Coverage::AcquiredLater, Coverage::NotAcquired, Coverage::LostExpired]),
+        &three(
+            4,
+            1,
+            holder,
+            &[
+                Coverage::AcquiredLater,
+                Coverage::NotAcquired,
+                Coverage::LostExpired,
+            ],
+        ),
         74_920,
     );
 }
@@ -44,27 +89,74 @@ fn second_attempt() {
 #[test]
 #[ignore = "slow: cargo xtask test --long"]
 fn second_attempt_with_more_behind() {
-    let holder = Plan { attempts: 2, ..Plan::once() };
-    verify(&three(3, 2, holder, &[Coverage::AcquiredLater, Coverage::NotAcquired]), 1_781_477);
+    let holder = Plan {
+        attempts: 2,
+        ..Plan::once()
+    };
+    verify(
+        &three(
+            3,
+            2,
+            holder,
+            &[Coverage::AcquiredLater, Coverage::NotAcquired],
+        ),
+        1_781_477,
+    );
 }
 
 /// Both clients make two attempts, so that they can split the votes and compete again.
 #[test]
 #[ignore = "slow: cargo xtask test --long"]
 fn split_votes() {
-    let rival = Plan { attempts: 2, ..Plan::once() };
-    let holder = Plan { releases: true, ..rival.clone() };
-    let coverage = vec![Coverage::AcquiredLater, Coverage::Released, Coverage::LostExpired];
+    let rival = Plan {
+        attempts: 2,
+        ..Plan::once()
+    };
+    let holder = Plan {
+        releases: true,
+        ..rival.clone()
+    };
+    let coverage = vec![
+        Coverage::AcquiredLater,
+        Coverage::Released,
+        Coverage::LostExpired,
+    ];
     let setup = Setup::new(3, 4, [holder, rival]);
-    verify(&Setup { grain: Grain::Coarse, behind: 1, coverage, ..setup }, 914_777);
+    verify(
+        &Setup {
+            grain: Grain::Coarse,
+            behind: 1,
+            coverage,
+            ..setup
+        },
+        914_777,
+    );
 }
 
 /// One client waits for its second attempt, and both get hints, right or wrong.
 fn hinted(horizon: u8, holder: Plan, coverage: &[Coverage]) -> Setup {
-    let rival = Plan { attempts: 2, pause: 2, ..Plan::once() };
-    let coverage = [&[Coverage::Hinted, Coverage::AcquiredLater, Coverage::NotAcquired], coverage].concat();
+    let rival = Plan {
+        attempts: 2,
+        pause: 2,
+        ..Plan::once()
+    };
+    let coverage = [
+        &[
+            Coverage::Hinted,
+            Coverage::AcquiredLater,
+            Coverage::NotAcquired,
+        ],
+        coverage,
+    ]
+    .concat();
     let setup = Setup::new(3, horizon, [holder, rival]);
-    Setup { grain: Grain::Coarse, behind: 1, hints: 2, coverage, ..setup }
+    Setup {
+        grain: Grain::Coarse,
+        behind: 1,
+        hints: 2,
+        coverage,
+        ..setup
+    }
 }
 
 #[test]
@@ -75,41 +167,96 @@ fn hints() {
 #[test]
 #[ignore = "slow: cargo xtask test --long"]
 fn hints_and_release() {
-    let holder = Plan { releases: true, ..Plan::once() };
+    let holder = Plan {
+        releases: true,
+        ..Plan::once()
+    };
     verify(&hinted(3, holder, &[Coverage::Released]), 2_496_590);
 }
 
 #[test]
 fn extension() {
-    let holder = Plan { extensions: 1, ..Plan::once() };
-    verify(&three(4, 1, holder, &[Coverage::Extended, Coverage::Shortened, Coverage::LostExpired]), 324_470);
+    let holder = Plan {
+        extensions: 1,
+        ..Plan::once()
+    };
+    verify(
+        &three(
+            4,
+            1,
+            holder,
+            &[
+                Coverage::Extended,
+                Coverage::Shortened,
+                Coverage::LostExpired,
+            ],
+        ),
+        324_470,
+    );
 }
 
 #[test]
 #[ignore = "slow: cargo xtask test --long"]
 fn extension_with_more_behind() {
-    let holder = Plan { extensions: 1, ..Plan::once() };
-    verify(&three(3, 2, holder, &[Coverage::Extended, Coverage::NotExtended]), 2_214_928);
+    let holder = Plan {
+        extensions: 1,
+        ..Plan::once()
+    };
+    verify(
+        &three(3, 2, holder, &[Coverage::Extended, Coverage::NotExtended]),
+        2_214_928,
+    );
 }
 
 #[test]
 fn renewal() {
-    let holder = Plan { renewal: Some(1), ..Plan::once() };
+    let holder = Plan {
+        renewal: Some(1),
+        ..Plan::once()
+    };
     verify(&three(3, 1, holder, &[Coverage::Renewed]), 230_879);
 }
 
 #[test]
 fn release_and_abandon() {
-    let holder = Plan { releases: true, abandons: true, ..Plan::once() };
-    verify(&three(3, 1, holder, &[Coverage::Released, Coverage::Cancelled, Coverage::LostClosed]), 735_108);
+    let holder = Plan {
+        releases: true,
+        abandons: true,
+        ..Plan::once()
+    };
+    verify(
+        &three(
+            3,
+            1,
+            holder,
+            &[
+                Coverage::Released,
+                Coverage::Cancelled,
+                Coverage::LostClosed,
+            ],
+        ),
+        735_108,
+    );
 }
 
 #[test]
 #[ignore = "slow: cargo xtask test --long"]
 fn release_with_more_behind() {
-    let holder = Plan { releases: true, ..Plan::once() };
+    let holder = Plan {
+        releases: true,
+        ..Plan::once()
+    };
     verify(
-        &three(3, 2, holder, &[Coverage::Released, Coverage::NotReleased, Coverage::AlreadyExpired]),
+        &three(
+            3,
+            2,
+            holder,
+            &[
+                Coverage::Released,
+                Coverage::NotReleased,
+                Coverage::AlreadyExpired,
+            ],
+        ),
         2_697_455,
     );
 }
@@ -117,42 +264,77 @@ fn release_with_more_behind() {
 /// Leases do not overlap here, so each token must be higher than the last one.
 fn fenced(horizon: u8, behind: usize, counters: &[u8], coverage: &[Coverage]) -> Setup {
     let setup = three(horizon, behind, Plan::once(), coverage);
-    Setup { fenced: true, counters: counters.to_vec(), ..setup }
+    Setup {
+        fenced: true,
+        counters: counters.to_vec(),
+        ..setup
+    }
 }
 
 #[test]
 fn fencing() {
-    let coverage = [Coverage::Acquired, Coverage::NotAcquired, Coverage::LostExpired];
+    let coverage = [
+        Coverage::Acquired,
+        Coverage::NotAcquired,
+        Coverage::LostExpired,
+    ];
     verify(&fenced(3, 1, &[], &coverage), 42_511);
 }
 
 #[test]
 #[ignore = "slow: cargo xtask test --long"]
 fn fencing_with_more_behind() {
-    let coverage = [Coverage::Acquired, Coverage::NotAcquired, Coverage::LostExpired];
+    let coverage = [
+        Coverage::Acquired,
+        Coverage::NotAcquired,
+        Coverage::LostExpired,
+    ];
     verify(&fenced(3, 2, &[], &coverage), 2_009_675);
 }
 
 #[test]
 #[ignore = "slow: cargo xtask test --long"]
 fn fencing_with_different_counters() {
-    verify(&fenced(2, 1, &[1], &[Coverage::Acquired, Coverage::NumbersDiffered]), 5_934_064);
+    verify(
+        &fenced(2, 1, &[1], &[Coverage::Acquired, Coverage::NumbersDiffered]),
+        5_934_064,
+    );
 }
 
 /// The lease may be won at two nodes, of which one does not get the release.
 #[test]
 fn hold_at_least() {
-    let holder = Plan { hold_at_least: Some(6), releases: true, ..Plan::once() };
-    verify(&three(2, 1, holder, &[Coverage::Released, Coverage::NotReleased]), 179_861);
+    let holder = Plan {
+        hold_at_least: Some(6),
+        releases: true,
+        ..Plan::once()
+    };
+    verify(
+        &three(2, 1, holder, &[Coverage::Released, Coverage::NotReleased]),
+        179_861,
+    );
 }
 
 /// A giver and two receivers of its ticket. Commands overtake each other, so those of the giver come at any moment.
 fn two_receivers() -> Setup {
-    let giver = Plan { extensions: 1, ttls: vec![2], hands_over: true, ..Plan::once() };
-    let receiver = Plan { takes_over: true, ..Plan::once() };
+    let giver = Plan {
+        extensions: 1,
+        ttls: vec![2],
+        hands_over: true,
+        ..Plan::once()
+    };
+    let receiver = Plan {
+        takes_over: true,
+        ..Plan::once()
+    };
     let setup = Setup::new(3, 0, [giver, receiver.clone(), receiver]);
     let coverage = vec![Coverage::TakenOver, Coverage::NotAcquired];
-    Setup { grain: Grain::Whole, order: Order::Any, coverage, ..setup }
+    Setup {
+        grain: Grain::Whole,
+        order: Order::Any,
+        coverage,
+        ..setup
+    }
 }
 
 #[test]
@@ -162,14 +344,26 @@ fn ticket_with_two_receivers() {
 
 #[test]
 fn ticket_with_different_counters() {
-    let mut setup = Setup { fenced: true, counters: vec![1], order: Order::Fifo, ..two_receivers() };
+    let mut setup = Setup {
+        fenced: true,
+        counters: vec![1],
+        order: Order::Fifo,
+        ..two_receivers()
+    };
     setup.coverage.push(Coverage::AcquiredBySecondStep);
     verify(&setup, 17_743);
 }
 
 #[test]
 fn ticket_that_is_not_compared_gives_two_holders() {
-    let setup = Setup { sabotage: Sabotage::TicketNotCompared, order: Order::Fifo, ..two_receivers() };
+    let setup = Setup {
+        sabotage: Sabotage::TicketNotCompared,
+        order: Order::Fifo,
+        ..two_receivers()
+    };
     let found = counterexample(&setup, ONE_HOLDER);
-    assert!(found.contains("held by: B until 4 ms, C until 4 ms"), "{found}");
+    assert!(
+        found.contains("held by: B until 4 ms, C until 4 ms"),
+        "{found}"
+    );
 }

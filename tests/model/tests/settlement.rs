@@ -7,7 +7,11 @@
 //! - A client that waits without a time limit has no key.
 //! - From each world, all clients can still get their locks.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::panic,
+    reason = "a test fails by panicking"
+)]
 #![expect(clippy::disallowed_types, reason = "nothing iterates over the map")]
 
 use std::collections::HashMap;
@@ -88,7 +92,13 @@ enum Part {
 impl Setup {
     /// All pauses have the same length, so that no world differs only by that. The order of events does not depend on it.
     fn first_world(&self) -> World {
-        let resources = self.clients.iter().flat_map(|parts| parts.iter()).max().unwrap() + 1;
+        let resources = self
+            .clients
+            .iter()
+            .flat_map(|parts| parts.iter())
+            .max()
+            .unwrap()
+            + 1;
         let client = |parts: &&[usize]| Client {
             settlement: Settlement::new(parts.len(), Duration::ZERO, self.end, 0),
             phase: Phase::New,
@@ -117,7 +127,9 @@ impl Setup {
         for (number, client) in world.clients.iter().enumerate() {
             match client.phase {
                 Phase::New => {
-                    next.push(self.report(world, number, |settlement| settlement.start(Instant::EPOCH)));
+                    next.push(
+                        self.report(world, number, |settlement| settlement.start(Instant::EPOCH)),
+                    );
                 }
                 Phase::Holding => {
                     let mut world = world.clone();
@@ -133,11 +145,14 @@ impl Setup {
                                 let mut world = world.clone();
                                 world.keys[*resource] = Key::Set(number);
                                 world.clients[number].parts[part] = Part::Held;
-                                let step =
-                                    |settlement: &mut Settlement| settlement.acquired(Instant::EPOCH, part);
+                                let step = |settlement: &mut Settlement| {
+                                    settlement.acquired(Instant::EPOCH, part)
+                                };
                                 next.push(self.report(&world, number, step));
                             }
-                            (Part::Held, Key::Set(owner)) if owner == number && world.losses_left > 0 => {
+                            (Part::Held, Key::Set(owner))
+                                if owner == number && world.losses_left > 0 =>
+                            {
                                 let mut world = world.clone();
                                 world.losses_left -= 1;
                                 world.keys[*resource] = Key::Free;
@@ -147,13 +162,19 @@ impl Setup {
                         }
                         // An acquire may also fail while the key is free: the reply may be lost.
                         if client.parts[part] == Part::Requested && client.until < NEVER {
-                            let step = |settlement: &mut Settlement| settlement.refused(Instant::EPOCH, part);
+                            let step = |settlement: &mut Settlement| {
+                                settlement.refused(Instant::EPOCH, part)
+                            };
                             let mut refused = world.clone();
                             refused.clients[number].parts[part] = Part::None;
                             let refused = self.report(&refused, number, step);
                             let is_taken = world.keys[*resource] != Key::Free;
-                            if client.first && is_taken { &mut next } else { &mut ends_of_pauses }
-                                .push(refused);
+                            if client.first && is_taken {
+                                &mut next
+                            } else {
+                                &mut ends_of_pauses
+                            }
+                            .push(refused);
                         }
                     }
                 }
@@ -179,7 +200,8 @@ impl Setup {
         world.clients[number].phase = Phase::Acquiring;
         let mut step = report(&mut world.clients[number].settlement);
         if step == SettlementStep::Done {
-            let is_lost = |part: &usize| world.keys[self.clients[number][*part]] != Key::Set(number);
+            let is_lost =
+                |part: &usize| world.keys[self.clients[number][*part]] != Key::Set(number);
             let lost = (0..self.clients[number].len()).find(is_lost);
             let client = &mut world.clients[number];
             let Some(lost) = lost else {
@@ -214,7 +236,11 @@ impl Setup {
 
     fn release_all(&self, world: &mut World, number: usize) {
         world.clients[number].parts.fill(Part::None);
-        for key in world.keys.iter_mut().filter(|key| **key == Key::Set(number)) {
+        for key in world
+            .keys
+            .iter_mut()
+            .filter(|key| **key == Key::Set(number))
+        {
             *key = Key::Deleting(number);
         }
     }
@@ -222,7 +248,11 @@ impl Setup {
     /// Checks what must be true at any time.
     fn check(&self, world: &World) {
         for (number, client) in world.clients.iter().enumerate() {
-            let keys = world.keys.iter().filter(|key| **key == Key::Set(number)).count();
+            let keys = world
+                .keys
+                .iter()
+                .filter(|key| **key == Key::Set(number))
+                .count();
             match client.phase {
                 Phase::New | Phase::Finished | Phase::Failed => assert_eq!(keys, 0, "{world:?}"),
                 Phase::Holding => {
@@ -230,7 +260,10 @@ impl Setup {
                     assert!(self.clients[number].iter().all(has), "{world:?}");
                 }
                 Phase::Acquiring if client.until == self.end => {
-                    assert_eq!(keys, 0, "it waits for ever with a key that others want: {world:?}");
+                    assert_eq!(
+                        keys, 0,
+                        "it waits for ever with a key that others want: {world:?}"
+                    );
                 }
                 Phase::Acquiring => {}
             }
@@ -273,11 +306,14 @@ impl Graph {
     fn all_can_finish(&self) -> bool {
         let mut predecessors = vec![Vec::new(); self.worlds.len()];
         for (world, successors) in self.successors.iter().enumerate() {
-            successors.iter().for_each(|next| predecessors[*next].push(world));
+            successors
+                .iter()
+                .for_each(|next| predecessors[*next].push(world));
         }
         let is_over = |client: &Client| matches!(client.phase, Phase::Finished | Phase::Failed);
-        let mut left: Vec<usize> =
-            (0..self.worlds.len()).filter(|world| self.worlds[*world].clients.iter().all(is_over)).collect();
+        let mut left: Vec<usize> = (0..self.worlds.len())
+            .filter(|world| self.worlds[*world].clients.iter().all(is_over))
+            .collect();
         let mut can_finish = vec![false; self.worlds.len()];
         while let Some(world) = left.pop() {
             if !std::mem::replace(&mut can_finish[world], true) {
@@ -290,7 +326,10 @@ impl Graph {
     /// Whether all clients finish, whatever happens: no sequence of events leads back to a world.
     fn all_must_finish(&self) -> bool {
         let mut incoming = vec![0_usize; self.worlds.len()];
-        self.successors.iter().flatten().for_each(|next| incoming[*next] += 1);
+        self.successors
+            .iter()
+            .flatten()
+            .for_each(|next| incoming[*next] += 1);
         let (mut left, mut removed) = (vec![0], 0);
         while let Some(world) = left.pop() {
             removed += 1;
@@ -305,23 +344,46 @@ impl Graph {
     }
 }
 
-const OPPOSITE: Setup = Setup { clients: &[&[0, 1], &[1, 0]], end: NEVER, losses: 0, pauses: Pauses::Any };
-const CIRCLE: Setup = Setup { clients: &[&[0, 1], &[1, 2], &[2, 0]], ..OPPOSITE };
-const THREE: Setup = Setup { clients: &[&[0, 1], &[1, 0], &[0, 1]], ..OPPOSITE };
+const OPPOSITE: Setup = Setup {
+    clients: &[&[0, 1], &[1, 0]],
+    end: NEVER,
+    losses: 0,
+    pauses: Pauses::Any,
+};
+const CIRCLE: Setup = Setup {
+    clients: &[&[0, 1], &[1, 2], &[2, 0]],
+    ..OPPOSITE
+};
+const THREE: Setup = Setup {
+    clients: &[&[0, 1], &[1, 0], &[0, 1]],
+    ..OPPOSITE
+};
 
-const SIX_PARTS: Setup = Setup { clients: &[&[0, 1, 2], &[2, 1, 0]], ..OPPOSITE };
+const SIX_PARTS: Setup = Setup {
+    clients: &[&[0, 1, 2], &[2, 1, 0]],
+    ..OPPOSITE
+};
 
 /// Shows that the other tests would notice a deadlock.
 #[test]
 fn clients_that_never_give_up_are_stuck() {
     for setup in [OPPOSITE, SIX_PARTS, THREE, CIRCLE] {
-        assert!(!Graph::explore(&Setup { pauses: Pauses::Endless, ..setup }).all_can_finish());
+        assert!(
+            !Graph::explore(&Setup {
+                pauses: Pauses::Endless,
+                ..setup
+            })
+            .all_can_finish()
+        );
     }
 }
 
 #[test]
 fn no_client_is_ever_stuck() {
-    let nine_parts = Setup { clients: &[&[0, 1, 2], &[2, 1, 0], &[1, 2, 0]], ..OPPOSITE };
+    let nine_parts = Setup {
+        clients: &[&[0, 1, 2], &[2, 1, 0], &[1, 2, 0]],
+        ..OPPOSITE
+    };
     assert!(Graph::explore(&nine_parts).all_can_finish());
     for setup in [OPPOSITE, SIX_PARTS, THREE, CIRCLE] {
         for losses in 0..=2 {
@@ -333,7 +395,14 @@ fn no_client_is_ever_stuck() {
 #[test]
 fn clients_that_give_up_leave_nothing() {
     for setup in [OPPOSITE, THREE, CIRCLE] {
-        assert!(Graph::explore(&Setup { end: SOON, losses: 1, ..setup }).all_can_finish());
+        assert!(
+            Graph::explore(&Setup {
+                end: SOON,
+                losses: 1,
+                ..setup
+            })
+            .all_can_finish()
+        );
     }
 }
 
@@ -346,6 +415,12 @@ fn two_clients_finish_whatever_happens() {
             !Graph::explore(&setup).all_must_finish(),
             "pauses may end at any time, also again and again"
         );
-        assert!(Graph::explore(&Setup { pauses: Pauses::Long, ..setup }).all_must_finish());
+        assert!(
+            Graph::explore(&Setup {
+                pauses: Pauses::Long,
+                ..setup
+            })
+            .all_must_finish()
+        );
     }
 }

@@ -1,6 +1,11 @@
 //! Simulates clients that want the same locks, and counts how often they start over until each has had them.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a test fails by panicking"
+)]
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -96,7 +101,13 @@ impl World {
             }
             let settlement = Settlement::new(LOCKS, RETRY_DELAY, NEVER, world.random());
             let acquires = vec![None; LOCKS];
-            world.clients.push(Client { settlement, locks, acquires, restarts: 0, finished: None });
+            world.clients.push(Client {
+                settlement,
+                locks,
+                acquires,
+                restarts: 0,
+                finished: None,
+            });
             let start = world.part_of(LATENCY);
             world.schedule(start, number, Event::Start);
         }
@@ -107,12 +118,17 @@ impl World {
     /// the time.
     fn run(mut self) -> (u32, u32, Duration) {
         while self.clients.iter().any(|client| client.finished.is_none()) {
-            let Reverse((now, _, client, event)) = self.events.pop().expect("a client waits for ever");
+            let Reverse((now, _, client, event)) =
+                self.events.pop().expect("a client waits for ever");
             self.now = now;
             self.handle(client, event);
         }
         let restarts = self.clients.iter().map(|client| client.restarts);
-        (restarts.clone().sum(), restarts.max().unwrap(), self.now.since_epoch())
+        (
+            restarts.clone().sum(),
+            restarts.max().unwrap(),
+            self.now.since_epoch(),
+        )
     }
 
     fn handle(&mut self, number: usize, event: Event) {
@@ -130,7 +146,11 @@ impl World {
             Event::Request { part, acquire } => return self.request(number, part, acquire),
             Event::Granted { part, .. } => client.settlement.acquired(self.now, part),
             // The reply is on its way.
-            Event::Refused { part, acquire } if self.owners[client.locks[part]] == Some(acquire) => return,
+            Event::Refused { part, acquire }
+                if self.owners[client.locks[part]] == Some(acquire) =>
+            {
+                return;
+            }
             Event::Refused { part, .. } => client.settlement.refused(self.now, part),
             Event::Release { lock, acquire } => {
                 if self.owners[lock] == Some(acquire) {
@@ -183,7 +203,11 @@ impl World {
     /// Lets all clients that wait for a lock ask for it again.
     fn notify(&mut self, lock: usize) {
         for number in 0..self.clients.len() {
-            let part = self.clients[number].locks.iter().position(|other| *other == lock).unwrap();
+            let part = self.clients[number]
+                .locks
+                .iter()
+                .position(|other| *other == lock)
+                .unwrap();
             if self.waiting == Waiting::Woken
                 && let Some(acquire) = self.clients[number].acquires[part]
             {
@@ -205,7 +229,12 @@ impl World {
 
     fn schedule(&mut self, after: Duration, client: usize, event: Event) {
         self.count += 1;
-        self.events.push(Reverse((self.now.saturating_add(after), self.count, client, event)));
+        self.events.push(Reverse((
+            self.now.saturating_add(after),
+            self.count,
+            client,
+            event,
+        )));
     }
 
     fn latency(&mut self) -> Duration {
@@ -234,18 +263,28 @@ fn contenders_in_opposite_order_all_get_the_locks() {
         "| a release | clients | restarts of all, mean | 99 % | of one client, most | time until all had it |"
     );
     println!("| --- | ---: | ---: | ---: | ---: | ---: |");
-    for (waiting, name) in [(Waiting::Woken, "is reported"), (Waiting::Polling, "is not reported")] {
+    for (waiting, name) in [
+        (Waiting::Woken, "is reported"),
+        (Waiting::Polling, "is not reported"),
+    ] {
         for clients in 2..=8 {
-            let runs: Vec<_> =
-                (0..RUNS).map(|seed| World::new(clients, waiting, seed.into()).run()).collect();
+            let runs: Vec<_> = (0..RUNS)
+                .map(|seed| World::new(clients, waiting, seed.into()).run())
+                .collect();
             let mut restarts: Vec<_> = runs.iter().map(|run| run.0).collect();
             restarts.sort_unstable();
             let mean = f64::from(restarts.iter().sum::<u32>()) / f64::from(RUNS);
             let most = restarts[restarts.len() * 99 / 100];
             let most_of_one = runs.iter().map(|run| run.1).max().unwrap();
             let time = runs.iter().map(|run| run.2).sum::<Duration>() / RUNS;
-            println!("| {name} | {clients} | {mean:.1} | {most} | {most_of_one} | {} ms |", time.as_millis());
-            assert!(most <= 6 * u32::try_from(clients).unwrap(), "{clients} clients");
+            println!(
+                "| {name} | {clients} | {mean:.1} | {most} | {most_of_one} | {} ms |",
+                time.as_millis()
+            );
+            assert!(
+                most <= 6 * u32::try_from(clients).unwrap(),
+                "{clients} clients"
+            );
             assert!(most_of_one <= 20, "{clients} clients");
         }
     }

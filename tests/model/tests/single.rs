@@ -4,12 +4,22 @@ use redlock_model::{Clocks, Coverage, Faults, Order, Plan, Setup, Timers, verify
 
 /// A client that may make every request.
 fn busy() -> Plan {
-    Plan { attempts: 2, extensions: 1, releases: true, abandons: true, ..Plan::once() }
+    Plan {
+        attempts: 2,
+        extensions: 1,
+        releases: true,
+        abandons: true,
+        ..Plan::once()
+    }
 }
 
 /// A client with two attempts that may release.
 fn rival() -> Plan {
-    Plan { attempts: 2, releases: true, ..Plan::once() }
+    Plan {
+        attempts: 2,
+        releases: true,
+        ..Plan::once()
+    }
 }
 
 fn everything(horizon: u8) -> Setup {
@@ -26,7 +36,10 @@ fn everything(horizon: u8) -> Setup {
         Coverage::AlreadyExpired,
         Coverage::NotReleased,
     ];
-    Setup { coverage, ..Setup::new(1, horizon, [busy(), rival()]) }
+    Setup {
+        coverage,
+        ..Setup::new(1, horizon, [busy(), rival()])
+    }
 }
 
 #[test]
@@ -42,11 +55,25 @@ fn everything_at_once_for_longer() {
 
 /// Commands arrive in any order, and so do replies.
 fn reordered(horizon: u8) -> Setup {
-    let rival = Plan { attempts: 2, ..Plan::once() };
-    let holder = Plan { abandons: true, ..rival.clone() };
-    let coverage =
-        vec![Coverage::AcquiredLater, Coverage::Cancelled, Coverage::LostClosed, Coverage::DeletedAgain];
-    Setup { order: Order::Any, coverage, ..Setup::new(1, horizon, [holder, rival]) }
+    let rival = Plan {
+        attempts: 2,
+        ..Plan::once()
+    };
+    let holder = Plan {
+        abandons: true,
+        ..rival.clone()
+    };
+    let coverage = vec![
+        Coverage::AcquiredLater,
+        Coverage::Cancelled,
+        Coverage::LostClosed,
+        Coverage::DeletedAgain,
+    ];
+    Setup {
+        order: Order::Any,
+        coverage,
+        ..Setup::new(1, horizon, [holder, rival])
+    }
 }
 
 #[test]
@@ -63,37 +90,86 @@ fn reordered_attempts_for_longer() {
 /// Extensions to a shorter and a longer ttl overtake each other, and a release overtakes both.
 #[test]
 fn reordered_extensions() {
-    let holder = Plan { extensions: 2, releases: true, ..Plan::once() };
-    let coverage = vec![Coverage::Extended, Coverage::Shortened, Coverage::NotExtended, Coverage::Released];
-    verify(&Setup { order: Order::Any, coverage, ..Setup::new(1, 4, [holder, Plan::once()]) }, 235_520);
+    let holder = Plan {
+        extensions: 2,
+        releases: true,
+        ..Plan::once()
+    };
+    let coverage = vec![
+        Coverage::Extended,
+        Coverage::Shortened,
+        Coverage::NotExtended,
+        Coverage::Released,
+    ];
+    verify(
+        &Setup {
+            order: Order::Any,
+            coverage,
+            ..Setup::new(1, 4, [holder, Plan::once()])
+        },
+        235_520,
+    );
 }
 
 /// Clients handle timers late or never.
 #[test]
 fn late_timers() {
-    let holder = Plan { attempts: 2, extensions: 1, releases: true, ..Plan::once() };
+    let holder = Plan {
+        attempts: 2,
+        extensions: 1,
+        releases: true,
+        ..Plan::once()
+    };
     let coverage = vec![
         Coverage::AcquiredLater,
         Coverage::ExpiredWhileAcquiring,
         Coverage::AlreadyExpired,
         Coverage::LostExpired,
     ];
-    verify(&Setup { timers: Timers::Late, coverage, ..Setup::new(1, 4, [holder, Plan::once()]) }, 451_774);
+    verify(
+        &Setup {
+            timers: Timers::Late,
+            coverage,
+            ..Setup::new(1, 4, [holder, Plan::once()])
+        },
+        451_774,
+    );
 }
 
 /// Keys expire at any time that the drift allows.
 #[test]
 fn free_clocks() {
-    let holder = Plan { attempts: 2, extensions: 1, releases: true, ..Plan::once() };
-    let coverage =
-        vec![Coverage::AcquiredLater, Coverage::Extended, Coverage::LostExpired, Coverage::AlreadyExpired];
-    verify(&Setup { clocks: Clocks::Free, coverage, ..Setup::new(1, 4, [holder, Plan::once()]) }, 111_515);
+    let holder = Plan {
+        attempts: 2,
+        extensions: 1,
+        releases: true,
+        ..Plan::once()
+    };
+    let coverage = vec![
+        Coverage::AcquiredLater,
+        Coverage::Extended,
+        Coverage::LostExpired,
+        Coverage::AlreadyExpired,
+    ];
+    verify(
+        &Setup {
+            clocks: Clocks::Free,
+            coverage,
+            ..Setup::new(1, 4, [holder, Plan::once()])
+        },
+        111_515,
+    );
 }
 
 /// The ttl leaves time for a second renewal if the first fails.
 #[test]
 fn renewal() {
-    let holder = Plan { renewal: Some(1), releases: true, abandons: true, ..Plan::once() };
+    let holder = Plan {
+        renewal: Some(1),
+        releases: true,
+        abandons: true,
+        ..Plan::once()
+    };
     let coverage = vec![
         Coverage::Renewed,
         Coverage::NotRenewed,
@@ -101,52 +177,149 @@ fn renewal() {
         Coverage::LostClosed,
         Coverage::Released,
     ];
-    verify(&Setup { ttl: 4, timeout: 1, coverage, ..Setup::new(1, 4, [holder, Plan::once()]) }, 52_944);
+    verify(
+        &Setup {
+            ttl: 4,
+            timeout: 1,
+            coverage,
+            ..Setup::new(1, 4, [holder, Plan::once()])
+        },
+        52_944,
+    );
 }
 
 /// An extension has to wait for a renewal, and changes the ttl that the next renewal asks for.
 #[test]
 fn renewal_and_extension() {
-    let holder = Plan { renewal: Some(1), extensions: 1, ..Plan::once() };
-    let coverage = vec![Coverage::Renewed, Coverage::Extended, Coverage::Shortened, Coverage::NotExtended];
-    verify(&Setup { coverage, ..Setup::new(1, 4, [holder, Plan::once()]) }, 36_756);
+    let holder = Plan {
+        renewal: Some(1),
+        extensions: 1,
+        ..Plan::once()
+    };
+    let coverage = vec![
+        Coverage::Renewed,
+        Coverage::Extended,
+        Coverage::Shortened,
+        Coverage::NotExtended,
+    ];
+    verify(
+        &Setup {
+            coverage,
+            ..Setup::new(1, 4, [holder, Plan::once()])
+        },
+        36_756,
+    );
 }
 
 #[test]
 fn fencing() {
-    let holder = Plan { attempts: 2, releases: true, ..Plan::once() };
-    let coverage = vec![Coverage::AcquiredLater, Coverage::LostExpired, Coverage::Released];
-    verify(&Setup { fenced: true, coverage, ..Setup::new(1, 4, [holder, rival()]) }, 88_808);
+    let holder = Plan {
+        attempts: 2,
+        releases: true,
+        ..Plan::once()
+    };
+    let coverage = vec![
+        Coverage::AcquiredLater,
+        Coverage::LostExpired,
+        Coverage::Released,
+    ];
+    verify(
+        &Setup {
+            fenced: true,
+            coverage,
+            ..Setup::new(1, 4, [holder, rival()])
+        },
+        88_808,
+    );
 }
 
 /// One handle acquires two leases, one after the other.
 #[test]
 fn second_lease_of_one_handle() {
-    let holder = Plan { acquires: 2, releases: true, abandons: true, ..Plan::once() };
-    let coverage =
-        vec![Coverage::Acquired, Coverage::Released, Coverage::AlreadyExpired, Coverage::LostClosed];
-    verify(&Setup { fenced: true, coverage, ..Setup::new(1, 4, [holder, Plan::once()]) }, 524_781);
+    let holder = Plan {
+        acquires: 2,
+        releases: true,
+        abandons: true,
+        ..Plan::once()
+    };
+    let coverage = vec![
+        Coverage::Acquired,
+        Coverage::Released,
+        Coverage::AlreadyExpired,
+        Coverage::LostClosed,
+    ];
+    verify(
+        &Setup {
+            fenced: true,
+            coverage,
+            ..Setup::new(1, 4, [holder, Plan::once()])
+        },
+        524_781,
+    );
 }
 
 /// An acquire is limited in time, not in attempts.
 #[test]
 fn patience() {
-    let patient = Plan { time_limit: Some(3), releases: true, abandons: true, ..Plan::once() };
-    let coverage = vec![Coverage::AcquiredLater, Coverage::NotAcquired, Coverage::Cancelled];
-    verify(&Setup { coverage, ..Setup::new(1, 4, [patient, rival()]) }, 177_693);
+    let patient = Plan {
+        time_limit: Some(3),
+        releases: true,
+        abandons: true,
+        ..Plan::once()
+    };
+    let coverage = vec![
+        Coverage::AcquiredLater,
+        Coverage::NotAcquired,
+        Coverage::Cancelled,
+    ];
+    verify(
+        &Setup {
+            coverage,
+            ..Setup::new(1, 4, [patient, rival()])
+        },
+        177_693,
+    );
 }
 
 /// Any client may get a hint at any moment, also the holder, and also while the key exists. The pauses are long enough
 /// for attempts in between.
 fn hinted(horizon: u8, hints: u8, holder: Plan, coverage: &[Coverage]) -> Setup {
-    let rival = Plan { attempts: 2, pause: 2, releases: true, ..Plan::once() };
-    let coverage = [&[Coverage::Hinted, Coverage::AcquiredLater, Coverage::Released], coverage].concat();
-    Setup { hints, coverage, ..Setup::new(1, horizon, [holder, rival]) }
+    let rival = Plan {
+        attempts: 2,
+        pause: 2,
+        releases: true,
+        ..Plan::once()
+    };
+    let coverage = [
+        &[
+            Coverage::Hinted,
+            Coverage::AcquiredLater,
+            Coverage::Released,
+        ],
+        coverage,
+    ]
+    .concat();
+    Setup {
+        hints,
+        coverage,
+        ..Setup::new(1, horizon, [holder, rival])
+    }
 }
 
 #[test]
 fn hints() {
-    verify(&hinted(4, 2, Plan { releases: true, ..Plan::once() }, &[Coverage::LostExpired]), 219_218);
+    verify(
+        &hinted(
+            4,
+            2,
+            Plan {
+                releases: true,
+                ..Plan::once()
+            },
+            &[Coverage::LostExpired],
+        ),
+        219_218,
+    );
 }
 
 #[test]
@@ -154,7 +327,16 @@ fn hints() {
 fn hints_and_everything_at_once() {
     let holder = Plan { pause: 2, ..busy() };
     verify(
-        &hinted(4, 2, holder, &[Coverage::Extended, Coverage::LostExpired, Coverage::Cancelled]),
+        &hinted(
+            4,
+            2,
+            holder,
+            &[
+                Coverage::Extended,
+                Coverage::LostExpired,
+                Coverage::Cancelled,
+            ],
+        ),
         4_332_143,
     );
 }
@@ -162,59 +344,182 @@ fn hints_and_everything_at_once() {
 /// The pauses are shorter than a tick, so that the next attempt ends a hinted one.
 #[test]
 fn hints_and_patience() {
-    let patient = Plan { time_limit: Some(3), ..Plan::once() };
-    let coverage = vec![Coverage::Hinted, Coverage::AcquiredLater, Coverage::NotAcquired];
-    let setup = Setup::new(1, 4, [patient, Plan { releases: true, ..Plan::once() }]);
-    verify(&Setup { hints: 4, coverage, ..setup }, 296_636);
+    let patient = Plan {
+        time_limit: Some(3),
+        ..Plan::once()
+    };
+    let coverage = vec![
+        Coverage::Hinted,
+        Coverage::AcquiredLater,
+        Coverage::NotAcquired,
+    ];
+    let setup = Setup::new(
+        1,
+        4,
+        [
+            patient,
+            Plan {
+                releases: true,
+                ..Plan::once()
+            },
+        ],
+    );
+    verify(
+        &Setup {
+            hints: 4,
+            coverage,
+            ..setup
+        },
+        296_636,
+    );
 }
 
 /// Commands and replies of hinted attempts overtake all others.
 #[test]
 #[ignore = "slow: cargo xtask test --long"]
 fn reordered_hints() {
-    let rival = Plan { attempts: 2, pause: 2, ..Plan::once() };
-    let coverage = vec![Coverage::Hinted, Coverage::AcquiredLater, Coverage::DeletedAgain];
+    let rival = Plan {
+        attempts: 2,
+        pause: 2,
+        ..Plan::once()
+    };
+    let coverage = vec![
+        Coverage::Hinted,
+        Coverage::AcquiredLater,
+        Coverage::DeletedAgain,
+    ];
     let setup = Setup::new(1, 3, [rival.clone(), rival]);
-    verify(&Setup { order: Order::Any, hints: 2, coverage, ..setup }, 1_825_780);
+    verify(
+        &Setup {
+            order: Order::Any,
+            hints: 2,
+            coverage,
+            ..setup
+        },
+        1_825_780,
+    );
 }
 
 /// A connection breaks, so that later commands overtake what was sent on it, and a node refuses a command.
 #[test]
 fn broken_connections() {
-    let holder = Plan { attempts: 2, releases: true, ..Plan::once() };
-    let coverage = vec![Coverage::AcquiredLater, Coverage::NotReleased, Coverage::DeletedAgain];
-    let faults = Faults { breaks: 1, refusals: 1 };
-    verify(&Setup { faults, coverage, ..Setup::new(1, 3, [holder, Plan::once()]) }, 243_278);
+    let holder = Plan {
+        attempts: 2,
+        releases: true,
+        ..Plan::once()
+    };
+    let coverage = vec![
+        Coverage::AcquiredLater,
+        Coverage::NotReleased,
+        Coverage::DeletedAgain,
+    ];
+    let faults = Faults {
+        breaks: 1,
+        refusals: 1,
+    };
+    verify(
+        &Setup {
+            faults,
+            coverage,
+            ..Setup::new(1, 3, [holder, Plan::once()])
+        },
+        243_278,
+    );
 }
 
 #[test]
 #[ignore = "slow: cargo xtask test --long"]
 fn broken_connections_and_extension() {
-    let holder = Plan { attempts: 2, extensions: 1, releases: true, ..Plan::once() };
-    let coverage = vec![Coverage::Extended, Coverage::NotExtended, Coverage::NotReleased];
-    let faults = Faults { breaks: 1, refusals: 1 };
-    verify(&Setup { faults, coverage, ..Setup::new(1, 3, [holder, Plan::once()]) }, 675_025);
+    let holder = Plan {
+        attempts: 2,
+        extensions: 1,
+        releases: true,
+        ..Plan::once()
+    };
+    let coverage = vec![
+        Coverage::Extended,
+        Coverage::NotExtended,
+        Coverage::NotReleased,
+    ];
+    let faults = Faults {
+        breaks: 1,
+        refusals: 1,
+    };
+    verify(
+        &Setup {
+            faults,
+            coverage,
+            ..Setup::new(1, 3, [holder, Plan::once()])
+        },
+        675_025,
+    );
 }
 
 /// A renewal may arrive after the release.
 #[test]
 fn hold_at_least() {
-    let holder = Plan { hold_at_least: Some(6), renewal: Some(1), releases: true, ..Plan::once() };
+    let holder = Plan {
+        hold_at_least: Some(6),
+        renewal: Some(1),
+        releases: true,
+        ..Plan::once()
+    };
     let coverage = vec![Coverage::Renewed, Coverage::Released, Coverage::NotReleased];
-    verify(&Setup { order: Order::Any, coverage, ..Setup::new(1, 3, [holder, Plan::once()]) }, 27_019);
+    verify(
+        &Setup {
+            order: Order::Any,
+            coverage,
+            ..Setup::new(1, 3, [holder, Plan::once()])
+        },
+        27_019,
+    );
 }
 
 /// A renewal on a broken connection may be executed before the hand-over, after it, or after a take-over.
 fn late_renewal_of_the_giver(third: Plan) -> Setup {
-    let giver = Plan { renewal: Some(1), extensions: 1, ttls: vec![3, 5], hands_over: true, ..Plan::once() };
-    let setup = Setup::new(1, 2, [giver, Plan { takes_over: true, ..Plan::once() }, third]);
-    let coverage = vec![Coverage::TakenOver, Coverage::NotAcquired, Coverage::NotExtended];
-    Setup { faults: Faults { breaks: 1, refusals: 0 }, coverage, ..setup }
+    let giver = Plan {
+        renewal: Some(1),
+        extensions: 1,
+        ttls: vec![3, 5],
+        hands_over: true,
+        ..Plan::once()
+    };
+    let setup = Setup::new(
+        1,
+        2,
+        [
+            giver,
+            Plan {
+                takes_over: true,
+                ..Plan::once()
+            },
+            third,
+        ],
+    );
+    let coverage = vec![
+        Coverage::TakenOver,
+        Coverage::NotAcquired,
+        Coverage::NotExtended,
+    ];
+    Setup {
+        faults: Faults {
+            breaks: 1,
+            refusals: 0,
+        },
+        coverage,
+        ..setup
+    }
 }
 
 #[test]
 fn ticket_with_two_receivers() {
-    verify(&late_renewal_of_the_giver(Plan { takes_over: true, ..Plan::once() }), 36_217);
+    verify(
+        &late_renewal_of_the_giver(Plan {
+            takes_over: true,
+            ..Plan::once()
+        }),
+        36_217,
+    );
 }
 
 #[test]

@@ -1,6 +1,11 @@
 //! The released files are unchanged.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a test fails by panicking"
+)]
 
 use std::io::{Write as _, stderr};
 use std::path::{Path, PathBuf};
@@ -15,7 +20,11 @@ fn released_files_are_not_edited() {
 fn compare(commit: &str) {
     if let Err(reason) = git(&["cat-file", "-e", &format!("{commit}^{{commit}}")]) {
         // The output of `eprintln!` is not shown if a test passes.
-        writeln!(stderr(), "released files not compared, git does not have their commit: {reason}").unwrap();
+        writeln!(
+            stderr(),
+            "released files not compared, git does not have their commit: {reason}"
+        )
+        .unwrap();
         return;
     }
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(&commit[..7]);
@@ -23,21 +32,42 @@ fn compare(commit: &str) {
     assert!(files.len() >= 4, "{files:?}");
     for file in files {
         let name = file.strip_prefix(&folder).unwrap().to_str().unwrap();
-        let parent = if name.starts_with("redlock-") { "crates/" } else { "" };
+        let parent = if name.starts_with("redlock-") {
+            "crates/"
+        } else {
+            ""
+        };
         let released = git(&["show", &format!("{commit}:{parent}{name}")]).unwrap();
-        assert!(fs::read(&file).unwrap() == released, "{name} is not as in {commit}");
+        assert!(
+            fs::read(&file).unwrap() == released,
+            "{name} is not as in {commit}"
+        );
     }
 }
 
 fn sources(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
-    let nested = entries.map(|path| if path.is_dir() { sources(&path) } else { vec![path] });
-    nested.flatten().filter(|path| !path.ends_with("rustfmt.toml")).collect()
+    let entries = fs::read_dir(folder)
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    let nested = entries.map(|path| {
+        if path.is_dir() {
+            sources(&path)
+        } else {
+            vec![path]
+        }
+    });
+    nested
+        .flatten()
+        .filter(|path| !path.ends_with("rustfmt.toml"))
+        .collect()
 }
 
 /// The output of git, or its error.
 fn git(arguments: &[&str]) -> Result<Vec<u8>, String> {
-    let output = Command::new("git").args(arguments).output().map_err(|error| error.to_string())?;
+    let output = Command::new("git")
+        .args(arguments)
+        .output()
+        .map_err(|error| error.to_string())?;
     if output.status.success() {
         Ok(output.stdout)
     } else {

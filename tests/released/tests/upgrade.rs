@@ -2,7 +2,12 @@
 //!
 //! `cargo xtask upgrade` builds the released program and runs these tests.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a test fails by panicking"
+)]
 
 mod format_5;
 mod shared_queue;
@@ -13,8 +18,8 @@ use std::time::Duration;
 use std::{env, mem, thread};
 
 use redlock_tests::harness::{
-    HANG_LIMIT, Primary, Relay, SentinelDeployment, may_own_servers, own_servers, shared_primaries, unique,
-    wait_until,
+    HANG_LIMIT, Primary, Relay, SentinelDeployment, may_own_servers, own_servers, shared_primaries,
+    unique, wait_until,
 };
 use redlock_tokio::{Config, Error, Manager};
 use support::Program;
@@ -52,21 +57,40 @@ async fn only_old_is_a_second_holder_if_its_sentinel_is_silent() {
     }
     let deployment = SentinelDeployment::builder().start();
     let relay = Relay::start(deployment.sentinels()[2].address());
-    let url = format!("redis+sentinel://{}/{}", relay.address(), SentinelDeployment::SERVICE);
-    let config = Config::builder().ttl(3 * HANG_LIMIT).operation_timeout(HANG_LIMIT).build().unwrap();
+    let url = format!(
+        "redis+sentinel://{}/{}",
+        relay.address(),
+        SentinelDeployment::SERVICE
+    );
+    let config = Config::builder()
+        .ttl(3 * HANG_LIMIT)
+        .operation_timeout(HANG_LIMIT)
+        .build()
+        .unwrap();
     let new = Manager::single(url.as_str(), config.clone()).unwrap();
     new.lock("connect").run(async |_| ()).await.unwrap();
     let mut old = Program::start(env::var("REDLOCK_RELEASED_CONTENDER").unwrap(), &[url]);
-    assert_eq!([old.ask("try connect"), old.ask("release")], ["held 1", "released"]);
+    assert_eq!(
+        [old.ask("try connect"), old.ask("release")],
+        ["held 1", "released"]
+    );
 
     relay.black_hole_new(true);
     relay.black_hole_existing();
     let primary = &deployment.all_servers()[deployment.promote()[1]];
-    let lock = Manager::single(primary.url(), config).unwrap().lock("a").fencing("a-fence");
+    let lock = Manager::single(primary.url(), config)
+        .unwrap()
+        .lock("a")
+        .fencing("a-fence");
     let lease = lock.acquire().await.unwrap();
-    assert_eq!(old.ask("try a"), format!("held {}", lease.fencing_token().unwrap()));
+    assert_eq!(
+        old.ask("try a"),
+        format!("held {}", lease.fencing_token().unwrap())
+    );
     assert_eq!(old.ask("release"), "released");
-    assert!(matches!(new.lock("a").acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken()));
+    assert!(
+        matches!(new.lock("a").acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken())
+    );
     assert!(lease.is_valid());
 }
 
@@ -74,19 +98,42 @@ async fn only_old_is_a_second_holder_if_its_sentinel_is_silent() {
 fn take_turns(nodes: &[Primary], pairs: usize, resources: usize) {
     let resources: Vec<_> = (0..resources).map(|_| unique("turns")).collect();
     let witness = Witness::new();
-    let mut all: Vec<Program> = (0..pairs).flat_map(|_| <[_; 2]>::from(programs(nodes))).collect();
+    let mut all: Vec<Program> = (0..pairs)
+        .flat_map(|_| <[_; 2]>::from(programs(nodes)))
+        .collect();
     for (program, name) in all.iter_mut().zip(["old", "new"].iter().cycle()) {
-        program.tell(&format!("contend {name} {} {}", witness.path.display(), resources.join(" ")));
+        program.tell(&format!(
+            "contend {name} {} {}",
+            witness.path.display(),
+            resources.join(" ")
+        ));
     }
-    wait_until("both programs have acquired each resource often", Duration::from_secs(300), || {
-        assert!(all.iter_mut().all(Program::is_running), "a program has ended, see above");
-        let report = witness.report();
-        resources.iter().all(|resource| {
-            let turns = |name| report.turns.get(&(resource.clone(), name)).copied().unwrap_or_default();
-            turns("old") >= TURNS * pairs && turns("new") >= TURNS * pairs
-        })
-    });
-    println!("{pairs} of each on {} nodes, leases: {:?}", nodes.len(), witness.report().leases);
+    wait_until(
+        "both programs have acquired each resource often",
+        Duration::from_secs(300),
+        || {
+            assert!(
+                all.iter_mut().all(Program::is_running),
+                "a program has ended, see above"
+            );
+            let report = witness.report();
+            resources.iter().all(|resource| {
+                let turns = |name| {
+                    report
+                        .turns
+                        .get(&(resource.clone(), name))
+                        .copied()
+                        .unwrap_or_default()
+                };
+                turns("old") >= TURNS * pairs && turns("new") >= TURNS * pairs
+            })
+        },
+    );
+    println!(
+        "{pairs} of each on {} nodes, leases: {:?}",
+        nodes.len(),
+        witness.report().leases
+    );
     for mut program in all {
         assert_eq!(program.ask("stop"), "done");
         program.finish();
@@ -110,8 +157,14 @@ fn old_and_new_see_each_others_leases() {
             tokens.push(holder.ask(&attempt));
             assert_eq!(other.ask(&attempt), "taken");
             assert_eq!(holder.ask("extend 600000"), "extended");
-            let extended = nodes.iter().filter(|node| node.pttl(&resource) > 500_000).count();
-            assert!(extended > count / 2, "extended on {extended} of {count} nodes");
+            let extended = nodes
+                .iter()
+                .filter(|node| node.pttl(&resource) > 500_000)
+                .count();
+            assert!(
+                extended > count / 2,
+                "extended on {extended} of {count} nodes"
+            );
             assert_eq!(other.ask(&attempt), "taken");
             assert_eq!(holder.ask("release"), "released");
             wait_until("the key is deleted", Duration::from_secs(60), || {
@@ -119,7 +172,11 @@ fn old_and_new_see_each_others_leases() {
             });
             (holder, other) = (other, holder);
         }
-        let expected = if count == 1 { ["held 1", "held 2", "held 3", "held 4"] } else { ["held"; 4] };
+        let expected = if count == 1 {
+            ["held 1", "held 2", "held 3", "held 4"]
+        } else {
+            ["held"; 4]
+        };
         assert_eq!(tokens, expected);
         holder.finish();
         other.finish();
@@ -144,7 +201,9 @@ async fn old_lease_excludes_a_lock_on_several_resources_and_the_other_way_round(
         let attempt = format!("try {resource}");
 
         assert!(old.ask(&attempt).starts_with("held"));
-        assert!(matches!(both.try_acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken()));
+        assert!(
+            matches!(both.try_acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken())
+        );
         assert_eq!(old.ask("release"), "released");
 
         let lease = both.acquire_within(Duration::from_secs(60)).await.unwrap();
@@ -156,7 +215,9 @@ async fn old_lease_excludes_a_lock_on_several_resources_and_the_other_way_round(
         assert!(old.ask(&attempt).starts_with("held"));
         assert_eq!(old.ask("release"), "released");
         old.finish();
-        nodes.iter().for_each(|node| _ = node.del(&format!("{resource}-fence")));
+        nodes
+            .iter()
+            .for_each(|node| _ = node.del(&format!("{resource}-fence")));
     }
 }
 
@@ -165,9 +226,18 @@ async fn old_lease_excludes_a_lock_on_several_resources_and_the_other_way_round(
 async fn lease_with_a_label_excludes_and_wakes_the_old_program_and_is_excluded_by_it() {
     let limit = Duration::from_secs(60);
     for count in [1, 3] {
-        let Some(servers) = own_servers(count) else { return };
-        let nodes: Vec<Primary> = servers.iter().map(|server| Primary::clone(server)).collect();
-        let config = Config::builder().ttl(10 * limit).operation_timeout(limit).build().unwrap();
+        let Some(servers) = own_servers(count) else {
+            return;
+        };
+        let nodes: Vec<Primary> = servers
+            .iter()
+            .map(|server| Primary::clone(server))
+            .collect();
+        let config = Config::builder()
+            .ttl(10 * limit)
+            .operation_timeout(limit)
+            .build()
+            .unwrap();
         let manager = match &nodes[..] {
             [node] => Manager::single(node.url(), config).unwrap(),
             nodes => Manager::redlock(nodes.iter().map(Primary::url), config).unwrap(),
@@ -175,16 +245,22 @@ async fn lease_with_a_label_excludes_and_wakes_the_old_program_and_is_excluded_b
         let (lock, (mut old, _)) = (manager.lock("r").label("a new program"), programs(&nodes));
 
         let lease = lock.acquire().await.unwrap();
-        wait_until("all nodes have the key", limit, || nodes.iter().all(|node| node.get("r").is_some()));
+        wait_until("all nodes have the key", limit, || {
+            nodes.iter().all(|node| node.get("r").is_some())
+        });
         assert_eq!(old.ask("try r"), "taken");
         old.tell("wait r");
         wait_until("the old program watches the key", limit, || {
-            nodes.iter().any(|node| node.info("tracking_total_keys").as_deref() == Some("1"))
+            nodes
+                .iter()
+                .any(|node| node.info("tracking_total_keys").as_deref() == Some("1"))
         });
         lease.release().await.unwrap();
         assert_eq!(old.line(), "held");
 
-        assert!(matches!(lock.try_acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken()));
+        assert!(
+            matches!(lock.try_acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken())
+        );
         assert_eq!(manager.holder("r").await.unwrap().unwrap().label(), None);
         assert_eq!(old.ask("release"), "released");
         old.finish();
@@ -196,14 +272,25 @@ async fn lease_with_a_label_excludes_and_wakes_the_old_program_and_is_excluded_b
 fn old_and_new_are_served_in_order_from_one_waiting_line() {
     let limit = Duration::from_secs(60);
     for count in [1, 3] {
-        let Some(servers) = own_servers(count) else { return };
-        let nodes: Vec<Primary> = servers.iter().map(|server| Primary::clone(server)).collect();
+        let Some(servers) = own_servers(count) else {
+            return;
+        };
+        let nodes: Vec<Primary> = servers
+            .iter()
+            .map(|server| Primary::clone(server))
+            .collect();
         let await_places = |expected: usize| {
-            wait_until(&format!("one node has a line with {expected} places"), limit, || {
-                let places = nodes.iter().map(|node| node.keys_matching("*:redlock-line:*[0-9]").len());
-                let places: Vec<_> = places.collect();
-                places.contains(&expected) && places.iter().sum::<usize>() == expected
-            });
+            wait_until(
+                &format!("one node has a line with {expected} places"),
+                limit,
+                || {
+                    let places = nodes
+                        .iter()
+                        .map(|node| node.keys_matching("*:redlock-line:*[0-9]").len());
+                    let places: Vec<_> = places.collect();
+                    places.contains(&expected) && places.iter().sum::<usize>() == expected
+                },
+            );
         };
         // Each kind follows each kind.
         let ((old_1, new_1), (old_2, new_2), (old_3, mut other)) =
@@ -226,7 +313,13 @@ fn old_and_new_are_served_in_order_from_one_waiting_line() {
         holder.finish();
         other.finish();
         nodes[0].del("r-fence");
-        assert_eq!(servers.iter().flat_map(|server| server.keys()).collect::<Vec<_>>(), [""; 0]);
+        assert_eq!(
+            servers
+                .iter()
+                .flat_map(|server| server.keys())
+                .collect::<Vec<_>>(),
+            [""; 0]
+        );
     }
 }
 
@@ -237,7 +330,10 @@ fn old_and_new_take_over_each_others_tickets() {
     for count in [1, 3] {
         let (nodes, resource) = (shared_primaries(count), unique("ticket"));
         let arguments = |label: &str| -> Vec<String> {
-            [label.to_owned(), resource.clone()].into_iter().chain(nodes.iter().map(Primary::url)).collect()
+            [label.to_owned(), resource.clone()]
+                .into_iter()
+                .chain(nodes.iter().map(Primary::url))
+                .collect()
         };
         let mut giver = Program::start(&released, &arguments("old"));
         let mut receiver = Program::start(env!("CARGO_BIN_EXE_tickets"), &arguments("new"));
@@ -319,19 +415,28 @@ fn hand_over_queue(mut first: Program, mut second: Program) {
 fn workers() -> (Program, Program) {
     let released = env::var_os("REDLOCK_RELEASED_WORKER").expect("set by cargo xtask upgrade");
     let arguments = [shared_primaries(1)[0].url(), unique("upgrade")];
-    (Program::start(released, &arguments), Program::start(env!("CARGO_BIN_EXE_worker"), &arguments))
+    (
+        Program::start(released, &arguments),
+        Program::start(env!("CARGO_BIN_EXE_worker"), &arguments),
+    )
 }
 
 /// The released program and the current one.
 fn programs(nodes: &[Primary]) -> (Program, Program) {
     let released = env::var_os("REDLOCK_RELEASED_CONTENDER").expect("set by cargo xtask upgrade");
     let urls: Vec<String> = nodes.iter().map(Primary::url).collect();
-    (Program::start(released, &urls), Program::start(env!("CARGO_BIN_EXE_contender"), &urls))
+    (
+        Program::start(released, &urls),
+        Program::start(env!("CARGO_BIN_EXE_contender"), &urls),
+    )
 }
 
 /// Deletes the counters for fencing tokens, which stay after a release.
 fn clean(nodes: &[Primary], resources: &[String]) {
-    for (node, resource) in nodes.iter().flat_map(|node| resources.iter().map(move |name| (node, name))) {
+    for (node, resource) in nodes
+        .iter()
+        .flat_map(|node| resources.iter().map(move |name| (node, name)))
+    {
         assert_eq!(node.get(resource), None);
         node.del(&format!("{resource}-fence"));
     }

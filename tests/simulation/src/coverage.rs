@@ -74,7 +74,10 @@ impl Coverage {
     }
 
     pub(crate) fn add(&mut self, other: Self) {
-        other.0.into_iter().for_each(|(name, times)| *self.0.entry(name).or_default() += times);
+        other
+            .0
+            .into_iter()
+            .for_each(|(name, times)| *self.0.entry(name).or_default() += times);
     }
 }
 
@@ -86,7 +89,9 @@ pub(crate) fn settings() -> impl Iterator<Item = &'static str> {
 /// Returns the names and values of the settings that differ from their defaults.
 pub(crate) fn changed_settings(config: &Config) -> impl Iterator<Item = (&'static str, String)> {
     let pairs = DEFAULTS.iter().zip(fields(config));
-    pairs.filter(|(default, field)| *default != field).map(|((name, _), (_, value))| (name.as_str(), value))
+    pairs
+        .filter(|(default, field)| *default != field)
+        .map(|((name, _), (_, value))| (name.as_str(), value))
 }
 
 /// Returns the methods that runs must call, such as `Lock::acquire`. A test of the driver keeps its tables complete.
@@ -99,7 +104,9 @@ pub(crate) fn methods() -> impl Iterator<Item = &'static str> {
         leases_methods!(),
         any_lock_methods!(),
     ];
-    let links = tables.into_iter().flat_map(|table| table.split("(redlock_driver::").skip(1));
+    let links = tables
+        .into_iter()
+        .flat_map(|table| table.split("(redlock_driver::").skip(1));
     let methods = links.filter_map(|link| link.split(')').next());
     methods.filter(|method| {
         let name = method.rsplit("::").next().unwrap_or_default();
@@ -123,30 +130,51 @@ const GETTERS: &[&str] = &[
 ];
 
 /// The first two need a runtime without a state. The others judge the settings of real servers.
-const LEFT_OUT: &[&str] = &["Manager::single", "Manager::redlock", "Manager::verify", "Manager::verify_with"];
+const LEFT_OUT: &[&str] = &[
+    "Manager::single",
+    "Manager::redlock",
+    "Manager::verify",
+    "Manager::verify_with",
+];
 
 static DEFAULTS: LazyLock<Vec<(String, String)>> = LazyLock::new(|| fields(&Config::default()));
 
 /// Reads the fields from the derived `Debug`, which has all of them.
 fn fields(config: &Config) -> Vec<(String, String)> {
     let text = format!("{:?}", config.to_builder());
-    let body =
-        text.strip_prefix("ConfigBuilder {").and_then(|body| body.strip_suffix('}')).expect("a struct");
+    let body = text
+        .strip_prefix("ConfigBuilder {")
+        .and_then(|body| body.strip_suffix('}'))
+        .expect("a struct");
     let mut depth = 0;
     let ends_field = |sign| {
-        depth += i32::from(matches!(sign, '(' | '{' | '[')) - i32::from(matches!(sign, ')' | '}' | ']'));
+        depth +=
+            i32::from(matches!(sign, '(' | '{' | '[')) - i32::from(matches!(sign, ')' | '}' | ']'));
         sign == ',' && depth == 0
     };
-    let fields =
-        body.split(ends_field).map(|field| field.trim().split_once(": ").expect("no field is hidden"));
-    fields.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+    let fields = body
+        .split(ends_field)
+        .map(|field| field.trim().split_once(": ").expect("no field is hidden"));
+    fields
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect()
 }
 
 #[test]
 fn settings_and_methods_are_read_from_the_library() {
-    let config = Config::builder().attempts(7).fencing_by_clock(true).build().unwrap();
+    let config = Config::builder()
+        .attempts(7)
+        .fencing_by_clock(true)
+        .build()
+        .unwrap();
     let changed: Vec<_> = changed_settings(&config).collect();
-    assert_eq!(changed, [("attempts", "7".to_owned()), ("fencing_by_clock", "true".to_owned())]);
+    assert_eq!(
+        changed,
+        [
+            ("attempts", "7".to_owned()),
+            ("fencing_by_clock", "true".to_owned())
+        ]
+    );
     assert!(settings().any(|name| name == "hold_at_least"));
     assert!(methods().any(|name| name == "Manager::lock_any"));
 }

@@ -18,7 +18,12 @@ use crate::world::state::{BACKGROUND_PAUSE, RECOVERY, Report};
 
 pub(crate) fn run(seed: u64, traces: bool) -> Report {
     let mut choices = Choices::new(seed);
-    simulate(Scenario::choose(seed, &mut choices), choices, traces, phases)
+    simulate(
+        Scenario::choose(seed, &mut choices),
+        choices,
+        traces,
+        phases,
+    )
 }
 
 /// Runs `phases` in the world of this scenario.
@@ -31,12 +36,17 @@ pub(crate) fn simulate<F>(
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .start_paused(true)
+        .build()
+        .unwrap();
     runtime.block_on(async {
         let longest = duration(LONGEST_RUN + 3 * scenario.length);
         let world = World::start(scenario, choices.split(), traces);
-        let has_ended = timeout(longest, world.spawn(phases(world.clone(), choices))).await.is_ok();
+        let has_ended = timeout(longest, world.spawn(phases(world.clone(), choices)))
+            .await
+            .is_ok();
         let mut state = world.state();
         state.require("deadline", has_ended, format_args!("a call never ends"));
         std::mem::take(&mut state.report)
@@ -47,7 +57,10 @@ const LONGEST_RUN: Millis = 3_600_000;
 
 pub(crate) async fn phases(world: World, mut choices: Choices) {
     let scenario = &world.scenario;
-    scenario.features.iter().for_each(|feature| world.count(feature.name()));
+    scenario
+        .features
+        .iter()
+        .for_each(|feature| world.count(feature.name()));
     if scenario.clients.len() == 64 {
         world.count(Situation::SixtyFourClients.name());
     }
@@ -55,7 +68,8 @@ pub(crate) async fn phases(world: World, mut choices: Choices) {
         world.state().spread_counters();
     }
     world.spawn(disturb_nodes(world.clone(), choices.split()));
-    let clients = (0..scenario.clients.len()).map(|client| run_client(&world, client, choices.split()));
+    let clients =
+        (0..scenario.clients.len()).map(|client| run_client(&world, client, choices.split()));
     let open: Vec<_> = join_all(clients).await.into_iter().flatten().collect();
     check_after_faults(&world, open, choices).await;
 }
@@ -97,8 +111,12 @@ pub(crate) async fn check_no_leak(world: &World) {
     // A release without a reply is repeated for the longest life of its key and a minute.
     pause(3 * world.scenario.ttl + 120_000).await;
     let mut state = world.state();
-    let (tasks, link) = (state.tasks, state.links.iter().position(|link| !link.closed_by_client));
-    let message = format_args!("without a manager, {tasks} tasks run, and this connection is open: {link:?}");
+    let (tasks, link) = (
+        state.tasks,
+        state.links.iter().position(|link| !link.closed_by_client),
+    );
+    let message =
+        format_args!("without a manager, {tasks} tasks run, and this connection is open: {link:?}");
     state.require("leak", tasks == 0 && link.is_none(), message);
 }
 
@@ -111,7 +129,16 @@ async fn run_client(
     let (scenario, manager) = (&world.scenario, manager(world, client));
     let callers = join_all((0..scenario.clients[client].callers).map(|number| {
         let (manager, choices) = (manager.clone(), choices.split());
-        world.spawn(Caller { world: world.clone(), manager, client, number, choices }.run())
+        world.spawn(
+            Caller {
+                world: world.clone(),
+                manager,
+                client,
+                number,
+                choices,
+            }
+            .run(),
+        )
     }));
     let closes = scenario.has(Feature::Close) && choices.one_in(3);
     if closes {
@@ -127,10 +154,14 @@ async fn run_client(
 
 async fn close(world: &World, client: usize, manager: &Manager<Simulated>) {
     let begun = world.now();
-    world.state().note(format_args!("client {client} closes its manager"));
+    world
+        .state()
+        .note(format_args!("client {client} closes its manager"));
     world.state().closed_at[client] = Some(begun);
     counted!(world, Manager::close(manager)).await;
-    world.state().check_close_duration(client, begun, millis(manager.config().operation_timeout()));
+    world
+        .state()
+        .check_close_duration(client, begun, millis(manager.config().operation_timeout()));
 }
 
 /// Ends the faults, and gives the clients the time to release what they have left.

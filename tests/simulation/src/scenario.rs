@@ -165,7 +165,10 @@ impl Scenario {
         let has_scripts = !choices.one_in(12);
         let mut features = choices.some_of(Feature::ALL.iter().copied());
         let (focus, needed): (_, &[_]) = match choices.below(10) {
-            0 => (Some(Focus::LateExtensions), &[Feature::Extend, Feature::HoldAtLeast]),
+            0 => (
+                Some(Focus::LateExtensions),
+                &[Feature::Extend, Feature::HoldAtLeast],
+            ),
             1 => (Some(Focus::RejectedDeletes), &[Feature::Drop]),
             _ => (None, &[]),
         };
@@ -177,8 +180,9 @@ impl Scenario {
         let mut node_faults = choices.some_of(NodeFault::ALL.iter().copied());
         node_faults.retain(|fault| *fault != NodeFault::RestartEmpty || restart_guard.is_some());
         let has_replicas = seed % 5 == 3;
-        node_faults
-            .retain(|fault| has_replicas || !matches!(fault, NodeFault::ReplicaCut | NodeFault::Failover));
+        node_faults.retain(|fault| {
+            has_replicas || !matches!(fault, NodeFault::ReplicaCut | NodeFault::Failover)
+        });
         let mut command_faults = choices.some_of(CommandFault::ALL.iter().copied());
         if choices.one_in(3) {
             node_faults.clear();
@@ -194,7 +198,8 @@ impl Scenario {
         }
         let mut scenario = Self {
             nodes,
-            resources: &["a", "b", "c", "d", "e", "f", "g", "h"][..choices.one_of(&[1, 2, 3, 4, 8])],
+            resources: &["a", "b", "c", "d", "e", "f", "g", "h"]
+                [..choices.one_of(&[1, 2, 3, 4, 8])],
             is_cluster: false,
             sentinels: None,
             clients: Vec::new(),
@@ -232,7 +237,9 @@ impl Scenario {
             1..10 => choices.within(5..=12),
             _ => choices.one_of(&[2, 2, 2, 3, 4]),
         };
-        scenario.clients = (0..clients).map(|_| scenario.client(choices, farthest, clients > 4)).collect();
+        scenario.clients = (0..clients)
+            .map(|_| scenario.client(choices, farthest, clients > 4))
+            .collect();
         scenario
     }
 
@@ -263,21 +270,36 @@ impl Scenario {
         choices.within(1..=longest)
     }
 
-    pub(crate) fn client(&self, choices: &mut Choices, farthest: Millis, is_one_of_many: bool) -> Client {
+    pub(crate) fn client(
+        &self,
+        choices: &mut Choices,
+        farthest: Millis,
+        is_one_of_many: bool,
+    ) -> Client {
         let connection = match choices.below(8) {
             0 | 1 if self.restart_guard.is_none() && !self.has_replicas => ConnectionKind::Own,
             2 => ConnectionKind::Multiplexed,
             _ => ConnectionKind::Stream,
         };
-        let callers = if is_one_of_many { 1 } else { choices.one_of(&[1, 1, 1, 1, 2, 2, 6]) };
+        let callers = if is_one_of_many {
+            1
+        } else {
+            choices.one_of(&[1, 1, 1, 1, 2, 2, 6])
+        };
         Client {
             config: self.config(choices),
             connection,
-            distances: (0..self.nodes).map(|_| choices.within(1..=farthest)).collect(),
+            distances: (0..self.nodes)
+                .map(|_| choices.within(1..=farthest))
+                .collect(),
             clock_ahead: choices.one_of(&[0, 0, 3, 5_000]),
             shares_timer: !choices.one_in(8),
             callers,
-            calls: if is_one_of_many { 1 } else { choices.within(1..=(5 / callers).max(2)) },
+            calls: if is_one_of_many {
+                1
+            } else {
+                choices.within(1..=(5 / callers).max(2))
+            },
         }
     }
 
@@ -311,26 +333,57 @@ impl Scenario {
         if let Some(guard) = self.restart_guard {
             settings = settings.restart_guard(duration(guard));
         }
-        settings.build().expect("the settings of a scenario are valid")
+        settings
+            .build()
+            .expect("the settings of a scenario are valid")
     }
 }
 
 impl fmt::Display for Scenario {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { nodes, resources, features, faulty_nodes, node_faults, command_faults, .. } = self;
-        writeln!(f, "{nodes} nodes, resources {resources:?}, features {features:?}")?;
-        self.sentinels.iter().try_for_each(|access| writeln!(f, "behind sentinels: {access:?}"))?;
+        let Self {
+            nodes,
+            resources,
+            features,
+            faulty_nodes,
+            node_faults,
+            command_faults,
+            ..
+        } = self;
+        writeln!(
+            f,
+            "{nodes} nodes, resources {resources:?}, features {features:?}"
+        )?;
+        self.sentinels
+            .iter()
+            .try_for_each(|access| writeln!(f, "behind sentinels: {access:?}"))?;
         writeln!(
             f,
             "faults at nodes {faulty_nodes:?}: {node_faults:?} {command_faults:?}, focus {:?}",
             self.focus
         )?;
         writeln!(f, "{:?}", self.slowness)?;
-        for (number, Client { config, connection, distances, .. }) in self.clients.iter().enumerate() {
-            let settings: Vec<_> =
-                changed_settings(config).map(|(name, value)| format!("{name} {value}")).collect();
-            writeln!(f, "client {number}: {connection:?}, {distances:?} ms away, {}", settings.join(", "))?;
+        for (
+            number,
+            Client {
+                config,
+                connection,
+                distances,
+                ..
+            },
+        ) in self.clients.iter().enumerate()
+        {
+            let settings: Vec<_> = changed_settings(config)
+                .map(|(name, value)| format!("{name} {value}"))
+                .collect();
+            writeln!(
+                f,
+                "client {number}: {connection:?}, {distances:?} ms away, {}",
+                settings.join(", ")
+            )?;
         }
-        self.habits.iter().try_for_each(|(client, habit)| writeln!(f, "client {client}: {habit:?}"))
+        self.habits
+            .iter()
+            .try_for_each(|(client, habit)| writeln!(f, "client {client}: {habit:?}"))
     }
 }

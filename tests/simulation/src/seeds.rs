@@ -15,7 +15,11 @@ const LONG_FACTOR: u64 = 25;
 #[test]
 fn seeds_pass_all_checks_and_use_all_features() {
     // Queues have seeds of their own.
-    run_seeds(run, DEFAULT_SEEDS, expected().filter(|name| *name != Script::Queue.name()));
+    run_seeds(
+        run,
+        DEFAULT_SEEDS,
+        expected().filter(|name| *name != Script::Queue.name()),
+    );
 }
 
 /// Fails if a seed has a violation, or if none uses something that is `expected`.
@@ -38,20 +42,34 @@ pub(crate) fn run_seeds(
         let report = run(seed, false);
         coverage.add(report.coverage);
         if let Some((check, message)) = report.violation {
-            violations.entry(check).or_default().push(format!("seed {seed} {message}"));
+            violations
+                .entry(check)
+                .or_default()
+                .push(format!("seed {seed} {message}"));
         }
     }
     for (check, found) in &violations {
         println!("{check}: {} of {seeds} seeds", found.len());
-        found.iter().take(10).for_each(|line| println!("    {line}"));
+        found
+            .iter()
+            .take(10)
+            .for_each(|line| println!("    {line}"));
     }
     assert!(
         violations.is_empty(),
         "for a trace: REDLOCK_SEED=<seed> cargo test -p redlock-simulation <this test>"
     );
-    coverage.0.iter().for_each(|(name, times)| println!("{times:>10} {name}"));
-    let unused: Vec<_> = expected.filter(|name| !coverage.0.contains_key(name)).collect();
-    assert!(unused.is_empty(), "none of {seeds} seeds has used {unused:?}");
+    coverage
+        .0
+        .iter()
+        .for_each(|(name, times)| println!("{times:>10} {name}"));
+    let unused: Vec<_> = expected
+        .filter(|name| !coverage.0.contains_key(name))
+        .collect();
+    assert!(
+        unused.is_empty(),
+        "none of {seeds} seeds has used {unused:?}"
+    );
 }
 
 #[test]
@@ -59,8 +77,14 @@ fn same_seed_gives_the_same_run() {
     let mut before = String::new();
     for seed in 0..variable("REDLOCK_SEEDS").unwrap_or(25) {
         let [first, second] = [(); 2].map(|()| run(seed, true).trace.unwrap());
-        let difference = first.lines().zip(second.lines()).find(|(first, second)| first != second);
-        assert!(first == second, "two runs of seed {seed} differ: {difference:#?}");
+        let difference = first
+            .lines()
+            .zip(second.lines())
+            .find(|(first, second)| first != second);
+        assert!(
+            first == second,
+            "two runs of seed {seed} differ: {difference:#?}"
+        );
         assert_ne!(first, before);
         before = first;
     }
@@ -72,7 +96,12 @@ fn expected() -> impl Iterator<Item = &'static str> {
         .chain(methods())
         .chain(Feature::ALL.iter().map(|feature| feature.name()))
         // Only a waiter with an idle connection sends that one.
-        .chain(Script::ALL.iter().filter(|script| **script != Script::Nothing).map(|script| script.name()))
+        .chain(
+            Script::ALL
+                .iter()
+                .filter(|script| **script != Script::Nothing)
+                .map(|script| script.name()),
+        )
         .chain(NodeFault::ALL.iter().map(|fault| fault.name()))
         .chain(CommandFault::ALL.iter().map(|fault| fault.name()))
         .chain(Situation::ALL.iter().map(|situation| situation.name()))
@@ -80,10 +109,18 @@ fn expected() -> impl Iterator<Item = &'static str> {
 
 /// Returns `ordinary`, or `long` with `REDLOCK_LONG`.
 pub(crate) fn size<T>(ordinary: T, long: T) -> T {
-    if std::env::var_os("REDLOCK_LONG").is_some() { long } else { ordinary }
+    if std::env::var_os("REDLOCK_LONG").is_some() {
+        long
+    } else {
+        ordinary
+    }
 }
 
 pub(crate) fn variable(name: &str) -> Option<u64> {
     let value = std::env::var(name).ok()?;
-    Some(value.parse().unwrap_or_else(|_| panic!("{name} is not a number: {value}")))
+    Some(
+        value
+            .parse()
+            .unwrap_or_else(|_| panic!("{name} is not a number: {value}")),
+    )
 }

@@ -77,10 +77,12 @@ mod util;
 pub use deployments::{Cluster, Migration, SentinelBuilder, SentinelDeployment};
 pub use etcd::{EtcdBuilder, EtcdCluster, EtcdProxy};
 pub use fake::{
-    Capabilities, Commands, FakeRedis, FakeReply, FakeServer, Refusal, SERVICES, Service, ServiceRelay, bulk,
-    read_request,
+    Capabilities, Commands, FakeRedis, FakeReply, FakeServer, Refusal, SERVICES, Service,
+    ServiceRelay, bulk, read_request,
 };
-pub use nodes::{may_own_servers, may_shift_clocks, own_servers, report_not_run, servers, shared_primaries};
+pub use nodes::{
+    may_own_servers, may_shift_clocks, own_servers, report_not_run, servers, shared_primaries,
+};
 pub use primary::{Primary, url_encoded};
 pub use relay::narrow_link::NarrowLink;
 pub use relay::{Cut, Relay};

@@ -17,7 +17,10 @@ use crate::harness::util::quiet::wait_for_turn;
 ///
 /// Tests call [`own_servers`] instead, which respects `REDLOCK_REDIS_ADDRS`.
 #[track_caller]
-#[allow(clippy::needless_collect, reason = "all of them are started before the first one is waited for")]
+#[allow(
+    clippy::needless_collect,
+    reason = "all of them are started before the first one is waited for"
+)]
 pub fn servers(count: usize) -> Vec<Server> {
     thread::scope(|scope| {
         let started: Vec<_> = (0..count).map(|_| scope.spawn(Server::start)).collect();
@@ -80,7 +83,10 @@ pub fn may_shift_clocks() -> bool {
 /// Reports that the test, or a part of it, is not run, as [`may_own_servers`] does.
 #[track_caller]
 pub fn report_not_run(reason: &str) {
-    let entry = format!("{} ({reason})", test_name(thread::current().name(), Location::caller()));
+    let entry = format!(
+        "{} ({reason})",
+        test_name(thread::current().name(), Location::caller())
+    );
     eprintln!("not run: {entry}");
     record_not_run(&entry);
 }
@@ -108,13 +114,19 @@ pub fn shared_primaries(count: usize) -> Vec<Primary> {
 
     wait_for_turn();
     if let Some(named) = external().get(..count) {
-        return named.iter().map(|address| Primary::new(address.clone(), None)).collect();
+        return named
+            .iter()
+            .map(|address| Primary::new(address.clone(), None))
+            .collect();
     }
     // Poisoned if a server did not start. The others can still be used.
     let mut started = STARTED.lock().unwrap_or_else(PoisonError::into_inner);
     let missing = count.saturating_sub(started.len());
     started.extend(servers(missing));
-    started[..count].iter().map(|server| Primary::clone(server)).collect()
+    started[..count]
+        .iter()
+        .map(|server| Primary::clone(server))
+        .collect()
 }
 
 /// The addresses in `REDLOCK_REDIS_ADDRS`.
@@ -129,8 +141,13 @@ fn addresses(list: &str) -> Vec<String> {
         .map(str::trim)
         .filter(|address| !address.is_empty())
         .inspect(|address| {
-            let port = address.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
-            assert!(matches!(port, Some(Ok(_))), "REDLOCK_REDIS_ADDRS: not host:port: {address:?}");
+            let port = address
+                .rsplit_once(':')
+                .map(|(_, port)| port.parse::<u16>());
+            assert!(
+                matches!(port, Some(Ok(_))),
+                "REDLOCK_REDIS_ADDRS: not host:port: {address:?}"
+            );
         })
         .map(str::to_owned)
         .collect()
@@ -155,7 +172,10 @@ mod tests {
 
     #[test]
     fn addresses_are_split_at_commas() {
-        assert_eq!(addresses("127.0.0.1:6381, redis-b:6382,"), ["127.0.0.1:6381", "redis-b:6382"]);
+        assert_eq!(
+            addresses("127.0.0.1:6381, redis-b:6382,"),
+            ["127.0.0.1:6381", "redis-b:6382"]
+        );
         assert_eq!(addresses("[::1]:6381"), ["[::1]:6381"]);
         assert_eq!(addresses(" "), Vec::<String>::new());
     }
@@ -169,7 +189,10 @@ mod tests {
     #[test]
     fn test_is_named_after_its_thread_or_line() {
         let here = Location::caller();
-        assert_eq!(test_name(Some("suite::tokio::a3"), here), "suite::tokio::a3");
+        assert_eq!(
+            test_name(Some("suite::tokio::a3"), here),
+            "suite::tokio::a3"
+        );
         assert!(test_name(Some("main"), here).ends_with(&format!("nodes.rs:{}", here.line())));
         assert_eq!(test_name(None, here), test_name(Some("main"), here));
     }
@@ -180,7 +203,10 @@ mod tests {
         nodes[0].set("key", "first");
         nodes[1].set("key", "second");
         let values: Vec<_> = nodes.iter().map(|node| node.get("key")).collect();
-        assert_eq!(values, [Some("first".to_owned()), Some("second".to_owned()), None]);
+        assert_eq!(
+            values,
+            [Some("first".to_owned()), Some("second".to_owned()), None]
+        );
     }
 
     #[test]
@@ -192,7 +218,9 @@ mod tests {
 
     #[test]
     fn keys_can_be_set_and_read() {
-        let [node] = &shared_primaries(1)[..] else { panic!("one node") };
+        let [node] = &shared_primaries(1)[..] else {
+            panic!("one node")
+        };
         let (lasting, expiring) = (unique("keys:lasting"), unique("keys:expiring"));
 
         node.set(&lasting, "no expiry");
@@ -200,8 +228,15 @@ mod tests {
 
         assert_eq!(node.get(&lasting).as_deref(), Some("no expiry"));
         assert_eq!(node.pttl(&lasting), -1);
-        assert!((1..=60_000).contains(&node.pttl(&expiring)), "{}", node.pttl(&expiring));
-        assert_eq!(node.keys_matching(&format!("{lasting}*")), [lasting.as_str()]);
+        assert!(
+            (1..=60_000).contains(&node.pttl(&expiring)),
+            "{}",
+            node.pttl(&expiring)
+        );
+        assert_eq!(
+            node.keys_matching(&format!("{lasting}*")),
+            [lasting.as_str()]
+        );
         assert!(node.del(&lasting));
         assert!(!node.del(&lasting));
         assert!(node.del(&expiring));
@@ -211,7 +246,9 @@ mod tests {
 
     #[test]
     fn statistics_can_be_read() {
-        let [node] = &shared_primaries(1)[..] else { panic!("one node") };
+        let [node] = &shared_primaries(1)[..] else {
+            panic!("one node")
+        };
         let before = node.command_calls("STRLEN");
         node.ask::<u64>(cmd("STRLEN").arg(unique("statistics")));
 

@@ -25,12 +25,19 @@ pub struct Primary {
 impl Primary {
     /// The node at `address`, which is `host:port`.
     pub(crate) fn new(address: String, password: Option<String>) -> Self {
-        Self { own_address: address.clone(), address, password }
+        Self {
+            own_address: address.clone(),
+            address,
+            password,
+        }
     }
 
     /// The same node, for clients behind the proxy at `address`.
     pub(crate) fn behind(self, address: &str) -> Self {
-        Self { address: address.to_owned(), ..self }
+        Self {
+            address: address.to_owned(),
+            ..self
+        }
     }
 
     /// `host:port`, for clients.
@@ -52,7 +59,8 @@ impl Primary {
 
     /// A new blocking connection to the server itself, past any proxy.
     pub fn connection(&self) -> Connection {
-        self.try_connection(HANG_LIMIT).unwrap_or_else(|error| panic!("{}: {error}", self.address))
+        self.try_connection(HANG_LIMIT)
+            .unwrap_or_else(|error| panic!("{}: {error}", self.address))
     }
 
     /// The value of `key`.
@@ -89,13 +97,18 @@ impl Primary {
 
     /// One field of `INFO`, for example `run_id` or `connected_clients`.
     pub fn info(&self, field: &str) -> Option<String> {
-        field_of(&self.ask_repeatable::<String>(cmd("INFO").arg("all")), field)
+        field_of(
+            &self.ask_repeatable::<String>(cmd("INFO").arg("all")),
+            field,
+        )
     }
 
     /// How often a command was called since the server's start, refused calls included. The calls of this harness count
     /// too: [`get`](Self::get) is a `get`.
     pub fn command_calls(&self, name: &str) -> u64 {
-        let Some(statistics) = self.info(&format!("cmdstat_{}", name.to_ascii_lowercase())) else { return 0 };
+        let Some(statistics) = self.info(&format!("cmdstat_{}", name.to_ascii_lowercase())) else {
+            return 0;
+        };
         calls_of(&statistics).unwrap_or_else(|| panic!("no number of calls in {statistics:?}"))
     }
 
@@ -116,17 +129,22 @@ impl Primary {
 
     /// Runs one command on a new connection.
     pub(crate) fn ask<T: FromRedisValue>(&self, command: &Cmd) -> T {
-        command.query(&mut self.connection()).unwrap_or_else(|error| {
-            // The arguments may contain a password.
-            panic!("{}: {}: {error}", self.address, name_of(command));
-        })
+        command
+            .query(&mut self.connection())
+            .unwrap_or_else(|error| {
+                // The arguments may contain a password.
+                panic!("{}: {}: {error}", self.address, name_of(command));
+            })
     }
 
     /// Runs a command that may run twice. A sentinel that changes the role of a server closes the connections of all
     /// clients there, and each of three sentinels can do so.
     pub(crate) fn ask_repeatable<T: FromRedisValue>(&self, command: &Cmd) -> T {
         for _ in 0..3 {
-            match self.try_connection(HANG_LIMIT).and_then(|mut connection| command.query(&mut connection)) {
+            match self
+                .try_connection(HANG_LIMIT)
+                .and_then(|mut connection| command.query(&mut connection))
+            {
                 Ok(reply) => return reply,
                 Err(error) if error.is_connection_dropped() => {}
                 Err(error) => panic!("{}: {}: {error}", self.address, name_of(command)),
@@ -138,7 +156,9 @@ impl Primary {
 
 fn is_interruption(error: &RedisError) -> bool {
     // The client's error wraps a shared error, which wraps the system's.
-    let shared = error.source().and_then(|source| source.downcast_ref::<Arc<dyn Error + Send + Sync>>());
+    let shared = error
+        .source()
+        .and_then(|source| source.downcast_ref::<Arc<dyn Error + Send + Sync>>());
     let io = shared.and_then(|shared| shared.downcast_ref::<io::Error>());
     io.is_some_and(|error| error.kind() == io::ErrorKind::Interrupted)
 }
@@ -160,12 +180,24 @@ pub(crate) fn millis(duration: Duration) -> u64 {
 
 /// The value of `field` in the reply to `INFO`.
 pub(crate) fn field_of(info: &str, field: &str) -> Option<String> {
-    info.lines().find_map(|line| Some(line.strip_prefix(field)?.strip_prefix(':')?.trim_end().to_owned()))
+    info.lines().find_map(|line| {
+        Some(
+            line.strip_prefix(field)?
+                .strip_prefix(':')?
+                .trim_end()
+                .to_owned(),
+        )
+    })
 }
 
 /// The number of calls in `calls=12,usec=34,...`.
 fn calls_of(statistics: &str) -> Option<u64> {
-    statistics.strip_prefix("calls=")?.split(',').next()?.parse().ok()
+    statistics
+        .strip_prefix("calls=")?
+        .split(',')
+        .next()?
+        .parse()
+        .ok()
 }
 
 fn name_of(command: &Cmd) -> String {
@@ -208,6 +240,9 @@ mod tests {
         assert_eq!(open.url(), "redis://redis-a:6379/");
         assert_eq!(closed.url(), "redis://:sesame@redis-a:6379/");
         let odd = Primary::new("redis-a:6379".to_owned(), Some("p@ss:w/rd%?# ü".to_owned()));
-        assert_eq!(odd.url(), "redis://:p%40ss%3Aw%2Frd%25%3F%23%20%C3%BC@redis-a:6379/");
+        assert_eq!(
+            odd.url(),
+            "redis://:p%40ss%3Aw%2Frd%25%3F%23%20%C3%BC@redis-a:6379/"
+        );
     }
 }

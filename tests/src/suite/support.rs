@@ -14,7 +14,9 @@ use redlock_driver::{
     Config, ConfigBuilder, Connect, Error, IntoNode, Lock, Manager, NotAcquiredReason, Outcome,
 };
 
-use crate::harness::{FakeReply, FakeServer, HANG_LIMIT, Primary, Server, Stopwatch, shared_primaries};
+use crate::harness::{
+    FakeReply, FakeServer, HANG_LIMIT, Primary, Server, Stopwatch, shared_primaries,
+};
 
 /// A runtime under test.
 pub trait Adapter: Connect + Default {}
@@ -34,13 +36,19 @@ pub async fn run<R: Adapter>(test: Pin<Box<dyn Future<Output = ()>>>) {
 /// Returns how often a test repeats its calls: `long` with `REDLOCK_LONG`, and otherwise a fifth of that, because five
 /// programs run the suite.
 pub(super) fn rounds(long: usize) -> usize {
-    if std::env::var_os("REDLOCK_LONG").is_some() { long } else { long / 5 }
+    if std::env::var_os("REDLOCK_LONG").is_some() {
+        long
+    } else {
+        long / 5
+    }
 }
 
 /// Sleeps without blocking the runtime.
 pub(super) async fn sleep<R: Adapter>(span: Duration) {
     let runtime = R::default();
-    runtime.sleep_until(redlock_driver::Runtime::now(&runtime).saturating_add(span)).await;
+    runtime
+        .sleep_until(redlock_driver::Runtime::now(&runtime).saturating_add(span))
+        .await;
 }
 
 /// Checks `condition` every 5 ms until it holds, without blocking the runtime. Panics if it does not hold within
@@ -81,7 +89,10 @@ pub(super) const WITHOUT_WAITING: Duration = ms(30_000);
 /// Settings under which no lease and no operation times out in a test. There is one attempt, so that no failure is
 /// hidden by a second one.
 pub(super) fn long_timeouts() -> ConfigBuilder {
-    Config::builder().ttl(LONG).operation_timeout(HANG_LIMIT).attempts(1)
+    Config::builder()
+        .ttl(LONG)
+        .operation_timeout(HANG_LIMIT)
+        .attempts(1)
 }
 
 pub(super) fn redlock<R: Adapter, N: IntoNode<R>>(
@@ -97,7 +108,10 @@ pub(super) fn urls<P: AsPrimary>(nodes: &[P]) -> Vec<String> {
 
 /// The number of nodes on which `key` exists.
 pub(super) fn nodes_with_key<P: AsPrimary>(nodes: &[P], key: &str) -> usize {
-    nodes.iter().filter(|node| node.primary().get(key).is_some()).count()
+    nodes
+        .iter()
+        .filter(|node| node.primary().get(key).is_some())
+        .count()
 }
 
 /// Waits until the manager has no running lease, acquire or clean-up.
@@ -152,7 +166,9 @@ pub(super) fn repeat_until_fast<T>(
             }
             slow.push(took);
         }
-        panic!("{caller}: it waits, or the machine is too busy: never within {limit:?}, but {slow:?}");
+        panic!(
+            "{caller}: it waits, or the machine is too busy: never within {limit:?}, but {slow:?}"
+        );
     }
 }
 
@@ -174,9 +190,14 @@ pub(super) fn fault_text<T>(acquired: Result<T, Error>) -> String {
 
 /// Whether a fault says that no reply came in time. After a short timeout, the text depends on how far the machine got.
 pub(super) fn is_silence(fault: &str) -> bool {
-    ["no answer in", "still connecting", "no connection in time", "but does not answer"]
-        .iter()
-        .any(|text| fault.contains(text))
+    [
+        "no answer in",
+        "still connecting",
+        "no connection in time",
+        "but does not answer",
+    ]
+    .iter()
+    .any(|text| fault.contains(text))
 }
 
 /// A server that sends `reply` to each acquire, and finds no key for a delete. A manager repeats a delete until its
@@ -184,7 +205,11 @@ pub(super) fn is_silence(fault: &str) -> bool {
 pub(super) fn server_that_replies(reply: Vec<u8>) -> FakeServer {
     FakeServer::with_handler(move |_, words| {
         let has_ttl = words.contains(&LONG.as_millis().to_string().into_bytes());
-        FakeReply::Bytes(if has_ttl { reply.clone() } else { b":0\r\n".to_vec() })
+        FakeReply::Bytes(if has_ttl {
+            reply.clone()
+        } else {
+            b":0\r\n".to_vec()
+        })
     })
 }
 
@@ -208,8 +233,13 @@ pub(super) async fn ask_until_known_down<R: Adapter>(
     deadline: Duration,
 ) -> (String, Duration) {
     let watch = Stopwatch::start();
-    while !fault_text(by_deadline::<R, _>(deadline, lock.acquire()).await.0).starts_with("unreachable") {
-        assert!(watch.elapsed() < HANG_LIMIT, "every call waits for the node");
+    while !fault_text(by_deadline::<R, _>(deadline, lock.acquire()).await.0)
+        .starts_with("unreachable")
+    {
+        assert!(
+            watch.elapsed() < HANG_LIMIT,
+            "every call waits for the node"
+        );
     }
     repeat_until_fast(deadline / 2, async || fault_text(lock.acquire().await)).await
 }
@@ -227,7 +257,14 @@ pub(super) async fn assert_outvoted_within<R: Adapter>(limit: Duration, url: Str
         let nodes = [url.clone(), working[0].url(), working[1].url()];
         let manager = redlock::<R, _>(nodes, long_timeouts().build().unwrap());
         for _ in 0..3 {
-            manager.lock(key("outvoted")).acquire().await.unwrap().release().await.unwrap();
+            manager
+                .lock(key("outvoted"))
+                .acquire()
+                .await
+                .unwrap()
+                .release()
+                .await
+                .unwrap();
         }
     })
     .await;

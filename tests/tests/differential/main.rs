@@ -5,7 +5,12 @@
 //!
 //! [`MemoryNode`]: redlock_core::MemoryNode
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "these are tests")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "these are tests"
+)]
 
 mod expiry;
 mod model;
@@ -33,15 +38,27 @@ use strategy::{steps, steps_in_real_time};
 #[test]
 fn every_intent_on_every_state() {
     let values = || std::iter::once(None).chain(Value::all().map(Some));
-    let tokens = [None, Some(Value::from(Name::Ours)), Some(Value::from(Name::Theirs))];
+    let tokens = [
+        None,
+        Some(Value::from(Name::Ours)),
+        Some(Value::from(Name::Theirs)),
+    ];
     for real in Real::all() {
-        for (lock, fence) in values().flat_map(|lock| values().map(move |fence| (lock.clone(), fence))) {
+        for (lock, fence) in
+            values().flat_map(|lock| values().map(move |fence| (lock.clone(), fence)))
+        {
             let reads_fence = |what: &What| what.takes_number() && tokens.contains(&lock);
-            let whats = ALL_WHATS.into_iter().filter(|what| fence.is_none() || reads_fence(what));
+            let whats = ALL_WHATS
+                .into_iter()
+                .filter(|what| fence.is_none() || reads_fence(what));
             for (what, other) in whats.flat_map(|what| [(what, None), (what, Some(Key::C))]) {
                 let set = |key, value: &Option<Value>| {
                     let value = value.clone()?;
-                    Some(Step::Set { key, value, lifetime: None })
+                    Some(Step::Set {
+                        key,
+                        value,
+                        lifetime: None,
+                    })
                 };
                 let steps = [
                     set(Key::A, &lock),
@@ -56,8 +73,8 @@ fn every_intent_on_every_state() {
                     }),
                 ];
                 let steps: Vec<Step> = steps.into_iter().flatten().collect();
-                let played =
-                    play(&real, &steps).unwrap_or_else(|error| panic!("{}, {steps:?}: {error}", real.name));
+                let played = play(&real, &steps)
+                    .unwrap_or_else(|error| panic!("{}, {steps:?}: {error}", real.name));
                 assert_eq!(played, Played::ToTheEnd);
             }
         }
@@ -71,11 +88,13 @@ fn random_sequences() {
     let servers = Real::all();
     runner(if long { 10_000 } else { 350 })
         .run(&steps(), |steps| {
-            servers.iter().try_for_each(|real| match play(real, &steps)? {
-                Played::ToTheEnd => Ok(()),
-                // The machine was paused for so long that a key may have expired.
-                Played::InDoubt => Err(TestCaseError::reject("in doubt")),
-            })
+            servers
+                .iter()
+                .try_for_each(|real| match play(real, &steps)? {
+                    Played::ToTheEnd => Ok(()),
+                    // The machine was paused for so long that a key may have expired.
+                    Played::InDoubt => Err(TestCaseError::reject("in doubt")),
+                })
         })
         .unwrap_or_else(|failure| panic!("{failure}"));
 }
@@ -92,7 +111,9 @@ fn random_sequences_cover_every_reply() {
                 (&step, model.take(Duration::ZERO, &step))
             {
                 let intent = what.intent("fence", Name::Ours, Lifetime::Longest);
-                let taken = reply.as_ref().is_ok_and(|reply| reply.taken_key().is_some());
+                let taken = reply
+                    .as_ref()
+                    .is_ok_and(|reply| reply.taken_key().is_some());
                 let column = match interpret(&intent, reply) {
                     _ if taken => 1,
                     Vote::Yes(_) => 0,
@@ -132,8 +153,15 @@ fn random_sequences_in_real_time() {
             Ok(())
         })
         .unwrap_or_else(|failure| panic!("{failure}"));
-    println!("{} played to the end, {} cut short by a slow machine", to_the_end.get(), in_doubt.get());
-    assert!(to_the_end.get() > 0, "the machine was too slow for every sequence");
+    println!(
+        "{} played to the end, {} cut short by a slow machine",
+        to_the_end.get(),
+        in_doubt.get()
+    );
+    assert!(
+        to_the_end.get() > 0,
+        "the machine was too slow for every sequence"
+    );
 }
 
 /// A key exists until its ttl is over, to the millisecond.
@@ -162,14 +190,22 @@ fn keys_expire_in_time() {
         ];
         for real in &servers {
             // A pause of the whole machine may spoil some attempts.
-            let played =
-                (0..10).map(|_| play(real, &steps).unwrap_or_else(|error| panic!("{}: {error}", real.name)));
-            assert!(played.into_iter().any(|played| played == Played::ToTheEnd), "the machine is too slow");
+            let played = (0..10).map(|_| {
+                play(real, &steps).unwrap_or_else(|error| panic!("{}: {error}", real.name))
+            });
+            assert!(
+                played.into_iter().any(|played| played == Played::ToTheEnd),
+                "the machine is too slow"
+            );
         }
     }
 }
 
 fn runner(cases: u32) -> TestRunner {
     // Proptest prints the shortest sequence that fails, so no file is needed.
-    TestRunner::new(Config { cases, failure_persistence: None, ..Config::default() })
+    TestRunner::new(Config {
+        cases,
+        failure_persistence: None,
+        ..Config::default()
+    })
 }

@@ -35,19 +35,33 @@ impl Model {
 
 fn take(node: &mut MemoryNode, now: Instant, step: &Step) -> Told {
     match step {
-        Step::CarryOut { lock, other, fence, what, name, lifetime } => {
+        Step::CarryOut {
+            lock,
+            other,
+            fence,
+            what,
+            name,
+            lifetime,
+        } => {
             let intent = what.intent(fence.name(), *name, *lifetime);
             let extras = what.extras(other.map(|other| [lock.name(), other.name()]));
             Told::Reply(Ok(match what.delayed_release(*name) {
-                Some(release) => {
-                    node.execute_delayed_release(now, &command(lock.name(), intent), &extras, release)
-                }
+                Some(release) => node.execute_delayed_release(
+                    now,
+                    &command(lock.name(), intent),
+                    &extras,
+                    release,
+                ),
                 None => node.execute_with_extras(now, lock.name(), &intent, &extras),
             }))
         }
         Step::Get(key) => Told::Value(node.get(now, key.name()).map(str::to_owned)),
         Step::Pttl(key) => Told::Pttl(node.pttl(now, key.name()).as_redis()),
-        Step::Set { key, value, lifetime } => {
+        Step::Set {
+            key,
+            value,
+            lifetime,
+        } => {
             let ttl = lifetime.map(|lifetime| lifetime.ttl().as_duration());
             node.set(now, key.name(), &value.0, ttl);
             Told::Nothing

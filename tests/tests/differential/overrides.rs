@@ -8,11 +8,23 @@ use super::step::{Lifetime, Name, Value, What};
 
 #[test]
 fn every_override_on_every_state() {
-    let [primary] = &shared_primaries(1)[..] else { panic!("one node") };
-    let mut connection = Client::open(primary.url()).unwrap().get_connection().unwrap();
-    let (now, keys) = (Instant::EPOCH, [unique("override-lock"), unique("override-fence")]);
+    let [primary] = &shared_primaries(1)[..] else {
+        panic!("one node")
+    };
+    let mut connection = Client::open(primary.url())
+        .unwrap()
+        .get_connection()
+        .unwrap();
+    let (now, keys) = (
+        Instant::EPOCH,
+        [unique("override-lock"), unique("override-fence")],
+    );
     let [ours, theirs] = [Name::Ours, Name::Theirs].map(|name| Value::from(name).0);
-    let time = What::ProposeTime.extras(None).proposal.and_then(FencingToken::new).unwrap();
+    let time = What::ProposeTime
+        .extras(None)
+        .proposal
+        .and_then(FencingToken::new)
+        .unwrap();
     let (number, take_over) = (time.to_string(), Override::TakeOver(Name::Ours.token()));
     let scripts = [
         (
@@ -22,7 +34,13 @@ fn every_override_on_every_state() {
             Name::Ours,
             vec![&ours, "60000", &number],
         ),
-        (script::TAKE_OVER, take_over, What::SetNxPx, Name::Theirs, vec![&theirs, "60000", &ours]),
+        (
+            script::TAKE_OVER,
+            take_over,
+            What::SetNxPx,
+            Name::Theirs,
+            vec![&theirs, "60000", &ours],
+        ),
         (
             script::FENCED_TAKE_OVER,
             take_over,
@@ -35,29 +53,51 @@ fn every_override_on_every_state() {
     for state in values().flat_map(|value| [[value.clone(), None], [Some(ours.clone()), value]]) {
         for (script, overridden, what, name, arguments) in &scripts {
             let mut model = MemoryNode::new();
-            for (key, value) in
-                keys.iter().zip(&state).filter_map(|(key, value)| Some((key, value.as_ref()?)))
+            for (key, value) in keys
+                .iter()
+                .zip(&state)
+                .filter_map(|(key, value)| Some((key, value.as_ref()?)))
             {
                 model.set(now, key, value, None);
-                cmd("SET").arg(key).arg(value).exec(&mut connection).unwrap();
+                cmd("SET")
+                    .arg(key)
+                    .arg(value)
+                    .exec(&mut connection)
+                    .unwrap();
             }
             let intent = what.intent(&keys[1], *name, Lifetime::Minutes(1));
             let in_memory = MemoryScript::Override(*overridden);
-            let modelled =
-                match model.execute_script(now, &keys[0], &intent, &what.extras(None), &in_memory, None) {
-                    Reply::Nil => Some(redis::Value::Nil),
-                    Reply::Ok => Some(redis::Value::Okay),
-                    Reply::Int(number) => Some(redis::Value::Int(number)),
-                    Reply::Text(text) => Some(redis::Value::BulkString(text.into())),
-                    _ => None,
-                };
-            let real = cmd("EVAL").arg(script).arg(2).arg(&keys).arg(arguments).query(&mut connection).ok();
+            let modelled = match model.execute_script(
+                now,
+                &keys[0],
+                &intent,
+                &what.extras(None),
+                &in_memory,
+                None,
+            ) {
+                Reply::Nil => Some(redis::Value::Nil),
+                Reply::Ok => Some(redis::Value::Okay),
+                Reply::Int(number) => Some(redis::Value::Int(number)),
+                Reply::Text(text) => Some(redis::Value::BulkString(text.into())),
+                _ => None,
+            };
+            let real = cmd("EVAL")
+                .arg(script)
+                .arg(2)
+                .arg(&keys)
+                .arg(arguments)
+                .query(&mut connection)
+                .ok();
             assert_eq!(real, modelled, "{overridden:?} on {state:?}");
             for key in &keys {
                 let value: Option<String> = cmd("GET").arg(key).query(&mut connection).unwrap();
                 let ttl: i64 = cmd("PTTL").arg(key).query(&mut connection).unwrap();
                 let modelled = (model.get(now, key), model.pttl(now, key).as_redis().min(0));
-                assert_eq!((value.as_deref(), ttl.min(0)), modelled, "{overridden:?} on {state:?}");
+                assert_eq!(
+                    (value.as_deref(), ttl.min(0)),
+                    modelled,
+                    "{overridden:?} on {state:?}"
+                );
                 cmd("DEL").arg(key).exec(&mut connection).unwrap();
             }
         }

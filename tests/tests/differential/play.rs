@@ -21,7 +21,9 @@ pub(crate) enum Played {
 /// Executes the steps, then compares every key.
 pub(crate) fn play(real: &Real, steps: &[Step]) -> Result<Played, TestCaseError> {
     let session = real.begin();
-    let look = ALL_KEYS.into_iter().flat_map(|key| [Step::Get(key), Step::Pttl(key)]);
+    let look = ALL_KEYS
+        .into_iter()
+        .flat_map(|key| [Step::Get(key), Step::Pttl(key)]);
     let steps: Vec<Step> = steps.iter().cloned().chain(look).collect();
     let played = take(&session, &steps);
     session.clear();

@@ -44,13 +44,15 @@ pub(crate) struct Session<'a> {
 impl Real {
     /// Connects with each protocol, and for each way to send intents.
     pub(crate) fn all() -> Vec<Self> {
-        let [primary] = &shared_primaries(1)[..] else { panic!("one node") };
-        let dialect = Capabilities::detect(primary);
-        let ways: &[Way] = match dialect.can_release_without_scripts() && dialect.can_extend_without_scripts()
-        {
-            true => &[Way::Commands, Way::Scripts],
-            false => &[Way::Scripts],
+        let [primary] = &shared_primaries(1)[..] else {
+            panic!("one node")
         };
+        let dialect = Capabilities::detect(primary);
+        let ways: &[Way] =
+            match dialect.can_release_without_scripts() && dialect.can_extend_without_scripts() {
+                true => &[Way::Commands, Way::Scripts],
+                false => &[Way::Scripts],
+            };
         println!("the server has {dialect}; spoken to by way of {ways:?}");
         let protocols = [Protocol::Resp2, Protocol::Resp3];
         protocols
@@ -60,15 +62,24 @@ impl Real {
     }
 
     fn connect(protocol: Protocol, way: Way) -> Self {
-        let [primary] = &shared_primaries(1)[..] else { panic!("one node") };
+        let [primary] = &shared_primaries(1)[..] else {
+            panic!("one node")
+        };
         let version = match protocol {
             Protocol::Resp2 => "resp2",
             Protocol::Resp3 => "resp3",
         };
         let client = Client::open(format!("{}?protocol={version}", primary.url())).unwrap();
-        let connection = Blocking { way, connection: Arc::new(Mutex::new(client.get_connection().unwrap())) };
+        let connection = Blocking {
+            way,
+            connection: Arc::new(Mutex::new(client.get_connection().unwrap())),
+        };
         let nodes = [Node::connection("real", connection.clone())].into();
-        let real = Self { name: format!("{protocol:?} {way:?}"), connection, nodes };
+        let real = Self {
+            name: format!("{protocol:?} {way:?}"),
+            connection,
+            nodes,
+        };
         real.learn();
         real
     }
@@ -78,37 +89,59 @@ impl Real {
         let session = self.begin();
         for what in [What::CompareAndDelete, What::CompareAndPexpire] {
             let intent = what.intent("unused", Name::Ours, Lifetime::Minutes(1));
-            assert_eq!(session.carry_out(Key::A, intent, &CommandExtras::default()), Ok(Reply::Int(0)));
+            assert_eq!(
+                session.carry_out(Key::A, intent, &CommandExtras::default()),
+                Ok(Reply::Int(0))
+            );
         }
     }
 
     pub(crate) fn begin(&self) -> Session<'_> {
-        Session { real: self, names: ALL_KEYS.map(|key| unique(&format!("differential-{key:?}"))) }
+        Session {
+            real: self,
+            names: ALL_KEYS.map(|key| unique(&format!("differential-{key:?}"))),
+        }
     }
 }
 
 impl Session<'_> {
     pub(crate) fn take(&self, step: &Step) -> Told {
         match step {
-            Step::CarryOut { lock, other, fence, what, name, lifetime } => {
+            Step::CarryOut {
+                lock,
+                other,
+                fence,
+                what,
+                name,
+                lifetime,
+            } => {
                 let intent = what.intent(self.name(*fence), *name, *lifetime);
                 let extras = what.extras(other.map(|other| [self.name(*lock), self.name(other)]));
                 let Some(release) = what.delayed_release(*name) else {
                     return Told::Reply(self.carry_out(*lock, intent, &extras));
                 };
                 // The script itself: no compare command can tell that a key has the replacement already.
-                let keys: Vec<_> = [*lock].into_iter().chain(*other).map(|key| self.name(key)).collect();
+                let keys: Vec<_> = [*lock]
+                    .into_iter()
+                    .chain(*other)
+                    .map(|key| self.name(key))
+                    .collect();
                 let mut eval = cmd("EVAL");
                 eval.arg(script::DELAYED_RELEASE)
                     .arg(keys.len())
                     .arg(keys)
                     .arg(name.token().to_hex().as_str());
-                eval.arg(lifetime.ttl().as_millis()).arg(release.replacement.to_hex().as_str());
+                eval.arg(lifetime.ttl().as_millis())
+                    .arg(release.replacement.to_hex().as_str());
                 Told::Reply(Ok(Reply::Int(self.ask(&eval))))
             }
             Step::Get(key) => Told::Value(self.ask(cmd("GET").arg(self.name(*key)))),
             Step::Pttl(key) => Told::Pttl(self.ask(cmd("PTTL").arg(self.name(*key)))),
-            Step::Set { key, value, lifetime } => {
+            Step::Set {
+                key,
+                value,
+                lifetime,
+            } => {
                 let mut set = cmd("SET");
                 set.arg(self.name(*key)).arg(&value.0);
                 if let Some(lifetime) = lifetime {
@@ -119,7 +152,9 @@ impl Session<'_> {
             }
             Step::Del(key) => Told::Existed(self.ask(cmd("DEL").arg(self.name(*key)))),
             // 1 ms after the beginning of 1970.
-            Step::Expire(key) => Told::Existed(self.ask(cmd("PEXPIREAT").arg(self.name(*key)).arg(1))),
+            Step::Expire(key) => {
+                Told::Existed(self.ask(cmd("PEXPIREAT").arg(self.name(*key)).arg(1)))
+            }
             Step::Pause => {
                 std::thread::sleep(PAUSE);
                 Told::Nothing
@@ -130,12 +165,18 @@ impl Session<'_> {
     /// Sends an intent like a lease does.
     fn carry_out(&self, lock: Key, intent: Intent, extras: &CommandExtras) -> Result<Reply, Fault> {
         let command = command(self.name(lock), intent);
-        let reply = self.real.nodes.send_with_extras(&command, extras).now_or_never();
+        let reply = self
+            .real
+            .nodes
+            .send_with_extras(&command, extras)
+            .now_or_never();
         reply.expect("a reply at once, because the connection blocks")
     }
 
     fn ask<T: FromRedisValue>(&self, command: &Cmd) -> T {
-        command.query(&mut *self.real.connection.connection.lock().unwrap()).unwrap()
+        command
+            .query(&mut *self.real.connection.connection.lock().unwrap())
+            .unwrap()
     }
 
     fn name(&self, key: Key) -> &str {
@@ -156,7 +197,10 @@ struct Blocking {
 }
 
 impl Connection for Blocking {
-    fn call(&self, command: Cmd) -> impl Future<Output = RedisResult<redis::Value>> + Send + 'static {
+    fn call(
+        &self,
+        command: Cmd,
+    ) -> impl Future<Output = RedisResult<redis::Value>> + Send + 'static {
         let this = self.clone();
         async move {
             // Only scripts with one key. Fencing always needs a script, with two.
@@ -166,7 +210,10 @@ impl Connection for Blocking {
             if is_script && this.way == Way::Commands {
                 return redis::parse_redis_value(b"-NOPERM no scripts\r\n");
             }
-            this.connection.lock().unwrap().req_packed_command(&command.get_packed_command())
+            this.connection
+                .lock()
+                .unwrap()
+                .req_packed_command(&command.get_packed_command())
         }
     }
 }

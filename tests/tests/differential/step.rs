@@ -4,7 +4,8 @@ use std::fmt;
 use std::time::Duration;
 
 use redlock_core::{
-    Command, CommandExtras, CommandId, DelayedRelease, Fault, Instant, Intent, NodeId, Reply, Token, Ttl,
+    Command, CommandExtras, CommandId, DelayedRelease, Fault, Instant, Intent, NodeId, Reply,
+    Token, Ttl,
 };
 
 /// One operation on a node.
@@ -84,7 +85,10 @@ pub(crate) const ALL_WHATS: [What; 8] = [
 
 impl What {
     pub(crate) const fn acquires(self) -> bool {
-        !matches!(self, Self::CompareAndDelete | Self::CompareAndPexpire | Self::DelayedRelease)
+        !matches!(
+            self,
+            Self::CompareAndDelete | Self::CompareAndPexpire | Self::DelayedRelease
+        )
     }
 
     pub(crate) const fn takes_number(self) -> bool {
@@ -118,17 +122,30 @@ impl What {
         let (token, ttl) = (name.token(), lifetime.ttl());
         match self {
             Self::SetNxPx => Intent::SetNxPx { token, ttl },
-            Self::FencedAcquire | Self::ProposeNothing | Self::ProposeTime | Self::ProposeTooMuch => {
-                Intent::FencedAcquire { fence: fence.into(), token, ttl }
-            }
+            Self::FencedAcquire
+            | Self::ProposeNothing
+            | Self::ProposeTime
+            | Self::ProposeTooMuch => Intent::FencedAcquire {
+                fence: fence.into(),
+                token,
+                ttl,
+            },
             Self::CompareAndDelete => Intent::CompareAndDelete { token },
-            Self::CompareAndPexpire | Self::DelayedRelease => Intent::CompareAndPexpire { token, ttl },
+            Self::CompareAndPexpire | Self::DelayedRelease => {
+                Intent::CompareAndPexpire { token, ttl }
+            }
         }
     }
 }
 
 pub(crate) fn command(key: &str, intent: Intent) -> Command {
-    Command { id: CommandId::new(0), node: NodeId::new(0), deadline: Instant::EPOCH, key: key.into(), intent }
+    Command {
+        id: CommandId::new(0),
+        node: NodeId::new(0),
+        deadline: Instant::EPOCH,
+        key: key.into(),
+        intent,
+    }
 }
 
 /// One of two tokens.
@@ -181,7 +198,12 @@ impl Value {
     /// Values that could be mistaken for a token or a counter.
     pub(crate) fn all() -> impl Iterator<Item = Self> {
         let [ours, theirs] = [Name::Ours, Name::Theirs].map(|name| Self::from(name).0);
-        let near = [ours.to_uppercase(), ours[1..].to_owned(), format!("{ours}\n"), format!("{ours}\0")];
+        let near = [
+            ours.to_uppercase(),
+            ours[1..].to_owned(),
+            format!("{ours}\n"),
+            format!("{ours}\0"),
+        ];
         let odd = ODD.map(str::to_owned);
         [ours, theirs].into_iter().chain(near).chain(odd).map(Self)
     }

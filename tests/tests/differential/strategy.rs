@@ -7,7 +7,12 @@ use proptest::sample::select;
 use super::step::{ALL_KEYS, ALL_WHATS, Lifetime, Name, Step, Value};
 
 pub(crate) fn steps() -> impl Strategy<Value = Vec<Step>> {
-    vec(step(prop_oneof![9 => (1..=90_u16).prop_map(Lifetime::Minutes), 1 => Just(Lifetime::Longest)]), 1..60)
+    vec(
+        step(
+            prop_oneof![9 => (1..=90_u16).prop_map(Lifetime::Minutes), 1 => Just(Lifetime::Longest)],
+        ),
+        1..60,
+    )
 }
 
 /// Sequences with one or two pauses, because each takes time.
@@ -17,7 +22,9 @@ pub(crate) fn steps_in_real_time() -> impl Strategy<Value = Vec<Step>> {
     between_pauses.prop_map(|parts| parts.join(&Step::Pause))
 }
 
-fn step(lifetime: impl Strategy<Value = Lifetime> + Clone + 'static) -> impl Strategy<Value = Step> {
+fn step(
+    lifetime: impl Strategy<Value = Lifetime> + Clone + 'static,
+) -> impl Strategy<Value = Step> {
     let (key, what) = (|| select(&ALL_KEYS[..]), select(&ALL_WHATS[..]));
     let name = select(&[Name::Ours, Name::Theirs][..]);
     let locks = (key(), prop::option::of(key()))
@@ -32,11 +39,12 @@ fn step(lifetime: impl Strategy<Value = Lifetime> + Clone + 'static) -> impl Str
             lifetime,
         },
     );
-    let set = (key(), value(), prop::option::of(lifetime)).prop_map(|(key, value, lifetime)| Step::Set {
-        key,
-        value,
-        lifetime,
-    });
+    let set =
+        (key(), value(), prop::option::of(lifetime)).prop_map(|(key, value, lifetime)| Step::Set {
+            key,
+            value,
+            lifetime,
+        });
     prop_oneof![
         8 => carry_out,
         2 => set,

@@ -13,8 +13,8 @@ use std::process::Command;
 use std::sync::Once;
 
 use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
-    KeyUsagePurpose, date_time_ymd,
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
+    KeyPair, KeyUsagePurpose, date_time_ymd,
 };
 use redis::cmd;
 use redlock_tests::harness::{
@@ -38,9 +38,14 @@ impl Authority {
     /// Creates an authority.
     pub fn new() -> Self {
         let mut params = CertificateParams::new([]).unwrap();
-        params.distinguished_name.push(DnType::CommonName, unique("authority"));
+        params
+            .distinguished_name
+            .push(DnType::CommonName, unique("authority"));
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
+        params.key_usages = vec![
+            KeyUsagePurpose::KeyCertSign,
+            KeyUsagePurpose::DigitalSignature,
+        ];
         Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
     }
 
@@ -62,12 +67,17 @@ impl Authority {
     fn sign(&self, name: &str, change: impl FnOnce(&mut CertificateParams)) -> Identity {
         let mut params = CertificateParams::new([name.to_owned()]).unwrap();
         params.distinguished_name.push(DnType::CommonName, name);
-        params.extended_key_usages =
-            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        params.extended_key_usages = vec![
+            ExtendedKeyUsagePurpose::ServerAuth,
+            ExtendedKeyUsagePurpose::ClientAuth,
+        ];
         change(&mut params);
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.0).unwrap();
-        Identity { certificate: certificate.pem(), key: key.serialize_pem() }
+        Identity {
+            certificate: certificate.pem(),
+            key: key.serialize_pem(),
+        }
     }
 }
 
@@ -106,7 +116,11 @@ impl TlsServer {
     ) -> Self {
         assert_tls_is_there();
         let address = unused_address();
-        let port = address.rsplit_once(':').expect("an address has a port").1.to_owned();
+        let port = address
+            .rsplit_once(':')
+            .expect("an address has a port")
+            .1
+            .to_owned();
         let server = server
             .of_the_system()
             .file("ca.crt", &authority.certificate())
@@ -133,12 +147,18 @@ impl TlsServer {
 
     /// The TLS port.
     pub fn port(&self) -> &str {
-        self.address.rsplit_once(':').expect("an address has a port").1
+        self.address
+            .rsplit_once(':')
+            .expect("an address has a port")
+            .1
     }
 
     /// Shows this certificate on new connections.
     pub fn set_identity(&self, identity: &Identity) {
-        self.replace_files(&[("own.crt", &identity.certificate), ("own.key", &identity.key)]);
+        self.replace_files(&[
+            ("own.crt", &identity.certificate),
+            ("own.key", &identity.key),
+        ]);
     }
 
     /// Accepts new connections only from clients with a certificate of this authority.
@@ -170,15 +190,28 @@ impl TlsCluster {
     #[track_caller]
     pub fn start(authority: &Authority) -> Self {
         let start = |name: &str, value: &str| {
-            let member =
-                Server::builder().direct().arg("--cluster-enabled", "yes").arg("--tls-cluster", "yes");
-            TlsServer::start_with(member.arg(name, value), authority, &authority.identity("localhost"), true)
+            let member = Server::builder()
+                .direct()
+                .arg("--cluster-enabled", "yes")
+                .arg("--tls-cluster", "yes");
+            TlsServer::start_with(
+                member.arg(name, value),
+                authority,
+                &authority.identity("localhost"),
+                true,
+            )
         };
         let seed = start("--bind", "127.0.0.1 127.0.0.2");
         let primary = start("--cluster-announce-hostname", "primary.example");
         let (mut at_seed, mut at_primary) = (seed.server.connection(), primary.server.connection());
-        cmd("CLUSTER").arg(("ADDSLOTSRANGE", 0, 16_383)).exec(&mut at_primary).unwrap();
-        cmd("CLUSTER").arg(("MEET", "127.0.0.1", primary.port())).exec(&mut at_seed).unwrap();
+        cmd("CLUSTER")
+            .arg(("ADDSLOTSRANGE", 0, 16_383))
+            .exec(&mut at_primary)
+            .unwrap();
+        cmd("CLUSTER")
+            .arg(("MEET", "127.0.0.1", primary.port()))
+            .exec(&mut at_seed)
+            .unwrap();
         wait_until("the cluster is ready", HANG_LIMIT, || {
             let slots: redis::Value = cmd("CLUSTER").arg("SLOTS").query(&mut at_seed).unwrap();
             format!("{slots:?}").contains("primary.example")

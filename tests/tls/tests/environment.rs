@@ -1,6 +1,10 @@
 //! The environment names the certificate authority, and the program has no settings for certificates.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::panic,
+    reason = "a test fails by panicking"
+)]
 
 use std::env;
 use std::process::Command;
@@ -21,13 +25,20 @@ fn ssl_cert_file_names_the_authority() {
     let file = server.server.socket().with_file_name("ca.crt");
     let run = |with_file: bool| {
         let mut program = Command::new(env::current_exe().unwrap());
-        program.args(["--ignored", "--exact", "program_without_certificate_settings"]);
+        program.args([
+            "--ignored",
+            "--exact",
+            "program_without_certificate_settings",
+        ]);
         program.env(URL, server.url());
         if with_file {
             program.env("SSL_CERT_FILE", &file);
         }
         let output = program.output().unwrap();
-        (output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned())
+        (
+            output.status.success(),
+            String::from_utf8_lossy(&output.stdout).into_owned(),
+        )
     };
     let (done, said) = run(true);
     assert!(done && said.contains("1 passed"), "{said}");
@@ -39,11 +50,20 @@ fn ssl_cert_file_names_the_authority() {
 #[ignore = "run by the other test, in a process of its own"]
 fn program_without_certificate_settings() {
     #[allow(deprecated, reason = "local servers need no post-quantum key exchange")]
-    rustls::crypto::ring::default_provider().install_default().unwrap();
+    rustls::crypto::ring::default_provider()
+        .install_default()
+        .unwrap();
     tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let config = Config::builder().operation_timeout(redlock_tests::harness::HANG_LIMIT).build().unwrap();
+        let config = Config::builder()
+            .operation_timeout(redlock_tests::harness::HANG_LIMIT)
+            .build()
+            .unwrap();
         let manager = Manager::single(env::var(URL).unwrap(), config).unwrap();
-        let lease = manager.lock("tls").acquire().await.unwrap_or_else(|error| panic!("{error}"));
+        let lease = manager
+            .lock("tls")
+            .acquire()
+            .await
+            .unwrap_or_else(|error| panic!("{error}"));
         lease.release().await.unwrap();
     });
 }

@@ -1,6 +1,10 @@
 //! A program that has not installed a crypto provider for rustls gets an error before it connects, and no panic.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::panic,
+    reason = "a test fails by panicking"
+)]
 
 use redlock_driver::{Config, ConfigError, Connect, IntoNode, Manager, Node};
 
@@ -20,7 +24,10 @@ fn every_node_with_tls_is_refused<R: Connect + Default>() {
         refusal::<R>(Node::sentinel([plain], "mymaster").primary_like(tls)),
     ];
     for text in refusals {
-        assert!(text.contains("redis-a:6380") && text.contains("install_default()"), "{text}");
+        assert!(
+            text.contains("redis-a:6380") && text.contains("install_default()"),
+            "{text}"
+        );
         assert!(!text.contains("hunter2"), "{text}");
     }
     assert!(Manager::<R>::single(plain, Config::default()).is_ok());
@@ -33,6 +40,10 @@ fn tls_without_a_crypto_provider_is_refused() {
     every_node_with_tls_is_refused::<redlock_async_std::AsyncStd>();
 
     #[allow(deprecated, reason = "local servers need no post-quantum key exchange")]
-    rustls::crypto::ring::default_provider().install_default().unwrap();
-    assert!(Manager::<redlock_tokio::Tokio>::single("rediss://redis-a:6380", Config::default()).is_ok());
+    rustls::crypto::ring::default_provider()
+        .install_default()
+        .unwrap();
+    assert!(
+        Manager::<redlock_tokio::Tokio>::single("rediss://redis-a:6380", Config::default()).is_ok()
+    );
 }

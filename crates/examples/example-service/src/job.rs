@@ -11,7 +11,9 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// Does the job while this process holds its lease, and waits for the lease otherwise. Returns only if no lease can be
 /// acquired at all, for example because of a setting.
 pub(crate) async fn run(manager: &Manager) -> Result<(), Error> {
-    let lock = manager.lock("lock:reminders").auto_renew(Renewal::ThirdOfTtl);
+    let lock = manager
+        .lock("lock:reminders")
+        .auto_renew(Renewal::ThirdOfTtl);
     loop {
         match lock.acquire_within(INTERVAL).await {
             Ok(lease) => {

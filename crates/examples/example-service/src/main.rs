@@ -46,7 +46,10 @@ async fn serve() -> Result<(), Box<dyn Error>> {
     info!("listening on http://{}", listener.local_addr()?);
 
     let app = Router::new()
-        .route("/orders/{order}/ship", post(orders::ship).with_state((manager.clone(), database)))
+        .route(
+            "/orders/{order}/ship",
+            post(orders::ship).with_state((manager.clone(), database)),
+        )
         .route("/health", get(health::health))
         .route("/metrics", get(metrics::metrics))
         .with_state(manager.clone());
@@ -67,7 +70,11 @@ fn manager() -> Result<Manager, ConfigError> {
     let urls = urls.unwrap_or_else(|_| "redis://127.0.0.1:6379".to_owned());
     // The URL of Sentinel or a Cluster has commas between its hosts.
     let is_list = urls.split(',').all(|url| url.contains("://"));
-    let urls: Vec<&str> = if is_list { urls.split(',').collect() } else { vec![&urls] };
+    let urls: Vec<&str> = if is_list {
+        urls.split(',').collect()
+    } else {
+        vec![&urls]
+    };
     match urls[..] {
         [url] => Manager::single(url, Config::default()),
         _ => Manager::redlock(urls, Config::default()),
@@ -77,7 +84,10 @@ fn manager() -> Result<Manager, ConfigError> {
 /// Makes the pool of connections to PostgreSQL, which also connects when it is first used.
 fn database() -> Result<Pool, Box<dyn Error>> {
     let url = env::var("DATABASE_URL").map_err(|error| format!("DATABASE_URL: {error}"))?;
-    let config = deadpool_postgres::Config { url: Some(url), ..Default::default() };
+    let config = deadpool_postgres::Config {
+        url: Some(url),
+        ..Default::default()
+    };
     Ok(config.create_pool(Some(Runtime::Tokio1), NoTls)?)
 }
 

@@ -13,12 +13,23 @@ pub(crate) async fn metrics(State(manager): State<Manager>) -> impl IntoResponse
 }
 
 fn nodes(health: &Health) -> String {
-    let usable = header("usable", "gauge", "Whether a majority of the nodes is usable.")
-        + &format!("redlock_usable {}\n", u8::from(health.is_usable()));
+    let usable = header(
+        "usable",
+        "gauge",
+        "Whether a majority of the nodes is usable.",
+    ) + &format!("redlock_usable {}\n", u8::from(health.is_usable()));
     let mut states = header("node_state", "gauge", "Whether a node is in this state.");
-    let mut outages = header("node_down_seconds", "gauge", "For how long a node has been down.");
+    let mut outages = header(
+        "node_down_seconds",
+        "gauge",
+        "For how long a node has been down.",
+    );
     let mut reasons = header("node_down_info", "gauge", "Why a node is down.");
-    let mut primaries = header("node_primary_info", "gauge", "The primary that the sentinels name.");
+    let mut primaries = header(
+        "node_primary_info",
+        "gauge",
+        "The primary that the sentinels name.",
+    );
     for node in health.nodes() {
         let name = label("node", node.name());
         let (current, seconds) = match node.state() {
@@ -27,17 +38,27 @@ fn nodes(health: &Health) -> String {
             _ => ("unused", 0.0),
         };
         for state in ["unused", "connected", "down"] {
-            states +=
-                &format!("redlock_node_state{{{name},state=\"{state}\"}} {}\n", u8::from(state == current));
+            states += &format!(
+                "redlock_node_state{{{name},state=\"{state}\"}} {}\n",
+                u8::from(state == current)
+            );
         }
         outages += &format!("redlock_node_down_seconds{{{name}}} {seconds}\n");
         if let NodeState::Down { cause, .. } = node.state() {
             // Not the whole text, because each different value would begin a new series.
-            let reason = cause.code().map_or_else(|| format!("{:?}", cause.kind()), str::to_owned);
-            reasons += &format!("redlock_node_down_info{{{name},{}}} 1\n", label("reason", &reason));
+            let reason = cause
+                .code()
+                .map_or_else(|| format!("{:?}", cause.kind()), str::to_owned);
+            reasons += &format!(
+                "redlock_node_down_info{{{name},{}}} 1\n",
+                label("reason", &reason)
+            );
         }
         if let Some(primary) = node.primary() {
-            primaries += &format!("redlock_node_primary_info{{{name},{}}} 1\n", label("primary", primary));
+            primaries += &format!(
+                "redlock_node_primary_info{{{name},{}}} 1\n",
+                label("primary", primary)
+            );
         }
     }
     [usable, states, outages, reasons, primaries].concat()
@@ -46,31 +67,94 @@ fn nodes(health: &Health) -> String {
 fn work(stats: &Stats) -> String {
     let counters = [
         ("acquired", stats.acquired, "Leases that were acquired."),
-        ("not_acquired", stats.not_acquired, "Acquires that ended without a lease."),
-        ("taken", stats.taken, "Calls that failed because another client has the resource."),
-        ("unreachable", stats.unreachable, "Calls that failed because too few nodes gave a usable reply."),
+        (
+            "not_acquired",
+            stats.not_acquired,
+            "Acquires that ended without a lease.",
+        ),
+        (
+            "taken",
+            stats.taken,
+            "Calls that failed because another client has the resource.",
+        ),
+        (
+            "unreachable",
+            stats.unreachable,
+            "Calls that failed because too few nodes gave a usable reply.",
+        ),
         ("renewed", stats.renewed, "Successful renewals."),
-        ("renewals_failed", stats.renewals_failed, "Renewals that failed and were repeated."),
+        (
+            "renewals_failed",
+            stats.renewals_failed,
+            "Renewals that failed and were repeated.",
+        ),
         ("released", stats.released, "Successful releases."),
-        ("not_released", stats.not_released, "Releases that too few nodes have confirmed."),
-        ("lost", stats.lost, "Leases that were lost while they were held."),
-        ("already_expired", stats.already_expired, "Releases of a lease that had already ended."),
+        (
+            "not_released",
+            stats.not_released,
+            "Releases that too few nodes have confirmed.",
+        ),
+        (
+            "lost",
+            stats.lost,
+            "Leases that were lost while they were held.",
+        ),
+        (
+            "already_expired",
+            stats.already_expired,
+            "Releases of a lease that had already ended.",
+        ),
         // These stay zero until the service uses a queue.
-        ("items_added", stats.items_added, "Items that were added to queues."),
-        ("items_claimed", stats.items_claimed, "Items that were claimed."),
-        ("items_completed", stats.items_completed, "Items that were completed."),
-        ("items_given_back", stats.items_given_back, "Items that were given back or set aside."),
-        ("claims_lost", stats.claims_lost, "Claims that were lost while they were held."),
-        ("queue_errors", stats.queue_errors, "Operations of queues that failed."),
+        (
+            "items_added",
+            stats.items_added,
+            "Items that were added to queues.",
+        ),
+        (
+            "items_claimed",
+            stats.items_claimed,
+            "Items that were claimed.",
+        ),
+        (
+            "items_completed",
+            stats.items_completed,
+            "Items that were completed.",
+        ),
+        (
+            "items_given_back",
+            stats.items_given_back,
+            "Items that were given back or set aside.",
+        ),
+        (
+            "claims_lost",
+            stats.claims_lost,
+            "Claims that were lost while they were held.",
+        ),
+        (
+            "queue_errors",
+            stats.queue_errors,
+            "Operations of queues that failed.",
+        ),
     ];
-    let mut text = header("running", "gauge", "Leases, acquires and clean-ups in progress.");
+    let mut text = header(
+        "running",
+        "gauge",
+        "Leases, acquires and clean-ups in progress.",
+    );
     text += &format!("redlock_running {}\n", stats.running);
     for (name, value, help) in counters {
         text += &header(&format!("{name}_total"), "counter", help);
         text += &format!("redlock_{name}_total {value}\n");
     }
-    text + &histogram("wait_seconds", &stats.waited, "How long callers have waited for leases.")
-        + &histogram("hold_seconds", &stats.held, "How long callers have held leases.")
+    text + &histogram(
+        "wait_seconds",
+        &stats.waited,
+        "How long callers have waited for leases.",
+    ) + &histogram(
+        "hold_seconds",
+        &stats.held,
+        "How long callers have held leases.",
+    )
 }
 
 fn histogram(name: &str, times: &Histogram, help: &str) -> String {
@@ -79,7 +163,9 @@ fn histogram(name: &str, times: &Histogram, help: &str) -> String {
         text += &format!("{name}_bucket{{le=\"{}\"}} {count}\n", bound.as_secs_f64());
     }
     let (count, sum) = (times.count(), times.sum().as_secs_f64());
-    text + &format!("{name}_bucket{{le=\"+Inf\"}} {count}\n{name}_sum {sum}\n{name}_count {count}\n")
+    text + &format!(
+        "{name}_bucket{{le=\"+Inf\"}} {count}\n{name}_sum {sum}\n{name}_count {count}\n"
+    )
 }
 
 fn header(name: &str, kind: &str, help: &str) -> String {
@@ -88,5 +174,8 @@ fn header(name: &str, kind: &str, help: &str) -> String {
 
 /// Formats a label. The names that redlock returns have no line ends.
 fn label(name: &str, value: &str) -> String {
-    format!("{name}=\"{}\"", value.replace('\\', r"\\").replace('"', "\\\""))
+    format!(
+        "{name}=\"{}\"",
+        value.replace('\\', r"\\").replace('"', "\\\"")
+    )
 }

@@ -20,8 +20,15 @@ pub(crate) async fn ship(
         .lock(format!("lock:{{orders}}:{order}")) // such as lock:{orders}:42
         .shared_fencing("lock:{orders}:fence")
         .auto_renew(Renewal::ThirdOfTtl)
-        .configure(|settings| settings.fencing_by_clock(true).max_hold(Duration::from_secs(60)));
-    match lock.run(async |lease| work(&database, order, lease).await).await {
+        .configure(|settings| {
+            settings
+                .fencing_by_clock(true)
+                .max_hold(Duration::from_secs(60))
+        });
+    match lock
+        .run(async |lease| work(&database, order, lease).await)
+        .await
+    {
         // In both cases the work has finished, and `done` is its result.
         Ok(done) | Err(RunError::LostMeanwhile { done, .. }) => done?,
         Err(error) => return Err(NotShipped::Lease(error.into())),
@@ -32,8 +39,13 @@ pub(crate) async fn ship(
 async fn work(database: &Pool, order: i64, lease: &Lease) -> Result<(), NotShipped> {
     let fence = i64::try_from(lease.require_fencing_token()?)?;
 
-    let begin = "UPDATE orders SET fence = GREATEST(fence, $2) WHERE id = $1 RETURNING fence, state";
-    let row = database.get().await?.query_opt(begin, &[&order, &fence]).await?;
+    let begin =
+        "UPDATE orders SET fence = GREATEST(fence, $2) WHERE id = $1 RETURNING fence, state";
+    let row = database
+        .get()
+        .await?
+        .query_opt(begin, &[&order, &fence])
+        .await?;
     let row = row.ok_or(NotShipped::NoSuchOrder)?;
     if row.try_get::<_, &str>("state")? == "shipped" {
         return Ok(());
@@ -45,7 +57,13 @@ async fn work(database: &Pool, order: i64, lease: &Lease) -> Result<(), NotShipp
     book_carrier(order).await;
 
     let finish = "UPDATE orders SET state = 'shipped' WHERE id = $1 AND fence = $2";
-    if database.get().await?.execute(finish, &[&order, &fence]).await? == 0 {
+    if database
+        .get()
+        .await?
+        .execute(finish, &[&order, &fence])
+        .await?
+        == 0
+    {
         return Err(NotShipped::Stale);
     }
     info!(order, "shipped");
@@ -83,16 +101,19 @@ impl IntoResponse for NotShipped {
         let unavailable = StatusCode::SERVICE_UNAVAILABLE;
         let (status, text) = match self {
             Self::NoSuchOrder => return StatusCode::NOT_FOUND.into_response(),
-            Self::Lease(Error::NotAcquired(failure)) if failure.is_taken() => {
-                (StatusCode::CONFLICT, "another request is shipping this order\n")
-            }
+            Self::Lease(Error::NotAcquired(failure)) if failure.is_taken() => (
+                StatusCode::CONFLICT,
+                "another request is shipping this order\n",
+            ),
             Self::Lease(Error::NotAcquired(_)) => (unavailable, "Redis is not available\n"),
             Self::Lease(Error::Closed) => (unavailable, "shutting down\n"),
             Self::Lease(Error::LockLost(_)) | Self::Stale | Self::Pool(_) | Self::Statement(_) => {
                 (unavailable, "stopped, and may be half done\n")
             }
             // A setting that cannot work, for example. It would fail again.
-            Self::Lease(_) | Self::LargeToken(_) => return StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+            Self::Lease(_) | Self::LargeToken(_) => {
+                return StatusCode::INTERNAL_SERVER_ERROR.into_response();
+            }
         };
         (status, [(RETRY_AFTER, "5")], text).into_response()
     }

@@ -17,12 +17,23 @@ pub(crate) struct Demo {
 }
 
 /// The key names: one resource for each step that needs one, and the counter for fencing tokens.
-const KEYS: [&str; 6] = ["counter", "renewal", "expiry", "quorum", "guarded", "guarded-fence"];
+const KEYS: [&str; 6] = [
+    "counter",
+    "renewal",
+    "expiry",
+    "quorum",
+    "guarded",
+    "guarded-fence",
+];
 
 impl Demo {
     pub(crate) fn new(nodes: Nodes) -> Result<Self, Failure> {
         let run_id = format!("{:016x}", RandomState::new().hash_one("demo"));
-        Ok(Self { manager: nodes.manager()?, run_id, nodes })
+        Ok(Self {
+            manager: nodes.manager()?,
+            run_id,
+            nodes,
+        })
     }
 
     /// Acquires and releases a lease, so that an unreachable server is reported before the first step.

@@ -62,7 +62,11 @@ mod tests {
     /// The clock is paused, so the test takes no real time and does not depend on the speed of the machine.
     #[test]
     fn every_claim_holds() {
-        let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+        let runtime = Builder::new_current_thread()
+            .enable_time()
+            .start_paused(true)
+            .build()
+            .unwrap();
         runtime.block_on(show(Nodes::memory())).unwrap();
     }
 }

@@ -15,7 +15,11 @@ pub(crate) enum Nodes {
 impl Nodes {
     pub(crate) fn memory() -> Self {
         let runtime = Tokio::default();
-        Self::Memory((0..5).map(|_| with_delay(MemoryServer::new(runtime.clone()))).collect())
+        Self::Memory(
+            (0..5)
+                .map(|_| with_delay(MemoryServer::new(runtime.clone())))
+                .collect(),
+        )
     }
 
     /// Creates a manager for leases on all nodes.
@@ -41,12 +45,19 @@ impl Nodes {
     }
 
     pub(crate) fn introduce(&self) {
-        println!("What a lease does, step by step. Each step ends with a claim that it has checked.\n");
+        println!(
+            "What a lease does, step by step. Each step ends with a claim that it has checked.\n"
+        );
         match self {
             Self::Memory(servers) => {
                 let names: Vec<&str> = servers.iter().map(MemoryServer::name).collect();
-                println!("Nodes: {}: simulated Redis servers in this process, 1 ms away.", names.join(", "));
-                println!("(To run this on your own servers: cargo xtask demo --node redis://HOST:PORT ...)");
+                println!(
+                    "Nodes: {}: simulated Redis servers in this process, 1 ms away.",
+                    names.join(", ")
+                );
+                println!(
+                    "(To run this on your own servers: cargo xtask demo --node redis://HOST:PORT ...)"
+                );
             }
             Self::Real(urls) => {
                 let names: Vec<String> = urls.iter().map(|url| name(url)).collect();
@@ -86,15 +97,20 @@ pub(crate) async fn set(url: &str, key: &str, value: &str) -> Result<(), Failure
 
 async fn execute(url: &str, command: &redis::Cmd) -> Result<(), Failure> {
     let run = async {
-        let mut connection = redis::Client::open(url)?.get_multiplexed_async_connection().await?;
+        let mut connection = redis::Client::open(url)?
+            .get_multiplexed_async_connection()
+            .await?;
         command.exec_async(&mut connection).await
     };
-    Ok(run.await.map_err(|error: redis::RedisError| format!("{}: {error}", name(url)))?)
+    Ok(run
+        .await
+        .map_err(|error: redis::RedisError| format!("{}: {error}", name(url)))?)
 }
 
 /// Returns the address without credentials.
 fn name(url: &str) -> String {
-    url.into_node(&Tokio::default()).map_or_else(|error| error.to_string(), |node| node.name().to_string())
+    url.into_node(&Tokio::default())
+        .map_or_else(|error| error.to_string(), |node| node.name().to_string())
 }
 
 /// Delays requests and replies by 1 ms each, like a server on another machine.

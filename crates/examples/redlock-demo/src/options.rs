@@ -23,13 +23,19 @@ impl Options {
         }
         if !urls.is_empty() {
             // Checks the addresses and their number. A manager connects later, so this needs no server.
-            Nodes::Real(urls.clone()).manager().map_err(|error| error.to_string())?;
+            Nodes::Real(urls.clone())
+                .manager()
+                .map_err(|error| error.to_string())?;
         }
         Ok(Self { urls })
     }
 
     pub(crate) fn nodes(&self) -> Nodes {
-        if self.urls.is_empty() { Nodes::memory() } else { Nodes::Real(self.urls.clone()) }
+        if self.urls.is_empty() {
+            Nodes::memory()
+        } else {
+            Nodes::Real(self.urls.clone())
+        }
     }
 }
 
@@ -38,7 +44,12 @@ mod tests {
     use super::*;
 
     fn parse(line: &str) -> Result<Options, String> {
-        Options::parse(&line.split_whitespace().map(str::to_owned).collect::<Vec<_>>())
+        Options::parse(
+            &line
+                .split_whitespace()
+                .map(str::to_owned)
+                .collect::<Vec<_>>(),
+        )
     }
 
     #[test]
@@ -59,8 +70,14 @@ mod tests {
             ("--nodes redis://a", "demo has no option --nodes"),
             ("--node", "--node needs a URL"),
             ("--node a", "node a: not a Redis URL"),
-            ("--node redis://a --node redis://b", "2 nodes: Redlock needs an odd number"),
-            ("--node redis://a --node redis://b --node redis://a", "given twice"),
+            (
+                "--node redis://a --node redis://b",
+                "2 nodes: Redlock needs an odd number",
+            ),
+            (
+                "--node redis://a --node redis://b --node redis://a",
+                "given twice",
+            ),
         ] {
             let message = parse(line).unwrap_err();
             assert!(message.contains(reason), "{message}");

@@ -18,7 +18,9 @@ impl Step {
     pub(crate) fn begin(title: &str, explanation: &[&str]) -> Self {
         println!("\n{title}");
         explanation.iter().for_each(|line| println!("   {line}"));
-        Self { started: Instant::now() }
+        Self {
+            started: Instant::now(),
+        }
     }
 
     pub(crate) fn elapsed(&self) -> Duration {
@@ -48,5 +50,9 @@ pub(crate) fn check(holds: bool, claim: &str) -> Result<(), Failure> {
 /// Formats a duration in milliseconds, with one decimal place below 10 ms.
 pub(crate) fn format_ms(duration: Duration) -> String {
     let millis = duration.as_secs_f64() * 1_000.0;
-    if millis < 10.0 { format!("{millis:.1} ms") } else { format!("{millis:.0} ms") }
+    if millis < 10.0 {
+        format!("{millis:.1} ms")
+    } else {
+        format!("{millis:.0} ms")
+    }
 }

@@ -85,7 +85,9 @@ pub(crate) fn block_on<F: Future>(future: F) -> F::Output {
 /// Starts the thread if it does not run yet. After a failure, the next call tries again.
 fn start() -> Result<(), NotRunning> {
     let id = process::id();
-    while let Err(process) = PROCESS.compare_exchange(NOT_STARTED, id, Ordering::Relaxed, Ordering::Relaxed) {
+    while let Err(process) =
+        PROCESS.compare_exchange(NOT_STARTED, id, Ordering::Relaxed, Ordering::Relaxed)
+    {
         if process != id {
             return Err(NotRunning);
         }
@@ -108,13 +110,15 @@ fn spawn_thread() -> io::Result<()> {
     // `async-io` panics if it lacks the three file descriptors of its reactor.
     drop([io::pipe()?, io::pipe()?]);
     let (has_reactor, started) = mpsc::sync_channel(1);
-    thread::Builder::new().name("redlock".to_owned()).spawn(move || {
-        // A timer starts the reactor when it is polled. If that panics, the sender is dropped.
-        _ = pin!(async_io::Timer::after(Duration::from_secs(60)))
-            .poll(&mut Context::from_waker(Waker::noop()));
-        _ = has_reactor.send(());
-        async_io::block_on(tasks::run_all());
-    })?;
+    thread::Builder::new()
+        .name("redlock".to_owned())
+        .spawn(move || {
+            // A timer starts the reactor when it is polled. If that panics, the sender is dropped.
+            _ = pin!(async_io::Timer::after(Duration::from_secs(60)))
+                .poll(&mut Context::from_waker(Waker::noop()));
+            _ = has_reactor.send(());
+            async_io::block_on(tasks::run_all());
+        })?;
     started.recv().map_err(io::Error::other)
 }
 

@@ -26,7 +26,10 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use super::tasks;
 
 /// How long the reader waits for a reply. After that the gain is too small to keep other callers from reading.
-const REPLY_TIMEOUT: Timespec = Timespec { tv_sec: 0, tv_nsec: 20_000_000 };
+const REPLY_TIMEOUT: Timespec = Timespec {
+    tv_sec: 0,
+    tv_nsec: 20_000_000,
+};
 
 /// How often the reader waits at most. A caller that waits for a taken resource must not go on serving other callers.
 const MOST_WAITS: usize = 8;
@@ -87,13 +90,19 @@ impl Socket {
     /// Adds the socket to those that this thread waits for. Returns false if this thread is not the reader.
     fn await_here(&self, waker: &Waker) -> bool {
         let add = |awaited: &mut Vec<_>| awaited.push((self.clone(), waker.clone()));
-        matches!(AWAITED.try_with(|awaited| awaited.borrow_mut().as_mut().map(add)), Ok(Some(())))
+        matches!(
+            AWAITED.try_with(|awaited| awaited.borrow_mut().as_mut().map(add)),
+            Ok(Some(()))
+        )
     }
 
     /// Lets the reactor wake the task when the socket has bytes, also if they have arrived already.
     fn await_in_reactor(&self, waker: &Waker) {
         // `Ready` reports an earlier event, and registers nothing.
-        let registers = || self.poll_readable(&mut Context::from_waker(waker)).is_pending();
+        let registers = || {
+            self.poll_readable(&mut Context::from_waker(waker))
+                .is_pending()
+        };
         if !registers() && !registers() {
             waker.wake_by_ref();
         }
@@ -101,13 +110,20 @@ impl Socket {
 }
 
 impl AsyncRead for Socket {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut [u8],
+    ) -> Poll<io::Result<usize>> {
         loop {
             let read = match &*self {
                 Self::Tcp(stream) => stream.get_ref().read(buffer),
                 Self::Unix(stream) => stream.get_ref().read(buffer),
             };
-            if !read.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) {
+            if !read
+                .as_ref()
+                .is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+            {
                 return Poll::Ready(read);
             }
             if self.await_here(cx.waker()) {
@@ -134,9 +150,14 @@ impl Reader {
     fn try_new() -> Option<Self> {
         // The variable is gone if the destructor of another thread-local variable releases a lease.
         AWAITED.try_with(|_| ()).ok()?;
-        let waker =
-            WAKER.get().or_else(|| ReaderWaker::new().ok().map(|new| WAKER.get_or_init(|| Arc::new(new))))?;
-        HAS_READER.compare_exchange(false, true, Ordering::Acquire, Ordering::Relaxed).ok()?;
+        let waker = WAKER.get().or_else(|| {
+            ReaderWaker::new()
+                .ok()
+                .map(|new| WAKER.get_or_init(|| Arc::new(new)))
+        })?;
+        HAS_READER
+            .compare_exchange(false, true, Ordering::Acquire, Ordering::Relaxed)
+            .ok()?;
         AWAITED.set(Some(Vec::new()));
         waker.state.store(WOKEN, Ordering::Release);
         Some(Self(waker))
@@ -145,27 +166,44 @@ impl Reader {
     /// Waits until the future is woken or sockets have bytes. Takes these sockets out, and returns their tasks. Returns
     /// `None` if there is no socket, at the timeout, and after a signal.
     fn wait(&self, awaited: &mut Vec<(Socket, Waker)>) -> Option<Vec<Waker>> {
-        let ReaderWaker { state, receiver, .. } = &**self.0;
+        let ReaderWaker {
+            state, receiver, ..
+        } = &**self.0;
         if awaited.is_empty() {
             return None;
         }
-        if state.compare_exchange(AWAKE, ASLEEP, Ordering::AcqRel, Ordering::Acquire).is_err() {
+        if state
+            .compare_exchange(AWAKE, ASLEEP, Ordering::AcqRel, Ordering::Acquire)
+            .is_err()
+        {
             return Some(Vec::new());
         }
-        let sockets = awaited.iter().map(|(socket, _)| socket.as_fd()).chain([receiver.as_fd()]);
-        let mut polled: Vec<_> =
-            sockets.map(|socket| PollFd::from_borrowed_fd(socket, PollFlags::IN)).collect();
+        let sockets = awaited
+            .iter()
+            .map(|(socket, _)| socket.as_fd())
+            .chain([receiver.as_fd()]);
+        let mut polled: Vec<_> = sockets
+            .map(|socket| PollFd::from_borrowed_fd(socket, PollFlags::IN))
+            .collect();
         let count = poll(&mut polled, Some(&REPLY_TIMEOUT));
         // Fails if the future was woken.
         let _ = state.compare_exchange(ASLEEP, AWAKE, Ordering::AcqRel, Ordering::Acquire);
         count.ok().filter(|count| *count > 0)?;
-        let mut ready: Vec<bool> = polled.iter().map(|socket| !socket.revents().is_empty()).collect();
+        let mut ready: Vec<bool> = polled
+            .iter()
+            .map(|socket| !socket.revents().is_empty())
+            .collect();
         if ready.pop()? {
             // A byte that stays only ends the next wait early.
             let _ = (&*receiver).read(&mut [0; 64]);
         }
         let mut ready = ready.into_iter();
-        Some(awaited.extract_if(.., |_| ready.next() == Some(true)).map(|(_, task)| task).collect())
+        Some(
+            awaited
+                .extract_if(.., |_| ready.next() == Some(true))
+                .map(|(_, task)| task)
+                .collect(),
+        )
     }
 }
 
@@ -194,7 +232,11 @@ impl ReaderWaker {
         let (sender, receiver) = UnixStream::pair()?;
         sender.set_nonblocking(true)?;
         receiver.set_nonblocking(true)?;
-        Ok(Self { state: AtomicU8::new(AWAKE), sender, receiver })
+        Ok(Self {
+            state: AtomicU8::new(AWAKE),
+            sender,
+            receiver,
+        })
     }
 }
 

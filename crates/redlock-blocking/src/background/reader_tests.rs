@@ -34,23 +34,33 @@ impl Node {
         let task = async move {
             let mut first = Some(sends_waker);
             poll_fn(|cx| {
-                let Some(sender) = first.take() else { return Poll::Ready(()) };
+                let Some(sender) = first.take() else {
+                    return Poll::Ready(());
+                };
                 // Sent by the next task, so that this one is idle by then.
                 let waker = cx.waker().clone();
                 tasks::spawn(async move { sender.send(waker).unwrap() });
                 Poll::Pending
             })
             .await;
-            sends_threads.send((thread::current().id(), tasks::runs_on_caller())).unwrap();
+            sends_threads
+                .send((thread::current().id(), tasks::runs_on_caller()))
+                .unwrap();
         };
         BackgroundThread::default().spawn(task).unwrap();
         let socket = Socket::Unix(Arc::new(Async::new(client).unwrap()));
-        Self { socket, server, task: waker.recv_timeout(HANG).unwrap(), threads, _alone }
+        Self {
+            socket,
+            server,
+            task: waker.recv_timeout(HANG).unwrap(),
+            threads,
+            _alone,
+        }
     }
 
     fn send(&self) {
-        let read =
-            Pin::new(&mut self.socket.clone()).poll_read(&mut Context::from_waker(&self.task), &mut [0]);
+        let read = Pin::new(&mut self.socket.clone())
+            .poll_read(&mut Context::from_waker(&self.task), &mut [0]);
         assert!(read.is_pending());
     }
 
@@ -109,7 +119,11 @@ fn panic_of_the_caller_loses_no_reply() {
     assert!(catch_unwind(AssertUnwindSafe(|| read_replies(pin!(call)))).is_err());
     node.reply();
     assert!(!node.ran_here());
-    assert_eq!(read_replies(pin!(async {})), Some(()), "the next caller is the reader");
+    assert_eq!(
+        read_replies(pin!(async {})),
+        Some(()),
+        "the next caller is the reader"
+    );
 }
 
 #[test]

@@ -67,7 +67,10 @@ fn schedule(runnable: Runnable) {
         runnable.run();
         RUNS_TASK.set(false);
     } else {
-        WOKEN.lock().unwrap_or_else(PoisonError::into_inner).push_back(runnable);
+        WOKEN
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .push_back(runnable);
         BACKGROUND.wake();
     }
 }

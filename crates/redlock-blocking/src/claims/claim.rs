@@ -25,7 +25,10 @@ impl Claim {
         manager: Arc<CloseOnDrop>,
         claim: redlock_claims::Claim<BackgroundThread>,
     ) -> Self {
-        Self { claim, _manager: manager }
+        Self {
+            claim,
+            _manager: manager,
+        }
     }
 
     /// The id with which the item was added.

@@ -26,15 +26,24 @@ impl Claims {
     /// As for [`redlock_claims::Claims::new`].
     pub fn new(manager: &Manager, name: impl Into<Arc<str>>) -> Result<Self, Error> {
         let claims = redlock_claims::Claims::new(&manager.shared.manager, name)?;
-        Ok(Self { manager: Arc::clone(&manager.shared), claims })
+        Ok(Self {
+            manager: Arc::clone(&manager.shared),
+            claims,
+        })
     }
 
     /// Changes the settings of the claims. `attempts` is how often an item is handed out before it is set aside.
     ///
     /// # Errors
     /// As for [`redlock_claims::Claims::configure`].
-    pub fn configure(self, change: impl FnOnce(ConfigBuilder) -> ConfigBuilder) -> Result<Self, Error> {
-        Ok(Self { claims: self.claims.configure(change)?, manager: self.manager })
+    pub fn configure(
+        self,
+        change: impl FnOnce(ConfigBuilder) -> ConfigBuilder,
+    ) -> Result<Self, Error> {
+        Ok(Self {
+            claims: self.claims.configure(change)?,
+            manager: self.manager,
+        })
     }
 
     /// Adds an item at the end of the queue. Nothing happens if the queue has an item with this id.
@@ -49,7 +58,12 @@ impl Claims {
     ///
     /// # Errors
     /// As for [`redlock_claims::Claims::add_in`].
-    pub fn add_in(&self, delay: Duration, id: &str, payload: impl AsRef<[u8]>) -> Result<Added, Error> {
+    pub fn add_in(
+        &self,
+        delay: Duration,
+        id: &str,
+        payload: impl AsRef<[u8]>,
+    ) -> Result<Added, Error> {
         wait(|| self.claims.add_in(delay, id, payload))
     }
 
@@ -59,7 +73,10 @@ impl Claims {
     /// # Errors
     /// As for [`redlock_claims::Claims::add_many`].
     #[must_use = "each item may have failed"]
-    pub fn add_many(&self, items: &[(impl AsRef<str>, impl AsRef<[u8]>)]) -> Vec<Result<Added, Error>> {
+    pub fn add_many(
+        &self,
+        items: &[(impl AsRef<str>, impl AsRef<[u8]>)],
+    ) -> Vec<Result<Added, Error>> {
         wait(|| async { Ok(self.claims.add_many(items).await) })
             .unwrap_or_else(|error| vec![Err(error); items.len()])
     }
@@ -77,7 +94,8 @@ impl Claims {
     /// # Errors
     /// As for [`redlock_claims::Claims::try_claim`].
     pub fn try_claim(&self) -> Result<Option<Claim>, Error> {
-        Ok(wait(|| self.claims.try_claim())?.map(|claim| Claim::new(Arc::clone(&self.manager), claim)))
+        Ok(wait(|| self.claims.try_claim())?
+            .map(|claim| Claim::new(Arc::clone(&self.manager), claim)))
     }
 
     /// Claims the next item, and waits for one for at most `patience`. Returns `None` if there was none.

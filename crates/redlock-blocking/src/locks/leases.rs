@@ -25,7 +25,10 @@ pub struct Leases {
 
 impl Leases {
     pub(super) const fn new(parts: Vec<Lease>, managers: Arc<[Arc<CloseOnDrop>]>) -> Self {
-        Self { parts, _managers: managers }
+        Self {
+            parts,
+            _managers: managers,
+        }
     }
 
     /// Whether all leases are held. Reads the clock and needs no network.
@@ -71,7 +74,9 @@ impl Leases {
     /// The worst error of [`Lease::release`] and its part: a loss before all others. The other leases are released all
     /// the same.
     pub fn release(self) -> Result<(), PartError> {
-        wait_for_parts(parts::release(self.parts.into_iter().map(|part| part.lease).collect()))
+        wait_for_parts(parts::release(
+            self.parts.into_iter().map(|part| part.lease).collect(),
+        ))
     }
 
     /// Iterates over the leases, in the order of their locks.
@@ -79,7 +84,10 @@ impl Leases {
         self.parts.iter()
     }
 
-    pub(super) fn run_and_release<T>(self, work: impl FnOnce(&Self) -> T) -> Result<T, LocksRunError<T>> {
+    pub(super) fn run_and_release<T>(
+        self,
+        work: impl FnOnce(&Self) -> T,
+    ) -> Result<T, LocksRunError<T>> {
         let done = work(&self);
         parts::run_result(done, self.release())
     }
@@ -90,7 +98,9 @@ impl Leases {
 }
 
 /// Does what [`wait`] does for a call on several locks or leases.
-pub(super) fn wait_for_parts<T>(call: impl Future<Output = Result<T, PartError>>) -> Result<T, PartError> {
+pub(super) fn wait_for_parts<T>(
+    call: impl Future<Output = Result<T, PartError>>,
+) -> Result<T, PartError> {
     wait(|| async { Ok(call.await) }).map_err(parts::common_error)?
 }
 

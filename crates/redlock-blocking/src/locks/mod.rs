@@ -41,9 +41,14 @@ pub struct Locks {
 impl Locks {
     /// Combines these locks. Nothing is sent yet. Locks that cannot be combined are reported by the acquire.
     pub fn new(locks: impl IntoIterator<Item = Lock>) -> Self {
-        let (locks, managers): (Vec<_>, Vec<_>) =
-            locks.into_iter().map(|part| (part.lock, part.manager)).unzip();
-        Self { locks: redlock_driver::Locks::new(locks), managers: managers.into() }
+        let (locks, managers): (Vec<_>, Vec<_>) = locks
+            .into_iter()
+            .map(|part| (part.lock, part.manager))
+            .unzip();
+        Self {
+            locks: redlock_driver::Locks::new(locks),
+            managers: managers.into(),
+        }
     }
 
     /// Acquires all leases. It waits for about as long as the most patient lock would alone, with its configured
@@ -99,7 +104,9 @@ impl Locks {
     fn leases(&self, leases: redlock_driver::Leases<BackgroundThread>) -> Leases {
         let parts = self.managers.iter().zip(leases);
         Leases::new(
-            parts.map(|(manager, lease)| Lease::new(Arc::clone(manager), lease)).collect(),
+            parts
+                .map(|(manager, lease)| Lease::new(Arc::clone(manager), lease))
+                .collect(),
             Arc::clone(&self.managers),
         )
     }

@@ -13,7 +13,11 @@ use redlock_tests::harness::{Cluster, Cut, Relay, Server, may_own_servers};
 use crate::HANG;
 
 fn config() -> Config {
-    Config::builder().ttl(2 * HANG).operation_timeout(HANG).build().unwrap()
+    Config::builder()
+        .ttl(2 * HANG)
+        .operation_timeout(HANG)
+        .build()
+        .unwrap()
 }
 
 #[test]
@@ -35,13 +39,24 @@ fn trial_lease_has_a_key_that_the_user_may_use() {
     if !may_own_servers() {
         return;
     }
-    let server = Server::builder().direct().config("user app on >secret ~app:* +@all").start();
-    let manager = Manager::single(format!("redis://app:secret@{}", server.address()), config()).unwrap();
+    let server = Server::builder()
+        .direct()
+        .config("user app on >secret ~app:* +@all")
+        .start();
+    let manager =
+        Manager::single(format!("redis://app:secret@{}", server.address()), config()).unwrap();
     let is_untried = |report: TopologyReport| {
-        report.findings.iter().any(|finding| matches!(finding.kind, FindingKind::Untried { .. }))
+        report
+            .findings
+            .iter()
+            .any(|finding| matches!(finding.kind, FindingKind::Untried { .. }))
     };
     assert!(is_untried(manager.verify(HANG).unwrap()));
-    assert!(!is_untried(manager.verify_with(HANG, &Trial::default().key_prefix("app:")).unwrap()));
+    assert!(!is_untried(
+        manager
+            .verify_with(HANG, &Trial::default().key_prefix("app:"))
+            .unwrap()
+    ));
 }
 
 /// The nodes have a password. One is down, and one is 30 ms away. Only the leases protect the counters.
@@ -83,20 +98,32 @@ fn credentials_are_provided_in_the_background() {
     let server = Server::builder().direct().password("secret").start();
     let relay = Relay::start(server.address());
     let credentials = credentials_fn(|| async {
-        THREADS.lock().unwrap().push(thread::current().name().map(Into::into));
+        THREADS
+            .lock()
+            .unwrap()
+            .push(thread::current().name().map(Into::into));
         Ok(BasicAuth::new(String::new(), "secret".into()))
     });
-    let manager =
-        Manager::single(Address::from(relay.url()).set_credentials_provider(credentials), config()).unwrap();
+    let manager = Manager::single(
+        Address::from(relay.url()).set_credentials_provider(credentials),
+        config(),
+    )
+    .unwrap();
     for round in 0..5 {
-        let lease = manager.lock(round.to_string()).acquire_within(HANG).unwrap();
+        let lease = manager
+            .lock(round.to_string())
+            .acquire_within(HANG)
+            .unwrap();
         relay.cut_requests_after(0, Cut::Reset);
         // It fails, unless another command has used up the cut.
         let _ = lease.release();
     }
     let threads = THREADS.lock().unwrap();
     assert!(
-        threads.len() >= 5 && threads.iter().all(|name| name.as_deref() == Some("redlock")),
+        threads.len() >= 5
+            && threads
+                .iter()
+                .all(|name| name.as_deref() == Some("redlock")),
         "{threads:?}"
     );
 }
@@ -116,6 +143,8 @@ fn lease_is_released_by_the_destructor_of_a_thread_local_variable() {
     }
     let server = Server::builder().direct().start();
     let lock = Manager::single(server.url(), config()).unwrap().lock("r");
-    thread::spawn(move || GUARD.with_borrow_mut(|guard| guard.0 = lock.acquire().ok())).join().unwrap();
+    thread::spawn(move || GUARD.with_borrow_mut(|guard| guard.0 = lock.acquire().ok()))
+        .join()
+        .unwrap();
     assert_eq!(server.get("r"), None);
 }

@@ -16,7 +16,11 @@ const HANG: Duration = Duration::from_secs(60);
 fn server() -> (MemoryServer, Manager) {
     let server = MemoryServer::new(BackgroundThread::default());
     // Long enough for a busy machine.
-    let config = Config::builder().ttl(HANG).operation_timeout(HANG / 4).build().unwrap();
+    let config = Config::builder()
+        .ttl(HANG)
+        .operation_timeout(HANG / 4)
+        .build()
+        .unwrap();
     let manager = Manager::single(&server, config).unwrap();
     (server, manager)
 }
@@ -25,11 +29,22 @@ fn server() -> (MemoryServer, Manager) {
 fn lease_outlives_its_manager_when_it_is_handed_over() {
     let (server, giver) = server();
     let receiver = Manager::single(&server, giver.config().clone()).unwrap();
-    let lease = giver.lock_any(["a"]).shared_fencing("fence").acquire().unwrap();
+    let lease = giver
+        .lock_any(["a"])
+        .shared_fencing("fence")
+        .acquire()
+        .unwrap();
     drop(giver);
     let ticket = lease.hand_over(HANG).unwrap();
     let lock = receiver.lock("a").shared_fencing("fence");
-    assert_eq!(lock.take_over(&ticket).unwrap().fencing_token().unwrap().get(), 2);
+    assert_eq!(
+        lock.take_over(&ticket)
+            .unwrap()
+            .fencing_token()
+            .unwrap()
+            .get(),
+        2
+    );
     assert!(matches!(lock.take_over(&ticket), Err(Error::LockLost(_))));
 }
 
@@ -45,7 +60,10 @@ fn holder_is_read_and_watched() {
     assert_eq!(manager.holder("r"), Ok(Some(holder)));
     lease.release().unwrap();
     let _lease = manager.lock_any(["r"]).label("two").acquire().unwrap();
-    assert_eq!(watch.next_within(HANG).unwrap().unwrap().unwrap().label(), Some("two"));
+    assert_eq!(
+        watch.next_within(HANG).unwrap().unwrap().unwrap().label(),
+        Some("two")
+    );
     manager.close();
     assert_eq!(watch.collect::<Vec<_>>(), [Err(Error::Closed)]);
 }

@@ -9,10 +9,15 @@ const ASYNC: &str = concat!(
 );
 
 fn methods(listing: &'static str, name: &str) -> BTreeSet<&'static str> {
-    let lines = listing.lines().filter(|line| line.split([':', '<']).next() == Some(name));
-    let signatures =
-        lines.filter(|line| !line.contains("#[doc(hidden)]")).filter_map(|line| line.split_once(" fn "));
-    let methods: BTreeSet<_> = signatures.filter_map(|(_, rest)| rest.split(['(', '<']).next()).collect();
+    let lines = listing
+        .lines()
+        .filter(|line| line.split([':', '<']).next() == Some(name));
+    let signatures = lines
+        .filter(|line| !line.contains("#[doc(hidden)]"))
+        .filter_map(|line| line.split_once(" fn "));
+    let methods: BTreeSet<_> = signatures
+        .filter_map(|(_, rest)| rest.split(['(', '<']).next())
+        .collect();
     assert!(!methods.is_empty(), "{name} is not listed");
     methods
 }
@@ -31,7 +36,11 @@ fn blocking_types_have_the_methods_of_the_async_ones() {
         ("Claim", &["run"]),
     ];
     for (name, expected) in only_async {
-        assert_eq!(Vec::from_iter(&methods(ASYNC, name) ^ &methods(BLOCKING, name)), expected, "{name}");
+        assert_eq!(
+            Vec::from_iter(&methods(ASYNC, name) ^ &methods(BLOCKING, name)),
+            expected,
+            "{name}"
+        );
     }
 }
 
@@ -39,8 +48,16 @@ fn blocking_types_have_the_methods_of_the_async_ones() {
 fn all_kinds_of_locks_have_the_methods_of_a_lock() {
     let lock = methods(ASYNC, "Lock");
     // These two are about one resource.
-    assert_eq!(Vec::from_iter(&lock ^ &methods(ASYNC, "AnyLock")), ["resource", "take_over"]);
+    assert_eq!(
+        Vec::from_iter(&lock ^ &methods(ASYNC, "AnyLock")),
+        ["resource", "take_over"]
+    );
     // The settings of `Locks` are those of its parts.
     let missing = &lock - &methods(ASYNC, "Locks");
-    assert!(!missing.iter().any(|name| name.contains("acquire") || name.contains("run")), "{missing:?}");
+    assert!(
+        !missing
+            .iter()
+            .any(|name| name.contains("acquire") || name.contains("run")),
+        "{missing:?}"
+    );
 }

@@ -9,7 +9,10 @@ use crate::{HANG, server};
 /// Returns locks for `b` on the first server and `a` on the second. They are the only handles of their managers.
 fn two_servers() -> ([MemoryServer; 2], Locks) {
     let [(first, one), (second, other)] = [server(), server()];
-    ([first, second], Locks::new([one.lock("b"), other.lock("a").fencing("fence")]))
+    (
+        [first, second],
+        Locks::new([one.lock("b"), other.lock("a").fencing("fence")]),
+    )
 }
 
 #[test]
@@ -17,16 +20,25 @@ fn leases_are_extended_and_released_together() {
     let ([first, second], both) = two_servers();
     let leases = both.acquire().unwrap();
     drop(both);
-    assert_eq!(Vec::from_iter(leases.iter().map(Lease::resource)), ["b", "a"]);
+    assert_eq!(
+        Vec::from_iter(leases.iter().map(Lease::resource)),
+        ["b", "a"]
+    );
     assert_eq!(leases[1].require_fencing_token().unwrap().get(), 1);
-    assert!(matches!(leases[0].require_fencing_token(), Err(Error::Config(_))));
+    assert!(matches!(
+        leases[0].require_fencing_token(),
+        Err(Error::Config(_))
+    ));
     leases[0].extend(3 * HANG).unwrap();
     assert!(leases.is_valid() && leases.valid_for() < HANG);
     leases.extend(3 * HANG).unwrap();
     assert!(leases.valid_for() > HANG);
     let lost = leases.lost();
     leases.release().unwrap();
-    assert_eq!((lost.wait(), first.get("b"), second.get("a")), (LeaseEnd::Released, None, None));
+    assert_eq!(
+        (lost.wait(), first.get("b"), second.get("a")),
+        (LeaseEnd::Released, None, None)
+    );
 }
 
 #[test]
@@ -44,11 +56,16 @@ fn loss_of_one_lease_is_the_loss_of_all() {
     let outcome = both.run(|leases| {
         assert!(second.remove("a"));
         assert_eq!(leases.extend(HANG).unwrap_err().part, 1);
-        assert!(matches!(leases.lost().wait_for(Duration::ZERO), Some(LeaseEnd::Lost(_))));
+        assert!(matches!(
+            leases.lost().wait_for(Duration::ZERO),
+            Some(LeaseEnd::Lost(_))
+        ));
         assert!(!leases.is_valid() && leases[0].is_valid());
         leases.check().unwrap_err().part
     });
-    assert!(matches!(outcome, Err(LocksRunError::LostMeanwhile { lost, done: 1 }) if lost.part == 1));
+    assert!(
+        matches!(outcome, Err(LocksRunError::LostMeanwhile { lost, done: 1 }) if lost.part == 1)
+    );
     assert_eq!(first.get("b"), None);
 }
 
@@ -68,14 +85,24 @@ fn lease_that_is_kept_alone_keeps_its_manager_and_is_watched() {
 fn run_within_waits_longer_than_the_attempts_last() {
     let (server, manager) = server();
     let lock = manager.lock("a").configure(|settings| settings.attempts(1));
-    let any = manager.lock_any(lock.resources()).configure(|settings| settings.attempts(1));
+    let any = manager
+        .lock_any(lock.resources())
+        .configure(|settings| settings.attempts(1));
     assert!(any.resources().eq(["a"]));
     let take = || server.set("a", "another client's", Some(Duration::from_millis(100)));
     take();
     assert!(lock.run_within(HANG, Lease::is_valid).unwrap());
     take();
-    assert!(Locks::new([lock.clone()]).run_within(HANG, |leases| leases.is_valid()).unwrap());
+    assert!(
+        Locks::new([lock.clone()])
+            .run_within(HANG, |leases| leases.is_valid())
+            .unwrap()
+    );
     take();
-    assert!(any.hold_at_least(2 * HANG).run_within(HANG, Lease::is_valid).unwrap());
+    assert!(
+        any.hold_at_least(2 * HANG)
+            .run_within(HANG, Lease::is_valid)
+            .unwrap()
+    );
     assert!(matches!(lock.try_acquire(), Err(Error::NotAcquired(_))));
 }

@@ -21,10 +21,17 @@ impl Queue {
         Ok(Reply::Text(digits.into()))
     }
 
-    pub(super) fn revive_oldest(&mut self, step: &mut Step, most: i64) -> Result<Reply, ServerError> {
+    pub(super) fn revive_oldest(
+        &mut self,
+        step: &mut Step,
+        most: i64,
+    ) -> Result<Reply, ServerError> {
         let (mut revived, mut size) = (0, 0);
         for _ in 0..MOST_CHUNKS {
-            let ids = first_members(&self.failed, usize::try_from(most - revived).unwrap_or(0).min(CHUNK));
+            let ids = first_members(
+                &self.failed,
+                usize::try_from(most - revived).unwrap_or(0).min(CHUNK),
+            );
             if ids.is_empty() || size >= MOST_BYTES {
                 break;
             }
@@ -58,10 +65,19 @@ impl Queue {
     }
 
     /// Deletes items that were set aside before `limit`.
-    pub(super) fn clear_failed(&mut self, step: &mut Step, limit: i64) -> Result<Reply, ServerError> {
+    pub(super) fn clear_failed(
+        &mut self,
+        step: &mut Step,
+        limit: i64,
+    ) -> Result<Reply, ServerError> {
         let (mut deleted, mut size) = (0, 0);
         for _ in 0..MOST_CHUNKS {
-            let count = self.failed.iter().take(CHUNK).take_while(|(time, _)| *time < limit).count();
+            let count = self
+                .failed
+                .iter()
+                .take(CHUNK)
+                .take_while(|(time, _)| *time < limit)
+                .count();
             if count == 0 {
                 return Ok(step_reply(deleted, 0));
             }
@@ -77,7 +93,13 @@ impl Queue {
     }
 
     pub(super) fn count_failed(&self, until: i64) -> Reply {
-        step_reply(self.failed.iter().take_while(|(time, _)| *time <= until).count(), 0)
+        step_reply(
+            self.failed
+                .iter()
+                .take_while(|(time, _)| *time <= until)
+                .count(),
+            0,
+        )
     }
 
     pub(super) fn count_stored(&self) -> Reply {
@@ -87,13 +109,19 @@ impl Queue {
     /// Returns the next ids to delete, the length of their list, and whether a claim that has not run out follows them.
     fn first_to_clear(&self, key: &[u8], now: i64) -> (Vec<Bytes>, usize, bool) {
         match key {
-            b"ready" => (self.ready.iter().take(CHUNK).cloned().collect(), self.ready.len(), false),
+            b"ready" => (
+                self.ready.iter().take(CHUNK).cloned().collect(),
+                self.ready.len(),
+                false,
+            ),
             b"later" => (first_members(&self.later, CHUNK), self.later.len(), false),
             b"failed" => (first_members(&self.failed, CHUNK), self.failed.len(), false),
             b"claimed" => {
                 let mut first = self.claimed.iter().take(CHUNK_OF_CLAIMS);
                 let run_out = first.clone().take_while(|(end, _)| *end <= now);
-                let ids = run_out.filter_map(|(_, token)| self.tokens.get(token).cloned()).collect();
+                let ids = run_out
+                    .filter_map(|(_, token)| self.tokens.get(token).cloned())
+                    .collect();
                 (ids, self.claimed.len(), first.any(|(end, _)| *end > now))
             }
             // Each item of a model is in a list.
@@ -110,7 +138,10 @@ fn step_reply(count: usize, next: impl ToString) -> Reply {
 }
 
 fn first_members(set: &SortedSet, count: usize) -> Vec<Bytes> {
-    set.iter().take(count).map(|(_, member)| Arc::clone(member)).collect()
+    set.iter()
+        .take(count)
+        .map(|(_, member)| Arc::clone(member))
+        .collect()
 }
 
 /// How many entries a script reads at a time.

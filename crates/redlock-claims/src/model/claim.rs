@@ -20,7 +20,11 @@ impl Queue {
         let (suspect_is_next, mut put_off) = (may_go_alone && !self.was_alone, 0);
         for _ in 0..MOST_SKIPPED {
             let later = self.first_later(step.now);
-            let suspect = later.suspect.as_ref().filter(|_| may_go_alone).map(|(_, id)| Arc::clone(id));
+            let suspect = later
+                .suspect
+                .as_ref()
+                .filter(|_| may_go_alone)
+                .map(|(_, id)| Arc::clone(id));
             let other = match suspect {
                 Some(_) if suspect_is_next => None,
                 _ => self.next_other(step, &later, put_off >= MOST_IN_A_ROW)?,
@@ -29,19 +33,49 @@ impl Queue {
                 return Err(ServerError::new("ERR", "the token has an item"));
             }
             let may_put_off = other.is_some() && !suspect_is_next;
-            let Some((id, item)) = other.or(suspect).map_or(Ok(None), |id| self.take(step, &id))? else {
-                let next = self.claimed.first().map(|(end, _)| *end).into_iter().chain(later.due()).min();
-                return Ok(Reply::Int(next.map_or(-1, |time| time.saturating_sub(step.now))));
+            let Some((id, item)) = other
+                .or(suspect)
+                .map_or(Ok(None), |id| self.take(step, &id))?
+            else {
+                let next = self
+                    .claimed
+                    .first()
+                    .map(|(end, _)| *end)
+                    .into_iter()
+                    .chain(later.due())
+                    .min();
+                return Ok(Reply::Int(
+                    next.map_or(-1, |time| time.saturating_sub(step.now)),
+                ));
             };
-            let (attempts, has_run_out) =
-                (item.attempts.unwrap_or(0), matches!(item.place, Place::Claimed(..)));
+            let (attempts, has_run_out) = (
+                item.attempts.unwrap_or(0),
+                matches!(item.place, Place::Claimed(..)),
+            );
             let is_suspect = (has_run_out || item.has_crashed) && goes_alone(attempts, most);
             if attempts >= most {
-                let reason = if has_run_out { RAN_OUT } else { NO_ATTEMPT_LEFT };
-                self.put(id, Item { place: Place::Failed(step.now, reason.into()), ..item });
+                let reason = if has_run_out {
+                    RAN_OUT
+                } else {
+                    NO_ATTEMPT_LEFT
+                };
+                self.put(
+                    id,
+                    Item {
+                        place: Place::Failed(step.now, reason.into()),
+                        ..item
+                    },
+                );
             } else if is_suspect && may_put_off {
                 let place = self.put_off(step.now, later.due());
-                self.put(id, Item { place, has_crashed: true, ..item });
+                self.put(
+                    id,
+                    Item {
+                        place,
+                        has_crashed: true,
+                        ..item
+                    },
+                );
                 put_off += 1;
             } else {
                 self.fence = proposal.max(self.fence.saturating_add(1));
@@ -51,7 +85,15 @@ impl Queue {
                 }
                 let reply = Reply::Array(entry(self.fence, &id, &item.payload, attempts + 1));
                 let place = Place::Claimed(step.now.saturating_add(ttl), token.into());
-                self.put(id, Item { attempts: Some(attempts + 1), place, has_crashed: false, ..item });
+                self.put(
+                    id,
+                    Item {
+                        attempts: Some(attempts + 1),
+                        place,
+                        has_crashed: false,
+                        ..item
+                    },
+                );
                 return Ok(reply);
             }
         }
@@ -66,21 +108,32 @@ impl Queue {
         lets_pass: bool,
     ) -> Result<Option<Bytes>, ServerError> {
         let due = |entry: Option<&(i64, Bytes)>| {
-            entry.filter(|(time, _)| *time <= step.now).map(|(_, member)| Arc::clone(member))
+            entry
+                .filter(|(time, _)| *time <= step.now)
+                .map(|(_, member)| Arc::clone(member))
         };
         let run_out = due(self.claimed.first()).and_then(|token| self.tokens.get(&token).cloned());
-        Ok(match (self.ready.front().cloned(), due(later.delayed.as_ref())) {
-            (ready, delayed) if lets_pass => delayed.or(ready).or(run_out),
-            _ if run_out.is_some() => run_out,
-            (Some(ready), Some(delayed))
-                if self.items.get(&ready).is_some_and(|item| item.attempts.is_none()) =>
-            {
-                step.writable.clone()?;
-                self.is_turn_of_ready = !self.is_turn_of_ready;
-                Some(if self.is_turn_of_ready { delayed } else { ready })
-            }
-            (ready, delayed) => ready.or(delayed),
-        })
+        Ok(
+            match (self.ready.front().cloned(), due(later.delayed.as_ref())) {
+                (ready, delayed) if lets_pass => delayed.or(ready).or(run_out),
+                _ if run_out.is_some() => run_out,
+                (Some(ready), Some(delayed))
+                    if self
+                        .items
+                        .get(&ready)
+                        .is_some_and(|item| item.attempts.is_none()) =>
+                {
+                    step.writable.clone()?;
+                    self.is_turn_of_ready = !self.is_turn_of_ready;
+                    Some(if self.is_turn_of_ready {
+                        delayed
+                    } else {
+                        ready
+                    })
+                }
+                (ready, delayed) => ready.or(delayed),
+            },
+        )
     }
 }
 

@@ -66,7 +66,11 @@ impl Step {
     /// Returns the place of an item that waits for a worker, and wakes the workers.
     const fn offer(&mut self, delay: i64) -> Place {
         self.wakes += 1;
-        if delay == 0 { Place::Ready(self.now) } else { Place::Later(self.now.saturating_add(delay)) }
+        if delay == 0 {
+            Place::Ready(self.now)
+        } else {
+            Place::Later(self.now.saturating_add(delay))
+        }
     }
 }
 
@@ -84,35 +88,78 @@ impl Queue {
         step.writable.clone()?;
         self.is_used = true;
         let place = step.offer(delay);
-        self.put(id.into(), Item { payload: payload.into(), attempts: None, place, has_crashed: false });
+        self.put(
+            id.into(),
+            Item {
+                payload: payload.into(),
+                attempts: None,
+                place,
+                has_crashed: false,
+            },
+        );
         Ok(true)
     }
 
-    pub(super) fn update(&mut self, step: &mut Step, id: &[u8], payload: &[u8]) -> Result<bool, ServerError> {
-        let Some(item) = self.items.get_mut(id) else { return self.add(step, id, payload, 0) };
+    pub(super) fn update(
+        &mut self,
+        step: &mut Step,
+        id: &[u8],
+        payload: &[u8],
+    ) -> Result<bool, ServerError> {
+        let Some(item) = self.items.get_mut(id) else {
+            return self.add(step, id, payload, 0);
+        };
         step.writable.clone()?;
-        let has_waited = item.has_crashed && matches!(item.place, Place::Later(time) if time < step.now);
+        let has_waited =
+            item.has_crashed && matches!(item.place, Place::Later(time) if time < step.now);
         (item.payload, item.attempts, item.has_crashed) = (payload.into(), None, false);
         if has_waited && let Some((id, item)) = self.take(step, id)? {
             step.wakes += 1;
-            self.put(id, Item { place: Place::Later(step.now), ..item });
+            self.put(
+                id,
+                Item {
+                    place: Place::Later(step.now),
+                    ..item
+                },
+            );
         }
         self.revive(step, id).map(|_| false)
     }
 
-    pub(super) fn prolong(&mut self, step: &Step, token: &[u8], ttl: i64) -> Result<bool, ServerError> {
+    pub(super) fn prolong(
+        &mut self,
+        step: &Step,
+        token: &[u8],
+        ttl: i64,
+    ) -> Result<bool, ServerError> {
         let alone = self.alone.clone();
-        let Some((id, item)) = self.take_claimed(step, token)? else { return Ok(false) };
-        self.put(id, Item { place: Place::Claimed(step.now.saturating_add(ttl), token.into()), ..item });
+        let Some((id, item)) = self.take_claimed(step, token)? else {
+            return Ok(false);
+        };
+        self.put(
+            id,
+            Item {
+                place: Place::Claimed(step.now.saturating_add(ttl), token.into()),
+                ..item
+            },
+        );
         self.alone = alone;
         Ok(true)
     }
 
     pub(super) fn complete(&mut self, step: &mut Step, token: &[u8]) -> Result<bool, ServerError> {
-        let Some((id, item)) = self.end_claim(step, token)? else { return Ok(false) };
+        let Some((id, item)) = self.end_claim(step, token)? else {
+            return Ok(false);
+        };
         self.completed += 1;
         if item.attempts.is_none() {
-            self.put(id, Item { place: step.offer(0), ..item });
+            self.put(
+                id,
+                Item {
+                    place: step.offer(0),
+                    ..item
+                },
+            );
         }
         Ok(true)
     }
@@ -127,24 +174,51 @@ impl Queue {
         reason: &[u8],
     ) -> Result<bool, ServerError> {
         let is_unused = attempt == b"unused";
-        let has_crashed = attempt == b"dropped" || (is_unused && self.alone.as_deref() == Some(token));
-        let Some((id, item)) = self.end_claim(step, token)? else { return Ok(false) };
-        let attempts = item.attempts.map_or(0, |attempts| attempts - i64::from(is_unused));
-        let mut place =
-            if attempts >= most { Place::Failed(step.now, reason.into()) } else { step.offer(delay) };
+        let has_crashed =
+            attempt == b"dropped" || (is_unused && self.alone.as_deref() == Some(token));
+        let Some((id, item)) = self.end_claim(step, token)? else {
+            return Ok(false);
+        };
+        let attempts = item
+            .attempts
+            .map_or(0, |attempts| attempts - i64::from(is_unused));
+        let mut place = if attempts >= most {
+            Place::Failed(step.now, reason.into())
+        } else {
+            step.offer(delay)
+        };
         let is_suspect = attempt == b"dropped" && goes_alone(attempts, most);
         if is_suspect && matches!(place, Place::Ready(_)) && self.ready.len() >= MOST_IN_A_ROW {
             place = self.put_off(step.now, self.first_later(step.now).due());
         }
-        self.put(id, Item { attempts: Some(attempts), place, has_crashed, ..item });
+        self.put(
+            id,
+            Item {
+                attempts: Some(attempts),
+                place,
+                has_crashed,
+                ..item
+            },
+        );
         Ok(true)
     }
 
     pub(super) fn revive(&mut self, step: &mut Step, id: &[u8]) -> Result<bool, ServerError> {
-        if self.items.get(id).is_some_and(|item| matches!(item.place, Place::Failed(..)))
+        if self
+            .items
+            .get(id)
+            .is_some_and(|item| matches!(item.place, Place::Failed(..)))
             && let Some((id, item)) = self.take(step, id)?
         {
-            self.put(id, Item { attempts: None, place: step.offer(0), has_crashed: false, ..item });
+            self.put(
+                id,
+                Item {
+                    attempts: None,
+                    place: step.offer(0),
+                    has_crashed: false,
+                    ..item
+                },
+            );
             return Ok(true);
         }
         Ok(false)
@@ -159,7 +233,11 @@ impl Queue {
     }
 
     /// Takes the item of a claim. If that ran alone, wakes a worker for the next suspect.
-    fn end_claim(&mut self, step: &mut Step, token: &[u8]) -> Result<Option<(Bytes, Item)>, ServerError> {
+    fn end_claim(
+        &mut self,
+        step: &mut Step,
+        token: &[u8],
+    ) -> Result<Option<(Bytes, Item)>, ServerError> {
         let is_alone = self.alone.as_deref() == Some(token);
         let taken = self.take_claimed(step, token)?;
         step.wakes += u32::from(is_alone);
@@ -171,14 +249,23 @@ impl Queue {
         step: &Step,
         token: &[u8],
     ) -> Result<Option<(Bytes, Item)>, ServerError> {
-        self.tokens.get(token).cloned().map_or(Ok(None), |id| self.take(step, &id))
+        self.tokens
+            .get(token)
+            .cloned()
+            .map_or(Ok(None), |id| self.take(step, &id))
     }
 
-    pub(super) fn take(&mut self, step: &Step, id: &[u8]) -> Result<Option<(Bytes, Item)>, ServerError> {
+    pub(super) fn take(
+        &mut self,
+        step: &Step,
+        id: &[u8],
+    ) -> Result<Option<(Bytes, Item)>, ServerError> {
         if self.items.contains_key(id) {
             step.writable.clone()?;
         }
-        let Some((id, item)) = self.items.remove_entry(id) else { return Ok(None) };
+        let Some((id, item)) = self.items.remove_entry(id) else {
+            return Ok(None);
+        };
         match &item.place {
             Place::Ready(_) => {
                 if let Some(index) = self.ready.iter().position(|ready| *ready == id) {
@@ -216,7 +303,12 @@ impl Queue {
 /// Returns an item behind its fencing token or its time.
 pub(super) fn entry(number: i64, id: &[u8], payload: &[u8], attempt: i64) -> Vec<Reply> {
     let text = |bytes: &[u8]| Reply::Text(bytes.into());
-    vec![text(number.to_string().as_bytes()), text(id), text(payload), Reply::Int(attempt)]
+    vec![
+        text(number.to_string().as_bytes()),
+        text(id),
+        text(payload),
+        Reply::Int(attempt),
+    ]
 }
 
 /// Whether an item that is back after a crash is a suspect.

@@ -15,7 +15,11 @@ use self::items::{Queue, Step};
 pub(crate) fn execute(script: QueueScript, call: &mut ModelCall<'_>) -> Result<Reply, ServerError> {
     let ModelCall { key, arguments, .. } = *call;
     let name = key.rsplit_once(':').map_or(key, |(name, _)| name);
-    let mut step = Step { now: call.now(), writable: call.check_writable(), wakes: 0 };
+    let mut step = Step {
+        now: call.now(),
+        writable: call.check_writable(),
+        wakes: 0,
+    };
     let reply = run(call.data(name)?, &mut step, script, arguments);
     for _ in 0..step.wakes {
         call.increment(&format!("{name}:added"));
@@ -30,10 +34,16 @@ fn run(
     arguments: &[Vec<u8>],
 ) -> Result<Reply, ServerError> {
     let invalid = || ServerError::new("ERR", "invalid arguments for a script of a queue");
-    let number =
-        |text: &[u8]| str::from_utf8(text).ok().and_then(|text| text.parse::<i64>().ok()).ok_or_else(invalid);
+    let number = |text: &[u8]| {
+        str::from_utf8(text)
+            .ok()
+            .and_then(|text| text.parse::<i64>().ok())
+            .ok_or_else(invalid)
+    };
     let is_done = match (script, arguments) {
-        (QueueScript::Add, [items @ .., delay, _, _]) => return queue.add_many(step, items, number(delay)?),
+        (QueueScript::Add, [items @ .., delay, _, _]) => {
+            return queue.add_many(step, items, number(delay)?);
+        }
         (QueueScript::Update, [id, payload, ..]) => queue.update(step, id, payload),
         (QueueScript::Claim, [token, ttl, most, proposal]) => {
             return queue.claim(step, token, number(ttl)?, number(most)?, number(proposal)?);
@@ -53,7 +63,9 @@ fn run(
             return Ok(Reply::Array(replies));
         }
         (QueueScript::Complete, [_, _, ..]) => {
-            let replies = arguments.chunks(1).map(|call| run(queue, step, script, call));
+            let replies = arguments
+                .chunks(1)
+                .map(|call| run(queue, step, script, call));
             return replies.collect::<Result<_, _>>().map(Reply::Array);
         }
         (QueueScript::Prolong, [token, ttl]) => queue.prolong(step, token, number(ttl)?),
@@ -70,14 +82,22 @@ fn run(
         (QueueScript::Counts, [_, age]) => return Ok(queue.count_failed(step.now - number(age)?)),
         (QueueScript::List, [set, most]) => return Ok(queue.list(set, number(most)?, None)),
         (QueueScript::List, [set, most, time, member]) => {
-            return Ok(queue.list(set, number(most)?, Some((number(time)?, member.as_slice().into()))));
+            return Ok(queue.list(
+                set,
+                number(most)?,
+                Some((number(time)?, member.as_slice().into())),
+            ));
         }
         (QueueScript::Revive, [id, ..]) => queue.revive(step, id),
         (QueueScript::Remove, [id, ..]) => queue.remove(step, id),
         (QueueScript::ReviveOldest, [most, _]) => return queue.revive_oldest(step, number(most)?),
         (QueueScript::Clear, [key, _, _]) => return queue.clear(step, key),
         (QueueScript::Clear, [_, cursor, age, _]) => {
-            let limit = if cursor == b"0" { step.now + 1 - number(age)? } else { number(cursor)? };
+            let limit = if cursor == b"0" {
+                step.now + 1 - number(age)?
+            } else {
+                number(cursor)?
+            };
             return queue.clear_failed(step, limit);
         }
         _ => Err(invalid()),

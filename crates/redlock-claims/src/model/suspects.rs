@@ -19,24 +19,41 @@ impl Queue {
     pub(super) fn first_later(&self, now: i64) -> FirstLater {
         let first_delayed = self.first_delayed_time(now);
         FirstLater {
-            suspect: self.later.first().filter(|(time, _)| *time < first_delayed).cloned(),
-            delayed: self.later.range((first_delayed, Bytes::default())..).next().cloned(),
+            suspect: self
+                .later
+                .first()
+                .filter(|(time, _)| *time < first_delayed)
+                .cloned(),
+            delayed: self
+                .later
+                .range((first_delayed, Bytes::default())..)
+                .next()
+                .cloned(),
         }
     }
 
     /// Returns the time from which the entries of `later` are no suspects.
     pub(super) fn first_delayed_time(&self, now: i64) -> i64 {
-        self.suspects.filter(|limit| *limit < now).map_or(i64::MIN, |limit| limit + 1)
+        self.suspects
+            .filter(|limit| *limit < now)
+            .map_or(i64::MIN, |limit| limit + 1)
     }
 
     /// Returns the place behind all other suspects. `due` is the time of the first delayed item.
     pub(super) fn put_off(&mut self, now: i64, due: Option<i64>) -> Place {
-        Place::Later(*self.suspects.insert(now.min(due.unwrap_or(now)).saturating_sub(1)))
+        Place::Later(
+            *self
+                .suspects
+                .insert(now.min(due.unwrap_or(now)).saturating_sub(1)),
+        )
     }
 
     /// Whether the item that was handed out alone has a claim that has not run out.
     pub(super) fn runs_one_alone(&self, now: i64) -> bool {
-        let item = self.alone.as_ref().and_then(|token| self.items.get(self.tokens.get(token)?));
+        let item = self
+            .alone
+            .as_ref()
+            .and_then(|token| self.items.get(self.tokens.get(token)?));
         item.is_some_and(|item| matches!(item.place, Place::Claimed(end, _) if end > now))
     }
 }

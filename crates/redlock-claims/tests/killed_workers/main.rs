@@ -1,7 +1,12 @@
 //! 32 workers in 4 processes that are killed, stopped and continued at random, on a server that is killed and restarted
 //! with its data: each item is completed exactly once. `poison` has an item that kills its workers.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a test fails by panicking"
+)]
 
 mod poison;
 mod worker;
@@ -30,20 +35,32 @@ fn each_item_is_completed_exactly_once() {
     if !may_own_servers() {
         return;
     }
-    let items: u64 = if std::env::var_os("REDLOCK_LONG").is_some() { 100_000 } else { 4_000 };
+    let items: u64 = if std::env::var_os("REDLOCK_LONG").is_some() {
+        100_000
+    } else {
+        4_000
+    };
     let server = Arc::new(Server::builder().appendonly(true).start());
-    let (record, stop) = (Arc::new(Record::default()), Arc::new(AtomicBool::new(false)));
+    let (record, stop) = (
+        Arc::new(Record::default()),
+        Arc::new(AtomicBool::new(false)),
+    );
     let mut faults = vec![disturb_server(&server, &stop)];
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let queue = queue(&server.url());
     // An item that is added again after it was completed would be a new one, so the workers start afterwards.
     runtime.block_on(add(&queue, items));
     let watch = Stopwatch::start();
-    faults.extend((0..PROCESSES).map(|number| disturb_workers(number, &server.url(), &record, &stop)));
+    faults.extend(
+        (0..PROCESSES).map(|number| disturb_workers(number, &server.url(), &record, &stop)),
+    );
     let counts = runtime.block_on(wait_until_empty(&queue));
     let took = watch.elapsed();
     stop.store(true, Ordering::Relaxed);
-    let faults: Vec<_> = faults.into_iter().map(|thread| thread.join().unwrap()).collect();
+    let faults: Vec<_> = faults
+        .into_iter()
+        .map(|thread| thread.join().unwrap())
+        .collect();
 
     println!(
         "{} items completed in {took:.1?} ({:.0} a second); {}; server killed {} times; workers [killed, stopped]: {:?}",
@@ -55,14 +72,30 @@ fn each_item_is_completed_exactly_once() {
     );
     // By the count of the server, which grows with each completion that it accepts.
     assert_eq!(counts.completed, items);
-    record.verify(items, faults[1..].iter().map(|[killed, _]| killed * WORKERS as u64).sum());
+    record.verify(
+        items,
+        faults[1..]
+            .iter()
+            .map(|[killed, _]| killed * WORKERS as u64)
+            .sum(),
+    );
 }
 
 fn queue(url: &str) -> Claims<Tokio> {
-    let config = Config::builder().ttl(TTL).operation_timeout(Duration::from_millis(400)).build().unwrap();
+    let config = Config::builder()
+        .ttl(TTL)
+        .operation_timeout(Duration::from_millis(400))
+        .build()
+        .unwrap();
     let queue = Claims::new(&Manager::single(url, config).unwrap(), QUEUE).unwrap();
     // No item is set aside, however often its workers are killed.
-    queue.configure(|settings| settings.attempts(u32::MAX).retry_delay(Duration::from_millis(20))).unwrap()
+    queue
+        .configure(|settings| {
+            settings
+                .attempts(u32::MAX)
+                .retry_delay(Duration::from_millis(20))
+        })
+        .unwrap()
 }
 
 /// Adds all items. An item without a reply is added again, which changes nothing if it is known.
@@ -93,7 +126,10 @@ async fn wait_until_empty(queue: &Claims<Tokio>) -> Counts {
             if counts.completed > last {
                 (last, progress) = (counts.completed, Stopwatch::start());
             }
-            assert!(progress.elapsed() < HANG_LIMIT, "no item was completed for long: {counts:?}");
+            assert!(
+                progress.elapsed() < HANG_LIMIT,
+                "no item was completed for long: {counts:?}"
+            );
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

@@ -28,17 +28,29 @@ fn only_the_poison_item_is_set_aside_with_32_tasks() {
 
 /// Makes one run, or 20 at the same time with `REDLOCK_LONG`.
 fn repeat(tasks: usize) {
-    let runs = if env::var_os("REDLOCK_LONG").is_some() { 20 } else { 1 };
+    let runs = if env::var_os("REDLOCK_LONG").is_some() {
+        20
+    } else {
+        1
+    };
     let mut took: Vec<_> = thread::scope(|scope| {
         let runs = Vec::from_iter((0..runs).map(|number| scope.spawn(move || run(tasks, number))));
         runs.into_iter().map(|run| run.join().unwrap()).collect()
     });
     took.sort();
-    println!("{tasks} tasks, {runs} runs: {:.1?} to {:.1?}", took[0], took[runs - 1]);
+    println!(
+        "{tasks} tasks, {runs} runs: {:.1?} to {:.1?}",
+        took[0],
+        took[runs - 1]
+    );
 }
 
 fn queue(url: &str, name: &str, ttl: Duration) -> Claims<Tokio> {
-    let config = Config::builder().ttl(ttl).operation_timeout(HANG_LIMIT).build().unwrap();
+    let config = Config::builder()
+        .ttl(ttl)
+        .operation_timeout(HANG_LIMIT)
+        .build()
+        .unwrap();
     Claims::new(&Manager::single(url, config).unwrap(), name).unwrap()
 }
 
@@ -59,8 +71,14 @@ async fn run(tasks: usize, number: usize) -> Duration {
         let counts = queue.counts().await.unwrap();
         if counts.ready + counts.later + counts.claimed == 0 {
             let failed = queue.failed(99).await.unwrap();
-            assert!(matches!(&failed[..], [item] if &*item.id == "poison"), "{failed:#?}");
-            assert!(counts.completed == good as u64 && deaths > 1, "{counts:?}, {deaths} deaths");
+            assert!(
+                matches!(&failed[..], [item] if &*item.id == "poison"),
+                "{failed:#?}"
+            );
+            assert!(
+                counts.completed == good as u64 && deaths > 1,
+                "{counts:?}, {deaths} deaths"
+            );
             return watch.elapsed();
         }
         if let Some(status) = worker.0.try_wait().unwrap() {
@@ -76,7 +94,9 @@ async fn run(tasks: usize, number: usize) -> Duration {
 #[ignore = "run by the other tests, as a process of its own"]
 async fn worker_process() {
     let settings = env::var(WORKER).expect("run by the other tests");
-    let [url, name, tasks] = settings.split(' ').collect::<Vec<_>>()[..] else { panic!("{settings}") };
+    let [url, name, tasks] = settings.split(' ').collect::<Vec<_>>()[..] else {
+        panic!("{settings}")
+    };
     let queue = queue(url, name, Duration::from_secs(2));
     let work = async |_| {
         // Without items it ends, so that it does not outlive a test that was killed.
@@ -99,8 +119,19 @@ struct Process(Child);
 impl Process {
     fn start(settings: &str) -> Self {
         let mut command = Command::new(env::current_exe().unwrap());
-        command.args(["poison::worker_process", "--exact", "--ignored", "--nocapture"]);
-        Self(command.env(WORKER, settings).stdout(Stdio::null()).spawn().unwrap())
+        command.args([
+            "poison::worker_process",
+            "--exact",
+            "--ignored",
+            "--nocapture",
+        ]);
+        Self(
+            command
+                .env(WORKER, settings)
+                .stdout(Stdio::null())
+                .spawn()
+                .unwrap(),
+        )
     }
 }
 

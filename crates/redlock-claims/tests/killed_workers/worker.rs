@@ -38,7 +38,9 @@ fn worker_process() {
 async fn work(queue: Claims<Tokio>, number: u64) {
     let mut random = Random::new(u64::from(std::process::id()) << 8 | number);
     loop {
-        let Ok(Some(claim)) = queue.claim_within(Duration::from_secs(1)).await else { continue };
+        let Ok(Some(claim)) = queue.claim_within(Duration::from_secs(1)).await else {
+            continue;
+        };
         let id = claim.id().to_owned();
         tokio::time::sleep(Duration::from_millis(random.number() % 20)).await;
         match claim.complete().await {
@@ -62,7 +64,12 @@ impl Record {
     fn add(&self, line: &str) {
         match line.split_once(' ') {
             Some(("accepted", id)) => {
-                *self.accepted.lock().unwrap().entry(id.parse().unwrap()).or_default() += 1;
+                *self
+                    .accepted
+                    .lock()
+                    .unwrap()
+                    .entry(id.parse().unwrap())
+                    .or_default() += 1;
             }
             Some(("refused", _)) => drop(self.refused.fetch_add(1, Ordering::Relaxed)),
             Some(("unknown", _)) => drop(self.unknown.fetch_add(1, Ordering::Relaxed)),
@@ -86,7 +93,10 @@ impl Record {
         let accepted = self.accepted.lock().unwrap();
         let twice: Vec<_> = accepted.iter().filter(|(_, times)| **times != 1).collect();
         assert!(twice.is_empty(), "completed more than once: {twice:?}");
-        let (refused, unknown) = (self.refused.load(Ordering::Relaxed), self.unknown.load(Ordering::Relaxed));
+        let (refused, unknown) = (
+            self.refused.load(Ordering::Relaxed),
+            self.unknown.load(Ordering::Relaxed),
+        );
         assert!(refused > 0, "no worker was replaced");
         let unreported = items - accepted.len() as u64;
         assert!(
@@ -105,20 +115,36 @@ pub(crate) struct WorkerProcess {
 impl WorkerProcess {
     pub(crate) fn start(url: &str, record: &Arc<Record>) -> Self {
         let mut child = Command::new(env::current_exe().unwrap())
-            .args(["worker::worker_process", "--exact", "--ignored", "--nocapture"])
+            .args([
+                "worker::worker_process",
+                "--exact",
+                "--ignored",
+                "--nocapture",
+            ])
             .env(URL, url)
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        let (output, record) = (BufReader::new(child.stdout.take().unwrap()), Arc::clone(record));
+        let (output, record) = (
+            BufReader::new(child.stdout.take().unwrap()),
+            Arc::clone(record),
+        );
         let reader = thread::spawn(move || {
-            output.lines().map_while(Result::ok).for_each(|line| record.add(&line));
+            output
+                .lines()
+                .map_while(Result::ok)
+                .for_each(|line| record.add(&line));
         });
-        Self { child, reader: Some(reader) }
+        Self {
+            child,
+            reader: Some(reader),
+        }
     }
 
     pub(crate) fn signal(&self, name: &str) {
-        let sent = Command::new("kill").args([&format!("-{name}"), &self.child.id().to_string()]).status();
+        let sent = Command::new("kill")
+            .args([&format!("-{name}"), &self.child.id().to_string()])
+            .status();
         assert!(sent.unwrap().success());
     }
 }

@@ -14,33 +14,57 @@ async fn unusable_input_is_refused_before_anything_is_sent() {
     // No server listens there.
     let manager = Manager::single("redis://127.0.0.1:1", Config::default()).unwrap();
     for name in ["", "{}", "a}", "{", "}a{", "{}{a}"] {
-        assert_eq!(Claims::new(&manager, name).unwrap_err(), Error::InvalidName { name: name.into() });
+        assert_eq!(
+            Claims::new(&manager, name).unwrap_err(),
+            Error::InvalidName { name: name.into() }
+        );
     }
     let queue = Claims::new(&manager, "a").unwrap();
     assert_eq!(queue.add("", "").await, Err(Error::EmptyId));
     let size = MAX_PAYLOAD + 1;
-    assert_eq!(queue.add("a", vec![0; size]).await, Err(Error::PayloadTooLarge { size }));
-    assert!(matches!(queue.add_or_update(&"a".repeat(size), "").await, Err(Error::IdTooLong { .. })));
+    assert_eq!(
+        queue.add("a", vec![0; size]).await,
+        Err(Error::PayloadTooLarge { size })
+    );
+    assert!(matches!(
+        queue.add_or_update(&"a".repeat(size), "").await,
+        Err(Error::IdTooLong { .. })
+    ));
     assert!(matches!(queue.add("a", "").await, Err(Error::Server(_))));
     assert!(matches!(queue.try_claim().await, Err(Error::Lease(_))));
 
     for refused in [
-        queue.clone().configure(|settings| settings.hold_at_least(ms(9))),
+        queue
+            .clone()
+            .configure(|settings| settings.hold_at_least(ms(9))),
         queue.clone().configure(|settings| settings.repair(true)),
-        queue.clone().configure(|settings| settings.restart_guard(HANG_LIMIT)),
+        queue
+            .clone()
+            .configure(|settings| settings.restart_guard(HANG_LIMIT)),
     ] {
-        assert!(matches!(refused, Err(Error::Unsupported { .. })), "{refused:?}");
+        assert!(
+            matches!(refused, Err(Error::Unsupported { .. })),
+            "{refused:?}"
+        );
     }
-    assert!(matches!(queue.configure(|settings| settings.attempts(0)), Err(Error::Lease(_))));
+    assert!(matches!(
+        queue.configure(|settings| settings.attempts(0)),
+        Err(Error::Lease(_))
+    ));
 }
 
 #[tokio::test]
 async fn manager_without_one_redis_has_no_queue() {
     let several = ["redis://a", "redis://b", "redis://c"];
     let several = Manager::redlock(several, Config::default()).unwrap();
-    let node = MemoryServer::new(Tokio::default()).into_node(&Tokio::default()).unwrap();
-    let transport =
-        Manager::single(Node::transport("own", Arc::<[Node]>::from([node])), Config::default()).unwrap();
+    let node = MemoryServer::new(Tokio::default())
+        .into_node(&Tokio::default())
+        .unwrap();
+    let transport = Manager::single(
+        Node::transport("own", Arc::<[Node]>::from([node])),
+        Config::default(),
+    )
+    .unwrap();
     for manager in [several, transport] {
         assert_eq!(Claims::new(&manager, "a").unwrap_err(), Error::NoServer);
     }
@@ -74,13 +98,19 @@ async fn foreign_key_in_the_way_is_reported_and_loses_nothing() {
         let mut reported = 0;
         let mut report = |error: &dyn std::fmt::Display| {
             let text = error.to_string();
-            assert!(text.contains("WRONGTYPE") || text.contains("not an integer"), "{name}: {text}");
+            assert!(
+                text.contains("WRONGTYPE") || text.contains("not an integer"),
+                "{name}: {text}"
+            );
             reported += 1;
         };
 
         block();
         for delay in [0, 1] {
-            let _ = queue.add_in(ms(delay), "blocked", "").await.inspect_err(|error| report(error));
+            let _ = queue
+                .add_in(ms(delay), "blocked", "")
+                .await
+                .inspect_err(|error| report(error));
         }
         let _ = queue.counts().await.inspect_err(|error| report(error));
         unblock();
@@ -97,7 +127,10 @@ async fn foreign_key_in_the_way_is_reported_and_loses_nothing() {
         assert_eq!(numbers(queue).await, [0, 0, 1, 0], "{name}");
 
         block();
-        let _ = claimed.retry_in(ms(0)).await.inspect_err(|error| report(error));
+        let _ = claimed
+            .retry_in(ms(0))
+            .await
+            .inspect_err(|error| report(error));
         unblock();
         assert_eq!(numbers(queue).await.iter().sum::<u64>(), 1, "{name}");
         assert!(reported > 0, "{name}");
@@ -111,7 +144,11 @@ async fn items_without_a_payload_are_skipped() {
     // More than one script looks at.
     for number in 0..140 {
         queue.add(&number.to_string(), "").await.unwrap();
-        fixture.ask::<()>(cmd("HDEL").arg(fixture.key("items")).arg(format!("p:{number}")));
+        fixture.ask::<()>(
+            cmd("HDEL")
+                .arg(fixture.key("items"))
+                .arg(format!("p:{number}")),
+        );
     }
     queue.add("last", "").await.unwrap();
     let claim = claim(queue).await;
@@ -119,7 +156,10 @@ async fn items_without_a_payload_are_skipped() {
     // Its payload is deleted while it is claimed, and it is added again.
     fixture.ask::<()>(cmd("HDEL").arg(fixture.key("items")).arg("p:last"));
     assert_eq!(queue.add("last", "again").await, Ok(Added::New));
-    assert!(queue.try_claim().await.unwrap().is_none(), "two workers have the same id");
+    assert!(
+        queue.try_claim().await.unwrap().is_none(),
+        "two workers have the same id"
+    );
     claim.complete().await.unwrap();
 }
 
@@ -134,7 +174,10 @@ async fn clock_that_is_set_forward_ends_claims_early() {
     let first = claim(&queue).await;
     server.shift_clock(2 * 60_000);
     let second = claim(&queue).await;
-    assert!(first.complete().await.is_err(), "the first worker was replaced");
+    assert!(
+        first.complete().await.is_err(),
+        "the first worker was replaced"
+    );
     second.complete().await.unwrap();
     // Back again: a delayed item waits longer, and others do not.
     queue.add_in(ms(1), "delayed", "").await.unwrap();
@@ -149,15 +192,31 @@ async fn wait_ends_at_an_error_that_lasts() {
         return;
     }
     let server = Server::builder().direct().start();
-    cmd("SET").arg(&["{foreign}:ready", "text"]).exec(&mut server.connection()).unwrap();
-    for (name, right) in
-        [("foreign", "+eval"), ("keys", "resetkeys"), ("command", "-lindex"), ("scripts", "-@scripting")]
-    {
+    cmd("SET")
+        .arg(&["{foreign}:ready", "text"])
+        .exec(&mut server.connection())
+        .unwrap();
+    for (name, right) in [
+        ("foreign", "+eval"),
+        ("keys", "resetkeys"),
+        ("command", "-lindex"),
+        ("scripts", "-@scripting"),
+    ] {
         let user = ["SETUSER", name, "on", ">secret", "~*", "+@all", right];
-        cmd("ACL").arg(&user).exec(&mut server.connection()).unwrap();
-        let queue = queue(&format!("redis://{name}:secret@{}", server.address()), name, |settings| settings);
+        cmd("ACL")
+            .arg(&user)
+            .exec(&mut server.connection())
+            .unwrap();
+        let queue = queue(
+            &format!("redis://{name}:secret@{}", server.address()),
+            name,
+            |settings| settings,
+        );
         let waited = tokio::time::timeout(HANG_LIMIT, queue.claim_within(2 * HANG_LIMIT)).await;
         let error = waited.expect(name).unwrap_err();
-        assert!(!error.is_transient() && error.to_string().starts_with("no item was claimed: "), "{error}");
+        assert!(
+            !error.is_transient() && error.to_string().starts_with("no item was claimed: "),
+            "{error}"
+        );
     }
 }

@@ -7,15 +7,24 @@ use futures_util::future::join_all;
 use redis::cmd;
 use redlock_claims::{Added, Claims};
 use redlock_driver::{Address, BasicAuth, credentials_fn};
-use redlock_tests::harness::{Cut, HANG_LIMIT, Relay, Server, Stopwatch, may_own_servers, wait_until};
+use redlock_tests::harness::{
+    Cut, HANG_LIMIT, Relay, Server, Stopwatch, may_own_servers, wait_until,
+};
 use redlock_tokio::{Config, IntoNode, Manager, Tokio};
 use tokio::time::sleep;
 
 use crate::support::{Fixture, Queue, claim, ms, next, numbers, queue};
 
 fn manager(node: impl IntoNode<Tokio>) -> Manager {
-    Manager::single(node, Config::builder().ttl(HANG_LIMIT).operation_timeout(HANG_LIMIT).build().unwrap())
-        .unwrap()
+    Manager::single(
+        node,
+        Config::builder()
+            .ttl(HANG_LIMIT)
+            .operation_timeout(HANG_LIMIT)
+            .build()
+            .unwrap(),
+    )
+    .unwrap()
 }
 
 /// Makes calls until one succeeds.
@@ -64,13 +73,19 @@ async fn changed_password_is_used() {
         let password = current.lock().unwrap().to_owned();
         async { Ok(BasicAuth::new(String::new(), password)) }
     });
-    let address =
-        Address::from(format!("redis://{}", server.address())).set_credentials_provider(credentials);
+    let address = Address::from(format!("redis://{}", server.address()))
+        .set_credentials_provider(credentials);
     let queue = Claims::new(&manager(address), "password").unwrap();
     queue.add("a", "").await.unwrap();
     let held = claim(&queue).await;
-    cmd("CONFIG").arg(&["SET", "requirepass", "second"]).exec(&mut admin).unwrap();
-    cmd("CLIENT").arg(&["KILL", "TYPE", "normal"]).exec(&mut admin).unwrap();
+    cmd("CONFIG")
+        .arg(&["SET", "requirepass", "second"])
+        .exec(&mut admin)
+        .unwrap();
+    cmd("CLIENT")
+        .arg(&["KILL", "TYPE", "normal"])
+        .exec(&mut admin)
+        .unwrap();
     assert!(queue.add("b", "").await.is_err());
     *password.lock().unwrap() = "second";
     reconnects(&queue).await;
@@ -139,7 +154,10 @@ async fn many_distant_clients_get_each_item_once() {
     let mut ids = join_all((0..64).map(client)).await.concat();
     ids.sort_unstable();
     assert_eq!(ids, Vec::from_iter(0..256));
-    assert_eq!(numbers(&queue(&url, "distant", |settings| settings)).await, [0; 4]);
+    assert_eq!(
+        numbers(&queue(&url, "distant", |settings| settings)).await,
+        [0; 4]
+    );
 }
 
 #[tokio::test]
@@ -154,7 +172,12 @@ async fn more_adds_at_once_than_a_node_takes_all_arrive() {
 /// The first runtime has a connection too, but nothing runs it any more.
 #[test]
 fn end_outside_of_any_runtime_is_sent_by_the_runtime_of_its_claim() {
-    let runtime = |()| tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let runtime = |()| {
+        tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap()
+    };
     let ([idle, own], fixture) = ([(); 2].map(runtime), Fixture::new());
     idle.block_on(fixture.queue.add("a", "")).unwrap();
     let mut complete = Box::pin(own.block_on(claim(&fixture.queue)).complete());

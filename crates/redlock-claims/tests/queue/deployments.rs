@@ -10,7 +10,11 @@ use redlock_tokio::{AioConnection, Config, IntoNode, Manager, Node, Tokio};
 use crate::support::{Queue, ms, next};
 
 fn queue(node: impl IntoNode<Tokio>, name: &str) -> Queue {
-    let config = Config::builder().ttl(HANG_LIMIT).operation_timeout(HANG_LIMIT).build().unwrap();
+    let config = Config::builder()
+        .ttl(HANG_LIMIT)
+        .operation_timeout(HANG_LIMIT)
+        .build()
+        .unwrap();
     Claims::new(&Manager::single(node, config).unwrap(), name).unwrap()
 }
 
@@ -20,7 +24,10 @@ async fn queue_works_on_a_cluster() {
         return;
     }
     let cluster = Cluster::start();
-    let client = ClusterClientBuilder::new(cluster.urls()).retries(0).build().unwrap();
+    let client = ClusterClientBuilder::new(cluster.urls())
+        .retries(0)
+        .build()
+        .unwrap();
     let connection = AioConnection::from(client.get_async_connection().await.unwrap());
     // Each is on another shard, and none is told about new items.
     for name in ["a", "b", "c", "d", "shop:{jobs}", "}{a}{b}"] {
@@ -45,11 +52,15 @@ async fn queue_follows_its_slot_to_another_shard() {
     queue.add("first", "").await.unwrap();
     let (held, worker) = (next(&queue).await, queue.clone());
     let work = tokio::spawn(async move { next(&worker).await.complete().await });
-    wait_until("the worker watches", HANG_LIMIT, || old.info("tracking_total_keys").as_deref() != Some("0"));
+    wait_until("the worker watches", HANG_LIMIT, || {
+        old.info("tracking_total_keys").as_deref() != Some("0")
+    });
     let migration = cluster.begin_migration("a", old, new);
     migration.move_keys();
     let completed = tokio::spawn(held.complete());
-    wait_until("a script is put off", HANG_LIMIT, || new.info("errorstat_TRYAGAIN").is_some());
+    wait_until("a script is put off", HANG_LIMIT, || {
+        new.info("errorstat_TRYAGAIN").is_some()
+    });
     migration.finish();
     completed.await.unwrap().unwrap();
     queue.add("second", "").await.unwrap();
@@ -68,8 +79,16 @@ async fn documented_rights_are_enough() {
     }
     assert!(include_str!("../../README.md").contains(&format!("\n~lock:* {RIGHTS}\n")));
     let locker = locker("secret", &["+time"]);
-    assert!(RIGHTS.split(' ').all(|right| locker.split_whitespace().any(|rule| rule == right)), "{locker}");
-    for (name, keys) in [("thumbnails", "~{thumbnails}:*"), ("lock:{thumbnails}", "~lock:*")] {
+    assert!(
+        RIGHTS
+            .split(' ')
+            .all(|right| locker.split_whitespace().any(|rule| rule == right)),
+        "{locker}"
+    );
+    for (name, keys) in [
+        ("thumbnails", "~{thumbnails}:*"),
+        ("lock:{thumbnails}", "~lock:*"),
+    ] {
         let server = Server::start();
         let url = format!("redis://worker:secret@{}", server.address());
         use_all_calls(std::slice::from_ref(&server), &url, name, keys).await;
@@ -82,15 +101,29 @@ async fn documented_rights_are_enough_on_a_cluster() {
         return;
     }
     let (cluster, further) = (Cluster::start(), "+cluster|slots +asking");
-    assert!(operations().contains(&format!("| a Cluster | `{}` |", further.replace('|', r"\|"))));
+    assert!(operations().contains(&format!(
+        "| a Cluster | `{}` |",
+        further.replace('|', r"\|")
+    )));
     let url = cluster.url().replace("://", "://worker:secret@");
-    use_all_calls(cluster.servers(), &url, "thumbnails", &format!("~{{thumbnails}}:* {further}")).await;
+    use_all_calls(
+        cluster.servers(),
+        &url,
+        "thumbnails",
+        &format!("~{{thumbnails}}:* {further}"),
+    )
+    .await;
 }
 
 /// Uses a queue with [`RIGHTS`] and these `further` ones, and checks that no server has logged a refusal.
 async fn use_all_calls(servers: &[Server], url: &str, name: &str, further: &str) {
     let mut user = cmd("ACL");
-    user.arg("SETUSER").arg("worker").arg("on").arg(">secret").arg("-@all").arg("+client|tracking");
+    user.arg("SETUSER")
+        .arg("worker")
+        .arg("on")
+        .arg(">secret")
+        .arg("-@all")
+        .arg("+client|tracking");
     for right in RIGHTS.split(' ').chain(further.split(' ')) {
         user.arg(right);
     }
@@ -117,7 +150,10 @@ async fn use_all_calls(servers: &[Server], url: &str, name: &str, further: &str)
 
     let queue = queue.configure(|settings| settings.attempts(2)).unwrap();
     for added in [Added::New, Added::Known] {
-        assert_eq!(queue.add_many(&[("c", ""), ("d", "")]).await, [added; 2].map(Ok));
+        assert_eq!(
+            queue.add_many(&[("c", ""), ("d", "")]).await,
+            [added; 2].map(Ok)
+        );
     }
     assert!(queue.status().await.unwrap().unwrap().oldest_age.is_some());
     drop([next(&queue).await, next(&queue).await]);
@@ -134,7 +170,10 @@ async fn use_all_calls(servers: &[Server], url: &str, name: &str, further: &str)
     });
     futures_util::future::join_all(together).await;
     for server in servers {
-        let refused: Vec<redis::Value> = cmd("ACL").arg("LOG").query(&mut server.connection()).unwrap();
+        let refused: Vec<redis::Value> = cmd("ACL")
+            .arg("LOG")
+            .query(&mut server.connection())
+            .unwrap();
         assert!(refused.is_empty(), "{refused:?}");
     }
 }
@@ -144,15 +183,33 @@ async fn writes_count_only_when_the_replica_has_them() {
     if !may_own_servers() {
         return;
     }
-    let start = |()| Server::builder().direct().password("sesame").arg("--masterauth", "sesame").start();
+    let start = |()| {
+        Server::builder()
+            .direct()
+            .password("sesame")
+            .arg("--masterauth", "sesame")
+            .start()
+    };
     let [primary, replica] = [(); 2].map(start);
     replica.follow(&primary);
     let client = |timeout| {
-        let config = Config::builder().ttl(10 * HANG_LIMIT).operation_timeout(timeout).replicas(1);
-        Claims::new(&Manager::single(primary.url(), config.build().unwrap()).unwrap(), "q").unwrap()
+        let config = Config::builder()
+            .ttl(10 * HANG_LIMIT)
+            .operation_timeout(timeout)
+            .replicas(1);
+        Claims::new(
+            &Manager::single(primary.url(), config.build().unwrap()).unwrap(),
+            "q",
+        )
+        .unwrap()
     };
     let patient = client(HANG_LIMIT);
-    assert!(patient.clone().configure(|settings| settings.replicas(0)).is_err());
+    assert!(
+        patient
+            .clone()
+            .configure(|settings| settings.replicas(0))
+            .is_err()
+    );
     patient.add("first", "").await.unwrap();
     patient.add("second", "").await.unwrap();
     let [producer, again, worker, other] = [(); 4].map(|()| client(ms(6_000)));
@@ -161,13 +218,28 @@ async fn writes_count_only_when_the_replica_has_them() {
     // It stays connected, so a `WAIT` that covers no write counts it.
     replica.freeze();
     // One of the two finds the item there.
-    let (added, known, completed, claimed) =
-        tokio::join!(producer.add("third", ""), again.add("third", ""), claim.complete(), other.try_claim());
-    let errors = [added.unwrap_err(), known.unwrap_err(), claimed.unwrap_err()].map(|it| it.to_string());
-    for error in errors.into_iter().chain([completed.unwrap_err().to_string()]) {
-        assert!(error.contains("not confirmed by replicas: 0 of 1"), "{error}");
+    let (added, known, completed, claimed) = tokio::join!(
+        producer.add("third", ""),
+        again.add("third", ""),
+        claim.complete(),
+        other.try_claim()
+    );
+    let errors =
+        [added.unwrap_err(), known.unwrap_err(), claimed.unwrap_err()].map(|it| it.to_string());
+    for error in errors
+        .into_iter()
+        .chain([completed.unwrap_err().to_string()])
+    {
+        assert!(
+            error.contains("not confirmed by replicas: 0 of 1"),
+            "{error}"
+        );
     }
-    assert_eq!(patient.counts().await.unwrap().completed, 1, "reads need no replica");
+    assert_eq!(
+        patient.counts().await.unwrap().completed,
+        1,
+        "reads need no replica"
+    );
 
     replica.thaw();
     assert_eq!(patient.add("third", "").await.unwrap(), Added::Known);
@@ -179,12 +251,26 @@ async fn worker_pauses_between_claims_that_are_not_confirmed() {
     if !may_own_servers() {
         return;
     }
-    let server = Server::builder().direct().config("rename-command WAIT other\n").start();
+    let server = Server::builder()
+        .direct()
+        .config("rename-command WAIT other\n")
+        .start();
     queue(server.url(), "q").add("item", "").await.unwrap();
-    let config = Config::builder().operation_timeout(HANG_LIMIT).retry_delay(HANG_LIMIT).replicas(1);
-    let worker = Claims::new(&Manager::single(server.url(), config.build().unwrap()).unwrap(), "q").unwrap();
+    let config = Config::builder()
+        .operation_timeout(HANG_LIMIT)
+        .retry_delay(HANG_LIMIT)
+        .replicas(1);
+    let worker = Claims::new(
+        &Manager::single(server.url(), config.build().unwrap()).unwrap(),
+        "q",
+    )
+    .unwrap();
     let error = worker.claim_within(ms(500)).await.unwrap_err().to_string();
     assert!(error.contains("WAIT has failed"), "{error}");
-    let claims: u64 = cmd("HGET").arg("{q}:items").arg("fence").query(&mut server.connection()).unwrap();
+    let claims: u64 = cmd("HGET")
+        .arg("{q}:items")
+        .arg("fence")
+        .query(&mut server.connection())
+        .unwrap();
     assert!(claims <= 2, "{claims} claims");
 }

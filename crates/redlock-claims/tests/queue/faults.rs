@@ -14,7 +14,9 @@ async fn claim_without_a_reply_gives_its_item_back() {
     let fixture = Fixture::new();
     fixture.queue.add("a", "").await.unwrap();
     let relay = Relay::start(fixture.node.address());
-    let behind = queue(&relay.url(), &fixture.name, |settings| settings.operation_timeout(ms(2_000)));
+    let behind = queue(&relay.url(), &fixture.name, |settings| {
+        settings.operation_timeout(ms(2_000))
+    });
     // Opens the connection.
     claim(&behind).await.release().await.unwrap();
     relay.hold_replies(true);
@@ -58,7 +60,11 @@ async fn end_of_a_claim_is_sent_again_when_the_connection_breaks() {
             }
         };
         let completed = completing.await.unwrap();
-        assert_eq!(matches!(completed, Err(Error::NotReleased(_))), number == 1, "{number}: {completed:?}");
+        assert_eq!(
+            matches!(completed, Err(Error::NotReleased(_))),
+            number == 1,
+            "{number}: {completed:?}"
+        );
         eventually(&fixture.queue, [0; 4]).await;
     }
     assert_eq!(fixture.queue.counts().await.unwrap().completed, 3);
@@ -72,7 +78,10 @@ async fn end_that_is_refused_names_the_cause_and_is_sent_again() {
     let end = async |cause: &str, refuse: fn(&Server), accept: fn(&Server)| {
         let server = Server::builder().direct().appendonly(true).start();
         let queue = queue(&server.url(), "refused", |settings| settings);
-        let hurried = queue.clone().configure(|settings| settings.operation_timeout(ms(3_000))).unwrap();
+        let hurried = queue
+            .clone()
+            .configure(|settings| settings.operation_timeout(ms(3_000)))
+            .unwrap();
         for id in ["a", "b"] {
             queue.add(id, "").await.unwrap();
         }
@@ -80,7 +89,10 @@ async fn end_that_is_refused_names_the_cause_and_is_sent_again() {
         refuse(&server);
         let ended = tokio::join!(first.complete(), second.set_aside(""));
         for error in [ended.0.unwrap_err(), ended.1.unwrap_err()] {
-            assert!(matches!(error, Error::NotReleased(_)) && error.to_string().contains(cause), "{error}");
+            assert!(
+                matches!(error, Error::NotReleased(_)) && error.to_string().contains(cause),
+                "{error}"
+            );
         }
         accept(&server);
         while queue.counts().await.is_err() {
@@ -95,11 +107,17 @@ async fn end_that_is_refused_names_the_cause_and_is_sent_again() {
 /// Makes the server a replica of a primary that does not exist.
 fn demote(server: &Server) {
     let address = unused_address();
-    cmd("REPLICAOF").arg(Vec::from_iter(address.split(':'))).exec(&mut server.connection()).unwrap();
+    cmd("REPLICAOF")
+        .arg(Vec::from_iter(address.split(':')))
+        .exec(&mut server.connection())
+        .unwrap();
 }
 
 fn promote(server: &Server) {
-    cmd("REPLICAOF").arg(&["NO", "ONE"]).exec(&mut server.connection()).unwrap();
+    cmd("REPLICAOF")
+        .arg(&["NO", "ONE"])
+        .exec(&mut server.connection())
+        .unwrap();
 }
 
 #[tokio::test]
@@ -148,7 +166,15 @@ async fn part_of_a_script_in_the_log_loses_no_item() {
     if !may_own_servers() {
         return;
     }
-    for script in ["add", "claim", "complete", "retry", "release", "update", "set aside"] {
+    for script in [
+        "add",
+        "claim",
+        "complete",
+        "retry",
+        "release",
+        "update",
+        "set aside",
+    ] {
         let server = Server::builder().appendonly(true).start();
         let queue = queue(&server.url(), "log", short);
         queue.add("a", "").await.unwrap();
@@ -168,7 +194,10 @@ async fn part_of_a_script_in_the_log_loses_no_item() {
         }
         server.kill();
         let (file, log) = log_of(&server);
-        let begin = log.windows(5).rposition(|bytes| bytes == b"MULTI").expect("a script is a transaction");
+        let begin = log
+            .windows(5)
+            .rposition(|bytes| bytes == b"MULTI")
+            .expect("a script is a transaction");
         // In the middle of each of its commands.
         let commands = (begin + 5..log.len() - 3).filter(|at| log[*at..].starts_with(b"\r\n*"));
         for cut in commands.map(|at| at + 4) {
@@ -178,7 +207,9 @@ async fn part_of_a_script_in_the_log_loses_no_item() {
             while queue.add("next", "").await.is_err() {}
             server.restart();
             let mut seen = Vec::new();
-            while !["b", "next"].iter().all(|id| seen.contains(&id.to_string()))
+            while !["b", "next"]
+                .iter()
+                .all(|id| seen.contains(&id.to_string()))
                 || (script != "complete" && !seen.contains(&"a".to_owned()))
             {
                 if script == "set aside" {
@@ -190,7 +221,8 @@ async fn part_of_a_script_in_the_log_loses_no_item() {
                     queue.revive("a").await.unwrap();
                 }
                 let claim = queue.claim_within(HANG_LIMIT).await.unwrap();
-                let claim = claim.unwrap_or_else(|| panic!("{script}, cut at {cut}: only {seen:?} are left"));
+                let claim = claim
+                    .unwrap_or_else(|| panic!("{script}, cut at {cut}: only {seen:?} are left"));
                 assert!(
                     !seen.contains(&claim.id().to_owned()),
                     "{script}, cut at {cut}: {} is there twice",
@@ -207,7 +239,9 @@ async fn part_of_a_script_in_the_log_loses_no_item() {
 /// The log to which the server appends, and its content.
 fn log_of(server: &Server) -> (PathBuf, Vec<u8>) {
     let dir = server.socket().parent().unwrap().to_owned();
-    let several = fs::read_dir(dir.join("appendonlydir")).into_iter().flatten();
+    let several = fs::read_dir(dir.join("appendonlydir"))
+        .into_iter()
+        .flatten();
     let mut files = several.map(|file| file.unwrap().path());
     // Redis 6 has one file.
     let file = files.find(|file| file.to_string_lossy().ends_with(".incr.aof"));

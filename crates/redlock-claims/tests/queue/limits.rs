@@ -16,11 +16,19 @@ async fn items_that_look_like_the_protocol_arrive() {
         let text = part.repeat(MAX_PAYLOAD / part.len());
         queue.add(&text, &text).await.unwrap();
         let claim = claim(&queue).await;
-        assert!(claim.id() == text && claim.payload() == text.as_bytes(), "{part:?}");
+        assert!(
+            claim.id() == text && claim.payload() == text.as_bytes(),
+            "{part:?}"
+        );
         claim.retry_in(ms(0)).await.unwrap();
     }
     let failed = queue.failed(9).await.unwrap();
-    assert!(failed.len() == 6 && failed.iter().all(|item| item.id.as_bytes() == &*item.payload));
+    assert!(
+        failed.len() == 6
+            && failed
+                .iter()
+                .all(|item| item.id.as_bytes() == &*item.payload)
+    );
 }
 
 #[tokio::test]
@@ -43,7 +51,9 @@ async fn long_list_of_failed_items_comes_in_pages() {
         // Many have the same time, and other programs have added ids that are not UTF-8.
         for number in 0..count {
             let id = [&b"\xff"[..], format!("{number:04}").as_bytes()].concat();
-            payloads.arg([&b"p:"[..], &id].concat()).arg(vec![b'\n'; size]);
+            payloads
+                .arg([&b"p:"[..], &id].concat())
+                .arg(vec![b'\n'; size]);
             times.arg(number / 500).arg(id);
         }
         (0..300).for_each(|number| _ = times.arg(0).arg(format!("deleted {number}")));
@@ -65,7 +75,10 @@ async fn workers_alone_drain_a_full_server() {
     if !may_own_servers() {
         return;
     }
-    let server = Server::builder().arg("--maxmemory", "8mb").arg("--maxmemory-policy", "noeviction").start();
+    let server = Server::builder()
+        .arg("--maxmemory", "8mb")
+        .arg("--maxmemory-policy", "noeviction")
+        .start();
     let client = || queue(&server.url(), "full", |settings| settings.attempts(2));
     let (queue, mut added) = (client(), 0);
     let refused = loop {
@@ -74,12 +87,18 @@ async fn workers_alone_drain_a_full_server() {
             Err(error) => break error,
         }
     };
-    assert!(matches!(&refused, Error::Server(fault) if fault.cause().code() == Some("OOM")), "{refused}");
+    assert!(
+        matches!(&refused, Error::Server(fault) if fault.cause().code() == Some("OOM")),
+        "{refused}"
+    );
     assert!(refused.is_transient() && added > 100, "{added}");
 
     // From here on the server is full, whatever is deleted.
     server.config_set("maxmemory", "100kb");
-    assert!(queue.add_or_update("0", "").await.is_err() && queue.add_in(ms(1), "new", "").await.is_err());
+    assert!(
+        queue.add_or_update("0", "").await.is_err()
+            && queue.add_in(ms(1), "new", "").await.is_err()
+    );
     claim(&queue).await.release().await.unwrap();
     for _ in 0..2 {
         claim(&queue).await.retry_in(ms(0)).await.unwrap();
@@ -104,15 +123,28 @@ async fn workers_alone_drain_a_full_server() {
     // A worker that has to wait gets its item too.
     last.retry_in(ms(200)).await.unwrap();
     next(&queue).await.complete().await.unwrap();
-    assert_eq!((numbers(&queue).await, queue.counts().await.unwrap().completed), ([0; 4], added));
+    assert_eq!(
+        (
+            numbers(&queue).await,
+            queue.counts().await.unwrap().completed
+        ),
+        ([0; 4], added)
+    );
 }
 
 #[tokio::test]
 async fn burst_of_adds_succeeds_with_the_default_timeout() {
-    let Some(servers) = redlock_tests::harness::own_servers(1) else { return };
-    let manager = redlock_tokio::Manager::single(servers[0].url(), redlock_tokio::Config::default()).unwrap();
+    let Some(servers) = redlock_tests::harness::own_servers(1) else {
+        return;
+    };
+    let manager =
+        redlock_tokio::Manager::single(servers[0].url(), redlock_tokio::Config::default()).unwrap();
     let queue = redlock_claims::Claims::new(&manager, "burst").unwrap();
-    let count = if std::env::var_os("REDLOCK_LONG").is_some() { 100_000 } else { 20_000 };
+    let count = if std::env::var_os("REDLOCK_LONG").is_some() {
+        100_000
+    } else {
+        20_000
+    };
     let ids: Vec<_> = (0..count).map(|id: u64| id.to_string()).collect();
     let added = join_all(ids.iter().map(|id| queue.add(id, "payload"))).await;
     assert_eq!(added.into_iter().find_map(Result::err), None);

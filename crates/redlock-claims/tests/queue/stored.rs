@@ -11,7 +11,11 @@ use crate::support::{Fixture, claim, numbers};
 async fn released_queue_opens_unchanged() {
     let fixture = Fixture::new();
     for (command, key, arguments) in [
-        ("HSET", "items", "fence 40 done 7 p:ready r p:released g a:released 0 p:due d a:due 1 p:never n"),
+        (
+            "HSET",
+            "items",
+            "fence 40 done 7 p:ready r p:released g a:released 0 p:due d a:due 1 p:never n",
+        ),
         (
             "HSET",
             "items",
@@ -23,17 +27,29 @@ async fn released_queue_opens_unchanged() {
         ("ZADD", "failed", "500 failed"),
         ("SET", "added", "19"),
     ] {
-        fixture.ask::<()>(cmd(command).arg(fixture.key(key)).arg(Vec::from_iter(arguments.split(' '))));
+        fixture.ask::<()>(
+            cmd(command)
+                .arg(fixture.key(key))
+                .arg(Vec::from_iter(arguments.split(' '))),
+        );
     }
     let queue = &fixture.queue;
     assert_eq!(numbers(queue).await, [2, 3, 1, 1]);
     assert_eq!(queue.add("ready", "other").await, Ok(Added::Known));
-    for expected in
-        [("crashed", b'c', 2, 41), ("released", b'g', 1, 42), ("due", b'd', 2, 43), ("ready", b'r', 1, 44)]
-    {
+    for expected in [
+        ("crashed", b'c', 2, 41),
+        ("released", b'g', 1, 42),
+        ("due", b'd', 2, 43),
+        ("ready", b'r', 1, 44),
+    ] {
         let claim = claim(queue).await;
         assert_eq!(
-            (claim.id(), claim.payload()[0], claim.attempt(), claim.fencing_token().unwrap().get()),
+            (
+                claim.id(),
+                claim.payload()[0],
+                claim.attempt(),
+                claim.fencing_token().unwrap().get()
+            ),
             expected
         );
         claim.complete().await.unwrap();

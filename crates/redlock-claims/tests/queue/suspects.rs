@@ -15,25 +15,43 @@ fn store_suspects(server: &Server, count: u64) {
         redis.call('ZADD', KEYS[2], 1700000000000, 'T' .. id)
     end";
     let keys = ["{jobs}:items", "{jobs}:claimed"];
-    cmd("EVAL").arg(script).arg(2).arg(&keys).arg(count).exec(&mut server.connection()).unwrap();
+    cmd("EVAL")
+        .arg(script)
+        .arg(2)
+        .arg(&keys)
+        .arg(count)
+        .exec(&mut server.connection())
+        .unwrap();
 }
 
 fn commands(server: &Server) -> u64 {
-    server.info("total_commands_processed").unwrap().parse().unwrap()
+    server
+        .info("total_commands_processed")
+        .unwrap()
+        .parse()
+        .unwrap()
 }
 
 /// Commands are counted, because times depend on how busy the machine is. A script with 1,000 takes about 2 ms.
 #[tokio::test(flavor = "multi_thread")]
 async fn suspects_delay_no_other_item_and_cost_idle_workers_nothing() {
     const SUSPECTS: u64 = 20_000;
-    let Some(servers) = own_servers(1) else { return };
-    let (server, worker) = (&servers[0], queue(&servers[0].url(), "jobs", |settings| settings));
+    let Some(servers) = own_servers(1) else {
+        return;
+    };
+    let (server, worker) = (
+        &servers[0],
+        queue(&servers[0].url(), "jobs", |settings| settings),
+    );
     store_suspects(server, SUSPECTS);
     let alone = claim(&worker).await;
     let timed = async |id: &str, delay: Duration| {
         let (before, watch) = (commands(server), Stopwatch::start());
         let claim = next(&worker).await;
-        let (spent, late) = (commands(server) - before, watch.elapsed().saturating_sub(delay));
+        let (spent, late) = (
+            commands(server) - before,
+            watch.elapsed().saturating_sub(delay),
+        );
         println!("{id}: {late:.1?} late, {spent} commands");
         assert_eq!(claim.id(), id);
         (claim, spent)
@@ -53,7 +71,10 @@ async fn suspects_delay_no_other_item_and_cost_idle_workers_nothing() {
     delayed.retry_in(ms(100)).await.unwrap();
     let (retried, spent_again) = timed("delayed", ms(100)).await;
     retried.complete().await.unwrap();
-    assert!(spent + spent_again < 1_000, "{spent} and {spent_again} commands");
+    assert!(
+        spent + spent_again < 1_000,
+        "{spent} and {spent_again} commands"
+    );
 
     let idle = [(); 4].map(|()| queue(&server.url(), "jobs", |settings| settings));
     let measure = async {

@@ -14,7 +14,11 @@ fn items(count: usize, payload: &'static str) -> Vec<(String, &'static str)> {
 
 async fn add_all(queue: &Queue, items: &[(String, &str)], expected: Added) {
     let added = queue.add_many(items).await;
-    assert_eq!(added.iter().position(|added| *added != Ok(expected)), None, "{expected:?}");
+    assert_eq!(
+        added.iter().position(|added| *added != Ok(expected)),
+        None,
+        "{expected:?}"
+    );
 }
 
 #[tokio::test]
@@ -30,14 +34,30 @@ async fn ids_of_a_deleted_backlog_can_be_added_again() {
     assert_eq!(queue.add("1999", "new").await, Ok(Added::New));
     assert_eq!(queue.add_or_update("1998", "new").await, Ok(Added::New));
     add_all(queue, &items(1_998, "new"), Added::New).await;
-    add_all(queue, &[items(2_000, "other"), others].concat(), Added::Known).await;
-    assert_eq!((numbers(queue).await, queue.compare_keys().await), ([2_300, 0, 0, 0], Ok(Ordering::Equal)));
-    assert_eq!(fixture.ask::<String>(cmd("HGET").arg(fixture.key("items")).arg("p:7")), "new");
+    add_all(
+        queue,
+        &[items(2_000, "other"), others].concat(),
+        Added::Known,
+    )
+    .await;
+    assert_eq!(
+        (numbers(queue).await, queue.compare_keys().await),
+        ([2_300, 0, 0, 0], Ok(Ordering::Equal))
+    );
+    assert_eq!(
+        fixture.ask::<String>(cmd("HGET").arg(fixture.key("items")).arg("p:7")),
+        "new"
+    );
 }
 
 #[tokio::test]
 async fn only_the_items_of_the_deleted_key_are_new() {
-    let states = [("ready", "released"), ("later", "delayed"), ("later", "retried"), ("failed", "failed")];
+    let states = [
+        ("ready", "released"),
+        ("later", "delayed"),
+        ("later", "retried"),
+        ("failed", "failed"),
+    ];
     for deleted in ["ready", "later", "failed", "added"] {
         let fixture = Fixture::new();
         let queue = &fixture.queue;
@@ -57,10 +77,25 @@ async fn only_the_items_of_the_deleted_key_are_new() {
         // After `added` was deleted, this item has a smaller number than those before it.
         tokio::time::sleep(ms(2)).await;
         queue.add("last", "").await.unwrap();
-        for (key, id) in states.into_iter().chain([("claimed", "claimed"), ("", "last")]) {
-            let expected = if key == deleted { Added::New } else { Added::Known };
-            assert_eq!(queue.add(id, "").await, Ok(expected), "{id} without {deleted}");
-            assert_eq!(queue.add(id, "").await, Ok(Added::Known), "{id} without {deleted}");
+        for (key, id) in states
+            .into_iter()
+            .chain([("claimed", "claimed"), ("", "last")])
+        {
+            let expected = if key == deleted {
+                Added::New
+            } else {
+                Added::Known
+            };
+            assert_eq!(
+                queue.add(id, "").await,
+                Ok(expected),
+                "{id} without {deleted}"
+            );
+            assert_eq!(
+                queue.add(id, "").await,
+                Ok(Added::Known),
+                "{id} without {deleted}"
+            );
         }
     }
 }
@@ -92,7 +127,10 @@ fn store_released(fixture: &Fixture, items: &[(String, &str)], state: Option<&st
     fields.arg(fixture.key("items"));
     ready.arg(fixture.key("ready"));
     for (id, payload) in items {
-        fields.arg(format!("p:{id}")).arg(payload).arg(state.map(|state| (format!("a:{id}"), state)));
+        fields
+            .arg(format!("p:{id}"))
+            .arg(payload)
+            .arg(state.map(|state| (format!("a:{id}"), state)));
         ready.arg(id);
     }
     fixture.ask::<()>(&fields);
@@ -121,9 +159,14 @@ async fn items_of_released_states_are_known_until_their_list_is_deleted() {
 
 #[tokio::test]
 async fn known_id_takes_few_commands_in_a_long_queue() {
-    let Some(servers) = own_servers(1) else { return };
+    let Some(servers) = own_servers(1) else {
+        return;
+    };
     let queue = queue(&servers[0].url(), "jobs", |settings| settings);
     add_all(&queue, &items(5_000, ""), Added::New).await;
     assert_eq!(queue.add("4999", "").await, Ok(Added::Known));
-    assert_eq!(["lindex", "lrem", "zscore"].map(|name| servers[0].command_calls(name)), [1, 0, 0]);
+    assert_eq!(
+        ["lindex", "lrem", "zscore"].map(|name| servers[0].command_calls(name)),
+        [1, 0, 0]
+    );
 }

@@ -19,7 +19,9 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return match text.parse::<u64>() {
             Ok(0) => Ok(Duration::ZERO),
-            _ => Err(format!("the unit is missing: write {text}s for seconds, {text}ms, {text}m, {text}h")),
+            _ => Err(format!(
+                "the unit is missing: write {text}s for seconds, {text}ms, {text}m, {text}h"
+            )),
         };
     }
     if pasted::is_quoted(text) {
@@ -36,10 +38,14 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     })?;
     // `M` is a month to `humantime`, and a minute to most people.
     if let Some((before, _)) = text.split_once('M') {
-        let number =
-            before.trim_end().rsplit(|letter: char| !letter.is_ascii_digit() && letter != '.').next();
+        let number = before
+            .trim_end()
+            .rsplit(|letter: char| !letter.is_ascii_digit() && letter != '.')
+            .next();
         let number = number.unwrap_or_default();
-        return Err(format!("the unit M is ambiguous: write {number}m for minutes, or {number}months"));
+        return Err(format!(
+            "the unit M is ambiguous: write {number}m for minutes, or {number}months"
+        ));
     }
     Ok(parsed)
 }
@@ -47,7 +53,9 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
 /// Parses a [`duration`] that is not zero.
 pub(crate) fn timeout(text: &str) -> Result<Duration, String> {
     match duration(text)? {
-        Duration::ZERO => Err("the timeout must be more than zero: write a duration such as 2s".to_owned()),
+        Duration::ZERO => {
+            Err("the timeout must be more than zero: write a duration such as 2s".to_owned())
+        }
         timeout => Ok(timeout),
     }
 }
@@ -102,7 +110,12 @@ mod tests {
     #[test]
     fn months_must_be_spelled_out() {
         for text in ["5M", "5 M", "1h5M", "5M 30s"] {
-            assert!(duration(text).unwrap_err().ends_with("write 5m for minutes, or 5months"), "{text}");
+            assert!(
+                duration(text)
+                    .unwrap_err()
+                    .ends_with("write 5m for minutes, or 5months"),
+                "{text}"
+            );
         }
         assert_eq!(duration("5months").unwrap().as_secs() / 86_400, 152);
     }
@@ -112,7 +125,14 @@ mod tests {
         assert_eq!(wait_limit("0"), Ok(WaitLimit::Once));
         assert_eq!(wait_limit("0ms"), Ok(WaitLimit::Once));
         assert_eq!(wait_limit("Forever"), Ok(WaitLimit::Forever));
-        assert_eq!(wait_limit("5m"), Ok(WaitLimit::For(Duration::from_secs(300))));
-        assert!(wait_limit("ever").unwrap_err().ends_with("0 for one try, or forever"));
+        assert_eq!(
+            wait_limit("5m"),
+            Ok(WaitLimit::For(Duration::from_secs(300)))
+        );
+        assert!(
+            wait_limit("ever")
+                .unwrap_err()
+                .ends_with("0 for one try, or forever")
+        );
     }
 }

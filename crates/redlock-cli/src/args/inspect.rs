@@ -19,7 +19,12 @@ pub(crate) struct CheckArgs {
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "30s")]
     pub(crate) ttl: Duration,
     /// Prefix for the key of the test lease. If the ACL of the Redis user allows only ~lock:*, give "lock:"
-    #[arg(long, value_name = "PREFIX", default_value = "", hide_default_value = true)]
+    #[arg(
+        long,
+        value_name = "PREFIX",
+        default_value = "",
+        hide_default_value = true
+    )]
     pub(crate) key_prefix: String,
     /// Test a fencing token too, as used by run --fence
     #[arg(long)]
@@ -50,7 +55,10 @@ pub(crate) struct StatusArgs {
     /// Check whether the lease of this ticket is still held. Without a value, the ticket is read from REDLOCK_TICKET,
     /// which keeps it out of the process list
     #[arg(long, value_name = "TICKET", conflicts_with = "watch")]
-    #[allow(clippy::option_option, reason = "clap's type for an option whose value may be left out")]
+    #[allow(
+        clippy::option_option,
+        reason = "clap's type for an option whose value may be left out"
+    )]
     pub(crate) ticket: Option<Option<String>>,
     /// Show the full owner token, the random value that identifies a lease. Any client that knows it can release the lease
     #[arg(long)]
@@ -94,7 +102,12 @@ pub(crate) struct StatusArgs {
 #[command(after_help = LIST_EXIT_CODES)]
 pub(crate) struct ListArgs {
     /// List only resources that begin with this text. Much faster on a server with many other keys
-    #[arg(long, value_name = "PREFIX", default_value = "", hide_default_value = true)]
+    #[arg(
+        long,
+        value_name = "PREFIX",
+        default_value = "",
+        hide_default_value = true
+    )]
     pub(crate) prefix: String,
     /// Print one JSON object per line, with the same fields as status --json
     #[arg(long)]

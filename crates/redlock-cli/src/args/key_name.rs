@@ -10,7 +10,9 @@ pub(crate) fn check(option: &str, name: &str) -> Result<(), Failure> {
         return Err(Failure::usage(format!("{option} is empty: name a key")));
     }
     if let Some(mistake) = mistake(name) {
-        note(&format!("warning: {option} {name:?} {mistake}, and so is a different key from the plain name"));
+        note(&format!(
+            "warning: {option} {name:?} {mistake}, and so is a different key from the plain name"
+        ));
     }
     Ok(())
 }
@@ -29,13 +31,15 @@ pub(crate) fn check_for_lease(name: &str) -> Result<(), Failure> {
 
 /// Returns a hint for a free resource whose name looks like a pattern.
 pub(crate) fn no_pattern(name: &str) -> Option<&'static str> {
-    name.contains('*')
-        .then_some("--resource is an exact name, not a pattern: find locks with redlock list --prefix")
+    name.contains('*').then_some(
+        "--resource is an exact name, not a pattern: find locks with redlock list --prefix",
+    )
 }
 
 fn mistake(name: &str) -> Option<&'static str> {
-    let is_invisible =
-        |letter: char| letter.is_whitespace() || letter.is_control() || "\u{feff}\u{200b}".contains(letter);
+    let is_invisible = |letter: char| {
+        letter.is_whitespace() || letter.is_control() || "\u{feff}\u{200b}".contains(letter)
+    };
     if name.starts_with(is_invisible) || name.ends_with(is_invisible) {
         Some("begins or ends with a space or an invisible character")
     } else if name.starts_with(pasted::QUOTES) && name.ends_with(pasted::QUOTES) {
@@ -53,7 +57,15 @@ mod tests {
 
     #[test]
     fn only_pasted_names_are_mistakes() {
-        for name in ["a\r", " a", "\u{feff}a", "a\u{a0}", "“a”", "job:${ENV}", "$JOB"] {
+        for name in [
+            "a\r",
+            " a",
+            "\u{feff}a",
+            "a\u{a0}",
+            "“a”",
+            "job:${ENV}",
+            "$JOB",
+        ] {
             assert!(mistake(name).is_some(), "{name:?}");
         }
         for name in ["a b", "{orders}:42", "users'", "Job$Inner", "größe"] {

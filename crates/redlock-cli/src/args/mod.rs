@@ -20,7 +20,11 @@ pub(crate) use queue::QueueArgs;
 /// Runs a command on one machine at a time, under a lease (a lock that expires) on Redis or etcd.
 #[derive(Debug, Parser)]
 #[command(name = "redlock", version = env!("REDLOCK_VERSION"), max_term_width = 100, after_help = AFTER_HELP)]
-#[command(disable_help_subcommand = true, subcommand_required = true, arg_required_else_help = false)]
+#[command(
+    disable_help_subcommand = true,
+    subcommand_required = true,
+    arg_required_else_help = false
+)]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) subcommand: Subcommand,
@@ -81,7 +85,9 @@ mod tests {
 
     fn parse(line: &str) -> Result<Subcommand, String> {
         let words = ["redlock"].into_iter().chain(line.split_whitespace());
-        Cli::try_parse_from(words).map(|cli| cli.subcommand).map_err(|error| error.to_string())
+        Cli::try_parse_from(words)
+            .map(|cli| cli.subcommand)
+            .map_err(|error| error.to_string())
     }
 
     #[test]
@@ -92,10 +98,18 @@ mod tests {
     #[test]
     fn run_has_the_documented_defaults() {
         let subcommand = parse("run --node redis://a --resource nightly -- make -j 4 --").unwrap();
-        let Subcommand::Run(run) = subcommand else { panic!("{subcommand:?}") };
+        let Subcommand::Run(run) = subcommand else {
+            panic!("{subcommand:?}")
+        };
         assert_eq!(run.command, ["make", "-j", "4", "--"]);
-        assert_eq!((run.ttl, run.lease.wait, run.renew), (Duration::from_secs(30), None, None));
-        assert_eq!((run.grace, run.on_lost), (Duration::from_secs(5), OnLost::Term));
+        assert_eq!(
+            (run.ttl, run.lease.wait, run.renew),
+            (Duration::from_secs(30), None, None)
+        );
+        assert_eq!(
+            (run.grace, run.on_lost),
+            (Duration::from_secs(5), OnLost::Term)
+        );
         assert_eq!(run.nodes.urls, ["redis://a"]);
         assert!(!run.lease.verbose);
     }
@@ -104,16 +118,31 @@ mod tests {
     fn errors_say_what_to_write() {
         for (line, advice) in [
             ("run --resource r --ttl 30 -- true", "write 30s"),
-            ("run --resource r --on-lost stop -- true", "term, kill, warn"),
+            (
+                "run --resource r --on-lost stop -- true",
+                "term, kill, warn",
+            ),
             ("run --resource r make", "-- <COMMAND>..."),
             ("run --resource r", "<COMMAND>"),
             ("run --resource r --fence-by-clock -- true", "--fence <KEY>"),
-            ("run --resource r --fence a --shared-fence b -- true", "cannot be used with"),
+            (
+                "run --resource r --fence a --shared-fence b -- true",
+                "cannot be used with",
+            ),
             ("run -- true", "--resource <NAME>"),
             ("acquire --resource r", "--ttl <DURATION>"),
-            ("release --resource r --force --ticket t", "cannot be used with"),
-            ("release --resource r --force --token t", "cannot be used with"),
-            ("status --resource r --watch --ticket", "cannot be used with"),
+            (
+                "release --resource r --force --ticket t",
+                "cannot be used with",
+            ),
+            (
+                "release --resource r --force --token t",
+                "cannot be used with",
+            ),
+            (
+                "status --resource r --watch --ticket",
+                "cannot be used with",
+            ),
             ("release --resource r --foreign", "--force"),
             ("list --tls-cert c", "--tls-key <FILE>"),
             ("fence --key k --to 7", "--raise"),

@@ -19,7 +19,12 @@ pub(crate) struct NodeArgs {
     ///   etcd://HOST:PORT,HOST:PORT                   the members of etcd
     /// For TLS begin with rediss or etcds. USER@ goes before the hosts, /DATABASE at the end.
     /// In REDLOCK_NODES, write a comma in a Redis password as %2C, and do not quote the URLs
-    #[arg(long = "node", value_name = "URL", verbatim_doc_comment, next_line_help = true)]
+    #[arg(
+        long = "node",
+        value_name = "URL",
+        verbatim_doc_comment,
+        next_line_help = true
+    )]
     pub(crate) urls: Vec<String>,
     /// A file with the password for the nodes [default: the password in
     /// REDLOCK_PASSWORD, if set]

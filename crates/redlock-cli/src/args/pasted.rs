@@ -5,7 +5,10 @@
 ///
 /// Quotation marks stay, because they may belong to a password: see [`is_quoted`].
 pub(crate) fn trim_stored(stored: &str) -> &str {
-    stored.strip_prefix('\u{feff}').unwrap_or(stored).trim_end_matches(['\r', '\n'])
+    stored
+        .strip_prefix('\u{feff}')
+        .unwrap_or(stored)
+        .trim_end_matches(['\r', '\n'])
 }
 
 /// Returns whether a text begins or ends with a quotation mark. A shell removes these marks. `docker run --env-file`,
@@ -29,7 +32,13 @@ mod tests {
 
     #[test]
     fn line_ends_and_byte_order_marks_are_removed_from_secrets() {
-        for stored in ["sesame", "sesame\n", "sesame\r\n", "sesame\n\n", "\u{feff}sesame\n"] {
+        for stored in [
+            "sesame",
+            "sesame\n",
+            "sesame\r\n",
+            "sesame\n\n",
+            "\u{feff}sesame\n",
+        ] {
             assert_eq!(trim_stored(stored), "sesame", "{stored:?}");
         }
         assert_eq!(trim_stored(" \"se same\" \n"), " \"se same\" ");
@@ -38,7 +47,13 @@ mod tests {
 
     #[test]
     fn quotes_at_either_end_are_found() {
-        for text in ["\"redis://a\"", "'redis://a'", "\"redis://a", "redis://a\" ", "“redis://a”"] {
+        for text in [
+            "\"redis://a\"",
+            "'redis://a'",
+            "\"redis://a",
+            "redis://a\" ",
+            "“redis://a”",
+        ] {
             assert!(is_quoted(text), "{text}");
         }
         for text in ["redis://a", "", "redis://user:pass\"word@a"] {

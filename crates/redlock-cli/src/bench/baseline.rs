@@ -21,16 +21,28 @@ pub(super) struct Baseline {
 
 impl Baseline {
     /// Connects, and loads the script for the release.
-    pub(super) async fn connect(store: &mut Store, key: &str, ttl: Duration) -> Result<Self, Failure> {
+    pub(super) async fn connect(
+        store: &mut Store,
+        key: &str,
+        ttl: Duration,
+    ) -> Result<Self, Failure> {
         let (limit, required) = (store.timeout, store.majority());
         let mut load = redis::cmd("SCRIPT");
         load.arg("LOAD").arg(COMPARE_AND_DELETE);
-        let replies = store.each(async |node| node.redis()?.call::<()>(key, &load, limit).await).await;
-        let nodes: Vec<_> = replies.iter().filter_map(|node| Some(node.reply.clone().ok()?.1)).collect();
+        let replies = store
+            .each(async |node| node.redis()?.call::<()>(key, &load, limit).await)
+            .await;
+        let nodes: Vec<_> = replies
+            .iter()
+            .filter_map(|node| Some(node.reply.clone().ok()?.1))
+            .collect();
         if nodes.len() < required {
             let outcome = match replies.len() {
                 1 => "nothing was measured".to_owned(),
-                all => format!("{} of {all} nodes can be reached; {required} are needed", nodes.len()),
+                all => format!(
+                    "{} of {all} nodes can be reached; {required} are needed",
+                    nodes.len()
+                ),
             };
             return Err(store.failure(&outcome, &replies));
         }
@@ -42,12 +54,24 @@ impl Baseline {
             .arg("PX")
             .arg(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
         let mut release = redis::cmd("EVALSHA");
-        release.arg(Script::new(COMPARE_AND_DELETE).get_hash()).arg(1).arg(key).arg(TOKEN);
-        Ok(Self { nodes, required, acquire, release })
+        release
+            .arg(Script::new(COMPARE_AND_DELETE).get_hash())
+            .arg(1)
+            .arg(key)
+            .arg(TOKEN);
+        Ok(Self {
+            nodes,
+            required,
+            acquire,
+            release,
+        })
     }
 
     /// Acquires and releases once, and returns how long each took. The key is deleted at every node when this returns.
-    pub(super) async fn cycle(&self, clock: impl Fn() -> Duration) -> Result<[Duration; 2], Failure> {
+    pub(super) async fn cycle(
+        &self,
+        clock: impl Fn() -> Duration,
+    ) -> Result<[Duration; 2], Failure> {
         let started = clock();
         let pending_acquires = self.until_quorum(&self.acquire, &Value::Okay).await?;
         let acquired = clock();
@@ -56,7 +80,10 @@ impl Baseline {
         // Replies after the quorum are not measured. Await them here, so that they do not slow the next cycle down.
         pending_acquires.collect::<Vec<_>>().await;
         pending_releases.collect::<Vec<_>>().await;
-        Ok([acquired.saturating_sub(started), released.saturating_sub(acquired)])
+        Ok([
+            acquired.saturating_sub(started),
+            released.saturating_sub(acquired),
+        ])
     }
 
     /// Sends the command to all nodes, waits until a quorum has replied with `expected`, and returns the replies that
@@ -65,7 +92,8 @@ impl Baseline {
         &self,
         command: &'a Cmd,
         expected: &Value,
-    ) -> Result<FuturesUnordered<impl Future<Output = redis::RedisResult<Value>> + use<'a>>, Failure> {
+    ) -> Result<FuturesUnordered<impl Future<Output = redis::RedisResult<Value>> + use<'a>>, Failure>
+    {
         let mut replies: FuturesUnordered<_> = self
             .nodes
             .iter()
@@ -85,7 +113,10 @@ impl Baseline {
                 return Ok(replies);
             }
         }
-        Err(Failure::new(Code::UNREACHABLE, format!("the bare commands did not reach a quorum{reason}")))
+        Err(Failure::new(
+            Code::UNREACHABLE,
+            format!("the bare commands did not reach a quorum{reason}"),
+        ))
     }
 }
 

@@ -28,10 +28,18 @@ pub(crate) fn run(args: &BenchArgs) -> Result<Code, Failure> {
             "bench compares leases with bare commands of Redis, so it cannot use etcd",
         ));
     }
-    let manager = target.manager(args.durability.config(args.ttl, args.nodes.timeout).build()?)?;
+    let manager = target.manager(
+        args.durability
+            .config(args.ttl, args.nodes.timeout)
+            .build()?,
+    )?;
     let mut store = Store::new(&target, manager.config().operation_timeout())?;
     // Random, so that benchmarks that run at the same time use different keys. The braces keep them on one shard.
-    let prefix = format!("redlock-bench:{{{}-{:08x}}}", process::id(), RandomState::new().hash_one(0) >> 32);
+    let prefix = format!(
+        "redlock-bench:{{{}-{:08x}}}",
+        process::id(),
+        RandomState::new().hash_one(0) >> 32
+    );
     let lock = manager.lock(format!("{prefix}:lease"));
 
     let measured = block_on(async {
@@ -42,7 +50,11 @@ pub(crate) fn run(args: &BenchArgs) -> Result<Code, Failure> {
     })?;
     let count = store.nodes.len();
     let plural = if count == 1 { "" } else { "s" };
-    print(&format!("{} cycles on {count} node{plural}\n{}", args.cycles, measured.table()));
+    print(&format!(
+        "{} cycles on {count} node{plural}\n{}",
+        args.cycles,
+        measured.table()
+    ));
     Ok(Code::OK)
 }
 
@@ -83,18 +95,28 @@ async fn lease_cycle(lock: &Lock, clock: impl Fn() -> Duration) -> Result<[Durat
     let acquired = clock();
     lease.release().await?;
     let released = clock();
-    Ok([acquired.saturating_sub(started), released.saturating_sub(acquired)])
+    Ok([
+        acquired.saturating_sub(started),
+        released.saturating_sub(acquired),
+    ])
 }
 
 impl Measured {
     fn table(&self) -> String {
         let mut text = format!("{:22}{:>11}{:>11}{:>11}\n", "", "p50", "p90", "p99");
         for (index, operation) in ["acquire", "release"].into_iter().enumerate() {
-            let [lease, baseline] = [&self.lease, &self.baseline].map(|kind| kind[index].percentiles());
+            let [lease, baseline] =
+                [&self.lease, &self.baseline].map(|kind| kind[index].percentiles());
             text += &row(operation, lease.map(|duration| format!("{duration:.1?}")));
-            text += &row("  bare commands", baseline.map(|duration| format!("{duration:.1?}")));
+            text += &row(
+                "  bare commands",
+                baseline.map(|duration| format!("{duration:.1?}")),
+            );
             let ratio = |rank: usize| lease[rank].as_secs_f64() / baseline[rank].as_secs_f64();
-            text += &row("  ratio", [0, 1, 2].map(|rank| format!("{:.2}", ratio(rank))));
+            text += &row(
+                "  ratio",
+                [0, 1, 2].map(|rank| format!("{:.2}", ratio(rank))),
+            );
         }
         let rate = |kind: &[Samples; 2]| {
             let cycles = f64::from(u32::try_from(kind[0].len()).unwrap_or(u32::MAX));

@@ -40,7 +40,10 @@ mod tests {
         for millis in (1..=200).rev() {
             samples.add(Duration::from_millis(millis));
         }
-        assert_eq!(samples.percentiles().map(|duration| duration.as_millis()), [100, 180, 198]);
+        assert_eq!(
+            samples.percentiles().map(|duration| duration.as_millis()),
+            [100, 180, 198]
+        );
         assert_eq!(samples.sum(), Duration::from_millis(20_100));
     }
 

@@ -16,13 +16,21 @@ pub(super) async fn read(store: &mut Store, key: &str) -> Vec<NodeCounter> {
 
 /// Raises all counters that are smaller than `number` or missing, and returns what they are then.
 pub(super) async fn raise_to(store: &mut Store, key: &str, number: u64) -> Vec<NodeCounter> {
-    call(store, key, cmd("EVAL").arg(RAISE).arg(1).arg(key).arg(number)).await
+    call(
+        store,
+        key,
+        cmd("EVAL").arg(RAISE).arg(1).arg(key).arg(number),
+    )
+    .await
 }
 
 async fn call(store: &mut Store, key: &str, command: &Cmd) -> Vec<NodeCounter> {
     let limit = store.timeout;
     let counters = store.each(async |node| {
-        let (value, _) = node.redis()?.call::<Option<Vec<u8>>>(key, command, limit).await?;
+        let (value, _) = node
+            .redis()?
+            .call::<Option<Vec<u8>>>(key, command, limit)
+            .await?;
         value.as_deref().map(number).transpose()
     });
     counters.await
@@ -32,8 +40,12 @@ async fn call(store: &mut Store, key: &str, command: &Cmd) -> Vec<NodeCounter> {
 fn number(value: &[u8]) -> Result<u64, Cause> {
     let text = String::from_utf8_lossy(value);
     let shown = text.chars().take(20).collect::<String>();
-    let cause = Cause::described(CauseKind::Server, format!("ERR {shown} is not a fencing counter"));
-    text.parse().map_err(|_| cause.with_problem(Problem::NoCounter))
+    let cause = Cause::described(
+        CauseKind::Server,
+        format!("ERR {shown} is not a fencing counter"),
+    );
+    text.parse()
+        .map_err(|_| cause.with_problem(Problem::NoCounter))
 }
 
 /// Raises the counter `KEYS[1]` to `ARGV[1]` if it is smaller, and returns it. Acquisitions may run meanwhile.

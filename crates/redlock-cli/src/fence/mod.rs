@@ -17,7 +17,9 @@ use crate::store::{Store, count_replies};
 pub(crate) fn run(args: &FenceArgs) -> Result<Code, Failure> {
     let target = Target::from_args(&args.nodes)?;
     if !target.is_redis() {
-        return Err(Failure::usage("etcd has no counters: its fencing tokens are revisions of the cluster"));
+        return Err(Failure::usage(
+            "etcd has no counters: its fencing tokens are revisions of the cluster",
+        ));
     }
     key_name::check("--key", &args.key)?;
     let mut store = Store::new(&target, args.nodes.query_timeout())?;
@@ -31,7 +33,9 @@ pub(crate) fn run(args: &FenceArgs) -> Result<Code, Failure> {
         if !args.raise {
             return Ok(before);
         }
-        let number = args.to.map_or_else(|| largest_of_a_majority(&store, &before), Ok)?;
+        let number = args
+            .to
+            .map_or_else(|| largest_of_a_majority(&store, &before), Ok)?;
         Ok(counters::raise_to(&mut store, &args.key, number).await)
     })?;
     print(&if args.json {
@@ -39,7 +43,11 @@ pub(crate) fn run(args: &FenceArgs) -> Result<Code, Failure> {
     } else {
         render::text(&counters)
     });
-    let needed = if args.raise { counters.len() } else { store.majority() };
+    let needed = if args.raise {
+        counters.len()
+    } else {
+        store.majority()
+    };
     if count_replies(&counters) >= needed {
         return Ok(Code::OK);
     }
@@ -50,10 +58,16 @@ pub(crate) fn run(args: &FenceArgs) -> Result<Code, Failure> {
 /// Returns the largest counter, if a majority of all nodes has one. A smaller number of nodes may not have taken part in
 /// the last acquisition, so none of their counters may be large enough.
 fn largest_of_a_majority(store: &Store, nodes: &[NodeCounter]) -> Result<u64, Failure> {
-    let counters: Vec<_> =
-        nodes.iter().filter_map(|node| Some((node.reply.clone().ok()??, &node.node))).collect();
+    let counters: Vec<_> = nodes
+        .iter()
+        .filter_map(|node| Some((node.reply.clone().ok()??, &node.node)))
+        .collect();
     let (found, failed) = (counters.len(), nodes.len() - count_replies(nodes));
-    match counters.into_iter().max().filter(|_| found >= store.majority()) {
+    match counters
+        .into_iter()
+        .max()
+        .filter(|_| found >= store.majority())
+    {
         Some((largest @ ..=MAX_COUNTER, _)) => Ok(largest),
         Some((largest, node)) => Err(Failure::new(
             Code::UNCHANGED,
@@ -62,9 +76,10 @@ fn largest_of_a_majority(store: &Store, nodes: &[NodeCounter]) -> Result<u64, Fa
                  was changed. If no lease has had such a token, delete it there; otherwise copy it with SET"
             ),
         )),
-        None if found + failed >= store.majority() => {
-            Err(store.failure("nothing was changed, because too few counters can be read", nodes))
-        }
+        None if found + failed >= store.majority() => Err(store.failure(
+            "nothing was changed, because too few counters can be read",
+            nodes,
+        )),
         None => Err(Failure::new(
             Code::UNREACHABLE,
             format!(

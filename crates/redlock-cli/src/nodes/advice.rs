@@ -19,9 +19,12 @@ pub(crate) struct Advice {
 impl Advice {
     pub(super) fn new(urls: &[String], password: Option<&Password>) -> Self {
         let common = password.map(|password| password.initial.as_str());
-        let mut passwords =
-            urls.iter().filter_map(|url| urls::credentials(url).and_then(|(_, own)| own).or(common));
-        Self { suspicion: passwords.find_map(password::suspicion) }
+        let mut passwords = urls
+            .iter()
+            .filter_map(|url| urls::credentials(url).and_then(|(_, own)| own).or(common));
+        Self {
+            suspicion: passwords.find_map(password::suspicion),
+        }
     }
 
     /// Returns what to do about this cause, if that is known.

@@ -22,9 +22,15 @@ pub(super) fn node(
     let scheme = if urls::has_tls(url) { "https" } else { "http" };
     let members = urls::host(url).trim_end_matches('/');
     if members.contains(['/', '?']) {
-        note("warning: a path or an option in an etcd URL has no effect: put a key prefix into --resource");
+        note(
+            "warning: a path or an option in an etcd URL has no effect: put a key prefix into --resource",
+        );
     }
-    let mut node = EtcdNode::new(members.split(',').map(|member| format!("{scheme}://{member}")));
+    let mut node = EtcdNode::new(
+        members
+            .split(',')
+            .map(|member| format!("{scheme}://{member}")),
+    );
     if let Some((user, own)) = urls::credentials(url) {
         let common = password.map(|password| password.initial.as_str());
         node = node.user(user, own.or(common).ok_or_else(password::missing)?);
@@ -39,16 +45,34 @@ mod tests {
     use super::*;
 
     fn name(url: &str, password: &str) -> Result<String, Failure> {
-        let node = node(&[url.to_owned()], Password::from_text(password).as_ref(), &Certificates::default())?;
+        let node = node(
+            &[url.to_owned()],
+            Password::from_text(password).as_ref(),
+            &Certificates::default(),
+        )?;
         Ok(node.into_node(&Tokio::default())?.name().to_string())
     }
 
     #[test]
     fn members_and_user_are_parsed() {
-        assert_eq!(name("ETCD://a:2379,b:2379", "").unwrap(), "etcd://a:2379,b:2379");
-        assert_eq!(name("etcd://locker@a:2379", "hunter2").unwrap(), "etcd://a:2379");
-        assert_eq!(name("etcd://locker:hunter2@a:2379/", "").unwrap(), "etcd://a:2379");
-        assert!(name("etcd://locker@a:2379", "").unwrap_err().message.contains("REDLOCK_PASSWORD"));
+        assert_eq!(
+            name("ETCD://a:2379,b:2379", "").unwrap(),
+            "etcd://a:2379,b:2379"
+        );
+        assert_eq!(
+            name("etcd://locker@a:2379", "hunter2").unwrap(),
+            "etcd://a:2379"
+        );
+        assert_eq!(
+            name("etcd://locker:hunter2@a:2379/", "").unwrap(),
+            "etcd://a:2379"
+        );
+        assert!(
+            name("etcd://locker@a:2379", "")
+                .unwrap_err()
+                .message
+                .contains("REDLOCK_PASSWORD")
+        );
         assert!(name("etcd://a", "").unwrap_err().message.contains("port"));
     }
 }

@@ -41,7 +41,9 @@ impl Target {
         let advice = Advice::new(&urls, password.as_ref());
         let servers = if urls.iter().any(|url| urls::is_etcd(url)) {
             #[cfg(not(feature = "etcd"))]
-            return Err(Failure::usage("etcd:// needs a program that was built with --features etcd"));
+            return Err(Failure::usage(
+                "etcd:// needs a program that was built with --features etcd",
+            ));
             #[cfg(feature = "etcd")]
             Servers::Etcd(etcd::node(&urls, password.as_ref(), &certificates)?)
         } else {
@@ -49,13 +51,22 @@ impl Target {
                 address(url, password.as_ref(), &certificates).map_err(|mut failure| {
                     if urls.len() > 1 {
                         // The message may withhold the address.
-                        failure.message =
-                            format!("address {} of {}: {}", index + 1, urls.len(), failure.message);
+                        failure.message = format!(
+                            "address {} of {}: {}",
+                            index + 1,
+                            urls.len(),
+                            failure.message
+                        );
                     }
                     failure
                 })
             };
-            Servers::Redis(urls.iter().enumerate().map(address).collect::<Result<_, _>>()?)
+            Servers::Redis(
+                urls.iter()
+                    .enumerate()
+                    .map(address)
+                    .collect::<Result<_, _>>()?,
+            )
         };
         let target = Self { servers, advice };
         // Rejects a wrong number of nodes, and a node given twice.
@@ -93,14 +104,20 @@ pub(crate) fn remove_passwords(command: &mut Command) {
 }
 
 /// Returns the address of one Redis node. `password` applies only if the URL has none.
-fn address(url: &str, password: Option<&Password>, certificates: &Certificates) -> Result<Address, Failure> {
+fn address(
+    url: &str,
+    password: Option<&Password>,
+    certificates: &Certificates,
+) -> Result<Address, Failure> {
     let mut address = Address::from(url);
     let login = address.login().unwrap_or_default();
     if login.password().is_none() {
         match password {
             Some(password) => address = address.set_credentials_provider(password.provider()),
             // Without a password there is no login, and commands would run as the default user.
-            None if login.username().is_some_and(|user| user != "default") => return Err(password::missing()),
+            None if login.username().is_some_and(|user| user != "default") => {
+                return Err(password::missing());
+            }
             None => {}
         }
     }

@@ -15,7 +15,9 @@ pub(super) struct Certificates {}
 impl Certificates {
     pub(super) fn from_args(args: &NodeArgs, urls: &[String]) -> Result<Self, Failure> {
         if args.has_tls_files() || urls.iter().any(|url| urls::has_tls(url)) {
-            return Err(Failure::usage("this program was built without TLS: build it with --features tls"));
+            return Err(Failure::usage(
+                "this program was built without TLS: build it with --features tls",
+            ));
         }
         Ok(Self {})
     }

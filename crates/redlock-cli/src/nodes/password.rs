@@ -38,18 +38,26 @@ impl Password {
 
     pub(super) fn from_text(stored: &str) -> Option<Self> {
         let password = pasted::trim_stored(stored);
-        (!password.is_empty()).then(|| Self { initial: password.to_owned(), file: None })
+        (!password.is_empty()).then(|| Self {
+            initial: password.to_owned(),
+            file: None,
+        })
     }
 
     fn from_file(path: &Path) -> Result<Self, Failure> {
-        let failure = |problem: &str| Failure::usage(format!("--password-file {}{problem}", path.display()));
+        let failure =
+            |problem: &str| Failure::usage(format!("--password-file {}{problem}", path.display()));
         let bytes = fs::read(path)
             .map_err(|error| failure(&format!(": {error}; give the path of a readable file")))?;
-        let text = str::from_utf8(&bytes).map_err(|_| failure(" is not UTF-8: save it in that encoding"))?;
-        let password =
-            Self::from_text(text).ok_or_else(|| failure(" is empty: write the password into it"))?;
+        let text = str::from_utf8(&bytes)
+            .map_err(|_| failure(" is not UTF-8: save it in that encoding"))?;
+        let password = Self::from_text(text)
+            .ok_or_else(|| failure(" is empty: write the password into it"))?;
         // A pipe, such as `<(...)` of a shell or `/dev/stdin`, can be read only once.
-        Ok(Self { file: path.is_file().then(|| path.into()), ..password })
+        Ok(Self {
+            file: path.is_file().then(|| path.into()),
+            ..password
+        })
     }
 
     /// Returns a provider that the library asks for each connection.
@@ -63,12 +71,18 @@ impl Password {
     }
 
     async fn current(self) -> RedisResult<String> {
-        let Some(path) = self.file else { return Ok(self.initial) };
+        let Some(path) = self.file else {
+            return Ok(self.initial);
+        };
         // On a thread of its own, because a file system that hangs would block renewals.
         let text = on_thread(move || fs::read_to_string(path)).await?;
         match Self::from_text(&text) {
             Some(password) => Ok(password.initial),
-            None => Err((ErrorKind::AuthenticationFailed, "the file with the password is empty").into()),
+            None => Err((
+                ErrorKind::AuthenticationFailed,
+                "the file with the password is empty",
+            )
+                .into()),
         }
     }
 }
@@ -92,7 +106,9 @@ pub(super) fn suspicion(password: &str) -> Option<&'static str> {
     } else if pasted::is_placeholder(password) {
         Some("the password looks like a variable that was not replaced")
     } else if password.trim() != password {
-        Some("the password begins or ends with a space: leave it out, unless it belongs to the password")
+        Some(
+            "the password begins or ends with a space: leave it out, unless it belongs to the password",
+        )
     } else if password.contains("PASSWORD=") || password.starts_with("requirepass ") {
         Some("the password begins with the name of a setting: leave out all but the password")
     } else {
@@ -123,7 +139,10 @@ mod tests {
             ("sesame\n# rotated in May", "several lines"),
             ("export REDLOCK_PASSWORD=sesame", "name of a setting"),
         ] {
-            assert!(suspicion(password).is_some_and(|text| text.contains(words)), "{password}");
+            assert!(
+                suspicion(password).is_some_and(|text| text.contains(words)),
+                "{password}"
+            );
         }
         for password in ["sesame", "se same", "pa$$word", "{x}", "c2VzYW1l=="] {
             assert_eq!(suspicion(password), None, "{password}");

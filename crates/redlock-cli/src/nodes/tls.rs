@@ -35,18 +35,24 @@ impl Certificates {
                  rediss+cluster:// or etcds://",
             ));
         }
-        let Some(url) = urls.iter().find(|url| urls::has_tls(url)) else { return Ok(Self::default()) };
+        let Some(url) = urls.iter().find(|url| urls::has_tls(url)) else {
+            return Ok(Self::default());
+        };
         if !urls::is_etcd(url) {
             check_system_authorities()?;
         } else if args.tls_ca.is_none() {
-            return Err(Failure::usage("etcds:// needs --tls-ca, with the CA of the members' certificates"));
+            return Err(Failure::usage(
+                "etcds:// needs --tls-ca, with the CA of the members' certificates",
+            ));
         }
         // If another crate enables a second provider, rustls must be told which one to use. A second call has no effect.
         let _ = crypto_provider().install_default();
         let identity = args.tls_cert.as_deref().zip(args.tls_key.as_deref());
         Ok(Self {
             authority: args.tls_ca.as_deref().map(read_authority).transpose()?,
-            identity: identity.map(|(certificate, key)| read_identity(certificate, key)).transpose()?,
+            identity: identity
+                .map(|(certificate, key)| read_identity(certificate, key))
+                .transpose()?,
             // A pipe, such as `<(...)` of a shell, can be read only once.
             files: [&args.tls_ca, &args.tls_cert, &args.tls_key]
                 .map(|path| path.clone().filter(|path| path.is_file())),
@@ -56,7 +62,10 @@ impl Certificates {
     /// Returns an address for which the files are read again for each connection.
     pub(super) fn for_redis(&self, address: Address) -> Address {
         let (root_cert, client_tls) = (self.authority.clone(), self.identity.clone());
-        let address = address.set_certificates(redis::TlsCertificates { client_tls, root_cert });
+        let address = address.set_certificates(redis::TlsCertificates {
+            client_tls,
+            root_cert,
+        });
         if self.files.iter().all(Option::is_none) {
             return address;
         }
@@ -70,13 +79,18 @@ impl Certificates {
 
     /// Returns the current contents. The library checks them, and keeps the previous ones until they are usable.
     fn read_again(self) -> io::Result<redis::TlsCertificates> {
-        let [authority, certificate, key] = self.files.map(|path| path.as_deref().map(read_pem).transpose());
+        let [authority, certificate, key] = self
+            .files
+            .map(|path| path.as_deref().map(read_pem).transpose());
         let (certificate, key) = (certificate?, key?);
         let client_tls = self.identity.map(|initial| redis::ClientTlsConfig {
             client_cert: certificate.unwrap_or(initial.client_cert),
             client_key: key.unwrap_or(initial.client_key),
         });
-        Ok(redis::TlsCertificates { client_tls, root_cert: authority?.or(self.authority) })
+        Ok(redis::TlsCertificates {
+            client_tls,
+            root_cert: authority?.or(self.authority),
+        })
     }
 
     #[cfg(feature = "etcd")]
@@ -115,13 +129,22 @@ fn read_identity(certificate: &Path, key: &Path) -> Result<redis::ClientTlsConfi
     let (client_cert, chain) = read_certificates("--tls-cert", certificate)?;
     let client_key = read("--tls-key", key)?;
     let parsed = PrivateKeyDer::from_pem_slice(&client_key).map_err(|_| {
-        unusable("--tls-key", key, "it must have a private key in PEM format, without a passphrase")
+        unusable(
+            "--tls-key",
+            key,
+            "it must have a private key in PEM format, without a passphrase",
+        )
     })?;
     match CertifiedKey::from_der(chain, parsed, &crypto_provider()) {
-        Ok(_) => Ok(redis::ClientTlsConfig { client_cert, client_key }),
-        Err(rustls::Error::InconsistentKeys(_)) => {
-            Err(unusable("--tls-key", key, "it is not the key of --tls-cert"))
-        }
+        Ok(_) => Ok(redis::ClientTlsConfig {
+            client_cert,
+            client_key,
+        }),
+        Err(rustls::Error::InconsistentKeys(_)) => Err(unusable(
+            "--tls-key",
+            key,
+            "it is not the key of --tls-cert",
+        )),
         Err(rustls::Error::InvalidCertificate(error)) => Err(unusable(
             "--tls-cert",
             certificate,
@@ -131,7 +154,10 @@ fn read_identity(certificate: &Path, key: &Path) -> Result<redis::ClientTlsConfi
     }
 }
 
-fn read_certificates(option: &str, path: &Path) -> Result<(Vec<u8>, Vec<CertificateDer<'static>>), Failure> {
+fn read_certificates(
+    option: &str,
+    path: &Path,
+) -> Result<(Vec<u8>, Vec<CertificateDer<'static>>), Failure> {
     let pem = read(option, path)?;
     match CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>() {
         Ok(certificates) if !certificates.is_empty() => Ok((pem, certificates)),
@@ -144,8 +170,13 @@ fn read_certificates(option: &str, path: &Path) -> Result<(Vec<u8>, Vec<Certific
 }
 
 fn read(option: &str, path: &Path) -> Result<Vec<u8>, Failure> {
-    read_pem(path)
-        .map_err(|error| unusable(option, path, &format!("{error}; give the path of a readable file")))
+    read_pem(path).map_err(|error| {
+        unusable(
+            option,
+            path,
+            &format!("{error}; give the path of a readable file"),
+        )
+    })
 }
 
 /// Reads a file, without the byte order mark of an editor and the indentation of a YAML file.
@@ -153,7 +184,10 @@ fn read_pem(path: &Path) -> io::Result<Vec<u8>> {
     let bytes = fs::read(path)?;
     let text = String::from_utf8_lossy(&bytes);
     let lines = text.trim_start_matches('\u{feff}').lines();
-    Ok(lines.flat_map(|line| [line.trim(), "\n"]).collect::<String>().into())
+    Ok(lines
+        .flat_map(|line| [line.trim(), "\n"])
+        .collect::<String>()
+        .into())
 }
 
 fn unusable(option: &str, path: &Path, problem: &str) -> Failure {

@@ -29,13 +29,19 @@ pub(super) fn is_etcd(url: &str) -> bool {
 }
 
 pub(super) fn has_tls(url: &str) -> bool {
-    matches!(scheme(url).split(['+', '-']).next(), Some("rediss" | "valkeys" | "etcds"))
+    matches!(
+        scheme(url).split(['+', '-']).next(),
+        Some("rediss" | "valkeys" | "etcds")
+    )
 }
 
 /// Returns the user and the password that stand before the host, as they are written.
 pub(super) fn credentials(url: &str) -> Option<(&str, Option<&str>)> {
     let (both, _) = url.split_once("://")?.1.rsplit_once('@')?;
-    Some(both.split_once(':').map_or((both, None), |(user, password)| (user, Some(password))))
+    Some(
+        both.split_once(':')
+            .map_or((both, None), |(user, password)| (user, Some(password))),
+    )
 }
 
 /// Returns the part of a URL that begins with the host.
@@ -45,21 +51,32 @@ pub(super) fn host(url: &str) -> &str {
 }
 
 fn scheme(url: &str) -> String {
-    url.split_once(":/").map(|(scheme, _)| scheme.to_ascii_lowercase()).unwrap_or_default()
+    url.split_once(":/")
+        .map(|(scheme, _)| scheme.to_ascii_lowercase())
+        .unwrap_or_default()
 }
 
 fn has_secret(url: &str) -> bool {
-    credentials(url).and_then(|(_, password)| password).is_some_and(|password| !password.is_empty())
+    credentials(url)
+        .and_then(|(_, password)| password)
+        .is_some_and(|password| !password.is_empty())
         || Address::from(url).has_secret()
 }
 
-fn urls(options: &[String], variable: Result<String, env::VarError>) -> Result<Vec<String>, String> {
+fn urls(
+    options: &[String],
+    variable: Result<String, env::VarError>,
+) -> Result<Vec<String>, String> {
     let mut all = Vec::new();
     for (index, option) in options.iter().enumerate() {
         let place = format!("--node number {}", index + 1);
         // The path of a socket may have commas and spaces.
         let is_socket = scheme(option).ends_with("unix") && option.matches(":/").count() == 1;
-        let urls = if is_socket { vec![option.trim().to_owned()] } else { split(&place, option)? };
+        let urls = if is_socket {
+            vec![option.trim().to_owned()]
+        } else {
+            split(&place, option)?
+        };
         if urls.is_empty() {
             return Err(format!("{place} is empty: write redis://HOST:PORT"));
         }
@@ -100,19 +117,32 @@ fn split(place: &str, list: &str) -> Result<Vec<String>, String> {
 /// Returns the list as one URL of etcd, if it is one. Its password may have commas, and its members `http://`.
 fn whole_etcd_url(list: &str) -> Option<String> {
     let (list, members) = (list.trim(), host(list.trim()));
-    let members_alone =
-        if has_tls(list) { members.replace("https://", "") } else { members.replace("http://", "") };
-    let url = format!("{}{}", list.strip_suffix(members)?, members_alone.trim_end_matches(','));
-    (is_etcd(list) && url.matches(":/").count() == 1 && !members.contains(char::is_whitespace)).then_some(url)
+    let members_alone = if has_tls(list) {
+        members.replace("https://", "")
+    } else {
+        members.replace("http://", "")
+    };
+    let url = format!(
+        "{}{}",
+        list.strip_suffix(members)?,
+        members_alone.trim_end_matches(',')
+    );
+    (is_etcd(list) && url.matches(":/").count() == 1 && !members.contains(char::is_whitespace))
+        .then_some(url)
 }
 
 /// Splits a list at commas and white space, but not between the hosts of sentinels, a cluster or etcd.
 fn split_list(list: &str) -> Vec<String> {
-    let has_several_hosts =
-        |url: &str| is_etcd(url) || ["sentinel", "cluster"].iter().any(|kind| scheme(url).ends_with(kind));
+    let has_several_hosts = |url: &str| {
+        is_etcd(url)
+            || ["sentinel", "cluster"]
+                .iter()
+                .any(|kind| scheme(url).ends_with(kind))
+    };
     let mut urls: Vec<String> = Vec::new();
-    for part in
-        list.split(|letter: char| letter == ',' || letter.is_whitespace()).filter(|part| !part.is_empty())
+    for part in list
+        .split(|letter: char| letter == ',' || letter.is_whitespace())
+        .filter(|part| !part.is_empty())
     {
         let is_host = scheme(part).is_empty() && !part.contains(['@', '#']);
         match urls.last_mut() {
@@ -130,17 +160,27 @@ fn mistake(list: &str, urls: &[String]) -> Option<&'static str> {
     let list = list.trim().to_ascii_lowercase();
     let any = |test: fn(&str) -> bool| urls.iter().any(|url| test(url));
     // The parts that a comma or a space has cut off a URL.
-    let rests = || urls.iter().skip_while(|url| scheme(url).is_empty()).filter(|url| scheme(url).is_empty());
+    let rests = || {
+        urls.iter()
+            .skip_while(|url| scheme(url).is_empty())
+            .filter(|url| scheme(url).is_empty())
+    };
     Some(if list.starts_with('[') && list.ends_with(']') {
         "has brackets around its addresses: write them without brackets and quotation marks, separated by commas"
     } else if any(pasted::is_quoted) {
         // They are not removed: a password that was stored in the same way may have them too.
         "has quotation marks around its address: leave them out. Only a shell removes them; in a file for docker run \
          --env-file they become a part of the address"
-    } else if [",password=", ",ssl=", ",abortconnect="].iter().any(|option| list.contains(option)) {
+    } else if [",password=", ",ssl=", ",abortconnect="]
+        .iter()
+        .any(|option| list.contains(option))
+    {
         "is a connection string for .NET, as Azure shows it: write only rediss://HOST:PORT (redis:// for ssl=False), \
          and put the password into REDLOCK_PASSWORD"
-    } else if ["redis-cli ", "valkey-cli "].iter().any(|program| list.starts_with(program)) {
+    } else if ["redis-cli ", "valkey-cli "]
+        .iter()
+        .any(|program| list.starts_with(program))
+    {
         "is a command line: write only redis://HOST:PORT (rediss:// for --tls)"
     } else if any(|url| scheme(url).contains('=')) {
         "has the name of a variable before its address: write only what follows the ="
@@ -155,7 +195,11 @@ fn mistake(list: &str, urls: &[String]) -> Option<&'static str> {
         "has a semicolon: separate addresses by commas"
     } else if any(|url| scheme(url).starts_with("http") || scheme(host(url)).starts_with("http")) {
         "has an HTTP URL: for etcd write etcd://HOST:PORT,HOST:PORT (etcds:// for TLS), for Redis redis://HOST:PORT"
-    } else if any(|url| ["sentinel", "cluster"].iter().any(|kind| scheme(url).starts_with(kind))) {
+    } else if any(|url| {
+        ["sentinel", "cluster"]
+            .iter()
+            .any(|kind| scheme(url).starts_with(kind))
+    }) {
         "has an unknown scheme: write redis+sentinel://HOST:PORT,HOST:PORT/NAME or redis+cluster://HOST:PORT,HOST:PORT"
     } else if any(has_bare_ipv6) {
         "has an IPv6 address without brackets: write it as in redis://[::1]:6379"
@@ -175,10 +219,16 @@ fn before_query(url: &str) -> &str {
 }
 
 fn has_bare_ipv6(url: &str) -> bool {
-    let mut hosts = before_query(url).split('/').next().unwrap_or_default().split(',');
+    let mut hosts = before_query(url)
+        .split('/')
+        .next()
+        .unwrap_or_default()
+        .split(',');
     hosts.any(|host| {
         host.matches(':').count() > 1
-            && host.bytes().all(|byte| byte.is_ascii_hexdigit() || b":.".contains(&byte))
+            && host
+                .bytes()
+                .all(|byte| byte.is_ascii_hexdigit() || b":.".contains(&byte))
     })
 }
 
@@ -188,13 +238,23 @@ mod tests {
 
     fn parse(options: &[&str], variable: Option<&str>) -> Result<Vec<String>, String> {
         let options: Vec<String> = options.iter().map(|&url| url.to_owned()).collect();
-        urls(&options, variable.map(str::to_owned).ok_or(env::VarError::NotPresent))
+        urls(
+            &options,
+            variable.map(str::to_owned).ok_or(env::VarError::NotPresent),
+        )
     }
 
     #[test]
     fn node_options_override_the_environment() {
-        assert_eq!(parse(&["redis://a"], Some("redis://b,redis://c")).unwrap(), ["redis://a"]);
-        assert!(parse(&[""], Some("redis://b")).unwrap_err().contains("is empty"));
+        assert_eq!(
+            parse(&["redis://a"], Some("redis://b,redis://c")).unwrap(),
+            ["redis://a"]
+        );
+        assert!(
+            parse(&[""], Some("redis://b"))
+                .unwrap_err()
+                .contains("is empty")
+        );
     }
 
     #[test]
@@ -218,7 +278,12 @@ mod tests {
             assert_eq!(parse(&[list], None).unwrap(), expected);
         }
         assert_eq!(parse(&["unix:///a b,c"], None).unwrap(), ["unix:///a b,c"]);
-        for url in ["etcd://u:a,b@h:1", "redis://:$ecret@a", "redis://:a;b=c@a", "unix:///s?pass=a;b"] {
+        for url in [
+            "etcd://u:a,b@h:1",
+            "redis://:$ecret@a",
+            "redis://:a;b=c@a",
+            "unix:///s?pass=a;b",
+        ] {
             assert_eq!(parse(&[], Some(url)).unwrap(), [url]);
         }
     }
@@ -238,16 +303,31 @@ mod tests {
             ("redis://b,'redis://:hunter2@a'", "has quotation marks"),
             ("[\"redis://a\", \"redis://b\"]", "has brackets"),
             ("$REDIS_URL", "has a variable"),
-            ("redis://a,redis://user:hunter2@${HOST}:6379", "has a variable"),
+            (
+                "redis://a,redis://user:hunter2@${HOST}:6379",
+                "has a variable",
+            ),
             ("{{ redis_url }}", "has a variable"),
             ("redis://$(HOST)", "has a variable"),
             ("redis://:hunter2@a;redis://:hunter2@b", "has a semicolon"),
             ("redis+cluster://a:1;b:2", "has a semicolon"),
-            ("redis://:hunter2,x@a", "has a comma or a space in a password"),
-            ("redis://:x hunter2@a", "has a comma or a space in a password"),
+            (
+                "redis://:hunter2,x@a",
+                "has a comma or a space in a password",
+            ),
+            (
+                "redis://:x hunter2@a",
+                "has a comma or a space in a password",
+            ),
             ("redis://:hunter2@fd00::1:6379", "has an IPv6 address"),
-            ("a:6380,password=hunter2=,ssl=True,abortConnect=False", "is a connection string"),
-            ("rediss://a:6380,password=hunter2=,ssl=True", "is a connection string"),
+            (
+                "a:6380,password=hunter2=,ssl=True,abortConnect=False",
+                "is a connection string",
+            ),
+            (
+                "rediss://a:6380,password=hunter2=,ssl=True",
+                "is a connection string",
+            ),
             ("redis-cli -u redis://:hunter2@a", "is a command line"),
             ("REDIS_URL=redis://:hunter2@a", "has the name of a variable"),
             ("sentinel://a:26379", "has an unknown scheme"),
@@ -256,11 +336,15 @@ mod tests {
             ("redis://a # production", "has a comment"),
             ("redis://a:1,b:2,c:3", "has an address without a scheme"),
         ] {
-            for (place, parsed) in
-                [(NODES, parse(&[], Some(list))), ("--node number 1", parse(&[list], None))]
-            {
+            for (place, parsed) in [
+                (NODES, parse(&[], Some(list))),
+                ("--node number 1", parse(&[list], None)),
+            ] {
                 let message = parsed.unwrap_err();
-                assert!(message.starts_with(&format!("{place} {words}")), "{list}: {message}");
+                assert!(
+                    message.starts_with(&format!("{place} {words}")),
+                    "{list}: {message}"
+                );
                 assert!(!message.contains("hunter2"), "{message}");
             }
         }
@@ -277,7 +361,10 @@ mod tests {
             "redis+sentinel://a:1,b:2/x?sentinel_password=hunter2",
         ] {
             let message = parse(&["redis://b", url], None).unwrap_err();
-            assert!(message.contains("REDLOCK_PASSWORD") && message.contains("number 2"), "{message}");
+            assert!(
+                message.contains("REDLOCK_PASSWORD") && message.contains("number 2"),
+                "{message}"
+            );
             assert!(!message.contains("hunter2"), "{message}");
         }
     }

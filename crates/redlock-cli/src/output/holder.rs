@@ -16,8 +16,14 @@ pub(crate) fn describe(key: &Key) -> String {
 pub(crate) fn name(value: &Value, full: bool) -> String {
     if ticket::is_marked(value) {
         let holder = details(value);
-        let host = holder.as_ref().and_then(Holder::host).map(|host| format!(" from {}", printable(host)));
-        let label = holder.as_ref().and_then(Holder::label).filter(|label| !label.is_empty());
+        let host = holder
+            .as_ref()
+            .and_then(Holder::host)
+            .map(|host| format!(" from {}", printable(host)));
+        let label = holder
+            .as_ref()
+            .and_then(Holder::label)
+            .filter(|label| !label.is_empty());
         let label = label.map(|label| format!(" ({})", printable(label)));
         return format!(
             "{}, a ticket{}{}",
@@ -42,8 +48,13 @@ pub(crate) fn id(value: &Value, full: bool) -> String {
     let Some(bytes) = value.token().map(str::as_bytes).or_else(|| value.bytes()) else {
         return "something that is not a lock of redlock".to_owned();
     };
-    let text = str::from_utf8(bytes).map_or_else(|_| bytes.escape_ascii().to_string().into(), printable);
-    if full { text.into_owned() } else { shorten(&text) }
+    let text =
+        str::from_utf8(bytes).map_or_else(|_| bytes.escape_ascii().to_string().into(), printable);
+    if full {
+        text.into_owned()
+    } else {
+        shorten(&text)
+    }
 }
 
 /// Shortens a token to [`SHORT_TOKEN_LEN`] characters. That is enough to recognise a holder, and too little to release
@@ -58,9 +69,15 @@ pub(crate) fn shorten(token: &str) -> String {
 /// Describes the age of a lease if it is known, and its expiry.
 pub(crate) fn times(key: &Key) -> String {
     let holder = key.value.holder();
-    let age = holder.as_ref().and_then(age).map(|age| format!("acquired {} ago, ", duration(age)));
-    let ended =
-        if holder.is_some_and(|holder| holder.is_released()) { "ended, kept by --at-least " } else { "" };
+    let age = holder
+        .as_ref()
+        .and_then(age)
+        .map(|age| format!("acquired {} ago, ", duration(age)));
+    let ended = if holder.is_some_and(|holder| holder.is_released()) {
+        "ended, kept by --at-least "
+    } else {
+        ""
+    };
     format!("{}{ended}{}", age.unwrap_or_default(), expiry(key.expiry))
 }
 
@@ -70,7 +87,11 @@ pub(crate) fn times(key: &Key) -> String {
     reason = "the holder has stored its wall clock, and the result is only used for messages"
 )]
 pub(crate) fn age(holder: &Holder) -> Option<Duration> {
-    Some(SystemTime::now().duration_since(holder.since()?).unwrap_or_default())
+    Some(
+        SystemTime::now()
+            .duration_since(holder.since()?)
+            .unwrap_or_default(),
+    )
 }
 
 pub(crate) fn expiry(expiry: Expiry) -> String {
@@ -116,7 +137,11 @@ mod tests {
 
     #[test]
     fn only_long_tokens_are_shortened() {
-        for (token, short) in [("", ""), ("abcdefgh", "abcdefgh"), ("äbcdefghi", "äbcdefgh…")] {
+        for (token, short) in [
+            ("", ""),
+            ("abcdefgh", "abcdefgh"),
+            ("äbcdefghi", "äbcdefgh…"),
+        ] {
             assert_eq!(shorten(token), short);
         }
     }

@@ -11,26 +11,32 @@ use super::stderr::Reporter;
 
 pub(super) fn print_if_verbose(reporter: &Reporter) {
     // Fails only if there is a subscriber already. This is the only place that sets one.
-    _ = reporter.is_verbose().then(|| subscriber::set_global_default(LogPrinter(reporter.clone())));
+    _ = reporter
+        .is_verbose()
+        .then(|| subscriber::set_global_default(LogPrinter(reporter.clone())));
 }
 
 struct LogPrinter(Reporter);
 
 impl Subscriber for LogPrinter {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        let (target, is_wanted) =
-            (metadata.target(), metadata.is_event() && *metadata.level() <= Level::DEBUG);
+        let (target, is_wanted) = (
+            metadata.target(),
+            metadata.is_event() && *metadata.level() <= Level::DEBUG,
+        );
         is_wanted && target.starts_with("redlock_driver") && !TYPED_LOG_TARGETS.contains(&target)
     }
 
     fn event(&self, event: &Event<'_>) {
         let mut parts = [const { String::new() }; 3];
-        event.record(&mut |field: &Field, value: &dyn fmt::Debug| match field.name() {
-            "node" => parts[0] = format!("{value:?}: "),
-            "message" => parts[1] = format!("{value:?}"),
-            "cause" | "error" => parts[2] = format!(": {value:?}"),
-            _ => {}
-        });
+        event.record(
+            &mut |field: &Field, value: &dyn fmt::Debug| match field.name() {
+                "node" => parts[0] = format!("{value:?}: "),
+                "message" => parts[1] = format!("{value:?}"),
+                "cause" | "error" => parts[2] = format!(": {value:?}"),
+                _ => {}
+            },
+        );
         self.0.print(parts.concat());
     }
 

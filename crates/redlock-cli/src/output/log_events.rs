@@ -99,30 +99,51 @@ impl EventPrinter {
 
     /// Prints new trouble of the nodes in every mode, if an operator can still correct it before it costs the lease.
     fn warn(&self, manager: &Manager, reporter: &Reporter) {
-        let (health, State { warned, is_held, .. }) = (manager.health(), &mut *self.state());
+        let (
+            health,
+            State {
+                warned, is_held, ..
+            },
+        ) = (manager.health(), &mut *self.state());
         for (index, node) in health.nodes().iter().enumerate() {
             let mut update = |warning, text: Option<String>| match text {
-                Some(text) => _ = warned.insert((index, warning)).then(|| reporter.print(text)),
+                Some(text) => {
+                    _ = warned
+                        .insert((index, warning))
+                        .then(|| reporter.print(text))
+                }
                 None => _ = warned.remove(&(index, warning)),
             };
             let name = node.name();
             match node.state() {
                 NodeState::Down { cause, .. } if *is_held && needs_operator(cause) => {
-                    update(Warning::Down, Some(format!("Redis at {name}: {cause}; redlock goes on trying")));
+                    update(
+                        Warning::Down,
+                        Some(format!("Redis at {name}: {cause}; redlock goes on trying")),
+                    );
                 }
                 NodeState::Down { .. } => {}
                 _ => update(Warning::Down, None),
             }
             // The replicas stand in for a missing sentinel, unless the user may not ask them.
-            let missing = node.missing_sentinels().and_then(|cause| match cause.problem() {
-                Problem::Other => reporter.is_verbose().then(|| format!("{name}: {MISSING}: {cause}")),
-                _ => Some(format!("{name}: {MISSING}, so a planned failover can give two holders: {cause}")),
-            });
+            let missing = node
+                .missing_sentinels()
+                .and_then(|cause| match cause.problem() {
+                    Problem::Other => reporter
+                        .is_verbose()
+                        .then(|| format!("{name}: {MISSING}: {cause}")),
+                    _ => Some(format!(
+                        "{name}: {MISSING}, so a planned failover can give two holders: {cause}"
+                    )),
+                });
             update(Warning::Sentinels, missing);
             update(
                 Warning::Password,
                 manager.credentials_failure(index).map(|why| {
-                    format!("{name}: using the previous password until its file can be read: {}", why.brief())
+                    format!(
+                        "{name}: using the previous password until its file can be read: {}",
+                        why.brief()
+                    )
                 }),
             );
             #[cfg(feature = "tls")]
@@ -143,7 +164,10 @@ impl EventPrinter {
 /// Whether retrying does not help until a password, a certificate, a file or a DNS record changes.
 fn needs_operator(cause: &Cause) -> bool {
     cause.kind() == CauseKind::Rejected
-        || matches!(cause.problem(), Problem::NoCredentials | Problem::NoPassword | Problem::Moved)
+        || matches!(
+            cause.problem(),
+            Problem::NoCredentials | Problem::NoPassword | Problem::Moved
+        )
 }
 
 const MISSING: &str = "cannot ask all sentinels";

@@ -5,7 +5,13 @@ pub(crate) fn join<T: AsRef<str>>(resources: &[T]) -> String {
     let names: Vec<_> = resources.iter().map(AsRef::as_ref).collect();
     match &names[..] {
         [others @ .., before, last] => {
-            others.iter().map(|name| format!("{name}, ")).collect::<String>() + before + " and " + last
+            others
+                .iter()
+                .map(|name| format!("{name}, "))
+                .collect::<String>()
+                + before
+                + " and "
+                + last
         }
         names => names.concat(),
     }
@@ -17,7 +23,11 @@ mod tests {
 
     #[test]
     fn names_are_joined_as_in_a_sentence() {
-        for (names, text) in [(&["a"][..], "a"), (&["a", "b"], "a and b"), (&["a", "b", "c"], "a, b and c")] {
+        for (names, text) in [
+            (&["a"][..], "a"),
+            (&["a", "b"], "a and b"),
+            (&["a", "b", "c"], "a, b and c"),
+        ] {
             assert_eq!(join(names), text);
         }
     }

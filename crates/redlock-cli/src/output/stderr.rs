@@ -39,8 +39,14 @@ impl Reporter {
     pub(crate) fn new(verbose: bool) -> Self {
         let (messages, queue) = mpsc::sync_channel(QUEUE_LEN);
         // If the thread cannot be started, the channel is closed, and `send` writes the lines.
-        let _ = thread::Builder::new().name("stderr".to_owned()).spawn(move || write_messages(&queue));
-        Self { messages, verbose, terminal: io::stderr().is_terminal() }
+        let _ = thread::Builder::new()
+            .name("stderr".to_owned())
+            .spawn(move || write_messages(&queue));
+        Self {
+            messages,
+            verbose,
+            terminal: io::stderr().is_terminal(),
+        }
     }
 
     /// Writes a line.
@@ -94,7 +100,9 @@ impl Reporter {
     }
 
     fn send(&self, message: Message) {
-        if let Err(TrySendError::Disconnected(Message::Line(line))) = self.messages.try_send(message) {
+        if let Err(TrySendError::Disconnected(Message::Line(line))) =
+            self.messages.try_send(message)
+        {
             note_unless_stalled(&line);
         }
     }
@@ -103,8 +111,17 @@ impl Reporter {
 /// Writes the start of a line if standard error has room for it.
 fn note_unless_stalled(line: &str) {
     let stderr = io::stderr();
-    if poll(&mut [PollFd::new(&stderr, PollFlags::OUT)], Some(&Timespec::default())) == Ok(1) {
-        note(&printable(line).chars().take(MAX_DIRECT_CHARS).collect::<String>());
+    if poll(
+        &mut [PollFd::new(&stderr, PollFlags::OUT)],
+        Some(&Timespec::default()),
+    ) == Ok(1)
+    {
+        note(
+            &printable(line)
+                .chars()
+                .take(MAX_DIRECT_CHARS)
+                .collect::<String>(),
+        );
     }
 }
 
@@ -121,7 +138,11 @@ fn write_messages(messages: &Receiver<Message>) {
             Message::Progress(line) if line.is_empty() => {}
             Message::Progress(line) => {
                 has_progress_line = true;
-                text.extend(format!("redlock: {}", printable(&line)).chars().take(progress_width()));
+                text.extend(
+                    format!("redlock: {}", printable(&line))
+                        .chars()
+                        .take(progress_width()),
+                );
             }
             Message::Flush(sender) => {
                 write(&text);
@@ -143,7 +164,9 @@ fn progress_width() -> usize {
 fn write(text: &str) {
     let mut stderr = io::stderr().lock();
     // Fails if standard error is closed. There is no other place to report that.
-    let _ = stderr.write_all(text.as_bytes()).and_then(|()| stderr.flush());
+    let _ = stderr
+        .write_all(text.as_bytes())
+        .and_then(|()| stderr.flush());
 }
 
 /// Moves the cursor to the start of the line and erases the line.

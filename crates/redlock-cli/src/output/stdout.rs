@@ -12,7 +12,9 @@ pub(crate) fn print(text: &str) -> bool {
 
 pub(crate) fn write(text: &str) -> io::Result<()> {
     let mut stdout = io::stdout().lock();
-    stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush())
+    stdout
+        .write_all(text.as_bytes())
+        .and_then(|()| stdout.flush())
 }
 
 /// Replaces control characters in JSON by `\uXXXX`, so that they cannot change a terminal. They occur in strings only,
@@ -34,8 +36,14 @@ mod tests {
         let value = serde_json::json!({ "resource": "a\u{9b}2J\u{7f}\u{202e}\n\u{1b}", "ü": 1 });
         for text in [format!("{value}"), format!("{value:#}")] {
             let escaped = escape_json(&text);
-            assert!(!escaped.contains(['\u{9b}', '\u{7f}', '\u{202e}', '\u{1b}']), "{escaped}");
-            assert_eq!(serde_json::from_str::<serde_json::Value>(&escaped).unwrap(), value);
+            assert!(
+                !escaped.contains(['\u{9b}', '\u{7f}', '\u{202e}', '\u{1b}']),
+                "{escaped}"
+            );
+            assert_eq!(
+                serde_json::from_str::<serde_json::Value>(&escaped).unwrap(),
+                value
+            );
         }
     }
 }

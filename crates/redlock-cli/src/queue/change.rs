@@ -13,11 +13,25 @@ use super::render::{Summary, items, json_line};
 use crate::exit::{Code, Failure};
 
 pub(super) async fn revive(queue: &Queue<'_>, id: &str, json: bool) -> Result<(), Failure> {
-    report(queue, queue.claims.revive(id).await, "failed item", id, "revived", json)
+    report(
+        queue,
+        queue.claims.revive(id).await,
+        "failed item",
+        id,
+        "revived",
+        json,
+    )
 }
 
 pub(super) async fn remove(queue: &Queue<'_>, id: &str, json: bool) -> Result<(), Failure> {
-    report(queue, queue.claims.remove(id).await, "item", id, "removed", json)
+    report(
+        queue,
+        queue.claims.remove(id).await,
+        "item",
+        id,
+        "removed",
+        json,
+    )
 }
 
 pub(super) async fn revive_all(queue: &Queue<'_>, json: bool) -> Result<(), Failure> {
@@ -34,40 +48,81 @@ pub(super) async fn revive_all(queue: &Queue<'_>, json: bool) -> Result<(), Fail
 
 pub(super) async fn clear(queue: &Queue<'_>, json: bool) -> Result<(), Failure> {
     let mut deleted = 0;
-    let result = queue.claims.clear(&mut deleted).and_then(|()| queue.claims.counts()).await;
-    let claimed = result.map_err(|error| unfinished(queue, "deleted", deleted, error))?.claimed;
+    let result = queue
+        .claims
+        .clear(&mut deleted)
+        .and_then(|()| queue.claims.counts())
+        .await;
+    let claimed = result
+        .map_err(|error| unfinished(queue, "deleted", deleted, error))?
+        .claimed;
     let text = match claimed {
-        _ if json => json_line(&json!({ "queue": queue.name, "deleted": deleted, "claimed": claimed })),
+        _ if json => {
+            json_line(&json!({ "queue": queue.name, "deleted": deleted, "claimed": claimed }))
+        }
         0 => format!("deleted {}\n", items(deleted)),
         _ => {
-            format!("deleted {}, and left {} that workers have. {CLAIMED}\n", items(deleted), items(claimed))
+            format!(
+                "deleted {}, and left {} that workers have. {CLAIMED}\n",
+                items(deleted),
+                items(claimed)
+            )
         }
     };
     print(&text).map(drop)
 }
 
-pub(super) async fn clear_failed(queue: &Queue<'_>, age: Duration, json: bool) -> Result<(), Failure> {
+pub(super) async fn clear_failed(
+    queue: &Queue<'_>,
+    age: Duration,
+    json: bool,
+) -> Result<(), Failure> {
     let mut deleted = 0;
-    let result =
-        queue.claims.clear_failed_counting(age, &mut deleted).and_then(|()| queue.claims.counts()).await;
-    let failed = result.map_err(|error| unfinished(queue, "deleted", deleted, error))?.failed;
+    let result = queue
+        .claims
+        .clear_failed_counting(age, &mut deleted)
+        .and_then(|()| queue.claims.counts())
+        .await;
+    let failed = result
+        .map_err(|error| unfinished(queue, "deleted", deleted, error))?
+        .failed;
     let text = match failed {
-        _ if json => json_line(&json!({ "queue": queue.name, "deleted": deleted, "failed": failed })),
+        _ if json => {
+            json_line(&json!({ "queue": queue.name, "deleted": deleted, "failed": failed }))
+        }
         0 => format!("deleted {}\n", items(deleted)),
-        _ => format!("deleted {}, and left {} that failed more recently\n", items(deleted), items(failed)),
+        _ => format!(
+            "deleted {}, and left {} that failed more recently\n",
+            items(deleted),
+            items(failed)
+        ),
     };
     print(&text).map(drop)
 }
 
 /// Returns the error for `--clear` without `--yes`, which says what would be deleted.
 pub(super) async fn preview_clear(queue: &Queue<'_>, summary: &Summary) -> Failure {
-    let (name, Counts { ready, later, claimed, failed, .. }) = (queue.name, summary.counts);
+    let (
+        name,
+        Counts {
+            ready,
+            later,
+            claimed,
+            failed,
+            ..
+        },
+    ) = (queue.name, summary.counts);
     let mut what = format!("{ready} ready, {later} later and {failed} failed");
     // After a key was deleted or evicted, the lengths of the lists are not the number of items.
     if summary.keys != Some(Ordering::Equal) {
         match queue.claims.count_stored().await {
             Ok(stored) if stored == ready + later + claimed + failed => {}
-            Ok(stored) => what = format!("it stores {}, although its lists have {what}", items(stored)),
+            Ok(stored) => {
+                what = format!(
+                    "it stores {}, although its lists have {what}",
+                    items(stored)
+                )
+            }
             Err(error) if is_forbidden(&error) => what += ", and any that are in no list",
             Err(error) => return queue.read_failure(error),
         }
@@ -96,7 +151,10 @@ const CLAIMED: &str = "An item that a worker has comes back unless it is complet
 
 fn unfinished(queue: &Queue<'_>, done: &str, count: u64, error: Error) -> Failure {
     queue.failure(
-        &format!("stopped after it had {done} {} or more; repeat the command for the rest", items(count)),
+        &format!(
+            "stopped after it had {done} {} or more; repeat the command for the rest",
+            items(count)
+        ),
         error,
     )
 }
@@ -111,16 +169,23 @@ fn report(
     json: bool,
 ) -> Result<(), Failure> {
     match changed {
-        Ok(true) if json => print(&json_line(&json!({ "queue": queue.name, "id": id, "state": state }))),
+        Ok(true) if json => print(&json_line(
+            &json!({ "queue": queue.name, "id": id, "state": state }),
+        )),
         Ok(true) => print(&format!("{id:?} is {state}\n")),
         Ok(false) => {
-            let message = format!("the queue {:?} has no {wanted} {id:?}: nothing was changed", queue.name);
+            let message = format!(
+                "the queue {:?} has no {wanted} {id:?}: nothing was changed",
+                queue.name
+            );
             Err(Failure::new(Code::UNCHANGED, message))
         }
         Err(error @ Error::Server(Fault::NotExecuted(_))) => {
             Err(queue.failure(&format!("{id:?} is not {state}"), error))
         }
-        Err(error) => Err(queue.failure(&format!("it is not known whether {id:?} is {state}"), error)),
+        Err(error) => {
+            Err(queue.failure(&format!("it is not known whether {id:?} is {state}"), error))
+        }
     }
     .map(drop)
 }

@@ -32,11 +32,17 @@ impl<'a> Queue<'a> {
             ),
             error => Failure::usage(format!("--name: {error}")),
         })?;
-        Ok(Self { name, claims, store: Store::new(&target, timeout)? })
+        Ok(Self {
+            name,
+            claims,
+            store: Store::new(&target, timeout)?,
+        })
     }
 
     pub(super) async fn summary(&self) -> Result<Summary, Failure> {
-        let mut summary = summary(&self.claims).await.map_err(|error| self.read_failure(error))?;
+        let mut summary = summary(&self.claims)
+            .await
+            .map_err(|error| self.read_failure(error))?;
         // All keys but the one with the items may have been deleted.
         if summary.is_none()
             && let Ok(keys @ Ordering::Greater) = self.claims.compare_keys().await
@@ -65,13 +71,16 @@ impl<'a> Queue<'a> {
         match (error, self.store.nodes.first()) {
             // The usual advice for this error speaks of locks.
             (error, _) if is_of_another_type(&error) => {
-                let message =
-                    format!("{outcome}: one of its keys holds something else (WRONGTYPE); check --name");
+                let message = format!(
+                    "{outcome}: one of its keys holds something else (WRONGTYPE); check --name"
+                );
                 Failure::new(Code::UNREACHABLE, message)
             }
             (Error::Server(fault), Some(node)) => {
-                let reply =
-                    NodeReply::<()> { node: node.name().to_owned(), reply: Err(fault.cause().clone()) };
+                let reply = NodeReply::<()> {
+                    node: node.name().to_owned(),
+                    reply: Err(fault.cause().clone()),
+                };
                 self.store.failure(outcome, &[reply])
             }
             (error, _) => Failure::internal(outcome, error),
@@ -81,16 +90,27 @@ impl<'a> Queue<'a> {
 
 /// Reads what is shown of a queue. Returns `None` if there is no such queue.
 pub(super) async fn summary(claims: &Claims) -> Result<Option<Summary>, Error> {
-    let Some(status) = claims.status().await? else { return Ok(None) };
+    let Some(status) = claims.status().await? else {
+        return Ok(None);
+    };
     let keys = match claims.compare_keys().await {
         // The rights of a worker are enough for all else.
         Err(error) if is_forbidden(&error) => None,
         keys => Some(keys?),
     };
     // If the payloads are gone, the search for the first item would go through the whole list.
-    let failed = if keys == Some(Ordering::Less) { Vec::new() } else { claims.failed(1).await? };
+    let failed = if keys == Some(Ordering::Less) {
+        Vec::new()
+    } else {
+        claims.failed(1).await?
+    };
     let failed_at = failed.first().and_then(|item| item.failed_at);
-    Ok(Some(Summary { counts: status.counts, oldest_age: status.oldest_age, failed_at, keys }))
+    Ok(Some(Summary {
+        counts: status.counts,
+        oldest_age: status.oldest_age,
+        failed_at,
+        keys,
+    }))
 }
 
 /// Whether a key has another type.

@@ -13,9 +13,15 @@ use crate::output::table::table;
 
 /// Reads the next page only when the last one is written, so a list of any length needs the memory of one page.
 pub(super) async fn print(queue: &Queue<'_>, list: List, json: bool) -> Result<(), Failure> {
-    let mut page = read(queue, list, None).await.map_err(|error| queue.read_failure(error))?;
+    let mut page = read(queue, list, None)
+        .await
+        .map_err(|error| queue.read_failure(error))?;
     if page.is_empty() && !json {
-        note(&format!("the queue {:?} has no {} item", queue.name, list.name()));
+        note(&format!(
+            "the queue {:?} has no {} item",
+            queue.name,
+            list.name()
+        ));
     }
     let mut header = Some(list.header());
     let (mut listed, hasher) = (BTreeSet::new(), RandomState::new());
@@ -25,7 +31,10 @@ pub(super) async fn print(queue: &Queue<'_>, list: List, json: bool) -> Result<(
         page.retain(|item| list == List::Failed || listed.insert(hasher.hash_one(&item.id)));
         for items in page.chunks(items_at_once(&page)) {
             let text = if json {
-                items.iter().map(|item| json_line(&list.json(item))).collect()
+                items
+                    .iter()
+                    .map(|item| json_line(&list.json(item)))
+                    .collect()
             } else {
                 table(
                     &header
@@ -60,7 +69,10 @@ async fn read(queue: &Queue<'_>, list: List, last: Option<&Item>) -> Result<Vec<
 
 /// Returns how many items are turned into text together. Escapes make a large item up to six times as large.
 fn items_at_once(page: &[Item]) -> usize {
-    let size: usize = page.iter().map(|item| item.id.len() + item.payload.len()).sum();
+    let size: usize = page
+        .iter()
+        .map(|item| item.id.len() + item.payload.len())
+        .sum();
     if size > 1 << 20 { 1 } else { PAGE as usize }
 }
 

@@ -17,8 +17,15 @@ pub(super) async fn print(nodes: &NodeArgs, json: bool) -> Result<(), Failure> {
     // It only lends its connections, so its name does not matter.
     let any = Queue::new("any", nodes)?;
     let (names, mut result) = find_names(&any).await;
-    let read = async |name| (name, async { summary(&any.claims.with_name(name)?).await }.await);
-    let mut summaries = stream::iter(names.iter().map(String::as_str)).map(read).buffered(AT_ONCE);
+    let read = async |name| {
+        (
+            name,
+            async { summary(&any.claims.with_name(name)?).await }.await,
+        )
+    };
+    let mut summaries = stream::iter(names.iter().map(String::as_str))
+        .map(read)
+        .buffered(AT_ONCE);
     let (mut found, mut forbidden) = (Vec::new(), 0);
     while let Some((name, summary)) = summaries.next().await {
         match summary {
@@ -34,16 +41,28 @@ pub(super) async fn print(nodes: &NodeArgs, json: bool) -> Result<(), Failure> {
         }
     }
     if json {
-        handle::print(&found.iter().map(|(name, summary)| summary.json(name)).collect::<String>())?;
+        handle::print(
+            &found
+                .iter()
+                .map(|(name, summary)| summary.json(name))
+                .collect::<String>(),
+        )?;
     } else if !found.is_empty() {
         let rows = found.iter().map(|(name, summary)| summary.row(name));
-        handle::print(&table(&Vec::from_iter([Summary::HEADER.map(str::to_owned)].into_iter().chain(rows))))?;
+        handle::print(&table(&Vec::from_iter(
+            [Summary::HEADER.map(str::to_owned)].into_iter().chain(rows),
+        )))?;
     } else if result.is_ok() && forbidden == 0 {
         note("no queue was found");
     }
-    found.iter().filter_map(|(name, summary)| summary.warning(name)).for_each(|warning| note(&warning));
+    found
+        .iter()
+        .filter_map(|(name, summary)| summary.warning(name))
+        .for_each(|warning| note(&warning));
     if forbidden > 0 {
-        note(&format!("queues that the user may not read are left out: {forbidden}"));
+        note(&format!(
+            "queues that the user may not read are left out: {forbidden}"
+        ));
     }
     result
 }
@@ -54,22 +73,45 @@ async fn find_names(any: &Queue<'_>) -> (BTreeSet<String>, Result<(), Failure>) 
     for node in &any.store.nodes {
         let scan = async {
             let found = async |_: &_, keys: &[&str]| {
-                names.extend(keys.iter().filter_map(|key| name_of(key)).map(str::to_owned));
+                names.extend(
+                    keys.iter()
+                        .filter_map(|key| name_of(key))
+                        .map(str::to_owned),
+                );
                 Ok(true)
             };
-            node.redis()?.scan_names("", PATTERN, any.store.timeout, found).await
+            node.redis()?
+                .scan_names("", PATTERN, any.store.timeout, found)
+                .await
         };
-        replies.push(NodeReply { node: node.name().to_owned(), reply: scan.await });
+        replies.push(NodeReply {
+            node: node.name().to_owned(),
+            reply: scan.await,
+        });
     }
     let is_complete = replies.iter().all(|node| node.reply.is_ok());
-    (names, if is_complete { Ok(()) } else { Err(any.store.failure(INCOMPLETE, &replies)) })
+    (
+        names,
+        if is_complete {
+            Ok(())
+        } else {
+            Err(any.store.failure(INCOMPLETE, &replies))
+        },
+    )
 }
 
 /// Returns the name of the queue that would have this key. Either key of a queue may have been evicted.
 fn name_of(key: &str) -> Option<&str> {
-    let prefix = key.strip_suffix(":items").or_else(|| key.strip_suffix(":added"))?;
-    let tag = prefix.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
-    Some(tag.filter(|tag| !tag.contains(['{', '}'])).unwrap_or(prefix))
+    let prefix = key
+        .strip_suffix(":items")
+        .or_else(|| key.strip_suffix(":added"))?;
+    let tag = prefix
+        .strip_prefix('{')
+        .and_then(|rest| rest.strip_suffix('}'));
+    Some(
+        tag.filter(|tag| !tag.contains(['{', '}']))
+            .unwrap_or(prefix),
+    )
 }
 
 /// Matches the keys that have a tag and end with `:items` or `:added`, and few others.

@@ -50,13 +50,23 @@ impl List {
         let payload = payload_start(&item.payload);
         match self {
             Self::Claimed => {
-                let left = item.claimed_until.and_then(|end| end.duration_since(now()).ok());
-                [id, attempt, left.map_or_else(|| "ran out".to_owned(), duration), payload, String::new()]
+                let left = item
+                    .claimed_until
+                    .and_then(|end| end.duration_since(now()).ok());
+                [
+                    id,
+                    attempt,
+                    left.map_or_else(|| "ran out".to_owned(), duration),
+                    payload,
+                    String::new(),
+                ]
             }
             Self::Failed => {
-                let failed = item.failed_at.map_or_else(|| "-".to_owned(), |at| duration(age(at)) + " ago");
-                let reason =
-                    cell(item.reason.as_deref().unwrap_or("-")) + if item.is_reason_cut { "…" } else { "" };
+                let failed = item
+                    .failed_at
+                    .map_or_else(|| "-".to_owned(), |at| duration(age(at)) + " ago");
+                let reason = cell(item.reason.as_deref().unwrap_or("-"))
+                    + if item.is_reason_cut { "…" } else { "" };
                 [id, attempt, failed, reason, payload]
             }
         }
@@ -66,8 +76,12 @@ impl List {
         let text = str::from_utf8(&item.payload).ok();
         let mut object = json!({ "id": item.id, "attempt": item.attempt, "payload": text });
         if text.is_none() {
-            object["payload_hex"] =
-                item.payload.iter().map(|byte| format!("{byte:02x}")).collect::<String>().into();
+            object["payload_hex"] = item
+                .payload
+                .iter()
+                .map(|byte| format!("{byte:02x}"))
+                .collect::<String>()
+                .into();
         }
         match self {
             Self::Claimed => object["claimed_until_ms"] = item.claimed_until.map(since_1970).into(),
@@ -84,15 +98,40 @@ impl List {
 }
 
 impl Summary {
-    pub(super) const HEADER: [&str; 8] =
-        ["queue", "due", "ready", "later", "claimed", "failed", "completed", "oldest"];
+    pub(super) const HEADER: [&str; 8] = [
+        "queue",
+        "due",
+        "ready",
+        "later",
+        "claimed",
+        "failed",
+        "completed",
+        "oldest",
+    ];
 
     pub(super) fn row(&self, name: &str) -> [String; 8] {
-        let Counts { due, ready, later, claimed, failed, completed, .. } = self.counts;
+        let Counts {
+            due,
+            ready,
+            later,
+            claimed,
+            failed,
+            completed,
+            ..
+        } = self.counts;
         let [due, ready, later, claimed, failed, completed] =
             [due, ready, later, claimed, failed, completed].map(|count| count.to_string());
         let oldest = self.oldest_age.map_or_else(|| "-".to_owned(), duration);
-        [cell(name), due, ready, later, claimed, failed, completed, oldest]
+        [
+            cell(name),
+            due,
+            ready,
+            later,
+            claimed,
+            failed,
+            completed,
+            oldest,
+        ]
     }
 
     pub(super) fn json(&self, name: &str) -> String {
@@ -130,26 +169,37 @@ impl Summary {
         let counts = self.counts;
         let rows = [
             ("ready", counts.ready, "wait for a worker"),
-            ("later", counts.later, "have a delay, or wait for their turn after a crash"),
+            (
+                "later",
+                counts.later,
+                "have a delay, or wait for their turn after a crash",
+            ),
             ("claimed", counts.claimed, "are with a worker (--claimed)"),
             ("failed", counts.failed, "are set aside (--failed)"),
             ("completed", counts.completed, ""),
         ];
-        let mut text = table(
-            &rows.map(|(state, count, meaning)| [state.to_owned(), count.to_string(), meaning.to_owned()]),
-        );
+        let mut text = table(&rows.map(|(state, count, meaning)| {
+            [state.to_owned(), count.to_string(), meaning.to_owned()]
+        }));
         if counts.due > 0 {
             text += &format!("{} can be claimed now; ", items(counts.due));
         }
         text += &match self.oldest_age {
-            Some(age) => format!("the oldest item has waited for a worker for {}\n", duration(age)),
+            Some(age) => format!(
+                "the oldest item has waited for a worker for {}\n",
+                duration(age)
+            ),
             None if counts.due > 0 => {
-                "the age of the oldest item is not known: an older version has added it\n".to_owned()
+                "the age of the oldest item is not known: an older version has added it\n"
+                    .to_owned()
             }
             None => "no item waits for a worker\n".to_owned(),
         };
         if let Some(at) = self.failed_at {
-            text += &format!("the oldest failed item was set aside {} ago\n", duration(age(at)));
+            text += &format!(
+                "the oldest failed item was set aside {} ago\n",
+                duration(age(at))
+            );
         }
         text
     }
@@ -157,7 +207,11 @@ impl Summary {
 
 /// Returns a number of items in words.
 pub(super) fn items(count: u64) -> String {
-    if count == 1 { "1 item".to_owned() } else { format!("{count} items") }
+    if count == 1 {
+        "1 item".to_owned()
+    } else {
+        format!("{count} items")
+    }
 }
 
 pub(super) fn json_line(value: &Value) -> String {
@@ -174,7 +228,10 @@ pub(super) fn cell(text: &str) -> String {
     for (at, character) in text.char_indices() {
         match character {
             '\\' => escaped.push_str(r"\\"),
-            _ if character.is_whitespace() && !character.is_control() && (at == 0 || Some(at) == last) => {
+            _ if character.is_whitespace()
+                && !character.is_control()
+                && (at == 0 || Some(at) == last) =>
+            {
                 escaped.extend(character.escape_unicode());
             }
             _ => escaped.push(character),
@@ -188,10 +245,18 @@ fn payload_start(payload: &[u8]) -> String {
     let (start, is_cut) = match str::from_utf8(payload) {
         Ok("") => ("-".to_owned(), false),
         Ok(text) => {
-            let end = text.char_indices().nth(SHOWN).map_or(text.len(), |(end, _)| end);
+            let end = text
+                .char_indices()
+                .nth(SHOWN)
+                .map_or(text.len(), |(end, _)| end);
             (cell(&text[..end]), end < text.len())
         }
-        Err(_) => (payload[..payload.len().min(SHOWN)].escape_ascii().to_string(), payload.len() > SHOWN),
+        Err(_) => (
+            payload[..payload.len().min(SHOWN)]
+                .escape_ascii()
+                .to_string(),
+            payload.len() > SHOWN,
+        ),
     };
     if is_cut { start + "…" } else { start }
 }
@@ -210,7 +275,10 @@ fn now() -> SystemTime {
 }
 
 fn since_1970(time: SystemTime) -> u64 {
-    millis(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default())
+    millis(
+        time.duration_since(SystemTime::UNIX_EPOCH)
+            .unwrap_or_default(),
+    )
 }
 
 fn millis(duration: Duration) -> u64 {

@@ -20,7 +20,11 @@ use crate::ticket;
 
 /// Reads the key, and deletes it where it still has the value that was read.
 pub(crate) fn run(args: &ReleaseArgs) -> Result<Code, Failure> {
-    let ticket = if args.force { None } else { Some(require_ticket(args)?) };
+    let ticket = if args.force {
+        None
+    } else {
+        Some(require_ticket(args)?)
+    };
     let mut store = Store::new(&Target::from_args(&args.nodes)?, args.nodes.query_timeout())?;
     key_name::check("--resource", &args.resource)?;
     block_on(async {
@@ -73,14 +77,23 @@ pub(crate) async fn with_ticket(
     ))
 }
 
-async fn by_force(store: &mut Store, retry: &mut Retry, args: &ReleaseArgs) -> Result<Code, Failure> {
-    let (status, resource) = (read(store, retry, &args.resource).await, printable(&args.resource));
+async fn by_force(
+    store: &mut Store,
+    retry: &mut Retry,
+    args: &ReleaseArgs,
+) -> Result<Code, Failure> {
+    let (status, resource) = (
+        read(store, retry, &args.resource).await,
+        printable(&args.resource),
+    );
     require_majority(store, &status)?;
-    let Some(key) = status.likely_holder() else { return without_release(store, &status) };
+    let Some(key) = status.likely_holder() else {
+        return without_release(store, &status);
+    };
     let refusal = match key.value {
-        Value::OtherType => {
-            Some("is not a lock of redlock, and not a string: if it is a lock, delete the key yourself")
-        }
+        Value::OtherType => Some(
+            "is not a lock of redlock, and not a string: if it is a lock, delete the key yourself",
+        ),
         _ if key.is_lease() || args.foreign => None,
         _ => Some(
             "is not a lock of redlock, and may be data of an application: look at it with redlock status --full, and if \
@@ -98,11 +111,22 @@ async fn by_force(store: &mut Store, retry: &mut Retry, args: &ReleaseArgs) -> R
     let deleted = delete(store, retry, &status, &key.value).await?;
     let after = read(store, retry, &args.resource).await;
     // A holder that repairs its keys can have set them again.
-    let is_back = after.likely_holder().is_some_and(|holder| holder.value == key.value);
-    let Some(deleted) = deleted.filter(|_| !is_back) else { return without_release(store, &after) };
+    let is_back = after
+        .likely_holder()
+        .is_some_and(|holder| holder.value == key.value);
+    let Some(deleted) = deleted.filter(|_| !is_back) else {
+        return without_release(store, &after);
+    };
     let of = store.nodes.len();
-    let place = if of == 1 { String::new() } else { format!(" at {deleted} of {of} nodes") };
-    print(&format!("{resource} is released: {} had it{place}\n", holder::name(&key.value, false)));
+    let place = if of == 1 {
+        String::new()
+    } else {
+        format!(" at {deleted} of {of} nodes")
+    };
+    print(&format!(
+        "{resource} is released: {} had it{place}\n",
+        holder::name(&key.value, false)
+    ));
     if let Verdict::Held { key, .. } = after.verdict() {
         print(&format!("the next holder is {}\n", holder::describe(&key)));
     }
@@ -113,15 +137,24 @@ async fn by_force(store: &mut Store, retry: &mut Retry, args: &ReleaseArgs) -> R
 fn without_release(store: &Store, status: &Status) -> Result<Code, Failure> {
     let (code, rest) = match status.verdict() {
         Verdict::Free => {
-            key_name::no_pattern(&status.resource).into_iter().for_each(note);
+            key_name::no_pattern(&status.resource)
+                .into_iter()
+                .for_each(note);
             (Code::OK, "")
         }
-        Verdict::Split => (Code::UNCHANGED, ". Keys of failed attempts expire by themselves"),
-        Verdict::Held { .. } => (Code::UNCHANGED, ". Its key was written meanwhile, and is left alone"),
+        Verdict::Split => (
+            Code::UNCHANGED,
+            ". Keys of failed attempts expire by themselves",
+        ),
+        Verdict::Held { .. } => (
+            Code::UNCHANGED,
+            ". Its key was written meanwhile, and is left alone",
+        ),
         Verdict::Unknown => {
-            return Err(
-                store.failure(&format!("the holder of {} is not known", status.resource), &status.nodes)
-            );
+            return Err(store.failure(
+                &format!("the holder of {} is not known", status.resource),
+                &status.nodes,
+            ));
         }
     };
     print(&format!("{}{rest}\n", sentence(status)));
@@ -131,7 +164,10 @@ fn without_release(store: &Store, status: &Status) -> Result<Code, Failure> {
 /// Fails unless a majority has replied.
 fn require_majority(store: &Store, status: &Status) -> Result<(), Failure> {
     if count_replies(&status.nodes) < store.majority() {
-        return Err(store.failure(&format!("{} was not released", status.resource), &status.nodes));
+        return Err(store.failure(
+            &format!("{} was not released", status.resource),
+            &status.nodes,
+        ));
     }
     Ok(())
 }
@@ -154,7 +190,9 @@ async fn delete(
     status: &Status,
     value: &Value,
 ) -> Result<Option<usize>, Failure> {
-    let (Some(bytes), resource) = (value.bytes(), &status.resource) else { return Ok(None) };
+    let (Some(bytes), resource) = (value.bytes(), &status.resource) else {
+        return Ok(None);
+    };
     let mut replies = store.delete(resource, bytes).await;
     while retry.pause(store, resource, &replies).await {
         let again = store.delete(resource, bytes).await;
@@ -174,7 +212,11 @@ async fn delete(
 }
 
 fn sentence(status: &Status) -> String {
-    Report { status, full_tokens: false }.sentence()
+    Report {
+        status,
+        full_tokens: false,
+    }
+    .sentence()
 }
 
 /// Asks whether to go on. Returns false if there is no answer.

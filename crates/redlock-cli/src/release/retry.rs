@@ -24,19 +24,36 @@ impl Retry {
             WaitLimit::For(limit) => limit,
             WaitLimit::Forever => Duration::MAX,
         };
-        Self { started: Instant::now(), limit, delay: delay.max(SHORTEST_DELAY), has_reported: false }
+        Self {
+            started: Instant::now(),
+            limit,
+            delay: delay.max(SHORTEST_DELAY),
+            has_reported: false,
+        }
     }
 
     /// Pauses and returns true if too few nodes have replied, and there is time for another attempt.
-    pub(super) async fn pause<T>(&mut self, store: &Store, resource: &str, replies: &[NodeReply<T>]) -> bool {
+    pub(super) async fn pause<T>(
+        &mut self,
+        store: &Store,
+        resource: &str,
+        replies: &[NodeReply<T>],
+    ) -> bool {
         let left = self.limit.saturating_sub(self.started.elapsed());
         // A right that is missing does not come by waiting.
         let possible = replies.iter().filter(|node| !is_denied(node)).count();
-        if count_replies(replies) >= store.majority() || possible < store.majority() || left.is_zero() {
+        if count_replies(replies) >= store.majority()
+            || possible < store.majority()
+            || left.is_zero()
+        {
             return false;
         }
         if !mem::replace(&mut self.has_reported, true) {
-            note(&store.failure(&format!("waiting to release {resource}"), replies).message);
+            note(
+                &store
+                    .failure(&format!("waiting to release {resource}"), replies)
+                    .message,
+            );
         }
         sleep(self.delay.min(left)).await;
         true
@@ -44,7 +61,9 @@ impl Retry {
 }
 
 pub(super) fn is_denied<T>(node: &NodeReply<T>) -> bool {
-    node.reply.as_ref().is_err_and(|cause| cause.code() == Some("NOPERM"))
+    node.reply
+        .as_ref()
+        .is_err_and(|cause| cause.code() == Some("NOPERM"))
 }
 
 /// The same as for `retry_delay` of the library.

@@ -23,8 +23,11 @@ use crate::ticket;
 
 pub(crate) fn run(args: &AcquireArgs) -> Result<Code, Failure> {
     let target = Target::from_args(&args.nodes)?;
-    let manager = target
-        .manager(args.lease.configure(args.durability.config(args.ttl, args.nodes.timeout)).build()?)?;
+    let manager = target.manager(
+        args.lease
+            .configure(args.durability.config(args.ttl, args.nodes.timeout))
+            .build()?,
+    )?;
     manager.mark_tokens(ticket::MARK)?;
     let wanted = Wanted::for_acquire(&manager, args)?;
     let store = Store::new(&target, manager.config().operation_timeout())?;
@@ -69,9 +72,10 @@ async fn print_ticket(
     };
     let ticket = ticket.map_err(|error| match error {
         Error::Config(error) => error.into(),
-        error => {
-            Failure::new(Code::UNREACHABLE, format!("{} was acquired, but not kept: {error}", args.resource))
-        }
+        error => Failure::new(
+            Code::UNREACHABLE,
+            format!("{} was acquired, but not kept: {error}", args.resource),
+        ),
     })?;
     if print(&format!("{ticket}\n")) {
         return Ok(Code::OK);

@@ -37,8 +37,16 @@ pub(super) struct Acquisition<'a> {
 
 impl Acquisition<'_> {
     /// Returns the lease, or prints why there is none and returns the exit code.
-    pub(super) async fn run(mut self, signals: &mut Signals) -> Result<ControlFlow<Code, Lease>, Failure> {
-        let Self { wanted, wait, reporter, .. } = self;
+    pub(super) async fn run(
+        mut self,
+        signals: &mut Signals,
+    ) -> Result<ControlFlow<Code, Lease>, Failure> {
+        let Self {
+            wanted,
+            wait,
+            reporter,
+            ..
+        } = self;
         let started = Instant::now();
         // After the end of `--at-least`, another machine may have run the job and released the resource.
         let patience = match (wait, self.has_timeout) {
@@ -64,8 +72,9 @@ impl Acquisition<'_> {
             }
             WaitResult::Failed(error) => return Err(error.into()),
             WaitResult::Interrupted(signal) => {
-                reporter
-                    .print_verbose(|| format!("{} came while waiting for {}", signal.name, wanted.names()));
+                reporter.print_verbose(|| {
+                    format!("{} came while waiting for {}", signal.name, wanted.names())
+                });
                 ControlFlow::Break(Code::from_signal(signal.number))
             }
         })
@@ -75,13 +84,21 @@ impl Acquisition<'_> {
     async fn report_not_acquired(&mut self, failure: &NotAcquired, started: Instant) -> Code {
         let (reporter, code) = (self.reporter, exit::not_acquired_code(failure));
         if code != Code::TAKEN {
-            reporter.print(not_acquired::unreachable(&self.wanted.names(), failure, self.store.advice));
+            reporter.print(not_acquired::unreachable(
+                &self.wanted.names(),
+                failure,
+                self.store.advice,
+            ));
             return code;
         }
         let Some(status) = self.find_taken().await else {
             return code;
         };
-        let others = if self.wanted.has_choice() { "; the other resources are locked too" } else { "" };
+        let others = if self.wanted.has_choice() {
+            "; the other resources are locked too"
+        } else {
+            ""
+        };
         let taken = not_acquired::taken(failure, &status) + others;
         match self.warning(&status, started) {
             Some(reason) => reporter.print(reason),
@@ -136,11 +153,18 @@ impl Acquisition<'_> {
                 warned = true;
                 reporter.print(reason);
             }
-            let (resource, outage) = (&status.resource, not_acquired::outage(&status, self.store.advice));
+            let (resource, outage) = (
+                &status.resource,
+                not_acquired::outage(&status, self.store.advice),
+            );
             if !is_watched {
                 // A server that is full or read-only replies to the query, so only the attempts show the trouble.
                 let outage = outage.or_else(|| self.events.attempt_error());
-                failed_queries = if outage.is_some() { failed_queries + 1 } else { 0 };
+                failed_queries = if outage.is_some() {
+                    failed_queries + 1
+                } else {
+                    0
+                };
                 // One failed query may be a short interruption.
                 if let (2, Some(outage)) = (failed_queries, outage) {
                     reporter.print(format!("still waiting for {resource}: {outage}"));
@@ -154,7 +178,10 @@ impl Acquisition<'_> {
                     format!(" ({})", holder::times(&key)),
                 ),
                 Verdict::Free => ("free for the moment".to_owned(), String::new()),
-                Verdict::Split => ("no client has a majority of the nodes".to_owned(), String::new()),
+                Verdict::Split => (
+                    "no client has a majority of the nodes".to_owned(),
+                    String::new(),
+                ),
                 Verdict::Unknown => (outage.unwrap_or_default(), String::new()),
             };
             let is_new = last_state.as_ref() != Some(&state);
@@ -162,7 +189,9 @@ impl Acquisition<'_> {
                 reporter.print(format!("waiting for {resource}: {state}{times}"));
             }
             let seconds = started.elapsed().as_secs();
-            reporter.show_progress(format!("waiting for {resource} since {seconds}s: {state}{times}"));
+            reporter.show_progress(format!(
+                "waiting for {resource} since {seconds}s: {state}{times}"
+            ));
             last_state = Some(state);
             interval = if is_new || reporter.is_terminal() {
                 INTERVAL
@@ -177,9 +206,18 @@ impl Acquisition<'_> {
 
 /// Describes a new lease, with the start of its token as `status` shows it.
 fn acquired(lease: &Lease) -> String {
-    let fence = lease.fencing_token().map(|token| format!(", fencing token {token}")).unwrap_or_default();
-    let (resources, id) = (names::join(lease.resources()), holder::shorten(lease.token().to_hex().as_str()));
-    format!("acquired {resources}, valid for {:.1?}, as holder {id}{fence}", lease.valid_for())
+    let fence = lease
+        .fencing_token()
+        .map(|token| format!(", fencing token {token}"))
+        .unwrap_or_default();
+    let (resources, id) = (
+        names::join(lease.resources()),
+        holder::shorten(lease.token().to_hex().as_str()),
+    );
+    format!(
+        "acquired {resources}, valid for {:.1?}, as holder {id}{fence}",
+        lease.valid_for()
+    )
 }
 
 /// Nothing is reported if the lease is acquired within this time.

@@ -60,8 +60,13 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
         events: &events,
     };
     let unconfirmed = UnconfirmedRelease::default();
-    let session =
-        Session { args, mask: &mask, reporter: &reporter, events: &events, unconfirmed: &unconfirmed };
+    let session = Session {
+        args,
+        mask: &mask,
+        reporter: &reporter,
+        events: &events,
+        unconfirmed: &unconfirmed,
+    };
     let work = async |signals: &mut Signals| {
         let acquired = tokio::select! {
             acquired = acquisition.run(signals) => acquired?,
@@ -69,7 +74,9 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
         };
         match acquired {
             ControlFlow::Continue(lease) => session.run(lease, terminal, signals).await,
-            ControlFlow::Break(Code::TAKEN) => Ok(Code::from_status(args.conflict_exit_code.into())),
+            ControlFlow::Break(Code::TAKEN) => {
+                Ok(Code::from_status(args.conflict_exit_code.into()))
+            }
             ControlFlow::Break(code) => Ok(code),
         }
     };
@@ -88,8 +95,14 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
 
 fn config(args: &RunArgs, target: &Target) -> Result<Config, Failure> {
     let renewal = args.renew.map_or(Renewal::ThirdOfTtl, Renewal::Every);
-    let mut builder = args.durability.config(args.ttl, args.nodes.timeout).auto_renew(renewal);
-    builder = args.lease.configure(builder).fencing_by_clock(args.fence_by_clock);
+    let mut builder = args
+        .durability
+        .config(args.ttl, args.nodes.timeout)
+        .auto_renew(renewal);
+    builder = args
+        .lease
+        .configure(builder)
+        .fencing_by_clock(args.fence_by_clock);
     // Without repairs, a node that has lost the key never gets it again, and maintenance of the next node ends the lease.
     builder = builder.repair(target.has_several_nodes());
     if let Some(span) = args.at_least {

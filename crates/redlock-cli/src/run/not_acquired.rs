@@ -17,7 +17,10 @@ use crate::ticket;
 pub(super) fn never_free(status: &Status) -> Option<String> {
     let resource = &status.resource;
     if let Verdict::Held { key, .. } = status.verdict() {
-        if parent_leases::tokens().iter().any(|token| key.value.token() == Some(token)) {
+        if parent_leases::tokens()
+            .iter()
+            .any(|token| key.value.token() == Some(token))
+        {
             return Some(format!(
                 "{resource} is locked by the job that has started this one, and so is not free before that has \
                  ended: give this one another --resource, or run its command without redlock"
@@ -37,13 +40,20 @@ pub(super) fn never_free(status: &Status) -> Option<String> {
             ));
         }
     }
-    let never_expiring = status.keys().filter(|key| key.expiry == Expiry::Never).count();
+    let never_expiring = status
+        .keys()
+        .filter(|key| key.expiry == Expiry::Never)
+        .count();
     // The other nodes are a majority, so the resource can become free.
     if never_expiring <= status.nodes.len() / 2 {
         return None;
     }
     let is_foreign = status.keys().any(|key| key.value == Value::OtherType);
-    let foreign = if is_foreign { ", and that is not a lock of redlock" } else { "" };
+    let foreign = if is_foreign {
+        ", and that is not a lock of redlock"
+    } else {
+        ""
+    };
     Some(format!(
         "{resource} is locked by a key that never expires{foreign}: it will not be free by itself. Delete the key if \
          nothing uses it, or use another --resource"
@@ -57,7 +67,11 @@ pub(super) fn overrun(status: &Status, at_least: Duration, waited: Duration) -> 
     let key = status.likely_holder()?;
     let holder = holder::details(&key.value).filter(|holder| !holder.is_released())?;
     (holder::age(&holder)?.saturating_sub(waited) > at_least).then(|| {
-        format!("{} is locked by an earlier run that overruns: {}", status.resource, holder::describe(&key))
+        format!(
+            "{} is locked by an earlier run that overruns: {}",
+            status.resource,
+            holder::describe(&key)
+        )
     })
 }
 
@@ -72,8 +86,13 @@ pub(super) fn taken(failure: &NotAcquired, status: &Status) -> String {
         Some(key) if holder::details(&key.value).is_some() || ticket::is_marked(&key.value) => {
             format!("{waited}{resource} is locked by {}", holder::describe(&key))
         }
-        Some(key) => format!("{waited}{resource} is locked by another client ({})", holder::times(&key)),
-        None if failure.reason == NotAcquiredReason::SplitVote || status.verdict() == Verdict::Split => {
+        Some(key) => format!(
+            "{waited}{resource} is locked by another client ({})",
+            holder::times(&key)
+        ),
+        None if failure.reason == NotAcquiredReason::SplitVote
+            || status.verdict() == Verdict::Split =>
+        {
             format!(
                 "{waited}the vote on {resource} is split: no client has a majority of the nodes. Others ask at the same \
              time, or have crashed during an attempt: use a --wait that is longer than their ttl"
@@ -88,29 +107,58 @@ pub(super) fn outage(status: &Status, advice: Advice) -> Option<String> {
     if status.verdict() != Verdict::Unknown {
         return None;
     }
-    let failed = || status.nodes.iter().filter_map(|node| Some((&node.node, node.reply.as_ref().err()?)));
+    let failed = || {
+        status
+            .nodes
+            .iter()
+            .filter_map(|node| Some((&node.node, node.reply.as_ref().err()?)))
+    };
     let describe = |(node, cause): (&String, &Cause)| {
         let verb = match cause.kind() {
             CauseKind::Server | CauseKind::Rejected => " refuses",
             // The name lists sentinels or members of a cluster, which may have replied.
-            _ if node.contains('@') || cause.party() == Party::Client || cause.remedy().is_some() => "",
+            _ if node.contains('@')
+                || cause.party() == Party::Client
+                || cause.remedy().is_some() =>
+            {
+                ""
+            }
             _ => " does not answer",
         };
         format!("{}{verb}: {}", server_at(node), reason(cause))
     };
-    let remedy = failed().find_map(|(_, cause)| advice.remedy(cause)).map(str::to_owned);
-    Some(failed().map(describe).chain(remedy).collect::<Vec<_>>().join("; "))
+    let remedy = failed()
+        .find_map(|(_, cause)| advice.remedy(cause))
+        .map(str::to_owned);
+    Some(
+        failed()
+            .map(describe)
+            .chain(remedy)
+            .collect::<Vec<_>>()
+            .join("; "),
+    )
 }
 
 /// Says why the nodes did not grant the lease, and what to do about it.
 pub(super) fn unreachable(resource: &str, failure: &NotAcquired, advice: Advice) -> String {
-    let remedy = failure.quorum.nodes.iter().find_map(|report| match &report.outcome {
-        // The library's own remedy is part of its message.
-        Outcome::Fault(fault) => {
-            advice.remedy(fault.cause()).filter(|it| Some(*it) != fault.cause().remedy())
-        }
-        _ => None,
-    });
-    let remedy = remedy.map(|remedy| format!("; {remedy}")).unwrap_or_default();
-    format!("{resource} was {}{remedy}", failure.to_string().replace("shared_fencing", "--shared-fence"))
+    let remedy = failure
+        .quorum
+        .nodes
+        .iter()
+        .find_map(|report| match &report.outcome {
+            // The library's own remedy is part of its message.
+            Outcome::Fault(fault) => advice
+                .remedy(fault.cause())
+                .filter(|it| Some(*it) != fault.cause().remedy()),
+            _ => None,
+        });
+    let remedy = remedy
+        .map(|remedy| format!("; {remedy}"))
+        .unwrap_or_default();
+    format!(
+        "{resource} was {}{remedy}",
+        failure
+            .to_string()
+            .replace("shared_fencing", "--shared-fence")
+    )
 }

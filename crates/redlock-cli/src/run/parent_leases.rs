@@ -9,7 +9,10 @@ use std::process::Command;
 /// Returns the tokens of all leases under which this program runs.
 pub(super) fn tokens() -> Vec<String> {
     let variable = |name| env::var(name).unwrap_or_default();
-    format!("{} {}", variable(TOKEN), variable(ALL_TOKENS)).split_whitespace().map(str::to_owned).collect()
+    format!("{} {}", variable(TOKEN), variable(ALL_TOKENS))
+        .split_whitespace()
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Sets the environment of the command: the token of its lease, and those of the leases above it.

@@ -40,15 +40,22 @@ impl Session<'_> {
         let started = Instant::now();
         let result = self.supervise(&lease, terminal, signals).await;
         // If nothing has run, the lease is discarded, so that `--at-least` does not keep other machines from the job.
-        if let Ok(End { code, has_run: false, .. }) = result {
+        if let Ok(End {
+            code,
+            has_run: false,
+            ..
+        }) = result
+        {
             lease.discard();
             return Ok(code);
         }
         let released_in_time = self.release(lease, started).await;
-        result.map(|end| match (end.lease_lost || !released_in_time, self.args.on_lost) {
-            (true, OnLost::Term | OnLost::Kill) => Code::LOST,
-            _ => end.code,
-        })
+        result.map(
+            |end| match (end.lease_lost || !released_in_time, self.args.on_lost) {
+                (true, OnLost::Term | OnLost::Kill) => Code::LOST,
+                _ => end.code,
+            },
+        )
     }
 
     /// Starts the command, and supervises it until the work has ended.
@@ -60,11 +67,21 @@ impl Session<'_> {
     ) -> Result<End, Failure> {
         let has_terminal =
             terminal.as_ref().is_some_and(Terminal::is_ours) && terminal::is_stdin_and_stdout();
-        let not_started = |code| Ok(End { code, lease_lost: false, has_run: false });
+        let not_started = |code| {
+            Ok(End {
+                code,
+                lease_lost: false,
+                has_run: false,
+            })
+        };
         let mut guardian = match self.start(lease, has_terminal, signals) {
             Ok(guardian) => guardian,
             Err(failure) => {
-                self.reporter.print(format!("{}: {}", names::join(lease.resources()), failure.message));
+                self.reporter.print(format!(
+                    "{}: {}",
+                    names::join(lease.resources()),
+                    failure.message
+                ));
                 return not_started(failure.code);
             }
         };
@@ -77,7 +94,8 @@ impl Session<'_> {
                 Event::Gone(status) => return not_started(status.code()),
             }
         };
-        self.reporter.print_verbose(|| format!("running the command as process {group}"));
+        self.reporter
+            .print_verbose(|| format!("running the command as process {group}"));
         let supervisor = Supervisor {
             guardian,
             group,
@@ -91,14 +109,24 @@ impl Session<'_> {
         supervisor.run(signals).await
     }
 
-    fn start(self, lease: &Lease, foreground: bool, signals: &mut Signals) -> Result<Guardian, Failure> {
+    fn start(
+        self,
+        lease: &Lease,
+        foreground: bool,
+        signals: &mut Signals,
+    ) -> Result<Guardian, Failure> {
         signals
             .listen_for_suspend()
             .map_err(|error| Failure::internal("cannot listen for signals", error))?;
-        Guardian::start(self.args, lease, foreground, self.mask, |command| set_environment(lease, command))
-            .map_err(|error| {
-                Failure::new(Code::NOT_EXECUTABLE, format!("the command could not be started: {error}"))
-            })
+        Guardian::start(self.args, lease, foreground, self.mask, |command| {
+            set_environment(lease, command)
+        })
+        .map_err(|error| {
+            Failure::new(
+                Code::NOT_EXECUTABLE,
+                format!("the command could not be started: {error}"),
+            )
+        })
     }
 
     /// Releases the lease. Returns false if only the release shows that the lease was lost before.
@@ -109,9 +137,16 @@ impl Session<'_> {
         let token = lease.token().to_hex().as_str().to_owned();
         match lease.release().await {
             Ok(()) => reporter.print_verbose(|| {
-                match self.args.at_least.and_then(|span| span.checked_sub(held_for)) {
+                match self
+                    .args
+                    .at_least
+                    .and_then(|span| span.checked_sub(held_for))
+                {
                     Some(left) => {
-                        format!("--at-least keeps {resource} locked for {} more", holder::duration(left))
+                        format!(
+                            "--at-least keeps {resource} locked for {} more",
+                            holder::duration(left)
+                        )
                     }
                     None => format!("released {resource}"),
                 }
@@ -120,13 +155,24 @@ impl Session<'_> {
             Err(Error::LockLost(_)) if was_invalid => {}
             Err(Error::LockLost(lost)) => {
                 let (reason, advice) = (lost.reason, loss_advice(lost.reason));
-                reporter.print(format!("{resource} was lost before the command had ended: {reason}{advice}"));
+                reporter.print(format!(
+                    "{resource} was lost before the command had ended: {reason}{advice}"
+                ));
                 return false;
             }
             Err(error) => {
-                let span = self.args.at_least.map_or("", |_| ", so it may be free before --at-least is over");
-                let failure = format!("{resource}: {error}; keys that are left expire with their ttl{span}");
-                self.unconfirmed.set(Release { resources, token, started, failure });
+                let span = self
+                    .args
+                    .at_least
+                    .map_or("", |_| ", so it may be free before --at-least is over");
+                let failure =
+                    format!("{resource}: {error}; keys that are left expire with their ttl{span}");
+                self.unconfirmed.set(Release {
+                    resources,
+                    token,
+                    started,
+                    failure,
+                });
             }
         }
         true

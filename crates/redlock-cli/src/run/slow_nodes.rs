@@ -15,7 +15,9 @@ pub(super) async fn acquire(wanted: &Wanted, patience: Duration) -> Result<Lease
     let mut was_slow = false;
     loop {
         let result = wanted.acquire_once().await;
-        let Err(Error::NotAcquired(failure)) = &result else { return result };
+        let Err(Error::NotAcquired(failure)) = &result else {
+            return result;
+        };
         // After a stall, the nodes execute the late attempts of all machines, and then their deletes. So the first refusal may
         // come from a key that has no holder.
         let may_be_stale = std::mem::replace(&mut was_slow, is_slow(failure)) && failure.is_taken();
@@ -31,13 +33,17 @@ pub(super) async fn acquire(wanted: &Wanted, patience: Duration) -> Result<Lease
 fn is_slow(failure: &NotAcquired) -> bool {
     let is_late = |outcome: &&Outcome| match outcome {
         Outcome::Silent { .. } => true,
-        Outcome::Fault(fault) => fault.cause().is_timeout() || fault.cause().kind() == CauseKind::Stale,
+        Outcome::Fault(fault) => {
+            fault.cause().is_timeout() || fault.cause().kind() == CauseKind::Stale
+        }
         Outcome::Yes | Outcome::No | Outcome::NotAwaited => false,
     };
     let outcomes = || failure.quorum.nodes.iter().map(|report| &report.outcome);
     let (late, others) = (
         outcomes().filter(is_late).count(),
-        outcomes().filter(|it| matches!(it, Outcome::Yes | Outcome::NotAwaited)).count(),
+        outcomes()
+            .filter(|it| matches!(it, Outcome::Yes | Outcome::NotAwaited))
+            .count(),
     );
     late > 0 && late + others >= failure.quorum.required
 }

@@ -83,7 +83,11 @@ impl Supervisor<'_> {
         self.check_lease(&mut progress);
         // After a loss, the guardian does not wait for a command that it cannot stop.
         let code = progress.code.unwrap_or(Code::LOST);
-        Ok(End { code, lease_lost: progress.lease_lost, has_run: !progress.is_not_executed })
+        Ok(End {
+            code,
+            lease_lost: progress.lease_lost,
+            has_run: !progress.is_not_executed,
+        })
     }
 
     async fn on_report(&mut self, report: Report, signals: &mut Signals, progress: &mut Progress) {
@@ -92,47 +96,64 @@ impl Supervisor<'_> {
             Report::NotExecuted => progress.is_not_executed = true,
             Report::Stopped(signal) => self.on_stopped(signal, progress),
             Report::Ended(status) => self.on_ended(status, signals, progress),
-            Report::Typed(signal) => signals.note_interrupt(Interrupt { signal, has_missed_caller: true }),
+            Report::Typed(signal) => signals.note_interrupt(Interrupt {
+                signal,
+                has_missed_caller: true,
+            }),
             Report::Received(signal) => drop(kill_process(getpid(), signal)),
             Report::Expired if progress.lease_lost => {}
             Report::Expired => {
                 // As a rule, the lease ends at the same moment, and has the exact reason. If this program was frozen right
                 // after a renewal, it is still valid, but the work is being stopped all the same.
-                let reason = timeout(LOSS_DELAY, self.lease.lost()).await.unwrap_or(LossReason::Expired);
+                let reason = timeout(LOSS_DELAY, self.lease.lost())
+                    .await
+                    .unwrap_or(LossReason::Expired);
                 self.on_lease_lost(reason, progress);
             }
-            Report::Sent(signal) => self
-                .reporter
-                .print_verbose(|| format!("sent {} to the command", signals::name(signal.as_raw()))),
+            Report::Sent(signal) => self.reporter.print_verbose(|| {
+                format!("sent {} to the command", signals::name(signal.as_raw()))
+            }),
         }
     }
 
     fn on_ended(&mut self, status: Status, signals: &mut Signals, progress: &mut Progress) {
         // `sudo` and `ssh` read Ctrl-C as a character, and die of its signal when their command has.
-        if let Some(signal) = TYPED.into_iter().find(|signal| status == Status::Killed(signal.as_raw()))
+        if let Some(signal) = TYPED
+            .into_iter()
+            .find(|signal| status == Status::Killed(signal.as_raw()))
             && self.has_terminal
             && progress.first_termination.is_none()
         {
-            signals.note_interrupt(Interrupt { signal, has_missed_caller: false });
+            signals.note_interrupt(Interrupt {
+                signal,
+                has_missed_caller: false,
+            });
         }
         let code = *progress.code.insert(status.code());
         // The first Ctrl-C may have gone to the group alone.
         progress.first_termination.get_or_insert_with(Instant::now);
         self.take_terminal_back();
         self.check_lease(progress);
-        self.reporter.print_verbose(|| format!("the command has ended; its exit code is {}", code.get()));
+        self.reporter
+            .print_verbose(|| format!("the command has ended; its exit code is {}", code.get()));
         self.guardian.send(Order::Finish);
     }
 
     /// Kills the work, which nothing could stop any more if this program died too.
     async fn on_guardian_death(&mut self, status: Status) -> Failure {
-        let left = self.guardian.kill_abandoned_work(self.group, self.lease).await;
+        let left = self
+            .guardian
+            .kill_abandoned_work(self.group, self.lease)
+            .await;
         let cause = match status {
             Status::Killed(signal) => format!("was killed by {}", signals::name(signal)),
             Status::Exited(_) => "has failed".to_owned(),
         };
-        let left =
-            if left.is_empty() { String::new() } else { format!("; not stopped: {}", left.join(", ")) };
+        let left = if left.is_empty() {
+            String::new()
+        } else {
+            format!("; not stopped: {}", left.join(", "))
+        };
         Failure::new(
             Code::INTERNAL,
             format!("the guardian of the command {cause}, so the command cannot go on{left}"),
@@ -173,7 +194,11 @@ impl Supervisor<'_> {
             LossReason::MaxHold => "--max-hold is over".to_owned(),
             other => other.to_string(),
         };
-        let error = self.events.renewal_error().map(|error| format!(" ({error})")).unwrap_or_default();
+        let error = self
+            .events
+            .renewal_error()
+            .map(|error| format!(" ({error})"))
+            .unwrap_or_default();
         self.reporter.print(format!(
             "{} is lost: {reason}{error}; {action}{advice}",
             names::join(self.lease.resources())
@@ -187,11 +212,17 @@ impl Supervisor<'_> {
         if signal == INTERRUPT && (is_in_grace_time || self.is_second_ctrl_c(progress)) {
             return self.guardian.send(Order::Kill);
         }
-        let Some(signal) = RawSignal::from_named_raw(signal.number) else { return };
+        let Some(signal) = RawSignal::from_named_raw(signal.number) else {
+            return;
+        };
         if STOPS.contains(&signal) {
             progress.first_termination.get_or_insert_with(Instant::now);
         }
-        self.guardian.send(if is_from_terminal { Order::Broadcast(signal) } else { Order::Forward(signal) });
+        self.guardian.send(if is_from_terminal {
+            Order::Broadcast(signal)
+        } else {
+            Order::Forward(signal)
+        });
     }
 
     /// Returns whether a SIGINT that arrives now is the second Ctrl-C of a person.
@@ -199,7 +230,9 @@ impl Supervisor<'_> {
     /// Supervisors also send signals more than once, but not to kill the command. Their signals do not come from a
     /// terminal with this program in the foreground.
     fn is_second_ctrl_c(&self, progress: &Progress) -> bool {
-        progress.first_termination.is_some_and(|first| first.elapsed() >= REPEAT_WINDOW)
+        progress
+            .first_termination
+            .is_some_and(|first| first.elapsed() >= REPEAT_WINDOW)
             && self.terminal.as_ref().is_some_and(Terminal::is_ours)
     }
 
@@ -209,7 +242,9 @@ impl Supervisor<'_> {
     /// A command that was stopped in another way, such as by `kill -STOP`, stays stopped and keeps its lease.
     fn on_stopped(&mut self, signal: RawSignal, progress: &mut Progress) {
         let group = self.group;
-        let Some(terminal) = &self.terminal else { return };
+        let Some(terminal) = &self.terminal else {
+            return;
+        };
         let job_in_foreground = terminal.is_ours() || terminal.belongs_to(group);
         // The command tried to read from the terminal or to write to it.
         let wants_terminal = [RawSignal::TTIN, RawSignal::TTOU].contains(&signal);
@@ -233,8 +268,11 @@ impl Supervisor<'_> {
         }
         // A command that did not get the terminal stops again at once. Without a delay that would be a busy loop,
         // because without a controlling shell `suspend` returns at once.
-        let delay =
-            if wants_terminal && !terminal.belongs_to(group) { CONTINUE_DELAY } else { Duration::ZERO };
+        let delay = if wants_terminal && !terminal.belongs_to(group) {
+            CONTINUE_DELAY
+        } else {
+            Duration::ZERO
+        };
         progress.continue_at = Instant::now().checked_add(delay);
     }
 

@@ -34,11 +34,20 @@ impl UnconfirmedRelease {
 
     /// Reads the keys, to find out whether the release has succeeded. Call it when the manager is closed.
     pub(super) async fn check(&self, mut store: Store, config: &Config) {
-        let Some(release) = self.release.take() else { return };
+        let Some(release) = self.release.take() else {
+            return;
+        };
         // This future may be dropped, and then the failure is reported.
         self.set(release.clone());
-        let Release { resources, token, started, .. } = release;
-        let must_stay_locked = config.hold_at_least().is_some_and(|span| started.elapsed() < span);
+        let Release {
+            resources,
+            token,
+            started,
+            ..
+        } = release;
+        let must_stay_locked = config
+            .hold_at_least()
+            .is_some_and(|span| started.elapsed() < span);
         if must_stay_locked && config.replicas() > 0 {
             // The key at the primary does not show that the replicas have it.
             return;
@@ -48,12 +57,17 @@ impl UnconfirmedRelease {
             // The token that `--at-least` leaves begins as that of the lease does.
             found => {
                 !must_stay_locked
-                    || found.is_some_and(|found| found.get(..SAME_DIGITS) == token.get(..SAME_DIGITS))
+                    || found
+                        .is_some_and(|found| found.get(..SAME_DIGITS) == token.get(..SAME_DIGITS))
             }
         };
         for resource in resources {
             let status = store.status(&resource).await;
-            if status.nodes.iter().filter(|node| node.reply.as_ref().is_ok_and(is_done)).count()
+            if status
+                .nodes
+                .iter()
+                .filter(|node| node.reply.as_ref().is_ok_and(is_done))
+                .count()
                 < store.majority()
             {
                 return;
@@ -66,7 +80,10 @@ impl UnconfirmedRelease {
         match self.release.into_inner() {
             Some(release) if self.has_succeeded.get() => {
                 reporter.print_verbose(|| {
-                    format!("released {} at a further attempt", names::join(&release.resources))
+                    format!(
+                        "released {} at a further attempt",
+                        names::join(&release.resources)
+                    )
                 });
             }
             Some(release) => reporter.print(release.failure),

@@ -18,7 +18,10 @@ pub(super) enum Wanted {
 impl Wanted {
     /// Makes and checks the lock for `redlock run`.
     pub(super) fn for_run(manager: &Manager, args: &RunArgs) -> Result<Self, Failure> {
-        let (label, resources) = (label(&args.lease), args.resources.iter().map(String::as_str));
+        let (label, resources) = (
+            label(&args.lease),
+            args.resources.iter().map(String::as_str),
+        );
         let (fence, shared) = (args.fence.as_deref(), args.shared_fence.as_deref());
         fence.map_or(Ok(()), |key| key_name::check("--fence", key))?;
         shared.map_or(Ok(()), |key| key_name::check("--shared-fence", key))?;
@@ -35,12 +38,22 @@ impl Wanted {
 
     /// Makes and checks the lock for `redlock acquire`.
     pub(super) fn for_acquire(manager: &Manager, args: &AcquireArgs) -> Result<Self, Failure> {
-        Self::All(set(manager.lock(args.resource.as_str()), Lock::label, label(&args.lease)).into()).checked()
+        Self::All(
+            set(
+                manager.lock(args.resource.as_str()),
+                Lock::label,
+                label(&args.lease),
+            )
+            .into(),
+        )
+        .checked()
     }
 
     fn checked(self) -> Result<Self, Failure> {
         self.config()?;
-        self.resources().into_iter().try_for_each(key_name::check_for_lease)?;
+        self.resources()
+            .into_iter()
+            .try_for_each(key_name::check_for_lease)?;
         Ok(self)
     }
 
@@ -61,7 +74,11 @@ impl Wanted {
     /// The resources, as they stand in messages.
     pub(super) fn names(&self) -> String {
         let names = names::join(&self.resources());
-        if self.has_choice() { format!("one of {names}") } else { names }
+        if self.has_choice() {
+            format!("one of {names}")
+        } else {
+            names
+        }
     }
 
     /// Returns whether one of several resources is enough.
@@ -72,8 +89,18 @@ impl Wanted {
     /// Makes one attempt, and more only after a split vote. With `try_acquire`, a job could run on no machine.
     pub(super) async fn acquire_once(&self) -> Result<Lease, Error> {
         match self {
-            Self::All(lock) => lock.clone().configure(|config| config.attempts(1)).acquire().await,
-            Self::Any(lock) => lock.clone().configure(|config| config.attempts(1)).acquire().await,
+            Self::All(lock) => {
+                lock.clone()
+                    .configure(|config| config.attempts(1))
+                    .acquire()
+                    .await
+            }
+            Self::Any(lock) => {
+                lock.clone()
+                    .configure(|config| config.attempts(1))
+                    .acquire()
+                    .await
+            }
         }
     }
 
@@ -93,6 +120,9 @@ fn set<L, V>(lock: L, setter: fn(L, V) -> L, value: Option<V>) -> L {
 /// Returns the label of `--label`, or that of the environment. An empty variable counts as not set.
 fn label(args: &LeaseArgs) -> Option<String> {
     let variable = || env::var_os("REDLOCK_LABEL").filter(|text| !text.is_empty());
-    let label = args.label.clone().or_else(|| Some(variable()?.to_string_lossy().into_owned()))?;
+    let label = args
+        .label
+        .clone()
+        .or_else(|| Some(variable()?.to_string_lossy().into_owned()))?;
     Some(pasted::trim_stored(&label).to_owned())
 }

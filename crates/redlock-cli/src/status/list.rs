@@ -26,10 +26,21 @@ pub(crate) fn run(args: &ListArgs) -> Result<Code, Failure> {
     let scans = block_on(async {
         let mut scans = Vec::new();
         for node in &nodes {
-            let reply =
-                node.scan(&args.prefix, limit, async |leases| listing.add(node.name(), leases).await).await;
-            listing.failed.extend(reply.clone().err().map(|cause| (node.name().to_owned(), cause)));
-            scans.push(NodeReply { node: node.name().to_owned(), reply });
+            let reply = node
+                .scan(&args.prefix, limit, async |leases| {
+                    listing.add(node.name(), leases).await
+                })
+                .await;
+            listing.failed.extend(
+                reply
+                    .clone()
+                    .err()
+                    .map(|cause| (node.name().to_owned(), cause)),
+            );
+            scans.push(NodeReply {
+                node: node.name().to_owned(),
+                reply,
+            });
             if count_replies(&scans) == majority {
                 break;
             }
@@ -41,11 +52,18 @@ pub(crate) fn run(args: &ListArgs) -> Result<Code, Failure> {
     if let Err(error) = &listing.written
         && error.kind() != io::ErrorKind::BrokenPipe
     {
-        return Err(Failure::new(Code::INTERNAL, format!("the list cannot be written: {error}")));
+        return Err(Failure::new(
+            Code::INTERNAL,
+            format!("the list cannot be written: {error}"),
+        ));
     }
     if count_replies(&scans) < majority {
         let mut failure = listing.store.failure("the list is not complete", &scans);
-        if listing.failed.values().any(|cause| cause.code() == Some("NOPERM")) {
+        if listing
+            .failed
+            .values()
+            .any(|cause| cause.code() == Some("NOPERM"))
+        {
             failure.message += " (SCAN, PTTL, GETRANGE, GET), and name its keys with --prefix";
         }
         return Err(failure);
@@ -54,7 +72,9 @@ pub(crate) fn run(args: &ListArgs) -> Result<Code, Failure> {
         note(&match args.prefix.as_str() {
             "" => "no lock of redlock was found".to_owned(),
             prefix if prefix.contains('*') => {
-                format!("no lock begins with {prefix:?}: --prefix is not a pattern, so leave out the *")
+                format!(
+                    "no lock begins with {prefix:?}: --prefix is not a pattern, so leave out the *"
+                )
             }
             prefix => format!("no lock of redlock begins with {prefix:?}"),
         });
@@ -86,7 +106,9 @@ impl Listing {
             listed: BTreeSet::new(),
             hasher: RandomState::new(),
             pending: Vec::new(),
-            header: Some(["resource", "state", "holder", "host", "pid", "age", "left", "label"]),
+            header: Some([
+                "resource", "state", "holder", "host", "pid", "age", "left", "label",
+            ]),
             written: Ok(()),
         }
     }
@@ -98,24 +120,39 @@ impl Listing {
         });
         let names: Vec<_> = leases.iter().map(|(name, _)| name.as_str()).collect();
         let limit = self.store.timeout;
-        let replies = self.store.each(async |node| match self.failed.get(node.name()) {
-            _ if node.name() == scanned => Ok(leases.iter().map(|(_, key)| Some(key.clone())).collect()),
-            Some(cause) => Err(cause.clone()),
-            None => node.read(&names, limit).await,
-        });
+        let replies = self
+            .store
+            .each(async |node| match self.failed.get(node.name()) {
+                _ if node.name() == scanned => {
+                    Ok(leases.iter().map(|(_, key)| Some(key.clone())).collect())
+                }
+                Some(cause) => Err(cause.clone()),
+                None => node.read(&names, limit).await,
+            });
         let replies = replies.await;
         for (index, (resource, _)) in leases.into_iter().enumerate() {
             let nodes = replies.iter().map(|NodeReply { node, reply }| NodeReply {
                 node: node.clone(),
-                reply: reply.as_ref().map(|keys| keys[index].clone()).map_err(Cause::clone),
+                reply: reply
+                    .as_ref()
+                    .map(|keys| keys[index].clone())
+                    .map_err(Cause::clone),
             });
-            let status = Status { resource, nodes: nodes.collect() };
-            if status.verdict() != Verdict::Free && self.listed.insert(self.hasher.hash_one(&status.resource))
+            let status = Status {
+                resource,
+                nodes: nodes.collect(),
+            };
+            if status.verdict() != Verdict::Free
+                && self.listed.insert(self.hasher.hash_one(&status.resource))
             {
                 self.pending.push(status);
             }
         }
-        self.failed.extend(replies.into_iter().filter_map(|node| Some((node.node, node.reply.err()?))));
+        self.failed.extend(
+            replies
+                .into_iter()
+                .filter_map(|node| Some((node.node, node.reply.err()?))),
+        );
         if self.pending.len() > SORTED_ROWS {
             self.flush();
         }
@@ -129,11 +166,25 @@ impl Listing {
         }
         statuses.sort_unstable_by(|a, b| a.resource.cmp(&b.resource));
         self.written = write(&if self.json {
-            let line = |status| escape_json(&format!("{}\n", Report { status, full_tokens: false }.json()));
+            let line = |status| {
+                escape_json(&format!(
+                    "{}\n",
+                    Report {
+                        status,
+                        full_tokens: false
+                    }
+                    .json()
+                ))
+            };
             statuses.iter().map(line).collect()
         } else {
             let header = self.header.take().map(|header| header.map(str::to_owned));
-            table(&header.into_iter().chain(statuses.iter().map(row)).collect::<Vec<_>>())
+            table(
+                &header
+                    .into_iter()
+                    .chain(statuses.iter().map(row))
+                    .collect::<Vec<_>>(),
+            )
         });
     }
 }
@@ -155,12 +206,22 @@ fn row(status: &Status) -> [String; 8] {
         key.map(|key| holder::id(&key.value, false)),
         details.and_then(Holder::host).map(str::to_owned),
         // The number of a process that has ended may belong to another one.
-        details.and_then(Holder::pid).filter(|_| !is_ticket && !has_ended).map(|pid| pid.to_string()),
+        details
+            .and_then(Holder::pid)
+            .filter(|_| !is_ticket && !has_ended)
+            .map(|pid| pid.to_string()),
         details.and_then(holder::age).map(holder::duration),
         key.and_then(|key| key.expiry.left()).map(holder::duration),
         details.and_then(Holder::label).map(str::to_owned),
     ];
-    cells.map(|cell| printable(cell.as_deref().filter(|text| !text.is_empty()).unwrap_or("-")).into_owned())
+    cells.map(|cell| {
+        printable(
+            cell.as_deref()
+                .filter(|text| !text.is_empty())
+                .unwrap_or("-"),
+        )
+        .into_owned()
+    })
 }
 
 /// A part of the names of the keys in which the library keeps the order of waiting clients.

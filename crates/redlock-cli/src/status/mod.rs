@@ -20,7 +20,9 @@ use crate::store::{Status, Store, Verdict};
 /// Prints the status of each resource once. With `--watch`, repeats that until the reader of the output has gone.
 pub(crate) fn run(args: &StatusArgs) -> Result<Code, Failure> {
     let mut store = Store::new(&Target::from_args(&args.nodes)?, args.nodes.query_timeout())?;
-    args.resources.iter().try_for_each(|resource| key_name::check("--resource", resource))?;
+    args.resources
+        .iter()
+        .try_for_each(|resource| key_name::check("--resource", resource))?;
     if let Some(ticket) = &args.ticket {
         return ticket::run(&mut store, args, ticket.as_deref());
     }
@@ -34,11 +36,17 @@ pub(crate) fn run(args: &StatusArgs) -> Result<Code, Failure> {
                 tokio::time::sleep(args.interval.max(MIN_INTERVAL)).await;
                 continue;
             }
-            let with = |verdict: Verdict| statuses.iter().filter(move |status| status.verdict() == verdict);
+            let with = |verdict: Verdict| {
+                statuses
+                    .iter()
+                    .filter(move |status| status.verdict() == verdict)
+            };
             with(Verdict::Free)
                 .find_map(|status| key_name::no_pattern(&status.resource))
                 .inspect(|it| note(it));
-            let Some(unknown) = with(Verdict::Unknown).next() else { return Ok(Code::OK) };
+            let Some(unknown) = with(Verdict::Unknown).next() else {
+                return Ok(Code::OK);
+            };
             store.remedy(&unknown.nodes).into_iter().for_each(note);
             return Ok(Code::UNREACHABLE);
         }
@@ -47,7 +55,10 @@ pub(crate) fn run(args: &StatusArgs) -> Result<Code, Failure> {
 
 fn format(args: &StatusArgs, statuses: &[Status]) -> String {
     let one = |status| {
-        let report = Report { status, full_tokens: args.full };
+        let report = Report {
+            status,
+            full_tokens: args.full,
+        };
         match (args.json, args.watch || statuses.len() > 1) {
             (true, true) => escape_json(&format!("{}\n", report.json())),
             (true, false) => escape_json(&format!("{:#}\n", report.json())),

@@ -36,10 +36,15 @@ impl Report<'_> {
             Ok(None) => json!({ "node": node, "holder": null }),
             Err(cause) => json!({ "node": node, "error": reason(cause) }),
         };
-        let (nodes, verdict) = (self.status.nodes.iter().map(node).collect::<Value>(), self.status.verdict());
+        let (nodes, verdict) = (
+            self.status.nodes.iter().map(node).collect::<Value>(),
+            self.status.verdict(),
+        );
         let mut object =
             json!({ "resource": self.status.resource, "verdict": verdict.name(), "nodes": nodes });
-        let Verdict::Held { key, nodes } = verdict else { return object };
+        let Verdict::Held { key, nodes } = verdict else {
+            return object;
+        };
         object["held_at"] = json!(nodes);
         self.with_key(object, &key)
     }
@@ -55,8 +60,12 @@ impl Report<'_> {
             object["host"] = json!(holder.host());
             object["pid"] = json!(holder.pid().filter(|_| !is_ticket));
             object["label"] = json!(holder.label());
-            object["since_ms"] =
-                json!(holder.since().and_then(|since| since.duration_since(UNIX_EPOCH).ok()).map(millis));
+            object["since_ms"] = json!(
+                holder
+                    .since()
+                    .and_then(|since| since.duration_since(UNIX_EPOCH).ok())
+                    .map(millis)
+            );
             object["age_ms"] = json!(holder::age(&holder).map(millis));
             object["ended"] = json!(holder.is_released());
         }
@@ -65,7 +74,10 @@ impl Report<'_> {
 
     fn row(&self, node: &NodeReply<Option<Key>>) -> [String; 3] {
         let (holder, expiry) = match &node.reply {
-            Ok(Some(key)) => (holder::id(&key.value, self.full_tokens), holder::expiry(key.expiry)),
+            Ok(Some(key)) => (
+                holder::id(&key.value, self.full_tokens),
+                holder::expiry(key.expiry),
+            ),
             Ok(None) => ("free".to_owned(), String::new()),
             Err(cause) => (reason(cause), String::new()),
         };
@@ -77,14 +89,35 @@ impl Report<'_> {
         match self.status.verdict() {
             Verdict::Held { key, nodes } => {
                 let name = holder::name(&key.value, self.full_tokens);
-                let place = if of == 1 { String::new() } else { format!(" at {nodes} of {of} nodes") };
-                format!("{resource} is locked by {name}{place} ({})", holder::times(&key))
+                let place = if of == 1 {
+                    String::new()
+                } else {
+                    format!(" at {nodes} of {of} nodes")
+                };
+                format!(
+                    "{resource} is locked by {name}{place} ({})",
+                    holder::times(&key)
+                )
             }
             Verdict::Free => format!("{resource} is free"),
-            Verdict::Split => format!("{resource} is split: no client holds a majority of the {of} nodes"),
+            Verdict::Split => {
+                format!("{resource} is split: no client holds a majority of the {of} nodes")
+            }
             Verdict::Unknown => match (&self.status.nodes[..], self.status.likely_holder()) {
-                ([NodeReply { node, reply: Err(cause) }], _) => {
-                    format!("{} does not tell who has {resource}: {}", server_at(node), reason(cause))
+                (
+                    [
+                        NodeReply {
+                            node,
+                            reply: Err(cause),
+                        },
+                    ],
+                    _,
+                ) => {
+                    format!(
+                        "{} does not tell who has {resource}: {}",
+                        server_at(node),
+                        reason(cause)
+                    )
                 }
                 (_, Some(key)) => format!(
                     "{resource}: too few of the {of} nodes answer to tell; it may be locked by {}",
@@ -110,19 +143,42 @@ mod tests {
     const TOKEN: &str = "3f2a9c1b00112233445566778899aabbccddeeff";
 
     fn status() -> Status {
-        let held = |expiry| Ok(Some(Key { value: store::Value::Bytes(TOKEN.into()), expiry }));
-        let node = |node: &str, reply| NodeReply { node: node.to_owned(), reply };
+        let held = |expiry| {
+            Ok(Some(Key {
+                value: store::Value::Bytes(TOKEN.into()),
+                expiry,
+            }))
+        };
+        let node = |node: &str, reply| NodeReply {
+            node: node.to_owned(),
+            reply,
+        };
         let nodes = vec![
-            node("redis-a:6379", held(Expiry::In(Duration::from_millis(8_240)))),
+            node(
+                "redis-a:6379",
+                held(Expiry::In(Duration::from_millis(8_240))),
+            ),
             node("redis-b:6379", held(Expiry::Never)),
-            node("c:6379", Err(Cause::with_detail(CauseKind::Unreachable, "connection refused"))),
+            node(
+                "c:6379",
+                Err(Cause::with_detail(
+                    CauseKind::Unreachable,
+                    "connection refused",
+                )),
+            ),
         ];
-        Status { resource: "orders".to_owned(), nodes }
+        Status {
+            resource: "orders".to_owned(),
+            nodes,
+        }
     }
 
     #[test]
     fn a_table_is_aligned_and_tokens_are_short() {
-        let report = Report { status: &status(), full_tokens: false };
+        let report = Report {
+            status: &status(),
+            full_tokens: false,
+        };
         let table = "\
 node          holder              left
 redis-a:6379  3f2a9c1b…           for 8.2 s more
@@ -131,17 +187,36 @@ c:6379        connection refused
 orders is locked by 3f2a9c1b… at 2 of 3 nodes (for 8.2 s more)
 ";
         assert_eq!(report.text(), table);
-        assert_eq!(Report { full_tokens: true, ..report }.text().matches(TOKEN).count(), 3);
+        assert_eq!(
+            Report {
+                full_tokens: true,
+                ..report
+            }
+            .text()
+            .matches(TOKEN)
+            .count(),
+            3
+        );
     }
 
     #[test]
     fn a_single_node_is_named_only_if_it_does_not_reply() {
         let text = |index: usize| {
-            let status = Status { nodes: vec![status().nodes.remove(index)], ..status() };
-            Report { status: &status, full_tokens: false }.text()
+            let status = Status {
+                nodes: vec![status().nodes.remove(index)],
+                ..status()
+            };
+            Report {
+                status: &status,
+                full_tokens: false,
+            }
+            .text()
         };
         assert_eq!(text(1), "orders is locked by 3f2a9c1b… (never expires)\n");
-        assert_eq!(text(2), "Redis at c:6379 does not tell who has orders: connection refused\n");
+        assert_eq!(
+            text(2),
+            "Redis at c:6379 does not tell who has orders: connection refused\n"
+        );
     }
 
     #[test]
@@ -154,6 +229,13 @@ orders is locked by 3f2a9c1b… at 2 of 3 nodes (for 8.2 s more)
                 { "node": "c:6379", "error": "connection refused" },
             ],
         });
-        assert_eq!(Report { status: &status(), full_tokens: false }.json(), expected);
+        assert_eq!(
+            Report {
+                status: &status(),
+                full_tokens: false
+            }
+            .json(),
+            expected
+        );
     }
 }

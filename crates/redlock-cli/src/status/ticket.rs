@@ -15,22 +15,44 @@ use crate::runtime::block_on;
 use crate::store::{Status, Store, count_replies};
 use crate::ticket;
 
-pub(super) fn run(store: &mut Store, args: &StatusArgs, option: Option<&str>) -> Result<Code, Failure> {
+pub(super) fn run(
+    store: &mut Store,
+    args: &StatusArgs,
+    option: Option<&str>,
+) -> Result<Code, Failure> {
     let [resource] = &args.resources[..] else {
-        return Err(Failure::usage("a ticket is for one resource: give --resource once"));
+        return Err(Failure::usage(
+            "a ticket is for one resource: give --resource once",
+        ));
     };
-    let missing = || Failure::usage(format!("--ticket has no value, and {} is not set", ticket::VARIABLE));
+    let missing = || {
+        Failure::usage(format!(
+            "--ticket has no value, and {} is not set",
+            ticket::VARIABLE
+        ))
+    };
     let ticket = ticket::read(option)?.ok_or_else(missing)?;
     let (status, taken) = block_on(async {
         let started = Instant::now();
         Ok((store.status(resource).await, started.elapsed()))
     })?;
-    let (holds, report) =
-        (holds(&ticket, &status, taken), Report { status: &status, full_tokens: args.full });
+    let (holds, report) = (
+        holds(&ticket, &status, taken),
+        Report {
+            status: &status,
+            full_tokens: args.full,
+        },
+    );
     let (code, answer) = match holds {
         Some(true) => (Code::OK, "the lease of this ticket holds"),
-        Some(false) => (Code::LOST, "the lease of this ticket has ended, or is on another resource"),
-        None => (Code::UNREACHABLE, "it is not known whether the lease of this ticket holds"),
+        Some(false) => (
+            Code::LOST,
+            "the lease of this ticket has ended, or is on another resource",
+        ),
+        None => (
+            Code::UNREACHABLE,
+            "it is not known whether the lease of this ticket holds",
+        ),
     };
     if args.json {
         let mut object = report.json();
@@ -39,7 +61,11 @@ pub(super) fn run(store: &mut Store, args: &StatusArgs, option: Option<&str>) ->
     } else {
         print(&format!("{}{answer}\n", report.text()));
     }
-    store.remedy(&status.nodes).filter(|_| holds.is_none()).into_iter().for_each(note);
+    store
+        .remedy(&status.nodes)
+        .filter(|_| holds.is_none())
+        .into_iter()
+        .for_each(note);
     Ok(code)
 }
 
@@ -47,9 +73,16 @@ pub(super) fn run(store: &mut Store, args: &StatusArgs, option: Option<&str>) ->
 ///
 /// The query has `taken` this long, so a key with less time left may have expired while it waited for a slower node.
 fn holds(ticket: &Ticket, status: &Status, taken: Duration) -> Option<bool> {
-    let lasting = status.keys().filter(|key| key.expiry.left().is_none_or(|left| left > taken));
-    let copies = lasting.filter(|key| ticket::owns(ticket, &key.value)).count();
-    let (failed, half) = (status.nodes.len() - count_replies(&status.nodes), status.nodes.len() / 2);
+    let lasting = status
+        .keys()
+        .filter(|key| key.expiry.left().is_none_or(|left| left > taken));
+    let copies = lasting
+        .filter(|key| ticket::owns(ticket, &key.value))
+        .count();
+    let (failed, half) = (
+        status.nodes.len() - count_replies(&status.nodes),
+        status.nodes.len() / 2,
+    );
     (copies > half || copies + failed <= half).then_some(copies > half)
 }
 
@@ -79,12 +112,21 @@ mod tests {
             },
         };
         let ticket = format!("ticket-{}", "a".repeat(40)).parse().unwrap();
-        for (expected, all) in
-            [(Some(true), "a aa! aab"), (Some(false), "b - e a-- ae- bb! b-!"), (None, "! a-! ae! b!!")]
-        {
+        for (expected, all) in [
+            (Some(true), "a aa! aab"),
+            (Some(false), "b - e a-- ae- bb! b-!"),
+            (None, "! a-! ae! b!!"),
+        ] {
             for nodes in all.split(' ') {
-                let status = Status { resource: String::new(), nodes: nodes.bytes().map(node).collect() };
-                assert_eq!(holds(&ticket, &status, Duration::from_secs(2)), expected, "{nodes}");
+                let status = Status {
+                    resource: String::new(),
+                    nodes: nodes.bytes().map(node).collect(),
+                };
+                assert_eq!(
+                    holds(&ticket, &status, Duration::from_secs(2)),
+                    expected,
+                    "{nodes}"
+                );
             }
         }
     }

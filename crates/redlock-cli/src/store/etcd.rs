@@ -20,11 +20,23 @@ impl EtcdStore {
     pub(super) fn new(node: &EtcdNode) -> Result<Self, Failure> {
         let runtime = Tokio::default();
         let name = Arc::clone(node.clone().into_node(&runtime)?.name());
-        Ok(Self { name, reader: Arc::new(node.clone().reader(&runtime)?) })
+        Ok(Self {
+            name,
+            reader: Arc::new(node.clone().reader(&runtime)?),
+        })
     }
 
-    pub(super) async fn read(&self, resources: &[&str], limit: Duration) -> Result<Vec<Option<Key>>, Cause> {
-        let keys = try_join_all(resources.iter().map(|resource| self.reader.read(resource, limit))).await?;
+    pub(super) async fn read(
+        &self,
+        resources: &[&str],
+        limit: Duration,
+    ) -> Result<Vec<Option<Key>>, Cause> {
+        let keys = try_join_all(
+            resources
+                .iter()
+                .map(|resource| self.reader.read(resource, limit)),
+        )
+        .await?;
         let convert = |key: HeldKey| Key {
             value: Value::Bytes(key.value),
             expiry: key.expires_in.map_or(Expiry::Never, Expiry::In),
@@ -32,8 +44,16 @@ impl EtcdStore {
         Ok(keys.into_iter().map(|key| key.map(convert)).collect())
     }
 
-    pub(super) async fn delete(&self, resource: &str, value: &[u8], limit: Duration) -> Result<bool, Cause> {
-        self.reader.delete(resource, value, limit).await.map_err(|fault| fault.cause().clone())
+    pub(super) async fn delete(
+        &self,
+        resource: &str,
+        value: &[u8],
+        limit: Duration,
+    ) -> Result<bool, Cause> {
+        self.reader
+            .delete(resource, value, limit)
+            .await
+            .map_err(|fault| fault.cause().clone())
     }
 
     pub(super) async fn scan(
@@ -45,11 +65,15 @@ impl EtcdStore {
         let mut from = None;
         loop {
             let page = self.reader.list(prefix, from.as_deref(), limit).await?;
-            let names: Vec<_> = page.keys.iter().filter_map(|name| str::from_utf8(name).ok()).collect();
+            let names: Vec<_> = page
+                .keys
+                .iter()
+                .filter_map(|name| str::from_utf8(name).ok())
+                .collect();
             for names in names.chunks(READS_AT_ONCE) {
                 let keys = names.iter().zip(self.read(names, limit).await?);
-                let leases =
-                    keys.filter_map(|(&name, key)| Some((name.to_owned(), key.filter(Key::is_lease)?)));
+                let leases = keys
+                    .filter_map(|(&name, key)| Some((name.to_owned(), key.filter(Key::is_lease)?)));
                 if !found(leases.collect()).await {
                     return Ok(());
                 }

@@ -54,7 +54,9 @@ impl Expiry {
     pub(super) fn from_pttl(reply: i64) -> Option<Self> {
         match reply {
             -1 => Some(Self::Never),
-            millis => u64::try_from(millis).ok().map(|millis| Self::In(Duration::from_millis(millis))),
+            millis => u64::try_from(millis)
+                .ok()
+                .map(|millis| Self::In(Duration::from_millis(millis))),
         }
     }
 

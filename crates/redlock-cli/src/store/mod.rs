@@ -38,14 +38,23 @@ pub(crate) struct NodeReply<T> {
 
 impl Store {
     pub(crate) fn new(target: &Target, timeout: Duration) -> Result<Self, Failure> {
-        Ok(Self { nodes: NodeStore::all(&target.servers)?, timeout, advice: target.advice })
+        Ok(Self {
+            nodes: NodeStore::all(&target.servers)?,
+            timeout,
+            advice: target.advice,
+        })
     }
 
     /// Reads the key of a resource at all nodes.
     pub(crate) async fn status(&mut self, resource: &str) -> Status {
         let limit = self.timeout;
-        let nodes = self.each(async |node| Ok(node.read(&[resource], limit).await?.pop().flatten())).await;
-        Status { resource: resource.to_owned(), nodes }
+        let nodes = self
+            .each(async |node| Ok(node.read(&[resource], limit).await?.pop().flatten()))
+            .await;
+        Status {
+            resource: resource.to_owned(),
+            nodes,
+        }
     }
 
     /// Does the same on the connections that `manager` has to the same Redis nodes, so that a standby needs no further one.
@@ -58,13 +67,17 @@ impl Store {
             node: node.name().to_owned(),
             reply: replies::key(value, ttl),
         });
-        Status { resource: resource.to_owned(), nodes: nodes.collect() }
+        Status {
+            resource: resource.to_owned(),
+            nodes: nodes.collect(),
+        }
     }
 
     /// Deletes the key of a resource where it has this value. Each reply says whether it had.
     pub(crate) async fn delete(&mut self, resource: &str, value: &[u8]) -> Vec<NodeReply<bool>> {
         let limit = self.timeout;
-        self.each(async |node| node.delete(resource, value, limit).await).await
+        self.each(async |node| node.delete(resource, value, limit).await)
+            .await
     }
 
     /// Does something at all nodes at the same time.
@@ -95,11 +108,21 @@ impl Store {
     /// Creates the error for too few replies: the `outcome`, the nodes that have failed, and what to do.
     pub(crate) fn failure<T>(&self, outcome: &str, replies: &[NodeReply<T>]) -> Failure {
         let describe = |node: &NodeReply<T>| {
-            Some(format!("{}: {}", server_at(&node.node), reason(node.reply.as_ref().err()?)))
+            Some(format!(
+                "{}: {}",
+                server_at(&node.node),
+                reason(node.reply.as_ref().err()?)
+            ))
         };
-        let parts: Vec<_> =
-            replies.iter().filter_map(describe).chain(self.remedy(replies).map(str::to_owned)).collect();
-        Failure::new(Code::UNREACHABLE, format!("{outcome}: {}", parts.join("; ")))
+        let parts: Vec<_> = replies
+            .iter()
+            .filter_map(describe)
+            .chain(self.remedy(replies).map(str::to_owned))
+            .collect();
+        Failure::new(
+            Code::UNREACHABLE,
+            format!("{outcome}: {}", parts.join("; ")),
+        )
     }
 }
 
@@ -110,5 +133,9 @@ pub(crate) fn count_replies<T>(replies: &[NodeReply<T>]) -> usize {
 
 /// Describes why a node has failed, in few words.
 pub(crate) fn reason(cause: &Cause) -> String {
-    if cause.kind() == CauseKind::Disconnected { cause.to_string() } else { cause.brief() }
+    if cause.kind() == CauseKind::Disconnected {
+        cause.to_string()
+    } else {
+        cause.brief()
+    }
 }

@@ -22,9 +22,10 @@ pub(crate) enum NodeStore {
 impl NodeStore {
     pub(super) fn all(servers: &Servers) -> Result<Vec<Self>, Failure> {
         match servers {
-            Servers::Redis(nodes) => {
-                nodes.iter().map(|node| RedisStore::new(node).map(Self::Redis)).collect()
-            }
+            Servers::Redis(nodes) => nodes
+                .iter()
+                .map(|node| RedisStore::new(node).map(Self::Redis))
+                .collect(),
             #[cfg(feature = "etcd")]
             Servers::Etcd(node) => Ok(vec![Self::Etcd(EtcdStore::new(node)?)]),
         }
@@ -43,7 +44,10 @@ impl NodeStore {
         match self {
             Self::Redis(redis) => Ok(redis),
             #[cfg(feature = "etcd")]
-            Self::Etcd(_) => Err(Cause::described(redlock_tokio::CauseKind::Server, "it is no Redis")),
+            Self::Etcd(_) => Err(Cause::described(
+                redlock_tokio::CauseKind::Server,
+                "it is no Redis",
+            )),
         }
     }
 
@@ -60,7 +64,12 @@ impl NodeStore {
         }
     }
 
-    pub(super) async fn delete(&self, resource: &str, value: &[u8], limit: Duration) -> Result<bool, Cause> {
+    pub(super) async fn delete(
+        &self,
+        resource: &str,
+        value: &[u8],
+        limit: Duration,
+    ) -> Result<bool, Cause> {
         match self {
             Self::Redis(redis) => redis.delete(resource, value, limit).await,
             #[cfg(feature = "etcd")]

@@ -22,7 +22,10 @@ pub(crate) struct RedisStore {
 
 impl RedisStore {
     pub(super) fn new(address: &Address) -> Result<Self, Failure> {
-        Ok(Self { node: address.clone().into_node(&Tokio::default())?, connection: None })
+        Ok(Self {
+            node: address.clone().into_node(&Tokio::default())?,
+            connection: None,
+        })
     }
 
     pub(super) fn name(&self) -> &str {
@@ -69,9 +72,11 @@ impl RedisStore {
                 action(connection).await
             };
             let result = timeout(limit, attempt).await;
-            match result
-                .unwrap_or_else(|_| Err(self.node.explain_query_timeout(Some(key), late(missing, limit))))
-            {
+            match result.unwrap_or_else(|_| {
+                Err(self
+                    .node
+                    .explain_query_timeout(Some(key), late(missing, limit)))
+            }) {
                 Err(cause) if cause.problem() == Problem::Failover && pauses.next().is_some() => {
                     sleep(Duration::from_millis(100)).await;
                 }
@@ -86,7 +91,11 @@ impl RedisStore {
         limit: Duration,
     ) -> Result<Vec<Option<Key>>, Cause> {
         // On a cluster, each command for another shard opens a connection.
-        let at_once = if self.node.is_cluster() { 8 } else { SCAN_COUNT };
+        let at_once = if self.node.is_cluster() {
+            8
+        } else {
+            SCAN_COUNT
+        };
         let mut keys = Vec::new();
         for resources in resources.chunks(at_once) {
             keys.extend(self.read_at_once(resources, limit).await?);
@@ -94,8 +103,14 @@ impl RedisStore {
         Ok(keys)
     }
 
-    async fn read_at_once(&mut self, resources: &[&str], limit: Duration) -> Result<Vec<Option<Key>>, Cause> {
-        let Some(first) = resources.first() else { return Ok(Vec::new()) };
+    async fn read_at_once(
+        &mut self,
+        resources: &[&str],
+        limit: Duration,
+    ) -> Result<Vec<Option<Key>>, Cause> {
+        let Some(first) = resources.first() else {
+            return Ok(Vec::new());
+        };
         let read_all = async |connection: AnyConnection| {
             let keys = read_keys(&connection, resources).await;
             keys.map(|keys| (keys, connection)).map_err(cause)
@@ -106,7 +121,12 @@ impl RedisStore {
         Ok(keys)
     }
 
-    pub(super) async fn delete(&self, resource: &str, value: &[u8], limit: Duration) -> Result<bool, Cause> {
+    pub(super) async fn delete(
+        &self,
+        resource: &str,
+        value: &[u8],
+        limit: Duration,
+    ) -> Result<bool, Cause> {
         let delete = async |connection| compare_and_delete(&connection, resource, value).await;
         self.on_connection(resource, limit, None, delete).await
     }
@@ -136,7 +156,12 @@ impl RedisStore {
         let explain = |cause| self.node.explain_query_timeout(None, cause);
         let primaries = timeout(limit, self.node.connect_to_primaries()).await;
         for (name, connection) in primaries.map_err(|_| explain(late("connection", limit)))?? {
-            match async { self.scan_primary(&connection?, prefix, rest, limit, &mut found).await }.await {
+            match async {
+                self.scan_primary(&connection?, prefix, rest, limit, &mut found)
+                    .await
+            }
+            .await
+            {
                 Err(cause) if self.node.is_cluster() => result = Err(cause.at(Party::Shard, &name)),
                 scanned => scanned.map_err(explain)?,
             }
@@ -158,11 +183,18 @@ impl RedisStore {
         let (pattern, mut cursor) = (pattern(prefix) + rest, "0".to_owned());
         loop {
             let mut scan = cmd("SCAN");
-            scan.arg(&cursor).arg("MATCH").arg(&pattern).arg("COUNT").arg(SCAN_COUNT);
+            scan.arg(&cursor)
+                .arg("MATCH")
+                .arg(&pattern)
+                .arg("COUNT")
+                .arg(SCAN_COUNT);
             let (next, names): (String, Vec<Vec<u8>>) =
                 within(limit, connection.query(&scan).map_err(cause)).await?;
             // The name of a resource is text.
-            let names: Vec<_> = names.iter().filter_map(|name| str::from_utf8(name).ok()).collect();
+            let names: Vec<_> = names
+                .iter()
+                .filter_map(|name| str::from_utf8(name).ok())
+                .collect();
             if !found(connection, &names).await? || next == "0" {
                 return Ok(());
             }
@@ -173,19 +205,35 @@ impl RedisStore {
 
 /// Deletes the key if it has this value, and returns whether it had. If the server refuses the script, tries the commands
 /// that Valkey 9.0 and Redis 8.4 have for that, as the library does.
-async fn compare_and_delete(connection: &AnyConnection, key: &str, value: &[u8]) -> Result<bool, Cause> {
+async fn compare_and_delete(
+    connection: &AnyConnection,
+    key: &str,
+    value: &[u8],
+) -> Result<bool, Cause> {
     let send = async |command: &Cmd| match connection.query::<bool>(command).await.map_err(cause) {
         Err(cause) if cause.code() == Some("WRONGTYPE") => Ok(false),
         reply => reply,
     };
-    let refusal = match send(cmd("EVAL").arg(COMPARE_AND_DELETE).arg(1).arg(key).arg(value)).await {
+    let refusal = match send(
+        cmd("EVAL")
+            .arg(COMPARE_AND_DELETE)
+            .arg(1)
+            .arg(key)
+            .arg(value),
+    )
+    .await
+    {
         Err(cause) if cause.kind() == CauseKind::Server => cause,
         reply => return reply,
     };
     let is_not_executed = |cause: &Cause| {
-        cause.code() == Some("NOPERM") || matches!(cause.problem(), Problem::NoEval | Problem::UnknownCommand)
+        cause.code() == Some("NOPERM")
+            || matches!(cause.problem(), Problem::NoEval | Problem::UnknownCommand)
     };
-    for command in [cmd("DELIFEQ").arg(key).arg(value), cmd("DELEX").arg(key).arg("IFEQ").arg(value)] {
+    for command in [
+        cmd("DELIFEQ").arg(key).arg(value),
+        cmd("DELEX").arg(key).arg("IFEQ").arg(value),
+    ] {
         match send(command).await {
             Err(cause) if is_not_executed(&cause) => {}
             // After another error, such as that of a proxy, the script may have deleted the key.
@@ -201,9 +249,14 @@ async fn read_keys(connection: &AnyConnection, names: &[&str]) -> RedisResult<Ve
     let values = connection.query_each("GET", names, &[]).await?;
     let ttls = connection.query_each("PTTL", names, &[]).await?;
     let key = |(reply, ttl): (_, RedisResult<i64>)| {
-        let Some(value) = value(reply)? else { return Ok(None) };
+        let Some(value) = value(reply)? else {
+            return Ok(None);
+        };
         match ttl {
-            Err(error) if error.code() == Some("NOPERM") => Ok(Some(Key { value, expiry: Expiry::Unknown })),
+            Err(error) if error.code() == Some("NOPERM") => Ok(Some(Key {
+                value,
+                expiry: Expiry::Unknown,
+            })),
             ttl => Ok(Expiry::from_pttl(ttl?).map(|expiry| Key { value, expiry })),
         }
     };
@@ -216,12 +269,25 @@ async fn read_leases(
     names: &[&str],
     limit: Duration,
 ) -> Result<Vec<(String, Key)>, Cause> {
-    let ttls = within(limit, connection.query_each("PTTL", names, &[]).map_err(cause)).await?;
+    let ttls = within(
+        limit,
+        connection.query_each("PTTL", names, &[]).map_err(cause),
+    )
+    .await?;
     let ttls: Vec<i64> = ttls.into_iter().collect::<Result<_, _>>().map_err(cause)?;
-    let (names, ttls): (Vec<_>, Vec<_>) =
-        names.iter().copied().zip(ttls).filter(|(_, ttl)| *ttl >= 0).unzip();
-    let values =
-        within(limit, connection.query_each("GETRANGE", &names, &LEASE_RANGE).map_err(cause)).await?;
+    let (names, ttls): (Vec<_>, Vec<_>) = names
+        .iter()
+        .copied()
+        .zip(ttls)
+        .filter(|(_, ttl)| *ttl >= 0)
+        .unzip();
+    let values = within(
+        limit,
+        connection
+            .query_each("GETRANGE", &names, &LEASE_RANGE)
+            .map_err(cause),
+    )
+    .await?;
     let mut leases = Vec::new();
     for ((name, ttl), reply) in names.into_iter().zip(ttls).zip(values) {
         let key = value(reply)
@@ -249,20 +315,32 @@ async fn check_has_all_keys(connection: &AnyConnection, prefix: &str) -> Result<
         .query_each::<i64>("PTTL", &names.each_ref().map(String::as_str), &[])
         .await
         .map_err(cause)?;
-    let refusal = replies.into_iter().filter_map(Result::err).find(|error| error.code() != Some("NOPERM"));
+    let refusal = replies
+        .into_iter()
+        .filter_map(Result::err)
+        .find(|error| error.code() != Some("NOPERM"));
     refusal.map_or(Ok(()), |error| Err(cause(error)))
 }
 
 /// Returns the pattern that matches only `prefix`.
 fn pattern(prefix: &str) -> String {
-    let escaped = prefix
-        .chars()
-        .flat_map(|letter| "*?[]\\".contains(letter).then_some('\\').into_iter().chain([letter]));
+    let escaped = prefix.chars().flat_map(|letter| {
+        "*?[]\\"
+            .contains(letter)
+            .then_some('\\')
+            .into_iter()
+            .chain([letter])
+    });
     escaped.collect()
 }
 
-async fn within<T>(limit: Duration, reply: impl Future<Output = Result<T, Cause>>) -> Result<T, Cause> {
-    timeout(limit, reply).await.unwrap_or_else(|_| Err(late("answer", limit)))
+async fn within<T>(
+    limit: Duration,
+    reply: impl Future<Output = Result<T, Cause>>,
+) -> Result<T, Cause> {
+    timeout(limit, reply)
+        .await
+        .unwrap_or_else(|_| Err(late("answer", limit)))
 }
 
 fn late(missing: &str, limit: Duration) -> Cause {

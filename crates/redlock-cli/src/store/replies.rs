@@ -6,7 +6,10 @@ use redlock_tokio::{Cause, CauseKind};
 use super::key::{Expiry, Key, Value};
 
 /// Returns the key that these replies describe, if there is one.
-pub(super) fn key(value: Result<Reply, Cause>, ttl: Result<Reply, Cause>) -> Result<Option<Key>, Cause> {
+pub(super) fn key(
+    value: Result<Reply, Cause>,
+    ttl: Result<Reply, Cause>,
+) -> Result<Option<Key>, Cause> {
     let value = match value? {
         Reply::Nil => return Ok(None),
         Reply::Text(bytes) => Value::Bytes(bytes.into()),

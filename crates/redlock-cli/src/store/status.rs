@@ -27,21 +27,41 @@ pub(crate) enum Verdict {
 impl Status {
     /// Returns the keys that were found.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
-        self.nodes.iter().filter_map(|node| node.reply.as_ref().ok()?.as_ref())
+        self.nodes
+            .iter()
+            .filter_map(|node| node.reply.as_ref().ok()?.as_ref())
     }
 
     pub(crate) fn verdict(&self) -> Verdict {
         let readings = self.nodes.iter().map(|node| match &node.reply {
-            Ok(Some(key)) => KeyReading::Held { value: &key.value, expires_in: key.expiry.left() },
+            Ok(Some(key)) => KeyReading::Held {
+                value: &key.value,
+                expires_in: key.expiry.left(),
+            },
             Ok(None) => KeyReading::Free,
             Err(_) => KeyReading::Unknown,
         });
         match redlock_core::Verdict::of(&readings.collect::<Vec<_>>()) {
-            redlock_core::Verdict::Held { value: &value, nodes, expires_in } => {
-                let is_known = self.keys().all(|key| key.value != *value || key.expiry != Expiry::Unknown);
-                let expiry =
-                    if is_known { expires_in.map_or(Expiry::Never, Expiry::In) } else { Expiry::Unknown };
-                Verdict::Held { key: Key { value: value.clone(), expiry }, nodes }
+            redlock_core::Verdict::Held {
+                value: &value,
+                nodes,
+                expires_in,
+            } => {
+                let is_known = self
+                    .keys()
+                    .all(|key| key.value != *value || key.expiry != Expiry::Unknown);
+                let expiry = if is_known {
+                    expires_in.map_or(Expiry::Never, Expiry::In)
+                } else {
+                    Expiry::Unknown
+                };
+                Verdict::Held {
+                    key: Key {
+                        value: value.clone(),
+                        expiry,
+                    },
+                    nodes,
+                }
             }
             redlock_core::Verdict::Free => Verdict::Free,
             redlock_core::Verdict::Split => Verdict::Split,
@@ -57,9 +77,13 @@ impl Status {
         }
         let failed = self.nodes.iter().filter(|node| node.reply.is_err()).count();
         let copies = |key: &Key| self.keys().filter(|other| other.value == key.value).count();
-        let mut possible = self.keys().filter(|key| copies(key) + failed > self.nodes.len() / 2);
+        let mut possible = self
+            .keys()
+            .filter(|key| copies(key) + failed > self.nodes.len() / 2);
         let first = possible.next()?;
-        possible.all(|key| key.value == first.value).then(|| first.clone())
+        possible
+            .all(|key| key.value == first.value)
+            .then(|| first.clone())
     }
 }
 
@@ -85,7 +109,10 @@ mod tests {
     /// A letter is the value at a node, `-` no key, `!` no reply.
     #[test]
     fn the_likely_holder_is_the_only_one_that_may_have_a_majority() {
-        let key = |letter| Key { value: Value::Bytes(vec![letter]), expiry: Expiry::Unknown };
+        let key = |letter| Key {
+            value: Value::Bytes(vec![letter]),
+            expiry: Expiry::Unknown,
+        };
         let node = |letter| NodeReply {
             node: String::new(),
             reply: match letter {
@@ -95,7 +122,11 @@ mod tests {
             },
         };
         let holder = |nodes: &str| {
-            Status { resource: String::new(), nodes: nodes.bytes().map(node).collect() }.likely_holder()
+            Status {
+                resource: String::new(),
+                nodes: nodes.bytes().map(node).collect(),
+            }
+            .likely_holder()
         };
         for nodes in ["a", "baa", "a!-", "baa-!"] {
             assert_eq!(holder(nodes), Some(key(b'a')), "{nodes}");

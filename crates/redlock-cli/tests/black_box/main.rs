@@ -1,7 +1,12 @@
 //! Tests of the built program against real servers: exit codes, output, the environment and signals of the command, and
 //! the keys that stay in Redis.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests fail by panicking")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests fail by panicking"
+)]
 #![cfg_attr(
     not(target_os = "linux"),
     allow(unused_imports, dead_code, reason = "some tests exist only on Linux")

@@ -67,7 +67,14 @@ impl Cause {
     #[must_use]
     pub const fn new(kind: CauseKind) -> Self {
         let is_timeout = matches!(kind, CauseKind::Timeout);
-        Self { kind, party: Party::Server, step: None, problem: Problem::Other, is_timeout, detail: None }
+        Self {
+            kind,
+            party: Party::Server,
+            step: None,
+            problem: Problem::Other,
+            is_timeout,
+            detail: None,
+        }
     }
 
     /// Creates a cause with a text that says more, and makes the text [`printable`]. It must not contain credentials.
@@ -122,7 +129,11 @@ impl Cause {
 
 /// For our own crates, and not part of the API.
 #[doc(hidden)]
-#[expect(clippy::must_use_candidate, clippy::return_self_not_must_use, reason = "not part of the API")]
+#[expect(
+    clippy::must_use_candidate,
+    clippy::return_self_not_must_use,
+    reason = "not part of the API"
+)]
 impl Cause {
     /// Creates a cause with a text of our own, which is only displayed.
     pub fn described(kind: CauseKind, text: impl AsRef<str>) -> Self {
@@ -131,14 +142,26 @@ impl Cause {
 
     /// Joins the causes of all servers that were asked. The fields are those of the most specific one.
     pub fn join(party: Party, failures: &[(Arc<str>, Self)]) -> Self {
-        let mut all: Vec<_> = failures.iter().map(|(name, it)| it.clone().at(party, name)).collect();
+        let mut all: Vec<_> = failures
+            .iter()
+            .map(|(name, it)| it.clone().at(party, name))
+            .collect();
         all.dedup();
         let is_common = |kind: &CauseKind| all.iter().all(|it| it.kind == *kind);
-        let kind = [CauseKind::Rejected, CauseKind::Server].into_iter().find(is_common);
+        let kind = [CauseKind::Rejected, CauseKind::Server]
+            .into_iter()
+            .find(is_common);
         let kind = kind.unwrap_or(CauseKind::Unreachable);
-        let first = all.iter().min_by_key(|it| it.problem).cloned().unwrap_or_else(|| Self::new(kind));
+        let first = all
+            .iter()
+            .min_by_key(|it| it.problem)
+            .cloned()
+            .unwrap_or_else(|| Self::new(kind));
         let text = all.iter().map(Self::brief).collect::<Vec<_>>().join("; ");
-        Self { is_timeout: all.iter().any(Self::is_timeout), ..first.restated(kind, text) }
+        Self {
+            is_timeout: all.iter().any(Self::is_timeout),
+            ..first.restated(kind, text)
+        }
     }
 
     /// Returns what exactly has failed.
@@ -153,7 +176,11 @@ impl Cause {
 
     /// Replaces the kind and the detail, and keeps the other fields.
     pub fn restated(&self, kind: CauseKind, text: impl AsRef<str>) -> Self {
-        Self { kind, detail: Some(printable(text.as_ref()).into()), ..*self }
+        Self {
+            kind,
+            detail: Some(printable(text.as_ref()).into()),
+            ..*self
+        }
     }
 
     /// Appends a text, which is only displayed. It begins with its separator.
@@ -163,8 +190,17 @@ impl Cause {
 
     /// Sets the problem, and keeps the text.
     pub fn with_problem(self, problem: Problem) -> Self {
-        let party = if problem <= Problem::LAST_LOCAL { Party::Client } else { self.party };
-        Self { problem, party, is_timeout: self.is_timeout || problem.is_timeout(), ..self }
+        let party = if problem <= Problem::LAST_LOCAL {
+            Party::Client
+        } else {
+            self.party
+        };
+        Self {
+            problem,
+            party,
+            is_timeout: self.is_timeout || problem.is_timeout(),
+            ..self
+        }
     }
 
     /// Sets the step, and keeps the text.
@@ -174,7 +210,10 @@ impl Cause {
 
     /// Names the step that is late, if that is known.
     pub fn waiting_for(self, step: Option<ConnectStep>) -> Self {
-        self.with_step(step).and(step.map(|step| format!(": waiting for {step}")).unwrap_or_default())
+        self.with_step(step).and(
+            step.map(|step| format!(": waiting for {step}"))
+                .unwrap_or_default(),
+        )
     }
 
     /// Names the server that has failed, unless the cause has its party already.
@@ -192,7 +231,10 @@ impl Cause {
             None if self == Self::new(CauseKind::Timeout) => format!("{role} {address}"),
             None => format!("{role} {address}: {}", self.brief()),
         };
-        Self { party, ..self.restated(self.kind, text) }
+        Self {
+            party,
+            ..self.restated(self.kind, text)
+        }
     }
 }
 
@@ -245,18 +287,28 @@ mod tests {
         ];
         for (kind, words) in kinds {
             assert_eq!(Cause::new(kind).to_string(), words);
-            assert_eq!(Cause::with_detail(kind, "why").to_string(), [words, ": why"].concat());
+            assert_eq!(
+                Cause::with_detail(kind, "why").to_string(),
+                [words, ": why"].concat()
+            );
         }
     }
 
     #[test]
     fn party_changes_neither_kind_nor_code_nor_remedy() {
         let busy = Cause::with_detail(CauseKind::Server, "BUSY Redis is busy");
-        let joined = Cause::join(Party::Member, &["a:1", "b:1"].map(|name| (name.into(), busy.clone())));
-        for (cause, party) in
-            [(busy.clone().at(Party::Primary, "a:1"), Party::Primary), (joined, Party::Member)]
-        {
-            assert_eq!((cause.kind(), cause.code(), cause.party()), (CauseKind::Server, Some("BUSY"), party));
+        let joined = Cause::join(
+            Party::Member,
+            &["a:1", "b:1"].map(|name| (name.into(), busy.clone())),
+        );
+        for (cause, party) in [
+            (busy.clone().at(Party::Primary, "a:1"), Party::Primary),
+            (joined, Party::Member),
+        ] {
+            assert_eq!(
+                (cause.kind(), cause.code(), cause.party()),
+                (CauseKind::Server, Some("BUSY"), party)
+            );
             assert_eq!(cause.remedy(), busy.remedy());
             assert_eq!(cause.clone().at(Party::Shard, "c:1"), cause);
         }
@@ -265,10 +317,16 @@ mod tests {
     #[test]
     fn joined_cause_has_the_most_specific_problem_and_any_timeout() {
         let refused = Cause::with_detail(CauseKind::Unreachable, "connection refused");
-        let causes =
-            [refused, Problem::NoConnection.cause(), Cause::with_detail(CauseKind::Rejected, "WRONGPASS")];
+        let causes = [
+            refused,
+            Problem::NoConnection.cause(),
+            Cause::with_detail(CauseKind::Rejected, "WRONGPASS"),
+        ];
         let joined = Cause::join(Party::Sentinel, &causes.map(|cause| ("a:1".into(), cause)));
-        assert_eq!((joined.kind(), joined.problem()), (CauseKind::Unreachable, Problem::WrongPassword));
+        assert_eq!(
+            (joined.kind(), joined.problem()),
+            (CauseKind::Unreachable, Problem::WrongPassword)
+        );
         assert!(joined.is_timeout());
     }
 
@@ -277,7 +335,10 @@ mod tests {
         let local = Problem::NoCredentials.cause();
         assert_eq!(local.party(), Party::Client);
         assert_eq!(
-            Cause::join(Party::Member, &["a:1", "b:1"].map(|name| (name.into(), local.clone()))),
+            Cause::join(
+                Party::Member,
+                &["a:1", "b:1"].map(|name| (name.into(), local.clone()))
+            ),
             local
         );
     }
@@ -287,7 +348,10 @@ mod tests {
         let cause = Cause::described(CauseKind::Unreachable, "NOAUTH")
             .and(" Try again")
             .at(Party::Shard, "UnknownCA:1");
-        assert_eq!((cause.problem(), cause.is_timeout()), (Problem::Other, false));
+        assert_eq!(
+            (cause.problem(), cause.is_timeout()),
+            (Problem::Other, false)
+        );
     }
 
     #[test]

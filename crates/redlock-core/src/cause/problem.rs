@@ -123,9 +123,18 @@ impl Problem {
     /// Returns the cause for a problem that we find ourselves, with its sentence.
     #[must_use]
     pub fn cause(self) -> Cause {
-        let kind = if self == Self::StillConnecting { CauseKind::Timeout } else { CauseKind::Unreachable };
+        let kind = if self == Self::StillConnecting {
+            CauseKind::Timeout
+        } else {
+            CauseKind::Unreachable
+        };
         let (_, _, text) = TABLE[self as usize];
-        if text.is_empty() { Cause::new(kind) } else { Cause::described(kind, text) }.with_problem(self)
+        if text.is_empty() {
+            Cause::new(kind)
+        } else {
+            Cause::described(kind, text)
+        }
+        .with_problem(self)
     }
 
     /// Whether the user lacks an ACL permission.
@@ -135,15 +144,18 @@ impl Problem {
     }
 
     pub(super) const fn is_timeout(self) -> bool {
-        matches!(self, Self::SlowResolver | Self::Unconfirmed | Self::NoConnection | Self::NoReply)
+        matches!(
+            self,
+            Self::SlowResolver | Self::Unconfirmed | Self::NoConnection | Self::NoReply
+        )
     }
 
     /// Classifies the error of a server or a library.
     pub(super) fn of(text: &str) -> Self {
         let has = |words: &[&str]| words.iter().any(|word| text.contains(word));
         // In a script, the first text is from Redis up to 7, the second from later servers.
-        let is_forbidden =
-            text.starts_with("NOPERM") || has(&["user executing the script", "ACL failure in script"]);
+        let is_forbidden = text.starts_with("NOPERM")
+            || has(&["user executing the script", "ACL failure in script"]);
         match text.split(' ').next().unwrap_or_default() {
             _ if is_forbidden && has(&[" access "]) => Self::ForbiddenKey,
             _ if is_forbidden => Self::ForbiddenCommand,
@@ -152,7 +164,10 @@ impl Problem {
             // `unknown command 'EVALSHA'`, or the text of a hosted server.
             "ERR" if has(&["EVAL"]) => Self::NoEval,
             "ERR" if has(&["unknown command"]) && has(&["GET", "PTTL"]) => Self::UnknownRead,
-            _ => TABLE.iter().find(|(_, words, _)| has(words)).map_or(Self::Other, |(problem, ..)| *problem),
+            _ => TABLE
+                .iter()
+                .find(|(_, words, _)| has(words))
+                .map_or(Self::Other, |(problem, ..)| *problem),
         }
     }
 }

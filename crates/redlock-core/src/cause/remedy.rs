@@ -21,7 +21,9 @@ impl Cause {
             "MASTERDOWN" => "this replica has lost its primary: name a primary instead",
             "MISCONF" => "the server cannot save its data: look at its log and disk",
             "OOM" => "the server is out of memory: raise maxmemory, or remove data",
-            "NOREPLICAS" => "the server has too few replicas to take writes: see min-replicas-to-write",
+            "NOREPLICAS" => {
+                "the server has too few replicas to take writes: see min-replicas-to-write"
+            }
             "WRONGTYPE" => {
                 "the key holds another type of data: use another key for the lock or the fencing counter"
             }
@@ -35,7 +37,9 @@ impl Cause {
             _ if self.problem == Problem::NoEval => SCRIPTS_REMEDY,
             "NOAUTH" => "this server requires authentication: give a user and a password",
             "WRONGPASS" => "correct the user and the password for this server",
-            "MOVED" | "ASK" => "this is one shard of a Redis Cluster: write redis+cluster://HOST:PORT",
+            "MOVED" | "ASK" => {
+                "this is one shard of a Redis Cluster: write redis+cluster://HOST:PORT"
+            }
             "CLUSTERDOWN" => {
                 "the Redis Cluster has slots without a primary: wait for the failover, or see CLUSTER INFO"
             }
@@ -63,27 +67,37 @@ impl Cause {
     #[doc(hidden)]
     #[must_use]
     pub fn advice(&self) -> Option<&'static str> {
-        Some(match (self.problem, self.step.filter(|_| self.is_timeout)) {
-            _ if self.remedy().is_some() => return self.remedy(),
-            (Problem::WrongUrl | Problem::NoDatabase, _) => "correct the URL",
-            (Problem::NoCredentials, _) => "check where the password comes from",
-            (Problem::NoThread, _) => "raise the limit on processes and threads (pids.max, ulimit -u)",
-            (Problem::NoDescriptor, _) => "raise the limit on open files (ulimit -n)",
-            (Problem::NoPort, _) => "open fewer connections from this machine, or widen its range of ports",
-            (Problem::NoHost, _) => {
-                "set cluster-announce-hostname on that member, or cluster-preferred-endpoint-type ip on all"
-            }
-            (Problem::AwaitsReplicas, _) => "check that the primary has enough replicas (INFO replication)",
-            (Problem::NotPrimary, _) => "wait until the sentinels name a primary",
-            (_, Some(ConnectStep::Provider)) => "check where the password and the certificates come from",
-            (_, Some(ConnectStep::LookUp)) => {
-                "check the resolver and its search domains; a host name that ends with a dot skips them"
-            }
-            (_, Some(ConnectStep::Tls)) => {
-                "check that the server is not overloaded, and that this port speaks TLS, which `redlock check` finds out"
-            }
-            _ => return None,
-        })
+        Some(
+            match (self.problem, self.step.filter(|_| self.is_timeout)) {
+                _ if self.remedy().is_some() => return self.remedy(),
+                (Problem::WrongUrl | Problem::NoDatabase, _) => "correct the URL",
+                (Problem::NoCredentials, _) => "check where the password comes from",
+                (Problem::NoThread, _) => {
+                    "raise the limit on processes and threads (pids.max, ulimit -u)"
+                }
+                (Problem::NoDescriptor, _) => "raise the limit on open files (ulimit -n)",
+                (Problem::NoPort, _) => {
+                    "open fewer connections from this machine, or widen its range of ports"
+                }
+                (Problem::NoHost, _) => {
+                    "set cluster-announce-hostname on that member, or cluster-preferred-endpoint-type ip on all"
+                }
+                (Problem::AwaitsReplicas, _) => {
+                    "check that the primary has enough replicas (INFO replication)"
+                }
+                (Problem::NotPrimary, _) => "wait until the sentinels name a primary",
+                (_, Some(ConnectStep::Provider)) => {
+                    "check where the password and the certificates come from"
+                }
+                (_, Some(ConnectStep::LookUp)) => {
+                    "check the resolver and its search domains; a host name that ends with a dot skips them"
+                }
+                (_, Some(ConnectStep::Tls)) => {
+                    "check that the server is not overloaded, and that this port speaks TLS, which `redlock check` finds out"
+                }
+                _ => return None,
+            },
+        )
     }
 }
 
@@ -96,35 +110,70 @@ mod tests {
 
     #[test]
     fn known_server_errors_have_a_remedy() {
-        let remedy = |error| Cause::with_detail(CauseKind::Server, error).remedy().unwrap_or_default();
+        let remedy = |error| {
+            Cause::with_detail(CauseKind::Server, error)
+                .remedy()
+                .unwrap_or_default()
+        };
         for (error, part) in [
-            ("READONLY You can't write against a read only replica.", "primary"),
+            (
+                "READONLY You can't write against a read only replica.",
+                "primary",
+            ),
             ("LOADING Redis is loading the dataset in memory", "wait"),
             ("MASTERDOWN Link with MASTER is down", "primary"),
             ("MISCONF Errors writing to the AOF file", "disk"),
             ("OOM command not allowed", "maxmemory"),
-            ("NOREPLICAS Not enough good replicas to write.", "min-replicas-to-write"),
+            (
+                "NOREPLICAS Not enough good replicas to write.",
+                "min-replicas-to-write",
+            ),
             ("BUSY Redis is busy running a script.", "SCRIPT KILL"),
             ("NOPERM this user has no permissions", "ACL permissions"),
-            ("ERR The user executing the script can't run this command or subcommand", "ACL permissions"),
-            ("ERR ACL failure in script: User locker has no permissions", "ACL permissions"),
-            ("ERR unknown command 'EVALSHA', with args beginning with:", "EVAL"),
+            (
+                "ERR The user executing the script can't run this command or subcommand",
+                "ACL permissions",
+            ),
+            (
+                "ERR ACL failure in script: User locker has no permissions",
+                "ACL permissions",
+            ),
+            (
+                "ERR unknown command 'EVALSHA', with args beginning with:",
+                "EVAL",
+            ),
             ("ERR Command is not available: 'EVAL'", "EVAL"),
-            ("ERR value is not an integer or out of range", "fencing counter"),
+            (
+                "ERR value is not an integer or out of range",
+                "fencing counter",
+            ),
             ("ERR the fencing counter is negative", "fencing counter"),
-            ("WRONGTYPE Operation against a key holding the wrong kind of value", "fencing counter"),
+            (
+                "WRONGTYPE Operation against a key holding the wrong kind of value",
+                "fencing counter",
+            ),
             ("NOAUTH Authentication required.", "password"),
             ("WRONGPASS invalid username-password pair", "password"),
             ("CLUSTERDOWN Hash slot not served", "Cluster"),
             ("MOVED 1 127.0.0.1:1", "Cluster"),
             ("ASK 1 127.0.0.1:1", "Cluster"),
-            ("CROSSSLOT Keys in request don't hash to the same slot", "Cluster"),
-            ("TRYAGAIN Multiple keys request during rehashing of slot", "Cluster"),
+            (
+                "CROSSSLOT Keys in request don't hash to the same slot",
+                "Cluster",
+            ),
+            (
+                "TRYAGAIN Multiple keys request during rehashing of slot",
+                "Cluster",
+            ),
         ] {
             assert!(remedy(error).contains(part), "{error}: {:?}", remedy(error));
         }
         assert_eq!(remedy("ERR unknown command"), "");
         assert_eq!(Cause::with_detail(CauseKind::Timeout, "OOM").remedy(), None);
-        assert!(Cause::new(CauseKind::NoScripts).remedy().is_some_and(|remedy| remedy.contains("EVAL")));
+        assert!(
+            Cause::new(CauseKind::NoScripts)
+                .remedy()
+                .is_some_and(|remedy| remedy.contains("EVAL"))
+        );
     }
 }

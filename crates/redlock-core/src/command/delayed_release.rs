@@ -30,7 +30,10 @@ impl DelayedRelease {
     /// Returns the time that is left at `now`, rounded up. Returns `None` if it is over: then send a delete instead.
     #[must_use]
     pub fn ttl(&self, now: Instant) -> Option<Ttl> {
-        let left = self.until.saturating_since(now).saturating_add(Duration::from_nanos(999_999));
+        let left = self
+            .until
+            .saturating_since(now)
+            .saturating_add(Duration::from_nanos(999_999));
         Ttl::new(left.min(Ttl::MAX)).ok()
     }
 }
@@ -43,10 +46,13 @@ mod tests {
     fn ttl_is_the_time_left_rounded_up() {
         let at = |nanos| Instant::from_epoch(Duration::from_nanos(nanos));
         let release = DelayedRelease::new(Token::from_bytes([7; Token::LEN]), at(2_000_000));
-        let left =
-            [0, 1, 1_999_999, 2_000_000, 2_000_001].map(|now| release.ttl(at(now)).map(Ttl::as_millis));
+        let left = [0, 1, 1_999_999, 2_000_000, 2_000_001]
+            .map(|now| release.ttl(at(now)).map(Ttl::as_millis));
         assert_eq!(left, [Some(2), Some(2), Some(1), None, None]);
-        let endless = DelayedRelease { until: Instant::from_epoch(Duration::MAX), ..release };
+        let endless = DelayedRelease {
+            until: Instant::from_epoch(Duration::MAX),
+            ..release
+        };
         assert_eq!(endless.ttl(at(0)).map(Ttl::as_duration), Some(Ttl::MAX));
     }
 }

@@ -25,6 +25,8 @@ impl CommandExtras {
     /// Returns all keys that the command locks, extends or releases.
     #[must_use]
     pub fn keys<'a>(&'a self, command: &'a Command) -> &'a [Arc<str>] {
-        self.resources.as_deref().unwrap_or_else(|| slice::from_ref(&command.key))
+        self.resources
+            .as_deref()
+            .unwrap_or_else(|| slice::from_ref(&command.key))
     }
 }

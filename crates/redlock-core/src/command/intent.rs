@@ -10,7 +10,10 @@ use crate::token::Token;
 /// One command to one node. The driver sends it and passes the reply, with the same [`id`](Self::id), to
 /// [`LeaseMachine::handle_reply`](crate::LeaseMachine::handle_reply). Some need [extras](crate::LeaseMachine::extras).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-#[expect(clippy::exhaustive_structs, reason = "released without `non_exhaustive`")]
+#[expect(
+    clippy::exhaustive_structs,
+    reason = "released without `non_exhaustive`"
+)]
 pub struct Command {
     /// Identifies the command. The machine never uses this id again.
     pub id: CommandId,
@@ -128,14 +131,30 @@ mod tests {
 
     #[test]
     fn each_intent_acquires_or_deletes_or_extends() {
-        let (token, ttl) = (Token::from_bytes([7; Token::LEN]), Ttl::from_millis(1_000).unwrap());
+        let (token, ttl) = (
+            Token::from_bytes([7; Token::LEN]),
+            Ttl::from_millis(1_000).unwrap(),
+        );
         for (intent, acquires, deletes) in [
             (Intent::SetNxPx { token, ttl }, true, false),
-            (Intent::FencedAcquire { fence: "fence".into(), token, ttl }, true, false),
+            (
+                Intent::FencedAcquire {
+                    fence: "fence".into(),
+                    token,
+                    ttl,
+                },
+                true,
+                false,
+            ),
             (Intent::CompareAndDelete { token }, false, true),
             (Intent::CompareAndPexpire { token, ttl }, false, false),
         ] {
-            assert_eq!((intent.acquires(), intent.deletes()), (acquires, deletes), "{}", intent.name());
+            assert_eq!(
+                (intent.acquires(), intent.deletes()),
+                (acquires, deletes),
+                "{}",
+                intent.name()
+            );
         }
     }
 }

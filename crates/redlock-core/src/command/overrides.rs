@@ -8,7 +8,10 @@ use crate::token::{FencingToken, Token};
 /// `Intent` and `Output` cannot grow, because programs match on all of their variants. A machine has such commands only
 /// if its driver has asked for shared fencing or a take-over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[expect(clippy::exhaustive_enums, reason = "hidden, and only for our own crates")]
+#[expect(
+    clippy::exhaustive_enums,
+    reason = "hidden, and only for our own crates"
+)]
 pub enum Override {
     /// If all keys have the token, raise the fencing counter to at least this number.
     RaiseCounter(FencingToken),

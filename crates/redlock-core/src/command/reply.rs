@@ -61,7 +61,10 @@ impl ServerError {
     /// Creates the error `-code message`.
     #[must_use]
     pub fn new(code: impl Into<Box<str>>, message: impl Into<Box<str>>) -> Self {
-        Self { code: code.into(), message: message.into() }
+        Self {
+            code: code.into(),
+            message: message.into(),
+        }
     }
 
     /// Returns the code (`READONLY`, `OOM`, `ERR`, ...).
@@ -89,7 +92,10 @@ impl ServerError {
     #[doc(hidden)]
     #[must_use]
     pub fn to_cause(&self) -> Cause {
-        Cause::with_detail(CauseKind::Server, format!("{} {}", self.code, self.message).trim_end_matches(' '))
+        Cause::with_detail(
+            CauseKind::Server,
+            format!("{} {}", self.code, self.message).trim_end_matches(' '),
+        )
     }
 
     fn into_fault_of(self, kind: Kind) -> Fault {
@@ -99,7 +105,11 @@ impl ServerError {
             Written::Maybe => false,
         };
         let cause = self.to_cause();
-        if not_executed { Fault::NotExecuted(cause) } else { Fault::Unknown(cause) }
+        if not_executed {
+            Fault::NotExecuted(cause)
+        } else {
+            Fault::Unknown(cause)
+        }
     }
 }
 
@@ -160,7 +170,9 @@ pub(crate) fn interpret_kind(kind: Kind, reply: Result<Reply, Fault>) -> Vote {
     Vote::Fault(match reply {
         Ok(Reply::Error(error)) => error.into_fault_of(kind),
         // Kvrocks and Garnet send the status that a script returns as a text.
-        Ok(Reply::Text(text)) if kind == Kind::SetNxPx && *text == *b"OK" => return Vote::Yes(None),
+        Ok(Reply::Text(text)) if kind == Kind::SetNxPx && *text == *b"OK" => {
+            return Vote::Yes(None);
+        }
         Ok(reply) => {
             let detail = format!("{} to {}", type_name(&reply), kind.name());
             Fault::Unknown(Cause::described(CauseKind::UnexpectedReply, detail))
@@ -210,7 +222,10 @@ mod tests {
     #[test]
     fn server_error_has_code_and_message() {
         let error = ServerError::new("OOM", "command not allowed");
-        assert_eq!((error.code(), error.message()), ("OOM", "command not allowed"));
+        assert_eq!(
+            (error.code(), error.message()),
+            ("OOM", "command not allowed")
+        );
     }
 
     fn intents() -> [Intent; 4] {
@@ -218,7 +233,11 @@ mod tests {
         let ttl = Ttl::from_millis(1_000).unwrap();
         [
             Intent::SetNxPx { token, ttl },
-            Intent::FencedAcquire { fence: Arc::from("fence"), token, ttl },
+            Intent::FencedAcquire {
+                fence: Arc::from("fence"),
+                token,
+                ttl,
+            },
             Intent::CompareAndDelete { token },
             Intent::CompareAndPexpire { token, ttl },
         ]
@@ -237,7 +256,11 @@ mod tests {
             (&set, text("OK"), Vote::Yes(None)),
             (&set, Reply::Nil, Vote::No),
             (&fenced, text("1"), fence(1)),
-            (&fenced, text("9007199254740993"), fence(9_007_199_254_740_993)),
+            (
+                &fenced,
+                text("9007199254740993"),
+                fence(9_007_199_254_740_993),
+            ),
             (&fenced, text("18446744073709551615"), fence(u64::MAX)),
             (&fenced, Reply::Int(7), fence(7)),
             (&fenced, Reply::Int(0), Vote::No),
@@ -247,7 +270,12 @@ mod tests {
             (&extend, Reply::Int(0), Vote::No),
         ];
         for (intent, reply, vote) in table {
-            assert_eq!(interpret(intent, Ok(reply.clone())), vote, "{} {reply:?}", intent.name());
+            assert_eq!(
+                interpret(intent, Ok(reply.clone())),
+                vote,
+                "{} {reply:?}",
+                intent.name()
+            );
         }
     }
 
@@ -269,9 +297,16 @@ mod tests {
             "18446744073709551616",
             "\u{661}",
         ];
-        for reply in odd.into_iter().map(text).chain([Reply::Int(-1), Reply::Int(i64::MIN), Reply::Nil]) {
+        for reply in
+            odd.into_iter()
+                .map(text)
+                .chain([Reply::Int(-1), Reply::Int(i64::MIN), Reply::Nil])
+        {
             let vote = interpret(&fenced, Ok(reply.clone()));
-            assert!(matches!(vote, Vote::Fault(Fault::Unknown(_))), "{reply:?}: {vote:?}");
+            assert!(
+                matches!(vote, Vote::Fault(Fault::Unknown(_))),
+                "{reply:?}: {vote:?}"
+            );
         }
     }
 
@@ -288,8 +323,14 @@ mod tests {
         }
         for code in ["MISCONF", "NOREPLICAS", "OOM", "WRONGTYPE"] {
             let error = ServerError::new(code, "why");
-            assert!(matches!(error.clone().into_fault(&set), Fault::NotExecuted(_)), "{code}");
-            assert!(matches!(error.into_fault(&fenced), Fault::Unknown(_)), "{code}");
+            assert!(
+                matches!(error.clone().into_fault(&set), Fault::NotExecuted(_)),
+                "{code}"
+            );
+            assert!(
+                matches!(error.into_fault(&fenced), Fault::Unknown(_)),
+                "{code}"
+            );
         }
         let unknown = ServerError::new("ERR", "something").into_fault(&set);
         assert_eq!(unknown.cause().code(), Some("ERR"));
@@ -306,10 +347,14 @@ mod tests {
             any::<i64>().prop_map(Reply::Int),
             ".{0,8}".prop_map(|status| Reply::Status(status.into())),
             "[0-9+-]{0,22}".prop_map(|digits| text(&digits)),
-            proptest::collection::vec(any::<u8>(), 0..24).prop_map(|bytes| Reply::Text(bytes.into())),
-            ("[A-Z]{0,9}", ".{0,9}").prop_map(|(code, rest)| Reply::Error(ServerError::new(code, rest))),
+            proptest::collection::vec(any::<u8>(), 0..24)
+                .prop_map(|bytes| Reply::Text(bytes.into())),
+            ("[A-Z]{0,9}", ".{0,9}")
+                .prop_map(|(code, rest)| Reply::Error(ServerError::new(code, rest))),
         ];
-        leaf.prop_recursive(4, 32, 4, |inner| proptest::collection::vec(inner, 0..4).prop_map(Reply::Array))
+        leaf.prop_recursive(4, 32, 4, |inner| {
+            proptest::collection::vec(inner, 0..4).prop_map(Reply::Array)
+        })
     }
 
     proptest! {
@@ -337,7 +382,10 @@ mod tests {
     fn nested_replies_are_unknown_faults() {
         for intent in &intents() {
             let nested = Reply::Array(vec![Reply::Array(vec![Reply::Ok]), Reply::Int(1)]);
-            assert!(matches!(interpret(intent, Ok(nested)), Vote::Fault(Fault::Unknown(_))));
+            assert!(matches!(
+                interpret(intent, Ok(nested)),
+                Vote::Fault(Fault::Unknown(_))
+            ));
         }
     }
 }

@@ -219,14 +219,22 @@ impl ConfigBuilder {
         at_least(MIN_DURATION, "max_hold", self.max_hold)?;
         at_least(MIN_DURATION, "hold_at_least", self.hold_at_least)?;
         if let Some(value) = self.hold_at_least.filter(|span| *span > Ttl::MAX) {
-            return Err(ConfigError::TooLong { field: "hold_at_least", value, max: Ttl::MAX });
+            return Err(ConfigError::TooLong {
+                field: "hold_at_least",
+                value,
+                max: Ttl::MAX,
+            });
         }
         at_least(guard_for(drift, ttl), "restart_guard", self.restart_guard)?;
         if let Renewal::Every(interval) = self.renewal {
             at_least(MIN_DURATION, "auto_renew", Some(interval))?;
             if interval >= validity {
                 let max = validity.saturating_sub(Duration::from_nanos(1));
-                return Err(ConfigError::TooLong { field: "auto_renew", value: interval, max });
+                return Err(ConfigError::TooLong {
+                    field: "auto_renew",
+                    value: interval,
+                    max,
+                });
             }
         }
         Ok(Config {
@@ -236,7 +244,10 @@ impl ConfigBuilder {
             drift,
             operation_timeout: self.operation_timeout,
             renewal: self.renewal,
-            renew_attempts: self.renew_attempts.map(|n| count("renew_attempts", n)).transpose()?,
+            renew_attempts: self
+                .renew_attempts
+                .map(|n| count("renew_attempts", n))
+                .transpose()?,
             max_hold: self.max_hold,
             hold_at_least: self.hold_at_least,
             repair: self.repair,
@@ -275,7 +286,11 @@ impl From<&Config> for ConfigBuilder {
     }
 }
 
-fn at_least(min: Duration, field: &'static str, value: Option<Duration>) -> Result<(), ConfigError> {
+fn at_least(
+    min: Duration,
+    field: &'static str,
+    value: Option<Duration>,
+) -> Result<(), ConfigError> {
     match value {
         Some(value) if value < min => Err(ConfigError::TooShort { field, value, min }),
         Some(_) | None => Ok(()),
@@ -309,21 +324,47 @@ mod tests {
 
     #[test]
     fn short_ttl_shortens_the_operation_timeout() {
-        assert_eq!(Config::builder().ttl(ms(300)).build().unwrap().operation_timeout(), ms(60));
-        assert_eq!(Config::builder().ttl(ms(4)).build().unwrap().operation_timeout(), ms(1));
+        assert_eq!(
+            Config::builder()
+                .ttl(ms(300))
+                .build()
+                .unwrap()
+                .operation_timeout(),
+            ms(60)
+        );
+        assert_eq!(
+            Config::builder()
+                .ttl(ms(4))
+                .build()
+                .unwrap()
+                .operation_timeout(),
+            ms(1)
+        );
     }
 
     #[test]
     fn each_error_names_the_setting_and_its_bound() {
         let cases = [
-            (Config::builder().ttl(Duration::ZERO), "ttl 0ns is too short: it must be at least 4ms"),
-            (Config::builder().ttl(ms(3)), "ttl 3ms is too short: it must be at least 4ms"),
+            (
+                Config::builder().ttl(Duration::ZERO),
+                "ttl 0ns is too short: it must be at least 4ms",
+            ),
+            (
+                Config::builder().ttl(ms(3)),
+                "ttl 3ms is too short: it must be at least 4ms",
+            ),
             (
                 Config::builder().ttl(ms(10)).drift_factor(0.9),
                 "ttl 10ms is too short: it must be at least 30ms",
             ),
-            (Config::builder().attempts(0), "attempts is 0: it must be at least 1"),
-            (Config::builder().renew_attempts(0), "renew_attempts is 0: it must be at least 1"),
+            (
+                Config::builder().attempts(0),
+                "attempts is 0: it must be at least 1",
+            ),
+            (
+                Config::builder().renew_attempts(0),
+                "renew_attempts is 0: it must be at least 1",
+            ),
             (
                 Config::builder().operation_timeout(Duration::ZERO),
                 "operation_timeout 0ns is too short: it must be at least 1ms",
@@ -356,7 +397,10 @@ mod tests {
         for (builder, message) in cases {
             assert_eq!(builder.build().unwrap_err().to_string(), message);
         }
-        assert!(matches!(Config::builder().ttl(Duration::MAX).build(), Err(ConfigError::TooLong { .. })));
+        assert!(matches!(
+            Config::builder().ttl(Duration::MAX).build(),
+            Err(ConfigError::TooLong { .. })
+        ));
     }
 
     #[test]
@@ -382,7 +426,11 @@ mod tests {
 
     #[test]
     fn ttl_is_limited_by_the_restart_guard() {
-        let config = Config::builder().ttl(ms(10_000)).restart_guard(ms(20_202)).build().unwrap();
+        let config = Config::builder()
+            .ttl(ms(10_000))
+            .restart_guard(ms(20_202))
+            .build()
+            .unwrap();
         assert_eq!(config.check_ttl(ms(20_000)).unwrap().as_millis(), 20_000);
         assert_eq!(
             config.check_ttl(ms(20_001)).unwrap_err().to_string(),
@@ -392,11 +440,25 @@ mod tests {
 
     #[test]
     fn renewal_interval_follows_a_shorter_ttl() {
-        let third = Config::builder().ttl(ms(3_000)).auto_renew(Renewal::ThirdOfTtl).build().unwrap();
+        let third = Config::builder()
+            .ttl(ms(3_000))
+            .auto_renew(Renewal::ThirdOfTtl)
+            .build()
+            .unwrap();
         assert_eq!(third.renew_interval(third.ttl()), Some(ms(1_000)));
-        let own = Config::builder().ttl(ms(3_000)).auto_renew(ms(2_000)).build().unwrap();
+        let own = Config::builder()
+            .ttl(ms(3_000))
+            .auto_renew(ms(2_000))
+            .build()
+            .unwrap();
         assert_eq!(own.renew_interval(own.ttl()), Some(ms(2_000)));
-        assert_eq!(own.renew_interval(Ttl::from_millis(300).unwrap()), Some(ms(100)));
-        assert_eq!(own.renew_interval(Ttl::from_millis(30_000).unwrap()), Some(ms(2_000)));
+        assert_eq!(
+            own.renew_interval(Ttl::from_millis(300).unwrap()),
+            Some(ms(100))
+        );
+        assert_eq!(
+            own.renew_interval(Ttl::from_millis(30_000).unwrap()),
+            Some(ms(2_000))
+        );
     }
 }

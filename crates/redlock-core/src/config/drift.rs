@@ -36,7 +36,10 @@ pub struct DriftFactor {
 
 impl DriftFactor {
     /// One hundredth, the usual value. Quartz clocks differ by far less, and a lease loses only 1 % of its ttl.
-    pub const DEFAULT: Self = Self { numerator: 1, denominator: 100 };
+    pub const DEFAULT: Self = Self {
+        numerator: 1,
+        denominator: 100,
+    };
 
     /// Creates the factor with this value, from 0 (included) to 1 (excluded).
     ///
@@ -54,10 +57,17 @@ impl DriftFactor {
             numerator = numerator * 10 + u64::from(digit - b'0');
             denominator *= 10;
         }
-        if decimals.bytes().skip(DECIMAL_PLACES).any(|digit| digit != b'0') {
+        if decimals
+            .bytes()
+            .skip(DECIMAL_PLACES)
+            .any(|digit| digit != b'0')
+        {
             numerator += 1;
         }
-        Ok(Self { numerator, denominator })
+        Ok(Self {
+            numerator,
+            denominator,
+        })
     }
 
     /// Returns `ceil(ttl * factor) + 2 ms`, the part of a ttl that must not be relied on.
@@ -70,7 +80,10 @@ impl DriftFactor {
     #[must_use]
     pub(crate) fn longest_ttl_within(self, span: Duration) -> Duration {
         // ttl + ceil(ttl * n / d) + MIN_DRIFT_MS <= span, solved for whole numbers.
-        let room = span.as_millis().saturating_sub(u128::from(MIN_DRIFT_MS)).min(u128::from(u64::MAX));
+        let room = span
+            .as_millis()
+            .saturating_sub(u128::from(MIN_DRIFT_MS))
+            .min(u128::from(u64::MAX));
         let sum = u128::from(self.numerator) + u128::from(self.denominator);
         let longest = room * u128::from(self.denominator) / sum;
         u64::try_from(longest).map_or(Duration::MAX, Duration::from_millis)
@@ -105,12 +118,16 @@ impl DriftFactor {
     fn drift_ms(self, ttl: Ttl) -> u64 {
         // The usual case needs no 128-bit division.
         if let Some(product) = ttl.as_millis().checked_mul(self.numerator) {
-            return product.div_ceil(self.denominator).saturating_add(MIN_DRIFT_MS);
+            return product
+                .div_ceil(self.denominator)
+                .saturating_add(MIN_DRIFT_MS);
         }
         let product = u128::from(ttl.as_millis()) * u128::from(self.numerator);
         let ceiling = product.div_ceil(u128::from(self.denominator));
         // The factor is below one, so the ceiling is at most the ttl, and the sum cannot overflow.
-        u64::try_from(ceiling).unwrap_or(u64::MAX).saturating_add(MIN_DRIFT_MS)
+        u64::try_from(ceiling)
+            .unwrap_or(u64::MAX)
+            .saturating_add(MIN_DRIFT_MS)
     }
 }
 
@@ -132,17 +149,41 @@ mod tests {
     #[test]
     fn decimal_fractions_are_exact() {
         assert_eq!(DriftFactor::new(0.01).unwrap(), DriftFactor::DEFAULT);
-        assert_eq!(DriftFactor::DEFAULT.drift(ttl(10_000)), Duration::from_millis(102));
-        assert_eq!(DriftFactor::DEFAULT.drift(ttl(10_001)), Duration::from_millis(103));
-        assert_eq!(DriftFactor::new(0.0).unwrap().drift(ttl(10_000)), Duration::from_millis(2));
-        assert_eq!(DriftFactor::new(0.5).unwrap().drift(ttl(7)), Duration::from_millis(6));
+        assert_eq!(
+            DriftFactor::DEFAULT.drift(ttl(10_000)),
+            Duration::from_millis(102)
+        );
+        assert_eq!(
+            DriftFactor::DEFAULT.drift(ttl(10_001)),
+            Duration::from_millis(103)
+        );
+        assert_eq!(
+            DriftFactor::new(0.0).unwrap().drift(ttl(10_000)),
+            Duration::from_millis(2)
+        );
+        assert_eq!(
+            DriftFactor::new(0.5).unwrap().drift(ttl(7)),
+            Duration::from_millis(6)
+        );
     }
 
     #[test]
     fn factor_outside_of_0_to_1_is_refused() {
-        for odd in [f64::NAN, f64::INFINITY, f64::NEG_INFINITY, -0.1, -0.0, 1.0, 2.0, f64::MAX] {
+        for odd in [
+            f64::NAN,
+            f64::INFINITY,
+            f64::NEG_INFINITY,
+            -0.1,
+            -0.0,
+            1.0,
+            2.0,
+            f64::MAX,
+        ] {
             let refused = DriftFactor::new(odd).unwrap_err();
-            assert!(matches!(refused, ConfigError::DriftFactor { .. }), "{refused}");
+            assert!(
+                matches!(refused, ConfigError::DriftFactor { .. }),
+                "{refused}"
+            );
         }
     }
 
@@ -157,8 +198,14 @@ mod tests {
     #[test]
     fn short_ttl_has_no_validity() {
         assert_eq!(DriftFactor::DEFAULT.validity(ttl(3)), None);
-        assert_eq!(DriftFactor::DEFAULT.validity(ttl(4)), Some(Duration::from_millis(1)));
-        assert_eq!(DriftFactor::DEFAULT.valid_until(Instant::EPOCH, ttl(3)), Instant::EPOCH);
+        assert_eq!(
+            DriftFactor::DEFAULT.validity(ttl(4)),
+            Some(Duration::from_millis(1))
+        );
+        assert_eq!(
+            DriftFactor::DEFAULT.valid_until(Instant::EPOCH, ttl(3)),
+            Instant::EPOCH
+        );
     }
 
     proptest! {

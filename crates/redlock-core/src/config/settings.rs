@@ -99,7 +99,8 @@ impl Config {
     pub fn operation_timeout(&self) -> Duration {
         const MAX_DEFAULT: Duration = Duration::from_millis(500);
         const MIN: Duration = Duration::from_millis(1);
-        self.operation_timeout.unwrap_or_else(|| (self.ttl.as_duration() / 5).clamp(MIN, MAX_DEFAULT))
+        self.operation_timeout
+            .unwrap_or_else(|| (self.ttl.as_duration() / 5).clamp(MIN, MAX_DEFAULT))
     }
 
     /// Returns the time between two automatic renewals of a lease with this ttl, or `None` without automatic renewal.
@@ -184,7 +185,11 @@ impl Config {
         match self.restart_guard {
             Some(guard) if guard < guard_for(self.drift, checked) => {
                 let max = self.drift.longest_ttl_within(guard);
-                Err(ConfigError::TooLong { field: "ttl", value: ttl, max })
+                Err(ConfigError::TooLong {
+                    field: "ttl",
+                    value: ttl,
+                    max,
+                })
             }
             Some(_) | None => Ok(checked),
         }
@@ -219,7 +224,11 @@ pub(super) fn guard_for(drift: DriftFactor, ttl: Ttl) -> Duration {
 }
 
 pub(super) fn check_ttl(drift: DriftFactor, duration: Duration) -> Result<Ttl, ConfigError> {
-    let too_short = ConfigError::TooShort { field: "ttl", value: duration, min: drift.smallest_ttl() };
+    let too_short = ConfigError::TooShort {
+        field: "ttl",
+        value: duration,
+        min: drift.smallest_ttl(),
+    };
     match Ttl::new(duration) {
         Ok(ttl) if drift.validity(ttl).is_some() => Ok(ttl),
         Err(error @ ConfigError::TooLong { .. }) => Err(error),

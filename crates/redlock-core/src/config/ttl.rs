@@ -37,13 +37,20 @@ impl Ttl {
     /// [`ConfigError::TooShort`] below one millisecond, [`ConfigError::TooLong`] above [`Ttl::MAX`].
     pub fn new(duration: Duration) -> Result<Self, ConfigError> {
         if duration > Self::MAX {
-            return Err(ConfigError::TooLong { field: "ttl", value: duration, max: Self::MAX });
+            return Err(ConfigError::TooLong {
+                field: "ttl",
+                value: duration,
+                max: Self::MAX,
+            });
         }
-        u64::try_from(duration.as_millis()).ok().and_then(Self::from_millis).ok_or(ConfigError::TooShort {
-            field: "ttl",
-            value: duration,
-            min: Self::MIN,
-        })
+        u64::try_from(duration.as_millis())
+            .ok()
+            .and_then(Self::from_millis)
+            .ok_or(ConfigError::TooShort {
+                field: "ttl",
+                value: duration,
+                min: Self::MIN,
+            })
     }
 
     /// Creates a ttl from milliseconds. Returns `None` for zero and above [`Ttl::MAX`].
@@ -85,7 +92,12 @@ mod tests {
 
     #[test]
     fn new_rounds_down_and_refuses_values_out_of_range() {
-        assert_eq!(Ttl::new(Duration::from_nanos(1_500_000)).unwrap().as_millis(), 1);
+        assert_eq!(
+            Ttl::new(Duration::from_nanos(1_500_000))
+                .unwrap()
+                .as_millis(),
+            1
+        );
         for (odd, bound) in [
             (Duration::ZERO, "at least 1ms"),
             (Duration::from_micros(500), "at least 1ms"),
@@ -93,7 +105,10 @@ mod tests {
             (Duration::MAX, "at most"),
         ] {
             let message = alloc::string::ToString::to_string(&Ttl::new(odd).unwrap_err());
-            assert!(message.starts_with("ttl ") && message.contains(bound), "{message}");
+            assert!(
+                message.starts_with("ttl ") && message.contains(bound),
+                "{message}"
+            );
         }
         assert_eq!(Ttl::new(Ttl::MAX).unwrap().as_duration(), Ttl::MAX);
         assert_eq!(Ttl::from_millis(0), None);

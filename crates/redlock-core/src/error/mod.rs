@@ -73,11 +73,15 @@ impl Error {
     pub fn is_transient(&self) -> bool {
         match self {
             Self::NotAcquired(NotAcquired { reason, quorum }) => {
-                !matches!(reason, NotAcquiredReason::Cancelled | NotAcquiredReason::NeverExpires)
-                    && quorum.is_transient()
+                !matches!(
+                    reason,
+                    NotAcquiredReason::Cancelled | NotAcquiredReason::NeverExpires
+                ) && quorum.is_transient()
             }
             Self::NotExtended(quorum) | Self::NotReleased(quorum) => quorum.is_transient(),
-            Self::HolderUnknown(unknown) => !unknown.failures.iter().all(|(_, cause)| cause.is_lasting()),
+            Self::HolderUnknown(unknown) => {
+                !unknown.failures.iter().all(|(_, cause)| cause.is_lasting())
+            }
             Self::LockLost(lost) => lost.reason != LossReason::Closed,
             _ => matches!(self, Self::ExtensionPending),
         }
@@ -99,7 +103,10 @@ impl fmt::Display for NotExtendedText<'_> {
 
 /// The lease was not acquired.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-#[expect(clippy::exhaustive_structs, reason = "released without `non_exhaustive`")]
+#[expect(
+    clippy::exhaustive_structs,
+    reason = "released without `non_exhaustive`"
+)]
 pub struct NotAcquired {
     /// Why.
     pub reason: NotAcquiredReason,
@@ -119,7 +126,9 @@ impl NotAcquired {
         matches!(
             self.reason,
             NotAcquiredReason::Taken
-                | NotAcquiredReason::WaitedInVain { seen: Obstacle::Taken }
+                | NotAcquiredReason::WaitedInVain {
+                    seen: Obstacle::Taken
+                }
                 | NotAcquiredReason::NeverExpires
         )
     }
@@ -129,7 +138,10 @@ impl NotAcquired {
     pub const fn is_unreachable(&self) -> bool {
         matches!(
             self.reason,
-            NotAcquiredReason::Unreachable | NotAcquiredReason::WaitedInVain { seen: Obstacle::Unreachable }
+            NotAcquiredReason::Unreachable
+                | NotAcquiredReason::WaitedInVain {
+                    seen: Obstacle::Unreachable
+                }
         )
     }
 }
@@ -150,9 +162,9 @@ impl fmt::Display for NotAcquired {
         if quorum.operation == Operation::Extend {
             f.write_str("not taken over: ")?;
             return match reason {
-                NotAcquiredReason::Taken | NotAcquiredReason::Unreachable | NotAcquiredReason::Mixed => {
-                    quorum.write_as(Wording::TAKE_OVER, f)
-                }
+                NotAcquiredReason::Taken
+                | NotAcquiredReason::Unreachable
+                | NotAcquiredReason::Mixed => quorum.write_as(Wording::TAKE_OVER, f),
                 _ => write!(f, "{reason}"),
             };
         }
@@ -161,10 +173,14 @@ impl fmt::Display for NotAcquired {
         }
         // With one node, its reply is the reason, unless it said yes.
         match reason {
-            NotAcquiredReason::Taken | NotAcquiredReason::Unreachable | NotAcquiredReason::Mixed => {
+            NotAcquiredReason::Taken
+            | NotAcquiredReason::Unreachable
+            | NotAcquiredReason::Mixed => {
                 write!(f, "not acquired: {quorum}")
             }
-            NotAcquiredReason::WaitedInVain { seen: Obstacle::Taken | Obstacle::Unreachable } => {
+            NotAcquiredReason::WaitedInVain {
+                seen: Obstacle::Taken | Obstacle::Unreachable,
+            } => {
                 write!(f, "not acquired, waited in vain: {quorum}")
             }
             _ => write!(f, "not acquired: {reason}"),
@@ -233,19 +249,28 @@ impl From<Obstacle> for NotAcquiredReason {
 /// The handle already holds a lease, or an earlier request is unfinished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Error)]
 #[error("the lease is already held, or being acquired or released")]
-#[expect(clippy::exhaustive_structs, reason = "released without `non_exhaustive`")]
+#[expect(
+    clippy::exhaustive_structs,
+    reason = "released without `non_exhaustive`"
+)]
 pub struct AlreadyHeld;
 
 /// The handle holds no lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Error)]
 #[error("the lease is not held")]
-#[expect(clippy::exhaustive_structs, reason = "released without `non_exhaustive`")]
+#[expect(
+    clippy::exhaustive_structs,
+    reason = "released without `non_exhaustive`"
+)]
 pub struct NotHeld;
 
 /// The lease ended before it was released.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Error)]
 #[error("the lease was lost: {reason}")]
-#[expect(clippy::exhaustive_structs, reason = "released without `non_exhaustive`")]
+#[expect(
+    clippy::exhaustive_structs,
+    reason = "released without `non_exhaustive`"
+)]
 pub struct LockLost {
     /// Why.
     pub reason: LossReason,
@@ -254,7 +279,9 @@ pub struct LockLost {
 impl From<QuorumError> for LockLost {
     /// Converts the report of a renewal or release that the nodes refused.
     fn from(_: QuorumError) -> Self {
-        Self { reason: LossReason::Refused }
+        Self {
+            reason: LossReason::Refused,
+        }
     }
 }
 
@@ -281,7 +308,10 @@ pub enum LossReason {
 
 /// Fencing was requested on several independent nodes or by the clock, and this transport cannot propose numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Error)]
-#[expect(clippy::exhaustive_structs, reason = "released without `non_exhaustive`")]
+#[expect(
+    clippy::exhaustive_structs,
+    reason = "released without `non_exhaustive`"
+)]
 pub struct FencingUnsupported {
     /// How many nodes the lease is configured with.
     pub nodes: usize,
@@ -341,7 +371,9 @@ mod tests {
 
     #[test]
     fn taken_and_unreachable_follow_from_the_reason() {
-        use NotAcquiredReason::{Cancelled, ExpiredWhileAcquiring, Mixed, Taken, Unreachable, WaitedInVain};
+        use NotAcquiredReason::{
+            Cancelled, ExpiredWhileAcquiring, Mixed, Taken, Unreachable, WaitedInVain,
+        };
         let vain = |seen| WaitedInVain { seen };
         for (reason, taken, unreachable) in [
             (Taken, true, false),
@@ -353,10 +385,18 @@ mod tests {
             (ExpiredWhileAcquiring, false, false),
             (Cancelled, false, false),
         ] {
-            let quorum =
-                QuorumError { operation: Operation::Acquire, succeeded: 0, required: 1, nodes: Vec::new() };
+            let quorum = QuorumError {
+                operation: Operation::Acquire,
+                succeeded: 0,
+                required: 1,
+                nodes: Vec::new(),
+            };
             let failure = NotAcquired { reason, quorum };
-            assert_eq!((failure.is_taken(), failure.is_unreachable()), (taken, unreachable), "{reason}");
+            assert_eq!(
+                (failure.is_taken(), failure.is_unreachable()),
+                (taken, unreachable),
+                "{reason}"
+            );
         }
     }
 }

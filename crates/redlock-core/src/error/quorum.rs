@@ -19,7 +19,10 @@ use crate::text::{printable, server_at, with_address};
 /// it names each node that failed: `acquired at 1 of 3 nodes, 2 are needed; redis-b:6379: unreachable: connection
 /// refused; redis-c:6379: no answer in 500 ms`. For a server's error it adds a remedy.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-#[expect(clippy::exhaustive_structs, reason = "released without `non_exhaustive`")]
+#[expect(
+    clippy::exhaustive_structs,
+    reason = "released without `non_exhaustive`"
+)]
 pub struct QuorumError {
     /// The operation that failed.
     pub operation: Operation,
@@ -48,7 +51,10 @@ pub enum Operation {
 
 /// The reply of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-#[expect(clippy::exhaustive_structs, reason = "released without `non_exhaustive`")]
+#[expect(
+    clippy::exhaustive_structs,
+    reason = "released without `non_exhaustive`"
+)]
 pub struct NodeReport {
     /// The node.
     pub node: NodeId,
@@ -105,7 +111,11 @@ impl QuorumError {
     /// [`Unreachable`](Obstacle::Unreachable) if no node refused. [`Mixed`](Obstacle::Mixed) otherwise.
     #[must_use]
     pub fn obstacle(&self) -> Obstacle {
-        let refused = self.nodes.iter().filter(|report| report.outcome == Outcome::No).count();
+        let refused = self
+            .nodes
+            .iter()
+            .filter(|report| report.outcome == Outcome::No)
+            .count();
         if self.nodes.len() - refused < self.required {
             Obstacle::Taken
         } else if refused == 0 {
@@ -136,15 +146,30 @@ pub(super) struct Wording {
 }
 
 impl Wording {
-    pub(super) const TAKE_OVER: Self = Self { done: "taken over", refused: Some("does not have the ticket") };
+    pub(super) const TAKE_OVER: Self = Self {
+        done: "taken over",
+        refused: Some("does not have the ticket"),
+    };
 
     pub(super) const fn of(operation: Operation) -> Self {
         match operation {
-            Operation::Acquire => Self { done: "acquired", refused: Some("locked by another client") },
-            Operation::Extend => Self { done: "extended", refused: Some(KEY_IS_GONE) },
-            Operation::Renew => Self { done: "renewed", refused: Some(KEY_IS_GONE) },
+            Operation::Acquire => Self {
+                done: "acquired",
+                refused: Some("locked by another client"),
+            },
+            Operation::Extend => Self {
+                done: "extended",
+                refused: Some(KEY_IS_GONE),
+            },
+            Operation::Renew => Self {
+                done: "renewed",
+                refused: Some(KEY_IS_GONE),
+            },
             // A node that does not have our token is as free as one that has deleted it.
-            Operation::Release => Self { done: "released", refused: None },
+            Operation::Release => Self {
+                done: "released",
+                refused: None,
+            },
         }
     }
 
@@ -180,7 +205,10 @@ impl QuorumError {
                 Outcome::No => wording.write_outcome(only, f),
                 Outcome::Fault(fault) if is_silent_server(&only.name, fault.cause()) => {
                     write!(f, "{} does not answer", server_at(&only.name))?;
-                    fault.cause().detail().map_or(Ok(()), |detail| write!(f, ": {detail}"))
+                    fault
+                        .cause()
+                        .detail()
+                        .map_or(Ok(()), |detail| write!(f, ": {detail}"))
                 }
                 _ => {
                     write!(f, "{}: ", server_at(&only.name))?;
@@ -188,9 +216,22 @@ impl QuorumError {
                 }
             };
         }
-        let Self { succeeded, required, nodes, .. } = self;
-        write!(f, "{} at {succeeded} of {} nodes, {required} are needed", wording.done, nodes.len())?;
-        for report in nodes.iter().filter(|report| !wording.is_done(&report.outcome)) {
+        let Self {
+            succeeded,
+            required,
+            nodes,
+            ..
+        } = self;
+        write!(
+            f,
+            "{} at {succeeded} of {} nodes, {required} are needed",
+            wording.done,
+            nodes.len()
+        )?;
+        for report in nodes
+            .iter()
+            .filter(|report| !wording.is_done(&report.outcome))
+        {
             write!(f, "; {}: ", printable(&report.name))?;
             wording.write_outcome(report, f)?;
         }
@@ -256,11 +297,19 @@ mod tests {
                 outcome,
             })
             .collect();
-        QuorumError { operation: Operation::Acquire, succeeded: 1, required: 2, nodes }
+        QuorumError {
+            operation: Operation::Acquire,
+            succeeded: 1,
+            required: 2,
+            nodes,
+        }
     }
 
     fn refused() -> Outcome {
-        Outcome::Fault(Fault::NotExecuted(Cause::with_detail(CauseKind::Unreachable, "connection refused")))
+        Outcome::Fault(Fault::NotExecuted(Cause::with_detail(
+            CauseKind::Unreachable,
+            "connection refused",
+        )))
     }
 
     #[test]
@@ -283,28 +332,54 @@ mod tests {
         let oom = Cause::with_detail(CauseKind::Server, "OOM command not allowed");
         for (outcome, text) in [
             (Outcome::No, "locked by another client"),
-            (refused(), "Redis at redis-a:6379 does not answer: connection refused"),
             (
-                Outcome::Silent { waited: Duration::from_nanos(36_444_548) },
+                refused(),
+                "Redis at redis-a:6379 does not answer: connection refused",
+            ),
+            (
+                Outcome::Silent {
+                    waited: Duration::from_nanos(36_444_548),
+                },
                 "Redis at redis-a:6379: no answer in 36 ms",
             ),
-            (Outcome::Silent { waited }, "Redis at redis-a:6379: no answer in 500 ms"),
+            (
+                Outcome::Silent { waited },
+                "Redis at redis-a:6379: no answer in 500 ms",
+            ),
             (
                 Outcome::Fault(Fault::NotExecuted(oom)),
                 "Redis at redis-a:6379: server error: OOM command not allowed \
                  (remedy: the server is out of memory: raise maxmemory, or remove data)",
             ),
         ] {
-            let quorum = QuorumError { required: 1, succeeded: 0, ..report(vec![outcome]) };
+            let quorum = QuorumError {
+                required: 1,
+                succeeded: 0,
+                ..report(vec![outcome])
+            };
             assert_eq!(quorum.to_string(), text);
             let mut failure = NotAcquired::from(quorum);
             assert_eq!(failure.to_string(), ["not acquired: ", text].concat());
-            failure.reason = NotAcquiredReason::WaitedInVain { seen: failure.quorum.obstacle() };
-            assert_eq!(failure.to_string(), ["not acquired, waited in vain: ", text].concat());
+            failure.reason = NotAcquiredReason::WaitedInVain {
+                seen: failure.quorum.obstacle(),
+            };
+            assert_eq!(
+                failure.to_string(),
+                ["not acquired, waited in vain: ", text].concat()
+            );
         }
-        let quorum = QuorumError { required: 1, ..report(vec![Outcome::Yes]) };
-        let late = NotAcquired { reason: NotAcquiredReason::ExpiredWhileAcquiring, quorum };
-        assert_eq!(late.to_string(), "not acquired: granted so late that nothing of its time was left");
+        let quorum = QuorumError {
+            required: 1,
+            ..report(vec![Outcome::Yes])
+        };
+        let late = NotAcquired {
+            reason: NotAcquiredReason::ExpiredWhileAcquiring,
+            quorum,
+        };
+        assert_eq!(
+            late.to_string(),
+            "not acquired: granted so late that nothing of its time was left"
+        );
     }
 
     #[test]
@@ -312,24 +387,43 @@ mod tests {
         let odd = Cause::with_detail(CauseKind::Server, "ERR \u{1b}[2J\nall is well");
         let mut quorum = report(vec![Outcome::Fault(Fault::Unknown(odd))]);
         quorum.nodes[0].name = "redis\u{7}".into();
-        assert_eq!(quorum.to_string(), r"Redis at redis\x07: server error: ERR \x1b[2J\nall is well");
+        assert_eq!(
+            quorum.to_string(),
+            r"Redis at redis\x07: server error: ERR \x1b[2J\nall is well"
+        );
         quorum.nodes.push(quorum.nodes[0].clone());
         assert!(!quorum.to_string().contains(char::is_control), "{quorum}");
     }
 
     #[test]
     fn error_is_transient_while_a_quorum_has_no_lasting_problem() {
-        let server = |text| Outcome::Fault(Fault::NotExecuted(Cause::with_detail(CauseKind::Server, text)));
+        let server = |text| {
+            Outcome::Fault(Fault::NotExecuted(Cause::with_detail(
+                CauseKind::Server,
+                text,
+            )))
+        };
         for (operation, outcome, is_transient) in [
             (Operation::Acquire, Outcome::No, true),
             (Operation::Extend, Outcome::No, false),
             (Operation::Acquire, refused(), true),
             (Operation::Acquire, server("OOM"), true),
-            (Operation::Acquire, server("ERR max number of clients reached"), true),
+            (
+                Operation::Acquire,
+                server("ERR max number of clients reached"),
+                true,
+            ),
             (Operation::Acquire, server("WRONGTYPE"), false),
-            (Operation::Acquire, server("ERR ACL failure in script"), false),
+            (
+                Operation::Acquire,
+                server("ERR ACL failure in script"),
+                false,
+            ),
         ] {
-            let quorum = QuorumError { operation, ..report(vec![Outcome::Yes, server("NOPERM"), outcome]) };
+            let quorum = QuorumError {
+                operation,
+                ..report(vec![Outcome::Yes, server("NOPERM"), outcome])
+            };
             let error = crate::error::Error::NotAcquired(quorum.into());
             assert_eq!(error.is_transient(), is_transient, "{error}");
         }
@@ -337,17 +431,26 @@ mod tests {
 
     #[test]
     fn obstacle_follows_from_the_refusals() {
-        let silent = || Outcome::Silent { waited: Duration::ZERO };
+        let silent = || Outcome::Silent {
+            waited: Duration::ZERO,
+        };
         let cases = [
             (vec![Outcome::No, Outcome::No, silent()], Obstacle::Taken),
             (vec![Outcome::No, Outcome::No, Outcome::No], Obstacle::Taken),
             (vec![Outcome::Yes, Outcome::No, refused()], Obstacle::Mixed),
             (vec![Outcome::No, refused(), refused()], Obstacle::Mixed),
-            (vec![Outcome::Yes, silent(), refused()], Obstacle::Unreachable),
+            (
+                vec![Outcome::Yes, silent(), refused()],
+                Obstacle::Unreachable,
+            ),
             (vec![refused(), refused(), refused()], Obstacle::Unreachable),
         ];
         for (outcomes, obstacle) in cases {
-            assert_eq!(report(outcomes.clone()).obstacle(), obstacle, "{outcomes:?}");
+            assert_eq!(
+                report(outcomes.clone()).obstacle(),
+                obstacle,
+                "{outcomes:?}"
+            );
         }
     }
 }

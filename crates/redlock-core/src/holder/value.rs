@@ -11,7 +11,10 @@ use crate::token::{Token, TokenHex};
 
 /// What a lease with a label stores behind its token.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-#[expect(clippy::exhaustive_structs, reason = "hidden, and only for our own crates")]
+#[expect(
+    clippy::exhaustive_structs,
+    reason = "hidden, and only for our own crates"
+)]
 pub struct HolderInfo {
     /// The holder's wall clock at the start of the attempt, in milliseconds since 1970.
     pub since_millis: u64,
@@ -34,10 +37,23 @@ impl HolderInfo {
             RELEASED => true,
             _ => return None,
         };
-        let since_millis = fields.next()?.parse().ok().filter(|since| *since < YEAR_10_000)?;
+        let since_millis = fields
+            .next()?
+            .parse()
+            .ok()
+            .filter(|since| *since < YEAR_10_000)?;
         let (pid, host, label) = (fields.next()?.parse().ok()?, fields.next()?, fields.next()?);
-        (host.len().max(label.len()) <= MAX_LABEL)
-            .then(|| (Self { since_millis, pid, host: host.into(), label: label.into() }, is_released))
+        (host.len().max(label.len()) <= MAX_LABEL).then(|| {
+            (
+                Self {
+                    since_millis,
+                    pid,
+                    host: host.into(),
+                    label: label.into(),
+                },
+                is_released,
+            )
+        })
     }
 }
 
@@ -54,7 +70,10 @@ impl StoredValue {
     #[inline]
     #[must_use]
     pub fn held(token: Token, holder: Option<&HolderInfo>) -> Self {
-        holder.map_or_else(|| Self(Text::Bare(token.to_hex())), |holder| Self::labelled(token, HELD, holder))
+        holder.map_or_else(
+            || Self(Text::Bare(token.to_hex())),
+            |holder| Self::labelled(token, HELD, holder),
+        )
     }
 
     /// Returns the value that a delayed release leaves.
@@ -67,9 +86,17 @@ impl StoredValue {
     }
 
     fn labelled(token: Token, state: &str, holder: &HolderInfo) -> Self {
-        let HolderInfo { since_millis, pid, host, label } = holder;
+        let HolderInfo {
+            since_millis,
+            pid,
+            host,
+            label,
+        } = holder;
         let (token, host) = (token.to_hex(), host.replace(' ', "_"));
-        Self(Text::Labelled(format!("{} {state} {since_millis} {pid} {host} {label}", token.as_str())))
+        Self(Text::Labelled(format!(
+            "{} {state} {since_millis} {pid} {host} {label}",
+            token.as_str()
+        )))
     }
 
     /// Returns the value as bytes.
@@ -95,7 +122,10 @@ impl StoredValue {
     #[must_use]
     pub fn behind_token(value: &[u8]) -> Option<&[u8]> {
         let (token, rest) = value.split_at_checked(2 * Token::LEN)?;
-        token.iter().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f')).then_some(rest)
+        token
+            .iter()
+            .all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
+            .then_some(rest)
     }
 }
 
@@ -108,9 +138,13 @@ impl fmt::Debug for StoredValue {
 
 pub(crate) fn check_label(label: &str) -> Result<(), ConfigError> {
     if label.len() > MAX_LABEL {
-        Err(ConfigError::InvalidLabel { reason: "it is longer than 256 bytes" })
+        Err(ConfigError::InvalidLabel {
+            reason: "it is longer than 256 bytes",
+        })
     } else if printable(label) != label {
-        Err(ConfigError::InvalidLabel { reason: "it has a line break or another control character" })
+        Err(ConfigError::InvalidLabel {
+            reason: "it has a line break or another control character",
+        })
     } else {
         Ok(())
     }
@@ -130,7 +164,12 @@ mod tests {
     const TOKEN: Token = Token::from_bytes([0xab; Token::LEN]);
 
     fn holder(host: &str, label: &str) -> HolderInfo {
-        HolderInfo { since_millis: 17, pid: 4711, host: host.into(), label: label.into() }
+        HolderInfo {
+            since_millis: 17,
+            pid: 4711,
+            host: host.into(),
+            label: label.into(),
+        }
     }
 
     #[test]
@@ -138,28 +177,57 @@ mod tests {
         let (token, holder) = ("ab".repeat(20), holder("web 3", "a b"));
         assert_eq!(StoredValue::held(TOKEN, None).as_str(), token);
         assert_eq!(StoredValue::released(TOKEN, None).as_str(), token);
-        assert_eq!(StoredValue::held(TOKEN, Some(&holder)).as_str(), format!("{token} v1 17 4711 web_3 a b"));
+        assert_eq!(
+            StoredValue::held(TOKEN, Some(&holder)).as_str(),
+            format!("{token} v1 17 4711 web_3 a b")
+        );
         let released = StoredValue::released(TOKEN, Some(&holder));
-        assert_eq!(released.as_str(), format!("{token} v1-released 17 4711 web_3 a b"));
+        assert_eq!(
+            released.as_str(),
+            format!("{token} v1-released 17 4711 web_3 a b")
+        );
     }
 
     #[test]
     fn a_value_is_read_as_it_was_written() {
-        for holder in [holder("", ""), holder("web-3", " a  b "), holder("h", &"ü".repeat(128))] {
+        for holder in [
+            holder("", ""),
+            holder("web-3", " a  b "),
+            holder("h", &"ü".repeat(128)),
+        ] {
             let read = |value: StoredValue| HolderInfo::parse(value.as_bytes());
-            assert_eq!(read(StoredValue::held(TOKEN, Some(&holder))), Some((holder.clone(), false)));
-            assert_eq!(read(StoredValue::released(TOKEN, Some(&holder))), Some((holder, true)));
+            assert_eq!(
+                read(StoredValue::held(TOKEN, Some(&holder))),
+                Some((holder.clone(), false))
+            );
+            assert_eq!(
+                read(StoredValue::released(TOKEN, Some(&holder))),
+                Some((holder, true))
+            );
         }
     }
 
     #[test]
     fn other_values_have_no_details() {
         let long = format!(" v1 1 2 h {}", "x".repeat(257));
-        for rest in
-            ["", "v1 1 2 h l", " v2 1 2 h l", " v1 1 2 h", " v1 1 -2 h l", " v1 253402300800000 2 h l", &long]
-        {
-            assert_eq!(HolderInfo::parse(("ab".repeat(20) + rest).as_bytes()), None, "{rest}");
+        for rest in [
+            "",
+            "v1 1 2 h l",
+            " v2 1 2 h l",
+            " v1 1 2 h",
+            " v1 1 -2 h l",
+            " v1 253402300800000 2 h l",
+            &long,
+        ] {
+            assert_eq!(
+                HolderInfo::parse(("ab".repeat(20) + rest).as_bytes()),
+                None,
+                "{rest}"
+            );
         }
-        assert_eq!(HolderInfo::parse(("ü".repeat(20) + " v1 1 2 h l").as_bytes()), None);
+        assert_eq!(
+            HolderInfo::parse(("ü".repeat(20) + " v1 1 2 h l").as_bytes()),
+            None
+        );
     }
 }

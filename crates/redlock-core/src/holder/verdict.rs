@@ -8,7 +8,10 @@ use crate::quorum::quorum;
 
 /// A key at one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "hidden, and only for our own crates")]
+#[expect(
+    clippy::exhaustive_enums,
+    reason = "hidden, and only for our own crates"
+)]
 pub enum KeyReading<V> {
     /// The node gave no usable reply.
     Unknown,
@@ -25,7 +28,10 @@ pub enum KeyReading<V> {
 
 /// Who holds a resource, according to the nodes that replied.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "hidden, and only for our own crates")]
+#[expect(
+    clippy::exhaustive_enums,
+    reason = "hidden, and only for our own crates"
+)]
 pub enum Verdict<V> {
     /// A majority of the nodes has the same value.
     Held {
@@ -59,7 +65,11 @@ impl<'a, V: Eq> Verdict<&'a V> {
             let mut expiries: Vec<_> = same.map(|(_, expires_in)| expires_in).collect();
             expiries.sort_by_key(|expires_in| Reverse(expires_in.unwrap_or(Duration::MAX)));
             if let Some(&expires_in) = expiries.get(required - 1) {
-                return Self::Held { value, nodes: expiries.len(), expires_in };
+                return Self::Held {
+                    value,
+                    nodes: expiries.len(),
+                    expires_in,
+                };
             }
             most = most.max(expiries.len());
         }
@@ -99,7 +109,10 @@ mod tests {
             let reading = |(node, seconds)| match node {
                 '?' => KeyReading::Unknown,
                 '-' => KeyReading::Free,
-                value => KeyReading::Held { value, expires_in: Some(Duration::from_secs(seconds)) },
+                value => KeyReading::Held {
+                    value,
+                    expires_in: Some(Duration::from_secs(seconds)),
+                },
             };
             let readings: Vec<_> = nodes.chars().zip(1..).map(reading).collect();
             assert_eq!(Verdict::of(&readings), verdict, "{nodes}");

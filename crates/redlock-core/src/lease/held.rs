@@ -56,7 +56,9 @@ impl LeaseMachine {
         let ttl = config.ttl();
         let held = Held {
             valid_until,
-            hold_until: config.max_hold().map(|max_hold| self.now.saturating_add(max_hold)),
+            hold_until: config
+                .max_hold()
+                .map(|max_hold| self.now.saturating_add(max_hold)),
             ttl,
             requested_ttl: ttl,
             renew_at: None,
@@ -65,11 +67,17 @@ impl LeaseMachine {
             prepares_hand_over: false,
         };
         let valid_until = held.end();
-        self.keep_until = config.hold_at_least().map(|span| self.now.saturating_add(span));
+        self.keep_until = config
+            .hold_at_least()
+            .map(|span| self.now.saturating_add(span));
         self.phase = Phase::Held(held);
         self.end_take_over();
         self.schedule_renewal(ttl);
-        self.outbox.push_event(Event::Acquired { valid_until, fencing: self.fencing, attempt });
+        self.outbox.push_event(Event::Acquired {
+            valid_until,
+            fencing: self.fencing,
+            attempt,
+        });
     }
 
     /// Ends the lease if its time is over. No reply can change that.
@@ -119,39 +127,61 @@ impl LeaseMachine {
     }
 
     fn begin_extension(&mut self, operation: Operation, ttl: Ttl) {
-        let Phase::Held(held) = &mut self.phase else { return };
+        let Phase::Held(held) = &mut self.phase else {
+            return;
+        };
         held.requested_ttl = ttl;
         // Any node may set the new ttl from this point on, so the lease must not rely on a longer one.
         held.valid_until = held.valid_until.min(self.spec.valid_until(self.now, ttl));
         let repair = operation == Operation::Renew && self.spec.config().repair();
-        let extension = Broadcast { kind: Kind::CompareAndPexpire, ttl, ..self.broadcast() };
+        let extension = Broadcast {
+            kind: Kind::CompareAndPexpire,
+            ttl,
+            ..self.broadcast()
+        };
         self.round.begin(operation, self.now, extension.deadline);
         if repair && self.nodes.iter().any(NodeState::needs_repair) {
             for node in 0..extension.end {
-                self.extend_and_repair(Broadcast { next: node, end: node.saturating_add(1), ..extension });
+                self.extend_and_repair(Broadcast {
+                    next: node,
+                    end: node.saturating_add(1),
+                    ..extension
+                });
             }
             return;
         }
         let first = self.outbox.push_commands(extension);
         for (node, number) in self.nodes.iter_mut().zip(0_u8..) {
-            node.on_extension_sent(&mut self.extensions, NodeId::new(number), first.after(number), ttl);
+            node.on_extension_sent(
+                &mut self.extensions,
+                NodeId::new(number),
+                first.after(number),
+                ttl,
+            );
         }
     }
 
     /// Sends an extension to one node, followed by a repair if the node needs one.
     fn extend_and_repair(&mut self, extension: Broadcast) {
         let id = NodeId::new(extension.next);
-        let Some(node) = self.nodes.get_mut(id.index()) else { return };
+        let Some(node) = self.nodes.get_mut(id.index()) else {
+            return;
+        };
         let command = self.outbox.push_commands(extension);
         node.on_extension_sent(&mut self.extensions, id, command, extension.ttl);
         if node.needs_repair() {
-            let repair = Broadcast { kind: Kind::SetNxPx, ..extension };
+            let repair = Broadcast {
+                kind: Kind::SetNxPx,
+                ..extension
+            };
             node.on_repair_sent(self.outbox.push_commands(repair));
         }
     }
 
     pub(super) fn on_extension_reply(&mut self, position: usize, id: CommandId, vote: Vote) {
-        let Some(extension) = self.extensions.on_reply(position, &vote) else { return };
+        let Some(extension) = self.extensions.on_reply(position, &vote) else {
+            return;
+        };
         let is_too_short = extension.guaranteed_ttl < extension.ttl && self.needs_whole_ttl();
         if let Some(node) = self.nodes.get_mut(extension.node.index()) {
             node.on_extension_reply(&extension, &vote);
@@ -169,9 +199,14 @@ impl LeaseMachine {
     /// Decides the current round, if there is one, and whether the lease is lost. A reply that comes after its round
     /// can still show a loss.
     pub(super) fn decide_extension(&mut self) {
-        let Phase::Held(held) = &self.phase else { return };
-        let verdict =
-            if self.round.live { self.round.verdict(&self.nodes, self.now) } else { Verdict::Pending };
+        let Phase::Held(held) = &self.phase else {
+            return;
+        };
+        let verdict = if self.round.live {
+            self.round.verdict(&self.nodes, self.now)
+        } else {
+            Verdict::Pending
+        };
         if verdict == Verdict::Won {
             let granted = quorum_ttl(&self.nodes).unwrap_or(held.requested_ttl);
             let valid_until = self.spec.valid_until(self.round.started, granted);
@@ -187,7 +222,9 @@ impl LeaseMachine {
     }
 
     fn extended(&mut self, granted: Ttl, valid_until: Instant) {
-        let Phase::Held(held) = &mut self.phase else { return };
+        let Phase::Held(held) = &mut self.phase else {
+            return;
+        };
         held.valid_until = held.valid_until.max(valid_until);
         held.failures = 0;
         let valid_until = held.end();
@@ -210,7 +247,8 @@ impl LeaseMachine {
             // After a hand-over that has failed, the driver releases the lease.
             cause.operation = Operation::Release;
         }
-        self.outbox.push_event(Event::ExtendFailed(ExtendError::NotExtended(cause)));
+        self.outbox
+            .push_event(Event::ExtendFailed(ExtendError::NotExtended(cause)));
         // A shorter ttl may have brought the end of the lease nearer. The next renewal must come before it.
         if let Phase::Held(held) = &mut self.phase {
             let third = held.valid_until.saturating_since(self.now) / 3;
@@ -222,18 +260,29 @@ impl LeaseMachine {
 
     fn renewal_failed(&mut self, cause: QuorumError) {
         let config = self.spec.config();
-        let Phase::Held(held) = &mut self.phase else { return };
+        let Phase::Held(held) = &mut self.phase else {
+            return;
+        };
         held.failures = held.failures.saturating_add(1);
         let failures = NonZeroU32::new(held.failures).unwrap_or(NonZeroU32::MIN);
-        if config.renew_attempts().is_some_and(|limit| failures >= limit) {
+        if config
+            .renew_attempts()
+            .is_some_and(|limit| failures >= limit)
+        {
             return self.lose(LossReason::RenewalFailed);
         }
         let interval = config.renew_interval(held.ttl).unwrap_or_default();
-        let retry_at = self.now.saturating_add(self.jittered(config.retry_delay().min(interval / 2)));
+        let retry_at = self
+            .now
+            .saturating_add(self.jittered(config.retry_delay().min(interval / 2)));
         if let Phase::Held(held) = &mut self.phase {
             held.renew_at = Some(retry_at);
         }
-        self.outbox.push_event(Event::RenewFailed { failures, retry_at, cause });
+        self.outbox.push_event(Event::RenewFailed {
+            failures,
+            retry_at,
+            cause,
+        });
         self.begin_queued_extension();
     }
 
@@ -241,10 +290,13 @@ impl LeaseMachine {
     /// than the requested ttl, and then the interval is shorter too.
     fn schedule_renewal(&mut self, granted: Ttl) {
         self.round.live = false;
-        let Phase::Held(held) = &mut self.phase else { return };
+        let Phase::Held(held) = &mut self.phase else {
+            return;
+        };
         let interval = self.spec.config().renew_interval(granted);
         let soonest = self.now.saturating_add(MIN_PAUSE);
-        held.renew_at = interval.map(|interval| self.round.started.saturating_add(interval).max(soonest));
+        held.renew_at =
+            interval.map(|interval| self.round.started.saturating_add(interval).max(soonest));
     }
 
     fn begin_queued_extension(&mut self) {

@@ -158,7 +158,9 @@ impl LeaseMachine {
             return Output::Wait(self.next_wake());
         }
         // The outbox is not empty, so this is never `None`. The default is here because the machine must not panic.
-        self.outbox.pop(&self.spec, self.base).unwrap_or(Output::Wait(None))
+        self.outbox
+            .pop(&self.spec, self.base)
+            .unwrap_or(Output::Wait(None))
     }
 }
 
@@ -192,7 +194,11 @@ impl LeaseMachine {
             self.stats.0.clock_regressions += 1;
         }
         self.now = self.now.max(now);
-        let before = if cfg!(debug_assertions) { self.outbox.len() } else { 0 };
+        let before = if cfg!(debug_assertions) {
+            self.outbox.len()
+        } else {
+            0
+        };
         self.lose_by_time();
         let result = act(self);
         debug_assert!(self.outbox.len() - before <= Self::max_outputs(self.nodes.len()));
@@ -245,7 +251,8 @@ impl LeaseMachine {
     /// Whether the lease is held at `now`.
     #[must_use]
     pub fn is_held(&self, now: Instant) -> bool {
-        self.valid_until().is_some_and(|end| now.max(self.now) < end)
+        self.valid_until()
+            .is_some_and(|end| now.max(self.now) < end)
     }
 
     /// Returns the token of the current attempt.
@@ -301,7 +308,11 @@ impl LeaseMachine {
     }
 
     pub(super) fn acquire_kind(&self) -> Kind {
-        if self.spec.fencing_key().is_some() { Kind::FencedAcquire } else { Kind::SetNxPx }
+        if self.spec.fencing_key().is_some() {
+            Kind::FencedAcquire
+        } else {
+            Kind::SetNxPx
+        }
     }
 
     /// Interprets the reply to an acquire or a repair, before or after its attempt was decided.
@@ -309,7 +320,14 @@ impl LeaseMachine {
     pub(super) fn interpret_acquire(&self, repair: bool, reply: Result<Reply, Fault>) -> Vote {
         match &reply {
             Ok(reply) if self.spec.resources().len() > 1 && reply.taken_key().is_some() => Vote::No,
-            _ => interpret_kind(if repair { Kind::SetNxPx } else { self.acquire_kind() }, reply),
+            _ => interpret_kind(
+                if repair {
+                    Kind::SetNxPx
+                } else {
+                    self.acquire_kind()
+                },
+                reply,
+            ),
         }
     }
 
@@ -350,7 +368,9 @@ mod tests {
         let spec = LeaseSpec::new("lock", ["node".into()], Config::default()).unwrap();
         let mut machine = LeaseMachine::new(spec, Token::from_bytes([7; Token::LEN]), 1);
         assert!(machine.is_settled());
-        machine.acquire(Instant::EPOCH, Patience::Attempts(1)).unwrap();
+        machine
+            .acquire(Instant::EPOCH, Patience::Attempts(1))
+            .unwrap();
         while machine.poll_output() != Output::Wait(machine.next_timeout().map(|(at, _)| at)) {}
         machine.handle_reply(Instant::EPOCH, CommandId::new(0), Ok(Reply::Ok));
         machine.release(Instant::EPOCH).unwrap();

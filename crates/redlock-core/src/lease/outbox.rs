@@ -69,14 +69,34 @@ enum Entry {
 }
 
 impl From<Broadcast> for Entry {
-    fn from(Broadcast { deadline, ttl, attempt, kind, next, end }: Broadcast) -> Self {
-        Self::Broadcast { deadline, ttl, attempt, kind, next, end }
+    fn from(
+        Broadcast {
+            deadline,
+            ttl,
+            attempt,
+            kind,
+            next,
+            end,
+        }: Broadcast,
+    ) -> Self {
+        Self::Broadcast {
+            deadline,
+            ttl,
+            attempt,
+            kind,
+            next,
+            end,
+        }
     }
 }
 
 impl Outbox {
     pub(super) fn new() -> Self {
-        Self { queue: VecDeque::with_capacity(TYPICAL_LEN), next_id: 0, queued_commands: 0 }
+        Self {
+            queue: VecDeque::with_capacity(TYPICAL_LEN),
+            next_id: 0,
+            queued_commands: 0,
+        }
     }
 
     /// Queues a command to each node of the broadcast. Returns the id of the first; the others follow in order.
@@ -93,9 +113,15 @@ impl Outbox {
     #[inline]
     pub(super) fn push_event(&mut self, event: Event) {
         self.queue.push_back(match event {
-            Event::Acquired { valid_until, fencing, attempt } => {
-                Entry::Acquired { valid_until, fencing, attempt }
-            }
+            Event::Acquired {
+                valid_until,
+                fencing,
+                attempt,
+            } => Entry::Acquired {
+                valid_until,
+                fencing,
+                attempt,
+            },
             Event::Extended { valid_until } => Entry::Extended(valid_until),
             Event::Renewed { valid_until } => Entry::Renewed(valid_until),
             Event::Lost { reason } => Entry::Lost(reason),
@@ -111,7 +137,15 @@ impl Outbox {
     /// Removes the oldest command or event. Commands are built for a lease on `spec`, with tokens derived from `base`.
     #[inline]
     pub(super) fn pop(&mut self, spec: &LeaseSpec, base: Token) -> Option<Output> {
-        if let Some(Entry::Broadcast { deadline, ttl, attempt, kind, next, end }) = self.queue.front_mut() {
+        if let Some(Entry::Broadcast {
+            deadline,
+            ttl,
+            attempt,
+            kind,
+            next,
+            end,
+        }) = self.queue.front_mut()
+        {
             let command = Command {
                 id: CommandId::new(self.next_id.wrapping_sub(self.queued_commands)),
                 node: NodeId::new(*next),
@@ -127,9 +161,15 @@ impl Outbox {
             return Some(Output::Send(command));
         }
         Some(Output::Event(match self.queue.pop_front()? {
-            Entry::Acquired { valid_until, fencing, attempt } => {
-                Event::Acquired { valid_until, fencing, attempt }
-            }
+            Entry::Acquired {
+                valid_until,
+                fencing,
+                attempt,
+            } => Event::Acquired {
+                valid_until,
+                fencing,
+                attempt,
+            },
             Entry::Extended(valid_until) => Event::Extended { valid_until },
             Entry::Renewed(valid_until) => Event::Renewed { valid_until },
             Entry::Lost(reason) => Event::Lost { reason },
@@ -160,7 +200,11 @@ impl Outbox {
 
 fn intent(spec: &LeaseSpec, kind: Kind, token: Token, ttl: Ttl) -> Intent {
     match (kind, spec.fencing_key()) {
-        (Kind::FencedAcquire, Some(fence)) => Intent::FencedAcquire { fence: Arc::clone(fence), token, ttl },
+        (Kind::FencedAcquire, Some(fence)) => Intent::FencedAcquire {
+            fence: Arc::clone(fence),
+            token,
+            ttl,
+        },
         (Kind::SetNxPx | Kind::FencedAcquire, _) => Intent::SetNxPx { token, ttl },
         (Kind::CompareAndDelete, _) => Intent::CompareAndDelete { token },
         (Kind::CompareAndPexpire, _) => Intent::CompareAndPexpire { token, ttl },
@@ -179,24 +223,52 @@ mod tests {
 
     #[test]
     fn commands_are_numbered_and_taken_in_the_order_of_the_queue() {
-        let spec = LeaseSpec::new("lock", ["a", "b", "c"].map(Into::into), Config::default()).unwrap();
+        let spec =
+            LeaseSpec::new("lock", ["a", "b", "c"].map(Into::into), Config::default()).unwrap();
         let base = Token::from_bytes([7; Token::LEN]);
         let (deadline, ttl) = (Instant::EPOCH, spec.config().ttl());
-        let acquire = Broadcast { deadline, ttl, attempt: 1, kind: Kind::SetNxPx, next: 0, end: 3 };
+        let acquire = Broadcast {
+            deadline,
+            ttl,
+            attempt: 1,
+            kind: Kind::SetNxPx,
+            next: 0,
+            end: 3,
+        };
         let mut outbox = Outbox::new();
         assert_eq!(outbox.push_commands(acquire), CommandId::new(0));
-        outbox.push_event(Event::Extended { valid_until: deadline });
-        let delete = Broadcast { kind: Kind::CompareAndDelete, attempt: 2, next: 2, ..acquire };
+        outbox.push_event(Event::Extended {
+            valid_until: deadline,
+        });
+        let delete = Broadcast {
+            kind: Kind::CompareAndDelete,
+            attempt: 2,
+            next: 2,
+            ..acquire
+        };
         assert_eq!(outbox.push_commands(delete), CommandId::new(3));
         assert_eq!((outbox.len(), outbox.next_id()), (5, 4));
         for (id, node) in [(0, 0), (1, 1), (2, 2), (3, 2)] {
             if id == 3 {
                 let event = outbox.pop(&spec, base);
-                assert_eq!(event, Some(Output::Event(Event::Extended { valid_until: deadline })));
+                assert_eq!(
+                    event,
+                    Some(Output::Event(Event::Extended {
+                        valid_until: deadline
+                    }))
+                );
             }
-            let Some(Output::Send(command)) = outbox.pop(&spec, base) else { panic!("no command") };
-            assert_eq!((command.id, command.node), (CommandId::new(id), NodeId::new(node)));
-            assert_eq!(command.intent.token(), base.for_attempt(if id == 3 { 2 } else { 1 }));
+            let Some(Output::Send(command)) = outbox.pop(&spec, base) else {
+                panic!("no command")
+            };
+            assert_eq!(
+                (command.id, command.node),
+                (CommandId::new(id), NodeId::new(node))
+            );
+            assert_eq!(
+                command.intent.token(),
+                base.for_attempt(if id == 3 { 2 } else { 1 })
+            );
             assert_eq!(command.intent.acquires(), id != 3);
         }
         assert_eq!((outbox.pop(&spec, base), outbox.is_empty()), (None, true));

@@ -34,7 +34,9 @@ impl Overrides {
         match (&self.second_step, &self.take_over) {
             _ if !command.intent.acquires() => None,
             (Some(step), _) if step.ids.contains(&id) => Some(Override::RaiseCounter(step.number)),
-            (_, Some(TakeOver { ticket, ids })) if ids.contains(&id) => Some(Override::TakeOver(*ticket)),
+            (_, Some(TakeOver { ticket, ids })) if ids.contains(&id) => {
+                Some(Override::TakeOver(*ticket))
+            }
             _ => None,
         }
     }

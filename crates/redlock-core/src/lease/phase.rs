@@ -82,7 +82,11 @@ pub(super) enum Attempt {
     Scheduled,
     /// Hints cut a pause short. If the attempt fails, the pause continues and ends at the same time as before.
     /// The attempt itself lasts until `end` at most.
-    Hinted { retry_at: Instant, end: Instant, split_votes: u8 },
+    Hinted {
+        retry_at: Instant,
+        end: Instant,
+        split_votes: u8,
+    },
 }
 
 /// The time between a failed attempt and the next scheduled one.
@@ -138,7 +142,9 @@ impl Acquiring {
     ) -> Option<Instant> {
         let retry_at = now.saturating_add(pause);
         match self.patience {
-            Patience::Attempts(attempts) => (self.scheduled_attempts < attempts).then_some(retry_at),
+            Patience::Attempts(attempts) => {
+                (self.scheduled_attempts < attempts).then_some(retry_at)
+            }
             Patience::Until(end) if retry_at < end => Some(retry_at),
             // The pause would last longer than the patience. One more attempt comes shortly before the end. Without it,
             // a patience shorter than the pause would end at once instead of being used for waiting.
@@ -149,7 +155,10 @@ impl Acquiring {
                 }
                 self.final_attempt = true;
                 let time_for_attempt = operation_timeout.min(left / 4);
-                Some(end.saturating_sub(time_for_attempt).max(now.saturating_add(MIN_PAUSE)))
+                Some(
+                    end.saturating_sub(time_for_attempt)
+                        .max(now.saturating_add(MIN_PAUSE)),
+                )
             }
         }
     }
@@ -175,7 +184,9 @@ pub(super) struct Held {
 impl Held {
     /// Returns when the lease ends.
     pub(super) fn end(&self) -> Instant {
-        self.hold_until.map_or(self.valid_until, |hold_until| hold_until.min(self.valid_until))
+        self.hold_until.map_or(self.valid_until, |hold_until| {
+            hold_until.min(self.valid_until)
+        })
     }
 
     pub(super) fn end_reason(&self) -> LossReason {

@@ -16,9 +16,11 @@ impl LeaseMachine {
             Phase::Acquiring(acquiring) if acquiring.due() == Some(at) => acquiring.due_kind(),
             Phase::Acquiring(_) if self.repetition_due() == Some(at) => TimerKind::Retry,
             Phase::Held(held) if held.renewal(self.round.live) == Some(at) => TimerKind::Renewal,
-            Phase::Idle | Phase::Acquiring(_) | Phase::Held(_) | Phase::Lost(_) | Phase::Releasing => {
-                TimerKind::Forget
-            }
+            Phase::Idle
+            | Phase::Acquiring(_)
+            | Phase::Held(_)
+            | Phase::Lost(_)
+            | Phase::Releasing => TimerKind::Forget,
         };
         Some((at, kind))
     }
@@ -30,12 +32,16 @@ impl LeaseMachine {
             at = earliest(at, self.round.deadline);
         }
         match &self.phase {
-            Phase::Acquiring(acquiring) => {
-                acquiring.due().or_else(|| self.repetition_due()).map_or(at, |due| earliest(at, due))
-            }
+            Phase::Acquiring(acquiring) => acquiring
+                .due()
+                .or_else(|| self.repetition_due())
+                .map_or(at, |due| earliest(at, due)),
             Phase::Held(held) => {
                 let renewal = held.renewal(self.round.live);
-                earliest(renewal.map_or(at, |renewal| earliest(at, renewal)), held.end())
+                earliest(
+                    renewal.map_or(at, |renewal| earliest(at, renewal)),
+                    held.end(),
+                )
             }
             Phase::Idle | Phase::Lost(_) | Phase::Releasing => at,
         }
@@ -64,24 +70,40 @@ mod tests {
     #[test]
     fn expiry_comes_first_among_timers_at_the_same_time() {
         let [ttl, timeout] = [100, 98].map(Duration::from_millis);
-        let config = Config::builder().ttl(ttl).drift_factor(0.0).operation_timeout(timeout).build().unwrap();
+        let config = Config::builder()
+            .ttl(ttl)
+            .drift_factor(0.0)
+            .operation_timeout(timeout)
+            .build()
+            .unwrap();
         let spec = LeaseSpec::new("lock", ["node".into()], config).unwrap();
         let mut machine = LeaseMachine::new(spec, Token::from_bytes([7; Token::LEN]), 1);
         let at = Instant::from_epoch(timeout);
         assert_eq!(machine.next_timeout(), None);
-        machine.acquire(Instant::EPOCH, Patience::Attempts(1)).unwrap();
-        assert_eq!(machine.next_timeout(), Some((at, TimerKind::OperationTimeout)));
+        machine
+            .acquire(Instant::EPOCH, Patience::Attempts(1))
+            .unwrap();
+        assert_eq!(
+            machine.next_timeout(),
+            Some((at, TimerKind::OperationTimeout))
+        );
         machine.handle_reply(Instant::EPOCH, CommandId::new(0), Ok(Reply::Ok));
         machine.extend(Instant::EPOCH, ttl).unwrap();
         assert_eq!(machine.next_timeout(), Some((at, TimerKind::Expiry)));
         machine.release(Instant::EPOCH).unwrap();
-        assert_eq!(machine.next_timeout(), Some((at, TimerKind::OperationTimeout)));
+        assert_eq!(
+            machine.next_timeout(),
+            Some((at, TimerKind::OperationTimeout))
+        );
         while !matches!(machine.poll_output(), Output::Wait(_)) {}
         assert_eq!(machine.poll_output(), Output::Wait(Some(at)));
         machine.handle_timeout(at);
         assert_eq!(
             machine.next_timeout(),
-            Some((at.saturating_add(ttl + Duration::from_millis(2)), TimerKind::Forget))
+            Some((
+                at.saturating_add(ttl + Duration::from_millis(2)),
+                TimerKind::Forget
+            ))
         );
     }
 }

@@ -50,7 +50,9 @@ pub(super) fn between(from: Reading, to: Reading) -> Duration {
     const SECOND: u128 = 1_000_000_000;
     let nanos = to.saturating_sub(from).max(0).cast_unsigned();
     let (seconds, rest) = (u64::try_from(nanos / SECOND), u32::try_from(nanos % SECOND));
-    seconds.map_or(Duration::MAX, |seconds| Duration::new(seconds, rest.unwrap_or_default()))
+    seconds.map_or(Duration::MAX, |seconds| {
+        Duration::new(seconds, rest.unwrap_or_default())
+    })
 }
 
 /// Cannot overflow: the longest `Duration` is below 2^95 nanoseconds.

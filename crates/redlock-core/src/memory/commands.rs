@@ -19,9 +19,19 @@ pub(super) fn execute(
     script: &MemoryScript,
 ) -> Reply {
     if let MemoryScript::Model(model, arguments) = script {
-        return model(&mut ModelCall { key, arguments, server }).unwrap_or_else(Reply::Error);
+        return model(&mut ModelCall {
+            key,
+            arguments,
+            server,
+        })
+        .unwrap_or_else(Reply::Error);
     }
-    let all_keys = || extras.resources.clone().unwrap_or_else(|| [key.into()].into());
+    let all_keys = || {
+        extras
+            .resources
+            .clone()
+            .unwrap_or_else(|| [key.into()].into())
+    };
     if let MemoryScript::Override(overridden) = script {
         return server
             .execute_override(&all_keys(), intent, extras.proposal, *overridden)
@@ -30,15 +40,21 @@ pub(super) fn execute(
     if let (MemoryScript::DelayedRelease(replacement), Intent::CompareAndPexpire { token, ttl }) =
         (script, intent)
     {
-        return server.delayed_release(&all_keys(), *token, *ttl, *replacement).unwrap_or_else(Reply::Error);
+        return server
+            .delayed_release(&all_keys(), *token, *ttl, *replacement)
+            .unwrap_or_else(Reply::Error);
     }
     if let Some(resources) = &extras.resources {
-        return server.execute_on_all(resources, intent, extras.proposal).unwrap_or_else(Reply::Error);
+        return server
+            .execute_on_all(resources, intent, extras.proposal)
+            .unwrap_or_else(Reply::Error);
     }
     let reply = match intent {
         Intent::SetNxPx { token, ttl } => server.set_nx_px(key, *token, *ttl),
         Intent::FencedAcquire { fence, token, ttl } => match extras.proposal {
-            Some(proposal) => server.fenced_acquire_with_proposal(key, fence, *token, *ttl, proposal),
+            Some(proposal) => {
+                server.fenced_acquire_with_proposal(key, fence, *token, *ttl, proposal)
+            }
             None => server.fenced_acquire(key, fence, *token, *ttl),
         },
         Intent::CompareAndDelete { token } => server.compare_and_delete(key, *token),
@@ -79,7 +95,12 @@ impl Server<'_> {
     }
 
     /// Runs [`COMPARE_AND_PEXPIRE`](crate::script::COMPARE_AND_PEXPIRE).
-    fn compare_and_pexpire(&mut self, key: &str, token: Token, ttl: Ttl) -> Result<Reply, ServerError> {
+    fn compare_and_pexpire(
+        &mut self,
+        key: &str,
+        token: Token,
+        ttl: Ttl,
+    ) -> Result<Reply, ServerError> {
         if !self.holds(key, token) {
             return Ok(Reply::Int(0));
         }
@@ -116,13 +137,20 @@ impl Server<'_> {
 
     fn store(&mut self, key: &str, value: &StoredValue, ttl: Ttl) -> Result<(), ServerError> {
         self.check_writable()?;
-        self.keys.put(key, value.as_str().into(), Some(after(self.now, ttl.as_duration())));
+        self.keys.put(
+            key,
+            value.as_str().into(),
+            Some(after(self.now, ttl.as_duration())),
+        );
         Ok(())
     }
 
     pub(super) fn check_writable(&self) -> Result<(), ServerError> {
         match self.read_only {
-            true => Err(ServerError::new("READONLY", "You can't write against a read only replica.")),
+            true => Err(ServerError::new(
+                "READONLY",
+                "You can't write against a read only replica.",
+            )),
             false => Ok(()),
         }
     }
@@ -153,11 +181,18 @@ mod tests {
     }
 
     fn set(token: Token) -> Intent {
-        Intent::SetNxPx { token, ttl: ttl(100) }
+        Intent::SetNxPx {
+            token,
+            ttl: ttl(100),
+        }
     }
 
     fn fenced(token: Token) -> Intent {
-        Intent::FencedAcquire { fence: "fence".into(), token, ttl: ttl(100) }
+        Intent::FencedAcquire {
+            fence: "fence".into(),
+            token,
+            ttl: ttl(100),
+        }
     }
 
     fn delete(token: Token) -> Intent {
@@ -165,7 +200,10 @@ mod tests {
     }
 
     fn pexpire(token: Token) -> Intent {
-        Intent::CompareAndPexpire { token, ttl: ttl(500) }
+        Intent::CompareAndPexpire {
+            token,
+            ttl: ttl(500),
+        }
     }
 
     fn text(text: &str) -> Reply {
@@ -181,7 +219,11 @@ mod tests {
         let (yes, no) = (Reply::Int(1), Reply::Int(0));
         // The value of the key (`None`: no key), the intent, the reply, and the value afterwards.
         let (ours, theirs) = (OURS.to_hex(), THEIRS.to_hex());
-        let (ours, theirs, odd) = (Some(ours.as_str()), Some(theirs.as_str()), Some("set by hand"));
+        let (ours, theirs, odd) = (
+            Some(ours.as_str()),
+            Some(theirs.as_str()),
+            Some("set by hand"),
+        );
         let table = [
             (None, set(OURS), Reply::Ok, ours),
             (ours, set(OURS), Reply::Nil, ours),
@@ -205,7 +247,11 @@ mod tests {
             if let Some(value) = before {
                 node.set(at(0), "lock", value, None);
             }
-            assert_eq!(node.execute(at(0), "lock", &intent), reply, "{before:?} {intent:?}");
+            assert_eq!(
+                node.execute(at(0), "lock", &intent),
+                reply,
+                "{before:?} {intent:?}"
+            );
             assert_eq!(node.get(at(0), "lock"), after, "{before:?} {intent:?}");
         }
     }
@@ -214,10 +260,16 @@ mod tests {
     fn key_expires_exactly_after_its_ttl_or_extension() {
         let mut node = MemoryNode::new();
         node.execute(at(0), "lock", &set(OURS));
-        assert_eq!(node.pttl(at(60), "lock"), Pttl::Expires(Duration::from_millis(40)));
+        assert_eq!(
+            node.pttl(at(60), "lock"),
+            Pttl::Expires(Duration::from_millis(40))
+        );
         assert_eq!(node.execute(at(99), "lock", &set(THEIRS)), Reply::Nil);
         assert_eq!(node.execute(at(99), "lock", &pexpire(OURS)), Reply::Int(1));
-        assert_eq!(node.pttl(at(99), "lock"), Pttl::Expires(Duration::from_millis(500)));
+        assert_eq!(
+            node.pttl(at(99), "lock"),
+            Pttl::Expires(Duration::from_millis(500))
+        );
         assert_eq!(node.execute(at(599), "lock", &pexpire(OURS)), Reply::Int(0));
         assert_eq!(node.execute(at(599), "lock", &delete(OURS)), Reply::Int(0));
         assert_eq!(node.execute(at(599), "lock", &set(THEIRS)), Reply::Ok);
@@ -229,7 +281,10 @@ mod tests {
         node.set(at(0), "lock", OURS.to_hex().as_str(), None);
         assert_eq!(node.pttl(at(0), "lock"), Pttl::NoExpiry);
         assert_eq!(node.execute(at(0), "lock", &pexpire(OURS)), Reply::Int(1));
-        let shorter = Intent::CompareAndPexpire { token: OURS, ttl: ttl(5) };
+        let shorter = Intent::CompareAndPexpire {
+            token: OURS,
+            ttl: ttl(5),
+        };
         assert_eq!(node.execute(at(0), "lock", &shorter), Reply::Int(1));
         assert_eq!(node.get(at(5), "lock"), None);
     }
@@ -237,18 +292,37 @@ mod tests {
     #[test]
     fn later_commands_do_not_change_a_delayed_release() {
         let (id, node, key) = (CommandId::new(0), NodeId::new(0), "lock".into());
-        let command = Command { id, node, deadline: at(9), key, intent: pexpire(OURS) };
-        let (extras, release) = (CommandExtras::default(), DelayedRelease::new(OURS.replacement(), at(500)));
+        let command = Command {
+            id,
+            node,
+            deadline: at(9),
+            key,
+            intent: pexpire(OURS),
+        };
+        let (extras, release) = (
+            CommandExtras::default(),
+            DelayedRelease::new(OURS.replacement(), at(500)),
+        );
         let mut node = MemoryNode::new();
-        assert_eq!(node.execute_delayed_release(at(0), &command, &extras, release), Reply::Int(0));
+        assert_eq!(
+            node.execute_delayed_release(at(0), &command, &extras, release),
+            Reply::Int(0)
+        );
         node.execute(at(0), "lock", &set(OURS));
-        node.submit_delayed_release(at(0), 1, &command, &extras, release).unwrap();
+        node.submit_delayed_release(at(0), 1, &command, &extras, release)
+            .unwrap();
         assert_eq!(node.poll(at(0)), Some((1, Ok(Reply::Int(1)))));
-        assert_eq!(node.execute_delayed_release(at(100), &command, &extras, release), Reply::Int(1));
+        assert_eq!(
+            node.execute_delayed_release(at(100), &command, &extras, release),
+            Reply::Int(1)
+        );
         for late in [pexpire(OURS), delete(OURS)] {
             assert_eq!(node.execute(at(100), "lock", &late), Reply::Int(0));
         }
-        assert_eq!(node.pttl(at(100), "lock"), Pttl::Expires(Duration::from_millis(400)));
+        assert_eq!(
+            node.pttl(at(100), "lock"),
+            Pttl::Expires(Duration::from_millis(400))
+        );
     }
 
     // Measured on a replica, Redis 7.0.15: a script fails at its first write, not before.
@@ -262,7 +336,12 @@ mod tests {
             (ours, None, set(OURS), read_only()),
             (None, odd, fenced(OURS), read_only()),
             (None, Some("abc"), fenced(OURS), read_only()),
-            (None, Some("-1"), fenced(OURS), error("ERR", "the fencing counter is negative")),
+            (
+                None,
+                Some("-1"),
+                fenced(OURS),
+                error("ERR", "the fencing counter is negative"),
+            ),
             (ours, odd, fenced(OURS), Reply::Int(0)),
             (None, None, delete(OURS), Reply::Int(0)),
             (odd, None, delete(OURS), Reply::Int(0)),
@@ -279,7 +358,11 @@ mod tests {
             }
             node.set_read_only(true);
             let before = node.clone();
-            assert_eq!(node.execute(at(0), "lock", &intent), reply, "{lock:?} {fence:?} {intent:?}");
+            assert_eq!(
+                node.execute(at(0), "lock", &intent),
+                reply,
+                "{lock:?} {fence:?} {intent:?}"
+            );
             assert_eq!(node, before);
         }
     }
@@ -288,16 +371,35 @@ mod tests {
     #[test]
     fn lock_with_the_same_key_as_its_counter_returns_the_token() {
         let mut node = MemoryNode::new();
-        let intent = Intent::FencedAcquire { fence: "lock".into(), token: OURS, ttl: ttl(100) };
-        assert_eq!(node.execute(at(0), "lock", &intent), text(OURS.to_hex().as_str()));
-        assert_eq!(node.pttl(at(0), "lock"), Pttl::Expires(Duration::from_millis(100)));
+        let intent = Intent::FencedAcquire {
+            fence: "lock".into(),
+            token: OURS,
+            ttl: ttl(100),
+        };
+        assert_eq!(
+            node.execute(at(0), "lock", &intent),
+            text(OURS.to_hex().as_str())
+        );
+        assert_eq!(
+            node.pttl(at(0), "lock"),
+            Pttl::Expires(Duration::from_millis(100))
+        );
     }
 
     #[test]
     fn longest_ttl_is_accepted() {
         let mut node = MemoryNode::new();
-        let intent = Intent::SetNxPx { token: OURS, ttl: Ttl::new(Ttl::MAX).unwrap() };
-        assert_eq!(node.execute(Instant::from_epoch(Duration::MAX), "lock", &intent), Reply::Ok);
-        assert_eq!(node.pttl(Instant::from_epoch(Duration::MAX), "lock"), Pttl::Expires(Ttl::MAX));
+        let intent = Intent::SetNxPx {
+            token: OURS,
+            ttl: Ttl::new(Ttl::MAX).unwrap(),
+        };
+        assert_eq!(
+            node.execute(Instant::from_epoch(Duration::MAX), "lock", &intent),
+            Reply::Ok
+        );
+        assert_eq!(
+            node.pttl(Instant::from_epoch(Duration::MAX), "lock"),
+            Pttl::Expires(Ttl::MAX)
+        );
     }
 }

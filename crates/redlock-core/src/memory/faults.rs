@@ -63,7 +63,11 @@ impl MemoryNode {
         if let Some(end) = self.faults.hangs_until.take() {
             // Requests that came during the hang are executed at its end, not when they arrived.
             let end = end.min(now);
-            for request in self.requests.iter_mut().take_while(|request| request.due < end) {
+            for request in self
+                .requests
+                .iter_mut()
+                .take_while(|request| request.due < end)
+            {
                 request.due = end;
             }
         }
@@ -80,12 +84,20 @@ impl MemoryNode {
     /// Restarts the server with its data, as if loaded from disk. Expired keys stay expired.
     pub fn restart_with_data(&mut self) {
         let cause = Cause::described(CauseKind::Disconnected, "the server restarted");
-        let replies = mem::take(&mut self.replies).into_iter().map(|reply| reply.ticket);
-        let requests = mem::take(&mut self.requests).into_iter().map(|request| request.ticket);
+        let replies = mem::take(&mut self.replies)
+            .into_iter()
+            .map(|reply| reply.ticket);
+        let requests = mem::take(&mut self.requests)
+            .into_iter()
+            .map(|request| request.ticket);
         let result = Err(Fault::Unknown(cause));
         self.replies = replies
             .chain(requests)
-            .map(|ticket| PendingReply { due: Instant::EPOCH, ticket, result: result.clone() })
+            .map(|ticket| PendingReply {
+                due: Instant::EPOCH,
+                ticket,
+                result: result.clone(),
+            })
             .collect();
         self.faults.hangs_until = None;
         self.run.restart();

@@ -24,12 +24,17 @@ impl Server<'_> {
         if self.value(key).is_some() {
             return Ok(Reply::Int(0));
         }
-        if self.value(fence).is_some_and(|counter| counter.starts_with('-')) {
+        if self
+            .value(fence)
+            .is_some_and(|counter| counter.starts_with('-'))
+        {
             return Err(ServerError::new("ERR", "the fencing counter is negative"));
         }
         self.incr(fence)?;
         self.psetex(key, token, ttl)?;
-        Ok(self.value(fence).map_or(Reply::Nil, |counter| Reply::Text(counter.as_bytes().into())))
+        Ok(self
+            .value(fence)
+            .map_or(Reply::Nil, |counter| Reply::Text(counter.as_bytes().into())))
     }
 
     /// Runs [`FENCED_ACQUIRE_WITH_PROPOSAL`](crate::script::FENCED_ACQUIRE_WITH_PROPOSAL).
@@ -50,7 +55,11 @@ impl Server<'_> {
     }
 
     /// Raises the counter to `proposal`, or by 1 if it has reached that, and returns its new value.
-    pub(super) fn raise_counter(&mut self, fence: &str, proposal: u64) -> Result<Reply, ServerError> {
+    pub(super) fn raise_counter(
+        &mut self,
+        fence: &str,
+        proposal: u64,
+    ) -> Result<Reply, ServerError> {
         let counter = self.counter(fence)?;
         // Digits that are no `u64` are too large a number.
         let next = counter.parse().unwrap_or(u64::MAX).saturating_add(1);
@@ -69,7 +78,10 @@ impl Server<'_> {
     pub(super) fn counter(&self, fence: &str) -> Result<&str, ServerError> {
         let counter = self.value(fence).unwrap_or("0");
         if counter != "0" && !is_positive_integer(counter) {
-            return Err(ServerError::new("ERR", "the fencing counter is not a positive integer"));
+            return Err(ServerError::new(
+                "ERR",
+                "the fencing counter is not a positive integer",
+            ));
         }
         Ok(counter)
     }
@@ -81,8 +93,8 @@ impl Server<'_> {
             Some(entry) => (parse_integer(&entry.value), entry.expires),
             None => (Some(0), None),
         };
-        let number =
-            number.ok_or_else(|| ServerError::new("ERR", "value is not an integer or out of range"))?;
+        let number = number
+            .ok_or_else(|| ServerError::new("ERR", "value is not an integer or out of range"))?;
         let next = number
             .checked_add(1)
             .ok_or_else(|| ServerError::new("ERR", "increment or decrement would overflow"))?;
@@ -117,11 +129,18 @@ mod tests {
     }
 
     fn proposing(number: u64) -> CommandExtras {
-        CommandExtras { proposal: Some(number), resources: None }
+        CommandExtras {
+            proposal: Some(number),
+            resources: None,
+        }
     }
 
     fn fenced(token: Token) -> Intent {
-        Intent::FencedAcquire { fence: "fence".into(), token, ttl: Ttl::from_millis(100).unwrap() }
+        Intent::FencedAcquire {
+            fence: "fence".into(),
+            token,
+            ttl: Ttl::from_millis(100).unwrap(),
+        }
     }
 
     fn text(text: &str) -> Reply {
@@ -136,11 +155,17 @@ mod tests {
     fn fencing_counter_survives_release_and_expiry() {
         let mut node = MemoryNode::new();
         assert_eq!(node.execute(at(0), "lock", &fenced(OURS)), text("1"));
-        assert_eq!(node.execute(at(1), "lock", &Intent::CompareAndDelete { token: OURS }), Reply::Int(1));
+        assert_eq!(
+            node.execute(at(1), "lock", &Intent::CompareAndDelete { token: OURS }),
+            Reply::Int(1)
+        );
         assert_eq!(node.execute(at(2), "lock", &fenced(THEIRS)), text("2"));
         assert_eq!(node.execute(at(102), "lock", &fenced(OURS)), text("3"));
         assert_eq!(node.pttl(at(102), "fence"), Pttl::NoExpiry);
-        assert_eq!(node.pttl(at(102), "lock"), Pttl::Expires(Duration::from_millis(100)));
+        assert_eq!(
+            node.pttl(at(102), "lock"),
+            Pttl::Expires(Duration::from_millis(100))
+        );
     }
 
     // Measured with the script on Redis 7.0.15.
@@ -153,7 +178,10 @@ mod tests {
             ("41", text("42")),
             ("9007199254740992", text("9007199254740993")),
             ("9223372036854775806", text("9223372036854775807")),
-            ("9223372036854775807", error("ERR", "increment or decrement would overflow")),
+            (
+                "9223372036854775807",
+                error("ERR", "increment or decrement would overflow"),
+            ),
             ("9223372036854775808", odd()),
             ("18446744073709551615", odd()),
             ("", odd()),
@@ -173,7 +201,11 @@ mod tests {
         for (counter, reply) in table {
             let mut node = MemoryNode::new();
             node.set(at(0), "fence", counter, None);
-            assert_eq!(node.execute(at(0), "lock", &fenced(OURS)), reply, "{counter:?}");
+            assert_eq!(
+                node.execute(at(0), "lock", &fenced(OURS)),
+                reply,
+                "{counter:?}"
+            );
             if matches!(reply, Reply::Error(_)) {
                 assert_eq!(node.get(at(0), "lock"), None, "{counter:?}");
                 assert_eq!(node.get(at(0), "fence"), Some(counter));
@@ -186,7 +218,10 @@ mod tests {
         let mut node = MemoryNode::new();
         node.set(at(0), "fence", "7", Some(Duration::from_millis(50)));
         assert_eq!(node.execute(at(0), "lock", &fenced(OURS)), text("8"));
-        assert_eq!(node.pttl(at(0), "fence"), Pttl::Expires(Duration::from_millis(50)));
+        assert_eq!(
+            node.pttl(at(0), "fence"),
+            Pttl::Expires(Duration::from_millis(50))
+        );
         assert_eq!(node.execute(at(100), "lock", &fenced(OURS)), text("1"));
     }
 
@@ -194,7 +229,12 @@ mod tests {
     #[test]
     fn counter_is_raised_to_the_proposal_or_by_one() {
         let odd = || error("ERR", "the fencing counter is not a positive integer");
-        let large = || error("ERR", "the fencing counter or the proposed number is too large");
+        let large = || {
+            error(
+                "ERR",
+                "the fencing counter or the proposed number is too large",
+            )
+        };
         let table = [
             (None, 0, text("1")),
             (None, 1, text("1")),
@@ -226,14 +266,21 @@ mod tests {
             if let Some(counter) = counter {
                 node.set(at(0), "fence", counter, Some(Duration::from_millis(50)));
             }
-            let answered = node.execute_with_extras(at(0), "lock", &fenced(OURS), &proposing(proposal));
+            let answered =
+                node.execute_with_extras(at(0), "lock", &fenced(OURS), &proposing(proposal));
             assert_eq!(answered, reply, "{counter:?} {proposal}");
             if let Reply::Text(number) = reply {
                 assert_eq!(node.get(at(0), "fence").map(str::as_bytes), Some(&*number));
                 assert_eq!(node.pttl(at(0), "fence"), Pttl::NoExpiry);
-                assert_eq!(node.pttl(at(0), "lock"), Pttl::Expires(Duration::from_millis(100)));
+                assert_eq!(
+                    node.pttl(at(0), "lock"),
+                    Pttl::Expires(Duration::from_millis(100))
+                );
             } else {
-                assert_eq!((node.get(at(0), "fence"), node.get(at(0), "lock")), (counter, None));
+                assert_eq!(
+                    (node.get(at(0), "fence"), node.get(at(0), "lock")),
+                    (counter, None)
+                );
             }
         }
     }
@@ -242,8 +289,14 @@ mod tests {
     fn both_scripts_share_the_counter() {
         let mut node = MemoryNode::new();
         assert_eq!(node.execute(at(0), "lock", &fenced(OURS)), text("1"));
-        assert_eq!(node.execute_with_extras(at(0), "lock", &fenced(THEIRS), &proposing(9)), Reply::Int(0));
-        assert_eq!(node.execute_with_extras(at(100), "lock", &fenced(THEIRS), &proposing(9)), text("9"));
+        assert_eq!(
+            node.execute_with_extras(at(0), "lock", &fenced(THEIRS), &proposing(9)),
+            Reply::Int(0)
+        );
+        assert_eq!(
+            node.execute_with_extras(at(100), "lock", &fenced(THEIRS), &proposing(9)),
+            text("9")
+        );
         assert_eq!(node.execute(at(200), "lock", &fenced(OURS)), text("10"));
     }
 
@@ -252,8 +305,17 @@ mod tests {
         let mut node = MemoryNode::new();
         node.set_read_only(true);
         let reply = node.execute_with_extras(at(0), "lock", &fenced(OURS), &proposing(9));
-        assert_eq!(reply, error("READONLY", "You can't write against a read only replica."));
+        assert_eq!(
+            reply,
+            error("READONLY", "You can't write against a read only replica.")
+        );
         let reply = node.execute_with_extras(at(0), "lock", &fenced(OURS), &proposing(u64::MAX));
-        assert_eq!(reply, error("ERR", "the fencing counter or the proposed number is too large"));
+        assert_eq!(
+            reply,
+            error(
+                "ERR",
+                "the fencing counter or the proposed number is too large"
+            )
+        );
     }
 }

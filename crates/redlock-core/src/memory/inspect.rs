@@ -50,7 +50,9 @@ impl MemoryNode {
     /// Returns the value of the key.
     #[must_use]
     pub fn get(&self, now: Instant, key: &str) -> Option<&str> {
-        self.keys.get(self.clock.read(now), key).map(|entry| &*entry.value)
+        self.keys
+            .get(self.clock.read(now), key)
+            .map(|entry| &*entry.value)
     }
 
     /// Returns the remaining time to live of the key, on the node's clock.
@@ -104,7 +106,10 @@ mod tests {
         assert_eq!(node.keys(at(11)).collect::<Vec<_>>(), ["b"]);
         assert_eq!(node.get(at(10), "a"), Some("2"));
         let pttl = |now, key| node.pttl(at(now), key).as_redis();
-        assert_eq!([pttl(0, "a"), pttl(10, "a"), pttl(11, "a"), pttl(0, "b")], [10, 0, -2, -1]);
+        assert_eq!(
+            [pttl(0, "a"), pttl(10, "a"), pttl(11, "a"), pttl(0, "b")],
+            [10, 0, -2, -1]
+        );
         assert_eq!(Pttl::Expires(Duration::MAX).as_redis(), i64::MAX);
 
         assert!(node.remove(at(0), "b"));

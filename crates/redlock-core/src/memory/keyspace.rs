@@ -57,7 +57,10 @@ impl Keyspace {
     }
 
     pub(super) fn live(&self, now: Reading) -> impl Iterator<Item = &str> {
-        self.entries.iter().filter(move |(_, entry)| entry.is_live(now)).map(|(key, _)| &**key)
+        self.entries
+            .iter()
+            .filter(move |(_, entry)| entry.is_live(now))
+            .map(|(key, _)| &**key)
     }
 }
 

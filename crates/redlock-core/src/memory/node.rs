@@ -178,7 +178,14 @@ impl MemoryNode {
         extras: &CommandExtras,
         release: DelayedRelease,
     ) -> Result<(), Fault> {
-        self.submit_script(now, ticket, command, extras, MemoryScript::of(None, Some(release)), None)
+        self.submit_script(
+            now,
+            ticket,
+            command,
+            extras,
+            MemoryScript::of(None, Some(release)),
+            None,
+        )
     }
 
     /// Does what [`execute`](Self::execute) does, with any script. Values get `holder` behind their token. Not part of
@@ -222,8 +229,23 @@ impl MemoryNode {
         }
         let due = now.saturating_add(self.faults.request_delay);
         let position = self.requests.partition_point(|request| request.due <= due);
-        let (key, intent, extras) = (Arc::clone(&command.key), command.intent.clone(), extras.clone());
-        self.requests.insert(position, Request { due, ticket, key, intent, extras, script, holder });
+        let (key, intent, extras) = (
+            Arc::clone(&command.key),
+            command.intent.clone(),
+            extras.clone(),
+        );
+        self.requests.insert(
+            position,
+            Request {
+                due,
+                ticket,
+                key,
+                intent,
+                extras,
+                script,
+                holder,
+            },
+        );
         Ok(())
     }
 
@@ -234,7 +256,9 @@ impl MemoryNode {
         if self.replies.front()?.due > now {
             return None;
         }
-        self.replies.pop_front().map(|reply| (reply.ticket, reply.result))
+        self.replies
+            .pop_front()
+            .map(|reply| (reply.ticket, reply.result))
     }
 
     /// Returns when to [`poll`](Self::poll) next, if no other method is called before. Returns `None` if there is
@@ -242,9 +266,16 @@ impl MemoryNode {
     #[must_use]
     pub fn next_timeout(&self) -> Option<Instant> {
         let resumes_at = self.faults.hangs_until.unwrap_or(Instant::EPOCH);
-        let request = self.requests.front().map(|request| request.due.max(resumes_at));
+        let request = self
+            .requests
+            .front()
+            .map(|request| request.due.max(resumes_at));
         let reply = self.replies.front().map(|reply| reply.due);
-        request.into_iter().chain(reply).min().filter(|due| *due < NEVER)
+        request
+            .into_iter()
+            .chain(reply)
+            .min()
+            .filter(|due| *due < NEVER)
     }
 
     /// Executes every request that has arrived by `now`.
@@ -253,8 +284,22 @@ impl MemoryNode {
             self.resume(now);
         }
         while let Some(request) = self.next_request(now) {
-            let Request { due, key, intent, extras, script, holder, .. } = &request;
-            let reply = commands::execute(self.server(*due, holder.as_deref()), key, intent, extras, script);
+            let Request {
+                due,
+                key,
+                intent,
+                extras,
+                script,
+                holder,
+                ..
+            } = &request;
+            let reply = commands::execute(
+                self.server(*due, holder.as_deref()),
+                key,
+                intent,
+                extras,
+                script,
+            );
             if !self.faults.loses_replies {
                 self.queue_reply(request, reply);
             }
@@ -273,11 +318,23 @@ impl MemoryNode {
     fn queue_reply(&mut self, request: Request, reply: Reply) {
         let due = request.due.saturating_add(self.faults.reply_delay);
         let position = self.replies.partition_point(|reply| reply.due <= due);
-        self.replies.insert(position, PendingReply { due, ticket: request.ticket, result: Ok(reply) });
+        self.replies.insert(
+            position,
+            PendingReply {
+                due,
+                ticket: request.ticket,
+                result: Ok(reply),
+            },
+        );
     }
 
     fn server<'a>(&'a mut self, now: Instant, holder: Option<&'a HolderInfo>) -> Server<'a> {
         let (now, read_only) = (self.clock.read(now), self.faults.read_only);
-        Server { keys: &mut self.keys, now, read_only, holder }
+        Server {
+            keys: &mut self.keys,
+            now,
+            read_only,
+            holder,
+        }
     }
 }

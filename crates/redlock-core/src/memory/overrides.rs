@@ -21,8 +21,14 @@ impl Server<'_> {
                     return Ok(Reply::Int(0));
                 }
                 let counter = self.counter(fence)?;
-                let is_smaller = counter.parse().is_ok_and(|counter: u64| counter < number.get());
-                let raised = if is_smaller { number.to_string().into() } else { counter.into() };
+                let is_smaller = counter
+                    .parse()
+                    .is_ok_and(|counter: u64| counter < number.get());
+                let raised = if is_smaller {
+                    number.to_string().into()
+                } else {
+                    counter.into()
+                };
                 self.check_writable()?;
                 self.keys.put(fence, raised, None);
                 Ok(Reply::Int(1))
@@ -32,8 +38,9 @@ impl Server<'_> {
                 Intent::SetNxPx { token, ttl } | Intent::FencedAcquire { token, ttl, .. },
                 [key],
             ) => {
-                let has_ticket =
-                    self.value(key).is_some_and(|value| value.starts_with(ticket.to_hex().as_str()));
+                let has_ticket = self
+                    .value(key)
+                    .is_some_and(|value| value.starts_with(ticket.to_hex().as_str()));
                 let reply = match (intent, has_ticket) {
                     (Intent::FencedAcquire { fence, .. }, true) => {
                         self.raise_counter(fence, proposal.unwrap_or_default())?
@@ -45,7 +52,10 @@ impl Server<'_> {
                 self.psetex(key, *token, *ttl)?;
                 Ok(reply)
             }
-            _ => Err(ServerError::new("ERR", "there is no script for this command")),
+            _ => Err(ServerError::new(
+                "ERR",
+                "there is no script for this command",
+            )),
         }
     }
 }

@@ -15,7 +15,10 @@ use crate::token::Token;
 /// The script that a command runs on a [`MemoryNode`](crate::MemoryNode).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
-#[allow(unpredictable_function_pointer_comparisons, reason = "a clone has the same pointer")]
+#[allow(
+    unpredictable_function_pointer_comparisons,
+    reason = "a clone has the same pointer"
+)]
 pub enum MemoryScript {
     /// The script of its intent.
     OfIntent,
@@ -24,7 +27,10 @@ pub enum MemoryScript {
     /// The script of this override.
     Override(Override),
     /// A function that models the script of another crate, and the `ARGV` of that script. The intent is ignored.
-    Model(fn(&mut ModelCall<'_>) -> Result<Reply, ServerError>, Vec<Vec<u8>>),
+    Model(
+        fn(&mut ModelCall<'_>) -> Result<Reply, ServerError>,
+        Vec<Vec<u8>>,
+    ),
 }
 
 impl MemoryScript {
@@ -63,8 +69,14 @@ impl ModelCall<'_> {
 
     /// Does what `INCR` does.
     pub fn increment(&mut self, key: &str) {
-        let count = self.server.value(key).and_then(|count| count.parse().ok()).unwrap_or(0_u64);
-        self.server.keys.put(key, count.wrapping_add(1).to_string().into(), None);
+        let count = self
+            .server
+            .value(key)
+            .and_then(|count| count.parse().ok())
+            .unwrap_or(0_u64);
+        self.server
+            .keys
+            .put(key, count.wrapping_add(1).to_string().into(), None);
     }
 
     /// Returns the data that the model keeps under this name. A restart without data deletes it.
@@ -75,10 +87,15 @@ impl ModelCall<'_> {
     where
         T: Any + Clone + Debug + Default + Eq + Send + Sync + UnwindSafe + RefUnwindSafe,
     {
-        let data =
-            self.server.keys.models.entry(name.into()).or_insert_with(|| ModelData(Box::<T>::default()));
+        let data = self
+            .server
+            .keys
+            .models
+            .entry(name.into())
+            .or_insert_with(|| ModelData(Box::<T>::default()));
         let data: &mut dyn Any = &mut *data.0;
-        data.downcast_mut().ok_or_else(|| ServerError::new("WRONGTYPE", "the key has another type"))
+        data.downcast_mut()
+            .ok_or_else(|| ServerError::new("WRONGTYPE", "the key has another type"))
     }
 }
 
@@ -140,9 +157,18 @@ mod tests {
             *sum += now;
             Ok(Reply::Int(*sum))
         };
-        let intent = Intent::CompareAndDelete { token: Token::from_bytes([0; Token::LEN]) };
+        let intent = Intent::CompareAndDelete {
+            token: Token::from_bytes([0; Token::LEN]),
+        };
         let script = MemoryScript::Model(model, Vec::new());
-        node.execute_script(NOW, "sum", &intent, &CommandExtras::default(), &script, None)
+        node.execute_script(
+            NOW,
+            "sum",
+            &intent,
+            &CommandExtras::default(),
+            &script,
+            None,
+        )
     }
 
     #[test]
@@ -151,7 +177,10 @@ mod tests {
         assert_eq!(add_time(&mut node), Reply::Int(7));
         let mut copy = node.clone();
         assert_eq!(copy, node);
-        assert_eq!((add_time(&mut node), node.get(NOW, "calls")), (Reply::Int(14), Some("2")));
+        assert_eq!(
+            (add_time(&mut node), node.get(NOW, "calls")),
+            (Reply::Int(14), Some("2"))
+        );
         copy.set(NOW, "calls", "2", None);
         assert_ne!(copy, node);
         assert_eq!(add_time(&mut copy), Reply::Int(14));

@@ -17,7 +17,10 @@ impl Server<'_> {
         let holds = |server: &Self, key: &Arc<str>| server.holds(key, intent.token());
         match intent {
             Intent::SetNxPx { token, ttl } | Intent::FencedAcquire { token, ttl, .. } => {
-                if let Some(taken) = (1_i64..).zip(keys).find(|(_, key)| self.value(key).is_some()) {
+                if let Some(taken) = (1_i64..)
+                    .zip(keys)
+                    .find(|(_, key)| self.value(key).is_some())
+                {
                     return Ok(Reply::Array([Reply::Int(taken.0)].into()));
                 }
                 let reply = match intent {
@@ -26,7 +29,8 @@ impl Server<'_> {
                     }
                     _ => Reply::Ok,
                 };
-                keys.iter().try_for_each(|key| self.psetex(key, *token, *ttl))?;
+                keys.iter()
+                    .try_for_each(|key| self.psetex(key, *token, *ttl))?;
                 Ok(reply)
             }
             Intent::CompareAndDelete { .. } => {
@@ -41,7 +45,8 @@ impl Server<'_> {
                 if !keys.iter().all(|key| holds(self, key)) {
                     return Ok(Reply::Int(0));
                 }
-                keys.iter().try_for_each(|key| self.psetex(key, *token, *ttl))?;
+                keys.iter()
+                    .try_for_each(|key| self.psetex(key, *token, *ttl))?;
                 Ok(Reply::Int(1))
             }
         }
@@ -64,8 +69,15 @@ mod tests {
     fn all_keys_are_taken_extended_and_deleted_or_none() {
         let (token, ttl) = (OURS, Ttl::from_millis(100).unwrap());
         let set = Intent::SetNxPx { token, ttl };
-        let fenced = Intent::FencedAcquire { fence: "fence".into(), token, ttl };
-        let (extend, delete) = (Intent::CompareAndPexpire { token, ttl }, Intent::CompareAndDelete { token });
+        let fenced = Intent::FencedAcquire {
+            fence: "fence".into(),
+            token,
+            ttl,
+        };
+        let (extend, delete) = (
+            Intent::CompareAndPexpire { token, ttl },
+            Intent::CompareAndDelete { token },
+        );
         let (yes, no) = (Reply::Int(1), Reply::Int(0));
         let taken = |place| Reply::Array([Reply::Int(place)].into());
         let [ours, theirs] = [OURS, THEIRS].map(|token| token.to_hex());
@@ -75,7 +87,12 @@ mod tests {
             ([None, None], &set, Reply::Ok, [ours, ours]),
             ([None, theirs], &set, taken(2), [None, theirs]),
             ([theirs, theirs], &set, taken(1), [theirs, theirs]),
-            ([None, None], &fenced, Reply::Text(b"1".as_slice().into()), [ours, ours]),
+            (
+                [None, None],
+                &fenced,
+                Reply::Text(b"1".as_slice().into()),
+                [ours, ours],
+            ),
             ([None, theirs], &fenced, taken(2), [None, theirs]),
             ([ours, ours], &extend, yes.clone(), [ours, ours]),
             ([ours, None], &extend, no.clone(), [ours, None]),
@@ -84,7 +101,10 @@ mod tests {
             ([None, None], &delete, no, [None, None]),
         ];
         let resources = Some(["a".into(), "b".into()].into());
-        let extras = CommandExtras { resources, proposal: None };
+        let extras = CommandExtras {
+            resources,
+            proposal: None,
+        };
         for (before, intent, reply, after) in table {
             let mut node = MemoryNode::new();
             for (key, value) in ["a", "b"].into_iter().zip(before) {
@@ -94,9 +114,17 @@ mod tests {
             }
             let got = node.execute_with_extras(Instant::EPOCH, "a", intent, &extras);
             assert_eq!(got, reply, "{before:?} {intent:?}");
-            assert_eq!(["a", "b"].map(|key| node.get(Instant::EPOCH, key)), after, "{before:?} {intent:?}");
+            assert_eq!(
+                ["a", "b"].map(|key| node.get(Instant::EPOCH, key)),
+                after,
+                "{before:?} {intent:?}"
+            );
             let counted = node.get(Instant::EPOCH, "fence").is_some();
-            assert_eq!(counted, matches!(reply, Reply::Text(_)), "{before:?} {intent:?}");
+            assert_eq!(
+                counted,
+                matches!(reply, Reply::Text(_)),
+                "{before:?} {intent:?}"
+            );
         }
     }
 }

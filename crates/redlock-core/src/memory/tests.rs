@@ -33,7 +33,10 @@ fn command(intent: Intent) -> Command {
 }
 
 fn set(token: Token) -> Command {
-    command(Intent::SetNxPx { token, ttl: Ttl::from_millis(1_000).unwrap() })
+    command(Intent::SetNxPx {
+        token,
+        ttl: Ttl::from_millis(1_000).unwrap(),
+    })
 }
 
 fn delete(token: Token) -> Command {
@@ -45,7 +48,10 @@ fn replies(node: &mut MemoryNode, now: Instant) -> Vec<(u64, Result<Reply, Fault
 }
 
 fn disconnected() -> Fault {
-    Fault::Unknown(Cause::with_detail(CauseKind::Disconnected, "the server restarted"))
+    Fault::Unknown(Cause::with_detail(
+        CauseKind::Disconnected,
+        "the server restarted",
+    ))
 }
 
 #[test]
@@ -55,7 +61,10 @@ fn reply_comes_at_once_without_faults() {
     node.submit(at(5), 1, &set(OURS)).unwrap();
     node.submit(at(5), 2, &set(THEIRS)).unwrap();
     assert_eq!(node.next_timeout(), Some(at(5)));
-    assert_eq!(replies(&mut node, at(5)), [(1, Ok(Reply::Ok)), (2, Ok(Reply::Nil))]);
+    assert_eq!(
+        replies(&mut node, at(5)),
+        [(1, Ok(Reply::Ok)), (2, Ok(Reply::Nil))]
+    );
     assert_eq!(node.next_timeout(), None);
 }
 
@@ -108,8 +117,15 @@ fn requests_are_executed_in_order_after_a_hang() {
     assert_eq!(node.poll(at(50_000)), None);
     assert_eq!(node.get(at(50_000), "lock"), None);
     node.resume(at(60_000));
-    assert_eq!(replies(&mut node, at(60_100)), [(1, Ok(Reply::Ok)), (2, Ok(Reply::Nil))]);
-    assert_eq!(node.pttl(at(60_100), "lock"), Pttl::Expires(span(900)), "set when the hang ended");
+    assert_eq!(
+        replies(&mut node, at(60_100)),
+        [(1, Ok(Reply::Ok)), (2, Ok(Reply::Nil))]
+    );
+    assert_eq!(
+        node.pttl(at(60_100), "lock"),
+        Pttl::Expires(span(900)),
+        "set when the hang ended"
+    );
     node.resume(at(60_200));
     assert_eq!(node.poll(at(60_200)), None);
 }
@@ -123,7 +139,10 @@ fn keys_expire_during_a_hang() {
     node.submit(at(100), 2, &set(THEIRS)).unwrap();
     node.submit(at(1_600), 3, &set(OURS)).unwrap();
     assert_eq!(node.next_timeout(), Some(at(1_500)));
-    assert_eq!(replies(&mut node, at(1_600)), [(2, Ok(Reply::Ok)), (3, Ok(Reply::Nil))]);
+    assert_eq!(
+        replies(&mut node, at(1_600)),
+        [(2, Ok(Reply::Ok)), (3, Ok(Reply::Nil))]
+    );
     assert_eq!(node.pttl(at(1_600), "lock"), Pttl::Expires(span(900)));
 }
 
@@ -178,7 +197,9 @@ fn queued_request_fails_on_a_read_only_node() {
     node.set_request_delay(span(10));
     node.submit(at(0), 1, &set(OURS)).unwrap();
     node.set_read_only(true);
-    let Some((1, Ok(Reply::Error(error)))) = node.poll(at(10)) else { panic!("no error") };
+    let Some((1, Ok(Reply::Error(error)))) = node.poll(at(10)) else {
+        panic!("no error")
+    };
     assert_eq!(error.code(), "READONLY");
     node.set_read_only(false);
     assert_eq!(node.execute(at(10), "lock", &set(OURS).intent), Reply::Ok);
@@ -191,7 +212,11 @@ fn restart_fails_pending_requests() {
         node.set(at(0), "lock", "foreign", None);
         node.set_reply_delay(span(50));
         node.submit(at(0), 1, &set(OURS)).unwrap();
-        assert_eq!(node.poll(at(0)), None, "executed, but the reply has not arrived");
+        assert_eq!(
+            node.poll(at(0)),
+            None,
+            "executed, but the reply has not arrived"
+        );
         node.set_request_delay(span(30));
         node.submit(at(0), 2, &delete(OURS)).unwrap();
         node.hang();
@@ -201,15 +226,26 @@ fn restart_fails_pending_requests() {
             node.restart_empty();
         }
         assert!(node.next_timeout().is_some_and(|due| due <= at(0)));
-        assert_eq!(replies(&mut node, at(0)), [(1, Err(disconnected())), (2, Err(disconnected()))]);
+        assert_eq!(
+            replies(&mut node, at(0)),
+            [(1, Err(disconnected())), (2, Err(disconnected()))]
+        );
         assert_eq!(node.get(at(0), "lock"), keeps_data.then_some("foreign"));
-        assert_eq!(node.poll(at(1_000)), None, "the delayed request is never executed");
+        assert_eq!(
+            node.poll(at(1_000)),
+            None,
+            "the delayed request is never executed"
+        );
 
         node.set_request_delay(Duration::ZERO);
         node.set_reply_delay(Duration::ZERO);
         node.submit(at(1_000), 3, &set(OURS)).unwrap();
         let reply = if keeps_data { Reply::Nil } else { Reply::Ok };
-        assert_eq!(node.poll(at(1_000)), Some((3, Ok(reply))), "the hang is over");
+        assert_eq!(
+            node.poll(at(1_000)),
+            Some((3, Ok(reply))),
+            "the hang is over"
+        );
     }
 }
 
@@ -221,15 +257,24 @@ fn keys_expire_by_the_clock_of_the_node() {
         tamper(&mut node);
         node.get(at(millis), "lock").is_some()
     };
-    assert_eq!([999, 1_000].map(|now| key_after(now, |_| ())), [true, false]);
+    assert_eq!(
+        [999, 1_000].map(|now| key_after(now, |_| ())),
+        [true, false]
+    );
     let forward = |node: &mut MemoryNode| node.jump_clock_forward(span(400));
     assert_eq!([599, 600].map(|now| key_after(now, forward)), [true, false]);
     let back = |node: &mut MemoryNode| node.jump_clock_back(span(400));
-    assert_eq!([1_399, 1_400].map(|now| key_after(now, back)), [true, false]);
+    assert_eq!(
+        [1_399, 1_400].map(|now| key_after(now, back)),
+        [true, false]
+    );
     let fast = |node: &mut MemoryNode| node.set_clock_drift(at(0), 1_000_000);
     assert_eq!([499, 500].map(|now| key_after(now, fast)), [true, false]);
     let slow = |node: &mut MemoryNode| node.set_clock_drift(at(0), -500_000);
-    assert_eq!([1_999, 2_000].map(|now| key_after(now, slow)), [true, false]);
+    assert_eq!(
+        [1_999, 2_000].map(|now| key_after(now, slow)),
+        [true, false]
+    );
 }
 
 #[test]
@@ -243,7 +288,10 @@ fn number_of_pending_requests_is_limited() {
     let fault = node.submit(at(0), bound, &set(OURS)).unwrap_err();
     assert!(matches!(&fault, Fault::NotExecuted(cause) if cause.kind() == CauseKind::Overloaded));
     node.resume(at(1));
-    assert!(node.submit(at(1), bound, &set(OURS)).is_err(), "replies that were not taken count as well");
+    assert!(
+        node.submit(at(1), bound, &set(OURS)).is_err(),
+        "replies that were not taken count as well"
+    );
     assert!(node.poll(at(1)).is_some());
     node.submit(at(1), bound, &set(OURS)).unwrap();
     node.restart_empty();
@@ -286,7 +334,11 @@ fn intents() -> impl Strategy<Value = Intent> {
         let ttl = Ttl::from_millis(millis).unwrap();
         match which {
             0 => Intent::SetNxPx { token, ttl },
-            1 => Intent::FencedAcquire { fence: "fence".into(), token, ttl },
+            1 => Intent::FencedAcquire {
+                fence: "fence".into(),
+                token,
+                ttl,
+            },
             2 => Intent::CompareAndDelete { token },
             _ => Intent::CompareAndPexpire { token, ttl },
         }
@@ -294,7 +346,16 @@ fn intents() -> impl Strategy<Value = Intent> {
 }
 
 fn steps() -> impl Strategy<Value = Step> {
-    let counters = ["", "0", "7", "007", "-1", "x", "9007199254740992", "9223372036854775807"];
+    let counters = [
+        "",
+        "0",
+        "7",
+        "007",
+        "-1",
+        "x",
+        "9007199254740992",
+        "9223372036854775807",
+    ];
     let ttl = proptest::option::of((0..100_u64).prop_map(span));
     prop_oneof![
         4 => (0..60_u64).prop_map(Step::Wait),
@@ -373,13 +434,20 @@ fn is_expected(intent: &Intent, result: Result<Reply, Fault>) -> bool {
 #[test]
 fn restarts_and_uptime_are_counted() {
     let mut node = MemoryNode::new();
-    assert_eq!((node.restarts(), node.uptime(at(1_000))), (0, Duration::MAX));
-    for (restart, number) in
-        [(MemoryNode::restart_empty as fn(&mut MemoryNode), 1), (MemoryNode::restart_with_data, 2)]
-    {
+    assert_eq!(
+        (node.restarts(), node.uptime(at(1_000))),
+        (0, Duration::MAX)
+    );
+    for (restart, number) in [
+        (MemoryNode::restart_empty as fn(&mut MemoryNode), 1),
+        (MemoryNode::restart_with_data, 2),
+    ] {
         restart(&mut node);
         let started = 2_000 * number;
         let _ = node.poll(at(started));
-        assert_eq!((node.restarts(), node.uptime(at(started + 500))), (number, span(500)));
+        assert_eq!(
+            (node.restarts(), node.uptime(at(started + 500))),
+            (number, span(500))
+        );
     }
 }

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use redlock_core::{
-    CommandId, Event, Fault, Instant, LeaseMachine, LeaseState, NodeId, Output, Patience, Reply, Token, Ttl,
+    CommandId, Event, Fault, Instant, LeaseMachine, LeaseState, NodeId, Output, Patience, Reply,
+    Token, Ttl,
 };
 
 use super::choices::reply;
@@ -41,7 +42,10 @@ impl Client {
         let base = Token::from_bytes([number.wrapping_neg(); Token::LEN]);
         let machine = LeaseMachine::new(settings.spec.clone(), base, u64::from(number));
         Self {
-            twin: twin.then(|| Twin { machine: machine.clone(), outputs: Vec::new() }),
+            twin: twin.then(|| Twin {
+                machine: machine.clone(),
+                outputs: Vec::new(),
+            }),
             machine,
             drift,
             now: Instant::EPOCH,
@@ -53,8 +57,8 @@ impl Client {
     }
 
     pub(crate) fn acquire(&mut self, now: Instant, patience: Patience) {
-        let allowed =
-            matches!(self.machine.state(), LeaseState::Idle | LeaseState::Lost(_)) || self.is_over(now);
+        let allowed = matches!(self.machine.state(), LeaseState::Idle | LeaseState::Lost(_))
+            || self.is_over(now);
         let wall_clock = self.promises.wall_clock(now).filter(|_| allowed);
         let (outcome, outputs) = self.input(now, allowed, |machine| {
             if let Some(micros) = wall_clock {
@@ -90,7 +94,10 @@ impl Client {
             self.promises.release_requested(over);
         }
         self.process(outputs);
-        assert!(!allowed || !self.machine.is_held(now), "held after a release");
+        assert!(
+            !allowed || !self.machine.is_held(now),
+            "held after a release"
+        );
     }
 
     pub(crate) fn abandon(&mut self, now: Instant) {
@@ -107,19 +114,29 @@ impl Client {
             }
             Some(_) | None => false,
         };
-        let ((), outputs) = self.input(now, awaited, |machine| machine.handle_reply(now, id, reply.clone()));
+        let ((), outputs) = self.input(now, awaited, |machine| {
+            machine.handle_reply(now, id, reply.clone())
+        });
         self.process(outputs);
     }
 
     pub(crate) fn hint(&mut self, now: Instant, node: NodeId) {
         let pausing = self.promises.pause_until().is_some();
-        assert!(pausing || self.machine.watched().next().is_none(), "keys are watched outside a pause");
+        assert!(
+            pausing || self.machine.watched().next().is_none(),
+            "keys are watched outside a pause"
+        );
         let over = self.is_over(now);
         let ((), outputs) = self.input(now, pausing, |machine| machine.handle_hint(now, node));
-        let has_event = outputs.iter().any(|output| matches!(output, Output::Event(_)));
+        let has_event = outputs
+            .iter()
+            .any(|output| matches!(output, Output::Event(_)));
         assert!(over || !has_event, "a hint has caused an event");
         let nodes = self.machine.spec().nodes().len();
-        assert!(!pausing || [0, nodes].contains(&outputs.len()), "a hint has sent more than an attempt");
+        assert!(
+            !pausing || [0, nodes].contains(&outputs.len()),
+            "a hint has sent more than an attempt"
+        );
         self.promises.hinted();
         self.process(outputs);
     }
@@ -133,7 +150,11 @@ impl Client {
         let ((), outputs) = self.input(now, true, |machine| machine.handle_timeout(now));
         self.process(outputs);
         let next = self.machine.next_timeout();
-        assert!(next.is_none_or(|(at, _)| at > self.now), "{next:?} at {:?}", self.now);
+        assert!(
+            next.is_none_or(|(at, _)| at > self.now),
+            "{next:?} at {:?}",
+            self.now
+        );
     }
 
     /// Passes an input to both machines and drains this one. If the input is not `allowed`, only its time may
@@ -150,7 +171,11 @@ impl Client {
         let outcome = act(&mut self.machine);
         let outputs = drain(&mut self.machine);
         let nodes = self.machine.spec().nodes().len();
-        assert!(outputs.len() <= LeaseMachine::max_outputs(nodes), "{} outputs", outputs.len());
+        assert!(
+            outputs.len() <= LeaseMachine::max_outputs(nodes),
+            "{} outputs",
+            outputs.len()
+        );
         if let Some(mut idle) = idle {
             if has_time_passed {
                 // A reply to no command shows the effect of the time alone.
@@ -170,8 +195,9 @@ impl Client {
 
     fn process(&mut self, outputs: Vec<Output>) {
         self.promises.begin_input(self.now);
-        let has_failed =
-            outputs.iter().any(|output| matches!(output, Output::Event(Event::AttemptFailed { .. })));
+        let has_failed = outputs
+            .iter()
+            .any(|output| matches!(output, Output::Event(Event::AttemptFailed { .. })));
         for output in outputs {
             match output {
                 Output::Send(command) => {
@@ -195,14 +221,24 @@ impl Client {
             }
         }
         self.promises.end_input(&self.machine);
-        let is_due = self.promises.pause_until().is_some_and(|end| end <= self.now);
-        assert!(!has_failed || !is_due, "the next attempt is due, and has not begun");
+        let is_due = self
+            .promises
+            .pause_until()
+            .is_some_and(|end| end <= self.now);
+        assert!(
+            !has_failed || !is_due,
+            "the next attempt is due, and has not begun"
+        );
     }
 
     /// Drains the copy and compares its outputs.
     pub(crate) fn drain_twin(&mut self) {
         let Some(twin) = &mut self.twin else { return };
-        assert_eq!(drain(&mut twin.machine), std::mem::take(&mut twin.outputs), "the copy differs");
+        assert_eq!(
+            drain(&mut twin.machine),
+            std::mem::take(&mut twin.outputs),
+            "the copy differs"
+        );
         assert!(twin.machine == self.machine, "the copy differs");
     }
 }
@@ -223,15 +259,27 @@ impl Client {
 
     /// Returns whether the lease has ended at `now`, although the machine may not know it yet.
     fn is_over(&self, now: Instant) -> bool {
-        self.machine.valid_until().is_some_and(|end| self.now.max(now) >= end)
+        self.machine
+            .valid_until()
+            .is_some_and(|end| self.now.max(now) >= end)
     }
 
     pub(crate) fn check(&self, now: Instant) {
-        let held = self.promises.end().is_some_and(|end| self.now.max(now) < end);
+        let held = self
+            .promises
+            .end()
+            .is_some_and(|end| self.now.max(now) < end);
         assert_eq!(self.machine.is_held(now), held, "at {now:?}");
         let end = self.promises.end();
-        assert_eq!(self.machine.is_held(Instant::EPOCH), end.is_some(), "an earlier time counts");
-        assert!(end.is_none_or(|end| !self.machine.is_held(end)), "held at its end");
+        assert_eq!(
+            self.machine.is_held(Instant::EPOCH),
+            end.is_some(),
+            "an earlier time counts"
+        );
+        assert!(
+            end.is_none_or(|end| !self.machine.is_held(end)),
+            "held at its end"
+        );
     }
 }
 

@@ -34,10 +34,23 @@ impl SentLog {
         extras: CommandExtras,
         delayed_release: Option<DelayedRelease>,
     ) {
-        assert_eq!(command.id.get(), self.all.len() as u64, "an id is left out or used again");
+        assert_eq!(
+            command.id.get(),
+            self.all.len() as u64,
+            "an id is left out or used again"
+        );
         self.in_flight.push(self.all.len());
-        self.all.push(SentCommand { command, extras, delayed_release, meaning: None, reply: None });
-        assert!(self.in_flight.len() <= MAX_IN_FLIGHT, "too many commands in flight");
+        self.all.push(SentCommand {
+            command,
+            extras,
+            delayed_release,
+            meaning: None,
+            reply: None,
+        });
+        assert!(
+            self.in_flight.len() <= MAX_IN_FLIGHT,
+            "too many commands in flight"
+        );
     }
 
     pub(crate) fn find(&mut self, id: CommandId) -> Option<&mut SentCommand> {
@@ -56,7 +69,11 @@ impl SentLog {
     /// newest.
     pub(crate) fn pick(&self, number: u8) -> Option<usize> {
         let steps = usize::from(number / 2).checked_rem(self.in_flight.len())?;
-        let place = if number.is_multiple_of(2) { steps } else { self.in_flight.len() - 1 - steps };
+        let place = if number.is_multiple_of(2) {
+            steps
+        } else {
+            self.in_flight.len() - 1 - steps
+        };
         Some(self.in_flight[place])
     }
 
@@ -69,7 +86,9 @@ impl SentLog {
     /// Returns the commands in flight that their nodes have not executed.
     pub(crate) fn on_the_way(&self) -> impl Iterator<Item = &Command> {
         let in_flight = self.in_flight.iter().map(|position| &self.all[*position]);
-        in_flight.filter(|sent| sent.reply.is_none()).map(|sent| &sent.command)
+        in_flight
+            .filter(|sent| sent.reply.is_none())
+            .map(|sent| &sent.command)
     }
 
     /// Removes a command from those in flight.

@@ -31,7 +31,10 @@ fn release_at_once(mut world: World) {
     if world.nodes.is_some() && !world.lossy {
         deliver_all(&mut world);
         assert!(
-            world.clients.iter().all(|client| client.machine().is_settled()),
+            world
+                .clients
+                .iter()
+                .all(|client| client.machine().is_settled()),
             "a machine waits for nothing"
         );
     }
@@ -49,16 +52,33 @@ fn come_to_rest(mut world: World) {
 
 /// Handles all timers on time, without further replies. Every request must end by its deadline.
 fn end_requests(world: &mut World) {
-    let deadlines: Vec<Instant> = world.clients.iter().map(|client| deadline(client, world.now)).collect();
+    let deadlines: Vec<Instant> = world
+        .clients
+        .iter()
+        .map(|client| deadline(client, world.now))
+        .collect();
     for _ in 0..MAX_STEPS {
-        let pending = world.clients.iter().enumerate().filter(|(_, client)| client.promises().is_pending());
+        let pending = world
+            .clients
+            .iter()
+            .enumerate()
+            .filter(|(_, client)| client.promises().is_pending());
         let next = pending.map(|(index, client)| {
-            let (at, _) = client.machine().next_timeout().expect("a timer for each open request");
+            let (at, _) = client
+                .machine()
+                .next_timeout()
+                .expect("a timer for each open request");
             (at.max(client.now()), index)
         });
-        let Some((at, index)) = next.min() else { return };
+        let Some((at, index)) = next.min() else {
+            return;
+        };
         world.now = world.now.max(at);
-        assert!(world.now <= deadlines[index], "pending at {at:?}, after {:?}", deadlines[index]);
+        assert!(
+            world.now <= deadlines[index],
+            "pending at {at:?}, after {:?}",
+            deadlines[index]
+        );
         world.clients[index].timeout(world.now);
         world.check();
     }
@@ -68,18 +88,30 @@ fn end_requests(world: &mut World) {
 /// Returns the time by which all open requests must end, counted from `now`.
 fn deadline(client: &Client, now: Instant) -> Instant {
     let config = client.machine().spec().config();
-    let (now, round, pause) = (client.now().max(now), config.operation_timeout(), config.retry_delay());
+    let (now, round, pause) = (
+        client.now().max(now),
+        config.operation_timeout(),
+        config.retry_delay(),
+    );
     match client.promises().acquiring() {
         // One round and a pause of up to 150 % for each attempt, and a tenth of a round for replies that explain the
         // failure.
         Some(Patience::Attempts(attempts)) => {
             // With fencing tokens from several nodes, an attempt may have three rounds.
             let spec = client.machine().spec();
-            let rounds = if spec.fencing_key().is_some() && spec.nodes().len() > 1 { 3 } else { 1 };
+            let rounds = if spec.fencing_key().is_some() && spec.nodes().len() > 1 {
+                3
+            } else {
+                1
+            };
             let attempt = rounds * round + (pause * 3 / 2).max(ms(1));
-            now.saturating_add(attempt * (attempts + 1)).saturating_add(round / 10)
+            now.saturating_add(attempt * (attempts + 1))
+                .saturating_add(round / 10)
         }
-        Some(Patience::Until(end)) => now.saturating_add(round).max(end).saturating_add(round / 10),
+        Some(Patience::Until(end)) => now
+            .saturating_add(round)
+            .max(end)
+            .saturating_add(round / 10),
         // An extension may have to wait for another round.
         None if client.promises().extension_pending() => now.saturating_add(2 * round),
         None => now.saturating_add(round),
@@ -117,7 +149,11 @@ fn run_out_timers(world: &mut World) {
             last = at.since_epoch();
             client.timeout(at);
         }
-        assert!(client.machine().is_settled(), "not settled: {:?}", client.machine().state());
+        assert!(
+            client.machine().is_settled(),
+            "not settled: {:?}",
+            client.machine().state()
+        );
     }
 }
 

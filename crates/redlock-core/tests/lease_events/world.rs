@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use redlock_core::{Event, FencingToken, Instant, LeaseMachine, MemoryNode, Pttl, ReleaseOutcome, Token};
+use redlock_core::{
+    Event, FencingToken, Instant, LeaseMachine, MemoryNode, Pttl, ReleaseOutcome, Token,
+};
 
 use super::choices::setup::{Drift, NodeClock, Setup};
 use super::client::Client;
@@ -30,7 +32,13 @@ pub(crate) struct HonestNode {
 impl World {
     pub(crate) fn new(setup: &Setup) -> Self {
         let client = |(settings, number)| Client::new(settings, number, setup.drift, setup.twins);
-        let nodes = setup.honest.then(|| setup.nodes.iter().map(|clock| node(*clock, setup.drift)).collect());
+        let nodes = setup.honest.then(|| {
+            setup
+                .nodes
+                .iter()
+                .map(|clock| node(*clock, setup.drift))
+                .collect()
+        });
         Self {
             now: Instant::EPOCH,
             clients: setup.clients.iter().zip(1..).map(client).collect(),
@@ -47,7 +55,9 @@ impl World {
 
     /// Checks all that must hold between two steps.
     pub(crate) fn check(&mut self) {
-        self.clients.iter().for_each(|client| client.check(self.now));
+        self.clients
+            .iter()
+            .for_each(|client| client.check(self.now));
         self.check_events();
         if self.nodes.is_some() {
             self.check_holder();
@@ -64,21 +74,35 @@ impl World {
             let first = std::mem::replace(&mut client.checked, client.events.len());
             for (event, token) in &client.events[first..] {
                 match event {
-                    Event::Acquired { fencing: fencing @ Some(_), .. } => {
-                        assert!(*fencing > self.last_token, "{fencing:?} after {:?}", self.last_token);
+                    Event::Acquired {
+                        fencing: fencing @ Some(_),
+                        ..
+                    } => {
+                        assert!(
+                            *fencing > self.last_token,
+                            "{fencing:?} after {:?}",
+                            self.last_token
+                        );
                         self.last_token = *fencing;
                     }
                     Event::Released(ReleaseOutcome::Released) => {
                         let may_get = |index| {
-                            let mut here =
-                                client.sent.on_the_way().filter(|command| command.node.index() == index);
-                            here.any(|command| command.intent.acquires() && command.intent.token() == *token)
+                            let mut here = client
+                                .sent
+                                .on_the_way()
+                                .filter(|command| command.node.index() == index);
+                            here.any(|command| {
+                                command.intent.acquires() && command.intent.token() == *token
+                            })
                         };
                         let is_free = |index: &usize| {
                             !nodes[*index].keeps(*token, self.now, self.now) && !may_get(*index)
                         };
                         let free = (0..nodes.len()).filter(is_free).count();
-                        assert!(2 * free > nodes.len(), "released, but only {free} nodes are free for good");
+                        assert!(
+                            2 * free > nodes.len(),
+                            "released, but only {free} nodes are free for good"
+                        );
                     }
                     _ => {}
                 }
@@ -89,15 +113,26 @@ impl World {
     /// Checks that there is at most one holder, and that a quorum holds its token until the lease ends.
     pub(crate) fn check_holder(&self) {
         let now = self.now;
-        let mut holders = self.clients.iter().filter(|client| client.machine().is_held(now));
+        let mut holders = self
+            .clients
+            .iter()
+            .filter(|client| client.machine().is_held(now));
         let Some(holder) = holders.next() else { return };
         assert!(holders.next().is_none(), "two holders");
 
         let machine = holder.machine();
-        let end = machine.valid_until().expect("the end of a lease that is held");
+        let end = machine
+            .valid_until()
+            .expect("the end of a lease that is held");
         let nodes = self.nodes.as_deref().unwrap_or_default();
-        let backing = nodes.iter().filter(|node| node.keeps(machine.token(), now, end)).count();
-        assert!(backing >= machine.spec().quorum(), "held until {end:?}, by {backing} nodes");
+        let backing = nodes
+            .iter()
+            .filter(|node| node.keeps(machine.token(), now, end))
+            .count();
+        assert!(
+            backing >= machine.spec().quorum(),
+            "held until {end:?}, by {backing} nodes"
+        );
     }
 
     /// Checks that a quorum keeps each span that a release has promised. A node with a fast clock ends it sooner.
@@ -107,27 +142,46 @@ impl World {
             let replacement = span.replacement.expect("a delayed release");
             let keeps = |node: &&HonestNode| {
                 let length = node.to_our_clock(span.end.saturating_since(span.begin));
-                let end = span.begin.saturating_add(length).min(span.end).saturating_sub(ROUNDING);
+                let end = span
+                    .begin
+                    .saturating_add(length)
+                    .min(span.end)
+                    .saturating_sub(ROUNDING);
                 self.now >= end || node.keeps(replacement, self.now, end)
             };
-            assert!(2 * nodes.iter().filter(keeps).count() > nodes.len(), "not kept: {span:?}");
+            assert!(
+                2 * nodes.iter().filter(keeps).count() > nodes.len(),
+                "not kept: {span:?}"
+            );
         }
     }
 
     fn spans(&self) -> impl Iterator<Item = &Span> {
-        self.clients.iter().flat_map(|client| client.promises().spans())
+        self.clients
+            .iter()
+            .flat_map(|client| client.promises().spans())
     }
 
     /// Checks that no key is left but those of delayed releases, if no message was lost.
     pub(crate) fn check_clean(&self) {
         let forgotten = |machine: &LeaseMachine| machine.stats().forgotten_cleanups > 0;
-        if self.lossy || self.clients.iter().any(|client| forgotten(client.machine())) {
+        if self.lossy
+            || self
+                .clients
+                .iter()
+                .any(|client| forgotten(client.machine()))
+        {
             return;
         }
         for node in self.nodes.iter().flatten() {
-            let Some(value) = node.node.get(self.now, "lock") else { continue };
+            let Some(value) = node.node.get(self.now, "lock") else {
+                continue;
+            };
             let mut replacements = self.spans().filter_map(|span| span.replacement);
-            assert!(replacements.any(|token| token.to_hex().as_str() == value), "a key was left");
+            assert!(
+                replacements.any(|token| token.to_hex().as_str() == value),
+                "a key was left"
+            );
         }
     }
 }
@@ -161,7 +215,10 @@ fn node(clock: NodeClock, drift: Drift) -> HonestNode {
     };
     let mut node = MemoryNode::new();
     node.set_clock_drift(Instant::EPOCH, parts_per_million);
-    HonestNode { node, parts_per_million }
+    HonestNode {
+        node,
+        parts_per_million,
+    }
 }
 
 /// The error of conversions between the clocks.

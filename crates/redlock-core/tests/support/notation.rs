@@ -14,7 +14,9 @@ pub(crate) fn error(error: &Error) -> String {
         Error::NotHeld(_) => "not held".into(),
         Error::AlreadyHeld(_) => "already held, or being acquired or released".into(),
         Error::LockLost(lost) => format!("lock lost: {}", loss(lost.reason)),
-        Error::NotExtended(cause) => format!("not extended, but not lost either: {}", quorum(cause)),
+        Error::NotExtended(cause) => {
+            format!("not extended, but not lost either: {}", quorum(cause))
+        }
         Error::NotReleased(cause) => format!("not known to be released: {}", quorum(cause)),
         other => other.to_string(),
     }
@@ -26,7 +28,9 @@ pub(crate) fn not_acquired(failure: &NotAcquired) -> String {
         NotAcquiredReason::Unreachable => obstacle(Obstacle::Unreachable).into(),
         NotAcquiredReason::Mixed => obstacle(Obstacle::Mixed).into(),
         NotAcquiredReason::ExpiredWhileAcquiring => obstacle(Obstacle::Expired).into(),
-        NotAcquiredReason::WaitedInVain { seen } => format!("waited in vain, last seen {}", obstacle(seen)),
+        NotAcquiredReason::WaitedInVain { seen } => {
+            format!("waited in vain, last seen {}", obstacle(seen))
+        }
         NotAcquiredReason::Cancelled => "cancelled".into(),
         NotAcquiredReason::FencingDisagreement => "different fencing numbers".into(),
         other => format!("{other:?}"),
@@ -35,7 +39,10 @@ pub(crate) fn not_acquired(failure: &NotAcquired) -> String {
 }
 
 pub(crate) fn quorum(error: &QuorumError) -> String {
-    let mut text = format!("{}: {} of {} required", error.operation, error.succeeded, error.required);
+    let mut text = format!(
+        "{}: {} of {} required",
+        error.operation, error.succeeded, error.required
+    );
     for report in &error.nodes {
         let what = match &report.outcome {
             Outcome::Yes => continue,
@@ -43,7 +50,10 @@ pub(crate) fn quorum(error: &QuorumError) -> String {
             Outcome::No if error.operation == Operation::Acquire => "held by another".into(),
             Outcome::No => "does not hold our token".into(),
             Outcome::Fault(fault) => {
-                let remedy = fault.cause().remedy().map(|remedy| format!(" (remedy: {remedy})"));
+                let remedy = fault
+                    .cause()
+                    .remedy()
+                    .map(|remedy| format!(" (remedy: {remedy})"));
                 format!("{fault}{}", remedy.unwrap_or_default())
             }
             Outcome::Silent { waited } => format!("no answer in {}", duration(*waited)),

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use redlock_core::{
-    Cause, CauseKind, CommandId, Config, Fault, Instant, LeaseMachine, LeaseSpec, NodeId, Patience, Token,
+    Cause, CauseKind, CommandId, Config, Fault, Instant, LeaseMachine, LeaseSpec, NodeId, Patience,
+    Token,
 };
 
 use super::render::Renderer;
@@ -73,15 +74,26 @@ impl Settings {
     pub(crate) fn machine(&self) -> (LeaseMachine, Renderer) {
         let names = NAMES.map(Into::into)[..self.nodes].to_vec();
         let spec = LeaseSpec::new("lock", names, self.config.clone().build().unwrap()).unwrap();
-        let spec = if self.fencing { spec.with_fencing("fence").unwrap() } else { spec };
-        let spec = if self.shared_counter { spec.with_shared_counter() } else { spec };
+        let spec = if self.fencing {
+            spec.with_fencing("fence").unwrap()
+        } else {
+            spec
+        };
+        let spec = if self.shared_counter {
+            spec.with_shared_counter()
+        } else {
+            spec
+        };
         let spec = if self.several_resources {
             spec.for_resources(["a", "b"].map(Into::into)).unwrap()
         } else {
             spec
         };
         let base = Token::from_bytes([7; Token::LEN]);
-        (LeaseMachine::new(spec, base, self.seed), Renderer::new(base))
+        (
+            LeaseMachine::new(spec, base, self.seed),
+            Renderer::new(base),
+        )
     }
 }
 
@@ -95,7 +107,9 @@ pub(crate) fn settings(line: &str, into: &mut Settings) -> Result<(), String> {
             "retry_delay" => config.retry_delay(span(value)?),
             "drift" => config.drift_factor(value.parse().map_err(|_| format!("drift {value}?"))?),
             "operation_timeout" => config.operation_timeout(span(value)?),
-            "auto_renew" if value.is_empty() => config.auto_renew(redlock_core::Renewal::ThirdOfTtl),
+            "auto_renew" if value.is_empty() => {
+                config.auto_renew(redlock_core::Renewal::ThirdOfTtl)
+            }
             "auto_renew" => config.auto_renew(span(value)?),
             "renew_attempts" => config.renew_attempts(number(value)?),
             "max_hold" => config.max_hold(span(value)?),
@@ -110,8 +124,8 @@ pub(crate) fn settings(line: &str, into: &mut Settings) -> Result<(), String> {
             "shared_counter" => into.shared_counter = true,
             "several_resources" => into.several_resources = true,
             "seed" => into.seed = number(value)?,
-            "ttl" | "retry_delay" | "drift" | "operation_timeout" | "auto_renew" | "renew_attempts"
-            | "max_hold" | "hold_at_least" | "repair" | "fencing_by_clock" => {}
+            "ttl" | "retry_delay" | "drift" | "operation_timeout" | "auto_renew"
+            | "renew_attempts" | "max_hold" | "hold_at_least" | "repair" | "fencing_by_clock" => {}
             _ => return Err(format!("unknown setting {setting:?}")),
         }
     }
@@ -122,7 +136,14 @@ pub(crate) fn settings(line: &str, into: &mut Settings) -> Result<(), String> {
 pub(crate) fn inputs(line: &str) -> Result<Vec<Input>, String> {
     let (time, line) = line.split_once(' ').ok_or("an input is missing")?;
     let now = instant(time)?;
-    line.split("; ").map(|input| Ok(Input { now, kind: input_kind(input)? })).collect()
+    line.split("; ")
+        .map(|input| {
+            Ok(Input {
+                now,
+                kind: input_kind(input)?,
+            })
+        })
+        .collect()
 }
 
 fn input_kind(input: &str) -> Result<InputKind, String> {
@@ -144,8 +165,9 @@ fn input_kind(input: &str) -> Result<InputKind, String> {
         "state" => InputKind::State,
         "hint" => InputKind::Hint(NodeId::new(number(rest)?)),
         "reply" => {
-            let (id, text) =
-                rest.split_once(' ').ok_or_else(|| format!("{input:?}: expected an id and a reply"))?;
+            let (id, text) = rest
+                .split_once(' ')
+                .ok_or_else(|| format!("{input:?}: expected an id and a reply"))?;
             let id = CommandId::new(number(id.strip_prefix('#').unwrap_or(id))?);
             InputKind::Reply(id, reply_kind(text)?)
         }
@@ -192,5 +214,6 @@ fn span(text: &str) -> Result<Duration, String> {
 }
 
 fn number<N: std::str::FromStr>(text: &str) -> Result<N, String> {
-    text.parse().map_err(|_| format!("{text:?} is not a number"))
+    text.parse()
+        .map_err(|_| format!("{text:?} is not a number"))
 }

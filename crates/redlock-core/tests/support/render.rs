@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use redlock_core::{
-    Command, CommandId, Error, Event, Instant, Intent, LeaseMachine, Output, Override, ReleaseOutcome, Reply,
-    ServerError, Ticket, Token,
+    Command, CommandId, Error, Event, Instant, Intent, LeaseMachine, Output, Override,
+    ReleaseOutcome, Reply, ServerError, Ticket, Token,
 };
 
 use super::notation;
@@ -19,7 +19,11 @@ pub(crate) struct Renderer {
 
 impl Renderer {
     pub(crate) const fn new(base: Token) -> Self {
-        Self { base, sent: BTreeMap::new(), ticket: None }
+        Self {
+            base,
+            sent: BTreeMap::new(),
+            ticket: None,
+        }
     }
 
     pub(crate) fn play(
@@ -37,8 +41,12 @@ impl Renderer {
             }
             InputKind::Extend(ttl) => machine.extend(now, *ttl),
             InputKind::PrepareHandOver(span) => machine.prepare_hand_over(now, *span),
-            InputKind::HandOver => machine.hand_over(now).map(|ticket| self.ticket = Some(ticket)),
-            InputKind::TakeOver => machine.take_over(now, self.ticket.as_ref().ok_or("there is no ticket")?),
+            InputKind::HandOver => machine
+                .hand_over(now)
+                .map(|ticket| self.ticket = Some(ticket)),
+            InputKind::TakeOver => {
+                machine.take_over(now, self.ticket.as_ref().ok_or("there is no ticket")?)
+            }
             InputKind::Release => machine.release(now).map_err(Error::from),
             InputKind::Abandon => {
                 machine.abandon(now);
@@ -76,12 +84,18 @@ impl Renderer {
             assert_eq!(has_output, !matches!(output, Output::Wait(_)));
             if let Output::Send(command) = output {
                 // A raise of the counter has the intent of an acquire, but the replies of a delete.
-                if !matches!(machine.override_of(&command), Some(Override::RaiseCounter(_))) {
+                if !matches!(
+                    machine.override_of(&command),
+                    Some(Override::RaiseCounter(_))
+                ) {
                     self.sent.insert(command.id, command.intent.clone());
                 }
                 let proposal = machine.extras(&command).proposal;
                 let sent = (command, proposal);
-                if group.first().is_some_and(|first| !same_except_target(first, &sent)) {
+                if group
+                    .first()
+                    .is_some_and(|first| !same_except_target(first, &sent))
+                {
                     self.commands(machine, &mut group, text);
                 }
                 group.push(sent);
@@ -93,7 +107,8 @@ impl Renderer {
                 Output::Wait(until) => {
                     let timer = machine.next_timeout();
                     assert_eq!(until, timer.map(|(at, _)| at));
-                    let timer = timer.map(|(at, kind)| format!("wait until {} ({kind:?})", time(at)));
+                    let timer =
+                        timer.map(|(at, kind)| format!("wait until {} ({kind:?})", time(at)));
                     return line(text, &timer.unwrap_or_else(|| "wait".into()));
                 }
                 Output::Send(_) => {}
@@ -101,36 +116,64 @@ impl Renderer {
         }
     }
 
-    fn commands(&self, machine: &LeaseMachine, group: &mut Vec<(Command, Option<u64>)>, text: &mut String) {
-        let Some((first, proposal)) = group.first() else { return };
+    fn commands(
+        &self,
+        machine: &LeaseMachine,
+        group: &mut Vec<(Command, Option<u64>)>,
+        text: &mut String,
+    ) {
+        let Some((first, proposal)) = group.first() else {
+            return;
+        };
         let token = self.attempt(first.intent.token());
         let what = match &first.intent {
             Intent::SetNxPx { ttl, .. } => format!("set {token} for {:?}", ttl.as_duration()),
             Intent::FencedAcquire { ttl, .. } => {
-                let proposal = proposal.map(|proposal| format!(", proposal {proposal},")).unwrap_or_default();
+                let proposal = proposal
+                    .map(|proposal| format!(", proposal {proposal},"))
+                    .unwrap_or_default();
                 format!("fenced set {token} for {:?}{proposal}", ttl.as_duration())
             }
             Intent::CompareAndDelete { .. } => format!("delete {token}"),
             Intent::CompareAndPexpire { ttl, .. } if machine.delayed_release(first).is_some() => {
                 format!("replace {token} for {:?}", ttl.as_duration())
             }
-            Intent::CompareAndPexpire { ttl, .. } => format!("extend {token} to {:?}", ttl.as_duration()),
+            Intent::CompareAndPexpire { ttl, .. } => {
+                format!("extend {token} to {:?}", ttl.as_duration())
+            }
         };
         let what = match machine.override_of(first) {
-            Some(Override::RaiseCounter(number)) => format!("raise the counter to {number} for {token}"),
-            Some(Override::TakeOver(ticket)) => format!("in place of {}: {what}", self.attempt(ticket)),
+            Some(Override::RaiseCounter(number)) => {
+                format!("raise the counter to {number} for {token}")
+            }
+            Some(Override::TakeOver(ticket)) => {
+                format!("in place of {}: {what}", self.attempt(ticket))
+            }
             None => what,
         };
-        let to: Vec<_> =
-            group.iter().map(|(command, _)| format!("{} to {}", command.id, command.node)).collect();
-        line(text, &format!("{what} by {}: {}", time(first.deadline), to.join(", ")));
+        let to: Vec<_> = group
+            .iter()
+            .map(|(command, _)| format!("{} to {}", command.id, command.node))
+            .collect();
+        line(
+            text,
+            &format!("{what} by {}: {}", time(first.deadline), to.join(", ")),
+        );
         group.clear();
     }
 
     fn state(&self, machine: &LeaseMachine, now: Instant, text: &mut String) {
-        let mut state = format!("{:?}, token {}", machine.state(), self.attempt(machine.token()));
+        let mut state = format!(
+            "{:?}, token {}",
+            machine.state(),
+            self.attempt(machine.token())
+        );
         if let Some(end) = machine.valid_until() {
-            let held = if machine.is_held(now) { "held" } else { "not held" };
+            let held = if machine.is_held(now) {
+                "held"
+            } else {
+                "not held"
+            };
             let _ = write!(state, ", {held}, valid until {}", time(end));
         }
         if let Some(fence) = machine.fencing_token() {
@@ -166,7 +209,11 @@ impl Renderer {
         }
     }
 
-    fn reply(&self, id: CommandId, kind: &ReplyKind) -> Result<Result<Reply, redlock_core::Fault>, String> {
+    fn reply(
+        &self,
+        id: CommandId,
+        kind: &ReplyKind,
+    ) -> Result<Result<Reply, redlock_core::Fault>, String> {
         Ok(Ok(match (kind, self.sent.get(&id)) {
             (ReplyKind::Fault(fault), _) => return Ok(Err(fault.clone())),
             (ReplyKind::Fence(number), _) => Reply::Text(number.to_string().into_bytes().into()),
@@ -175,7 +222,9 @@ impl Renderer {
             (ReplyKind::Odd, _) => Reply::Array(Vec::new()),
             (ReplyKind::Yes, Some(Intent::SetNxPx { .. })) => Reply::Ok,
             (ReplyKind::No, Some(Intent::SetNxPx { .. })) => Reply::Nil,
-            (ReplyKind::Yes, Some(Intent::FencedAcquire { .. })) => return Err(format!("{id}: say fence=N")),
+            (ReplyKind::Yes, Some(Intent::FencedAcquire { .. })) => {
+                return Err(format!("{id}: say fence=N"));
+            }
             (ReplyKind::Yes, _) => Reply::Int(1),
             (ReplyKind::No, _) => Reply::Int(0),
         }))
@@ -184,12 +233,25 @@ impl Renderer {
 
 fn event_text(event: &Event) -> String {
     match event {
-        Event::Acquired { valid_until, fencing, attempt } => {
-            let fence = fencing.map(|fence| format!(", fencing token {fence}")).unwrap_or_default();
-            format!("acquired until {}, attempt {attempt}{fence}", time(*valid_until))
+        Event::Acquired {
+            valid_until,
+            fencing,
+            attempt,
+        } => {
+            let fence = fencing
+                .map(|fence| format!(", fencing token {fence}"))
+                .unwrap_or_default();
+            format!(
+                "acquired until {}, attempt {attempt}{fence}",
+                time(*valid_until)
+            )
         }
         Event::AcquireFailed(error) => notation::not_acquired(error),
-        Event::AttemptFailed { attempt, retry_at, cause } => {
+        Event::AttemptFailed {
+            attempt,
+            retry_at,
+            cause,
+        } => {
             format!(
                 "attempt {attempt} failed, next at {}: {}",
                 time(*retry_at),
@@ -198,11 +260,22 @@ fn event_text(event: &Event) -> String {
         }
         Event::Extended { valid_until } => format!("extended until {}", time(*valid_until)),
         Event::ExtendFailed(error) => {
-            format!("extend failed: {}", notation::error(&Error::from(error.clone())))
+            format!(
+                "extend failed: {}",
+                notation::error(&Error::from(error.clone()))
+            )
         }
         Event::Renewed { valid_until } => format!("renewed until {}", time(*valid_until)),
-        Event::RenewFailed { failures, retry_at, cause } => {
-            format!("renewal failure {failures}, next at {}: {}", time(*retry_at), notation::quorum(cause))
+        Event::RenewFailed {
+            failures,
+            retry_at,
+            cause,
+        } => {
+            format!(
+                "renewal failure {failures}, next at {}: {}",
+                time(*retry_at),
+                notation::quorum(cause)
+            )
         }
         Event::Lost { reason } => format!("lost: {}", notation::loss(*reason)),
         Event::Released(ReleaseOutcome::Released) => "released".into(),
@@ -212,7 +285,10 @@ fn event_text(event: &Event) -> String {
     }
 }
 
-fn same_except_target((one, proposal): &(Command, Option<u64>), other: &(Command, Option<u64>)) -> bool {
+fn same_except_target(
+    (one, proposal): &(Command, Option<u64>),
+    other: &(Command, Option<u64>),
+) -> bool {
     one.intent == other.0.intent && one.deadline == other.0.deadline && *proposal == other.1
 }
 

@@ -39,9 +39,17 @@ impl Scenario {
     /// Plays the scenario with all checks, and calls `observe` after each step.
     pub(crate) fn play(&self, mut observe: impl FnMut(Kind, &World)) {
         let setup = setup::decode(&mut Bytes::new(&self.setup));
-        let mut world = World::new(&Setup { honest: self.nodes != Nodes::Arbitrary, ..setup });
+        let mut world = World::new(&Setup {
+            honest: self.nodes != Nodes::Arbitrary,
+            ..setup
+        });
         // Different counters make it more likely that the nodes give different numbers.
-        for (honest, counter) in world.nodes.iter_mut().flatten().zip(["1", "2", "3", "4", "5"]) {
+        for (honest, counter) in world
+            .nodes
+            .iter_mut()
+            .flatten()
+            .zip(["1", "2", "3", "4", "5"])
+        {
             honest.node.set(world.now, "fence", counter, None);
         }
         // If there is a node with this bit, its commands pile up, so that they can overtake each other.
@@ -51,11 +59,20 @@ impl Scenario {
             let replies = replies.map(|byte| if byte < 176 { byte % 2 } else { byte });
             let mut run = |kind, client: u8, detail| {
                 // Most requests and hints get their replies at once, from most nodes.
-                let asks = matches!(kind, Kind::Acquire | Kind::Extend | Kind::Release | Kind::Hint);
-                let sweeps =
-                    repeat_n((Kind::ReplyToOldest, most_nodes), if asks && client >= 64 { 3 } else { 0 });
+                let asks = matches!(
+                    kind,
+                    Kind::Acquire | Kind::Extend | Kind::Release | Kind::Hint
+                );
+                let sweeps = repeat_n(
+                    (Kind::ReplyToOldest, most_nodes),
+                    if asks && client >= 64 { 3 } else { 0 },
+                );
                 for (kind, detail) in [(kind, detail)].into_iter().chain(sweeps) {
-                    step::run(&mut world, kind, &mut Bytes::new(&[&[client, detail][..], &replies].concat()));
+                    step::run(
+                        &mut world,
+                        kind,
+                        &mut Bytes::new(&[&[client, detail][..], &replies].concat()),
+                    );
                     observe(kind, &world);
                 }
             };
@@ -85,9 +102,16 @@ pub(crate) fn scenario(nodes: Nodes) -> impl Strategy<Value = Scenario> {
         (Kind::ReplyToOne, 3),
         (Kind::PassToTimer, 1),
     ];
-    let frequent: Vec<_> = frequent.into_iter().flat_map(|(kind, weight)| repeat_n(kind, weight)).collect();
+    let frequent: Vec<_> = frequent
+        .into_iter()
+        .flat_map(|(kind, weight)| repeat_n(kind, weight))
+        .collect();
     let usual = any::<u8>().prop_map(|byte| Kind::decode(&mut Bytes::new(&[byte])).unwrap());
     let kind = prop_oneof![1 => usual, 2 => select(frequent)];
     let steps = vec((kind, uniform(any::<u8>()), uniform(any::<u8>())), 20..200);
-    (uniform(any::<u8>()), steps).prop_map(move |(setup, steps)| Scenario { nodes, setup, steps })
+    (uniform(any::<u8>()), steps).prop_map(move |(setup, steps)| Scenario {
+        nodes,
+        setup,
+        steps,
+    })
 }

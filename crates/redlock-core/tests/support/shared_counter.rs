@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use redlock_core::{
-    Cause, CauseKind, Command, CommandExtras, CommandId, Config, Event, Fault, Instant, LeaseMachine,
-    LeaseSpec, MemoryNode, MemoryScript, Output, Patience, Reply, Token,
+    Cause, CauseKind, Command, CommandExtras, CommandId, Config, Event, Fault, Instant,
+    LeaseMachine, LeaseSpec, MemoryNode, MemoryScript, Output, Patience, Reply, Token,
 };
 
 #[test]
@@ -19,7 +19,10 @@ fn distant_client_beside_a_near_one() {
 
 #[test]
 fn three_zones_with_a_node_down() {
-    check(&[(300, [0, 1, 1]), (300, [1, 0, 1]), (300, [1, 1, 0])], Trouble::NodeDown);
+    check(
+        &[(300, [0, 1, 1]), (300, [1, 0, 1]), (300, [1, 1, 0])],
+        Trouble::NodeDown,
+    );
 }
 
 #[test]
@@ -64,7 +67,11 @@ fn failures(clients: &[Client], trouble: Trouble, is_shared: bool) -> usize {
             let (lease, interval) = (leases.len(), 1_000_000 / rate);
             let begun = number * interval + (lease as u64).pow(2) * 7_919 % interval;
             steps.insert((begun, lease, 0), Step::Acquire);
-            leases.push((machine(lease, is_shared), begun, distances.map(|millis| millis * 1_000 + 50)));
+            leases.push((
+                machine(lease, is_shared),
+                begun,
+                distances.map(|millis| millis * 1_000 + 50),
+            ));
         }
     }
     while let Some(((at, lease, id), step)) = steps.pop_first() {
@@ -80,30 +87,43 @@ fn failures(clients: &[Client], trouble: Trouble, is_shared: bool) -> usize {
                 let is_down = match trouble {
                     Trouble::None => false,
                     Trouble::NodeDown => node == 2,
-                    Trouble::CountersAhead => [(250, 1), (251, 2), (252, 2)].contains(&(lease, node)),
+                    Trouble::CountersAhead => {
+                        [(250, 1), (251, 2), (252, 2)].contains(&(lease, node))
+                    }
                 };
                 let reply = if is_down {
                     Err(Fault::NotExecuted(Cause::new(CauseKind::Unreachable)))
                 } else {
                     Ok(nodes[node].execute_script(now, key, intent, &extras, &script, None))
                 };
-                steps.insert((at + distances[node], lease, id), Step::Reply(command.id, reply));
+                steps.insert(
+                    (at + distances[node], lease, id),
+                    Step::Reply(command.id, reply),
+                );
             }
             Step::Reply(id, reply) => machine.handle_reply(now, id, reply),
         }
         loop {
             match machine.poll_output() {
                 Output::Send(command) => {
-                    let key = (at + distances[command.node.index()], lease, command.id.get());
-                    let (extras, script) =
-                        (machine.extras(&command), MemoryScript::of(machine.override_of(&command), None));
+                    let key = (
+                        at + distances[command.node.index()],
+                        lease,
+                        command.id.get(),
+                    );
+                    let (extras, script) = (
+                        machine.extras(&command),
+                        MemoryScript::of(machine.override_of(&command), None),
+                    );
                     steps.insert(key, Step::Execute(command, extras, script));
                 }
                 Output::Event(Event::Acquired { .. }) => {
                     assert!(!is_shared || at - *begun <= 4 * distances[0].max(distances[1]));
                     acquired += 1;
                 }
-                Output::Event(event) => failed += usize::from(matches!(event, Event::AcquireFailed(_))),
+                Output::Event(event) => {
+                    failed += usize::from(matches!(event, Event::AcquireFailed(_)))
+                }
                 Output::Wait(_) => break,
             }
         }
@@ -113,10 +133,19 @@ fn failures(clients: &[Client], trouble: Trouble, is_shared: bool) -> usize {
 }
 
 fn machine(lease: usize, is_shared: bool) -> LeaseMachine {
-    let spec = LeaseSpec::new(lease.to_string(), ["a", "b", "c"].map(Into::into), Config::default()).unwrap();
+    let spec = LeaseSpec::new(
+        lease.to_string(),
+        ["a", "b", "c"].map(Into::into),
+        Config::default(),
+    )
+    .unwrap();
     let spec = spec.with_fencing("fence").unwrap();
     LeaseMachine::new(
-        if is_shared { spec.with_shared_counter() } else { spec },
+        if is_shared {
+            spec.with_shared_counter()
+        } else {
+            spec
+        },
         Token::from_bytes([7; 20]),
         0,
     )

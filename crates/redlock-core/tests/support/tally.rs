@@ -23,7 +23,11 @@ const SITUATIONS: [(&str, u32); 11] = [
 ];
 
 /// Those that need honest nodes: a command is executed after a later one to the same node, or after its attempt.
-const LATE_EXECUTIONS: [(&str, u32); 3] = [("overtaken", 50), ("extension overtaken", 50), ("outdated", 50)];
+const LATE_EXECUTIONS: [(&str, u32); 3] = [
+    ("overtaken", 50),
+    ("extension overtaken", 50),
+    ("outdated", 50),
+];
 
 #[derive(Debug, Default)]
 pub(crate) struct Tally(BTreeMap<&'static str, u32>);
@@ -44,7 +48,10 @@ impl Tally {
                     if matches!(event, Event::Acquired { .. }) {
                         self.count("acquired by a hint", hinted.contains(token));
                         let last = last_holder.replace(index);
-                        self.count("acquired after another client", last.is_some_and(|last| last != index));
+                        self.count(
+                            "acquired after another client",
+                            last.is_some_and(|last| last != index),
+                        );
                     }
                 }
                 told[index] = client.events.len();
@@ -57,10 +64,18 @@ impl Tally {
                 for command in client.sent.on_the_way() {
                     let position = command.id.get() as usize;
                     let mut later = sent[position..].iter();
-                    let overtaken = later.any(|it| it.command.node == command.node && it.reply.is_some());
+                    let overtaken =
+                        later.any(|it| it.command.node == command.node && it.reply.is_some());
                     let extends = matches!(command.intent, Intent::CompareAndPexpire { .. });
-                    let applies = [overtaken, overtaken && extends, command.intent.token() != token];
-                    let names = LATE_EXECUTIONS.iter().zip(applies).filter(|(_, applies)| *applies);
+                    let applies = [
+                        overtaken,
+                        overtaken && extends,
+                        command.intent.token() != token,
+                    ];
+                    let names = LATE_EXECUTIONS
+                        .iter()
+                        .zip(applies)
+                        .filter(|(_, applies)| *applies);
                     late.extend(names.map(|((name, _), _)| (index, position, *name)));
                 }
             }
@@ -68,10 +83,14 @@ impl Tally {
     }
 
     pub(crate) fn assert_all_occurred(&self, nodes: Nodes) {
-        for (name, least) in
-            SITUATIONS.iter().chain(LATE_EXECUTIONS.iter().filter(|_| nodes != Nodes::Arbitrary))
+        for (name, least) in SITUATIONS
+            .iter()
+            .chain(LATE_EXECUTIONS.iter().filter(|_| nodes != Nodes::Arbitrary))
         {
-            assert!(self.0.get(name) >= Some(least), "{nodes:?}: too seldom \"{name}\": {self:?}");
+            assert!(
+                self.0.get(name) >= Some(least),
+                "{nodes:?}: too seldom \"{name}\": {self:?}"
+            );
         }
     }
 
@@ -79,7 +98,9 @@ impl Tally {
         let name = match event {
             Event::Acquired { .. } => "acquired",
             Event::AcquireFailed(_) => "not acquired",
-            Event::AttemptFailed { cause, .. } if cause.reason == NotAcquiredReason::FencingDisagreement => {
+            Event::AttemptFailed { cause, .. }
+                if cause.reason == NotAcquiredReason::FencingDisagreement =>
+            {
                 "numbers differed"
             }
             Event::Extended { .. } => "extended",

@@ -10,7 +10,9 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use futures_util::FutureExt as _;
 use futures_util::future::Shared;
-use redlock_core::{ConfigError, Error, FencingToken, LeaseMachine, LockLost, LossReason, Ticket, Token};
+use redlock_core::{
+    ConfigError, Error, FencingToken, LeaseMachine, LockLost, LossReason, Ticket, Token,
+};
 use thiserror::Error as ThisError;
 
 use crate::lease::{LeaseInner, Operation};
@@ -71,7 +73,9 @@ impl<R: Runtime> Lease<R> {
     /// # Errors
     /// [`LockLost`], with the reason.
     pub fn check(&self) -> Result<(), LockLost> {
-        self.inner.loss().map_or(Ok(()), |reason| Err(LockLost { reason }))
+        self.inner
+            .loss()
+            .map_or(Ok(()), |reason| Err(LockLost { reason }))
     }
 
     /// The fencing token, if the lock takes one. The protected resource should refuse older tokens.
@@ -88,7 +92,10 @@ impl<R: Runtime> Lease<R> {
     pub fn require_fencing_token(&self) -> Result<FencingToken, Error> {
         let reason = "the lock has neither fencing nor shared_fencing";
         self.fencing_token()
-            .ok_or(Error::Config(ConfigError::Unsupported { feature: "require_fencing_token", reason }))
+            .ok_or(Error::Config(ConfigError::Unsupported {
+                feature: "require_fencing_token",
+                reason,
+            }))
     }
 
     /// The resource, which is the key in Redis. Of several resources it is the first by name.
@@ -153,7 +160,9 @@ impl<R: Runtime> Lease<R> {
             if let Poll::Ready(reason) = Pin::new(&mut lost).poll(cx) {
                 return Poll::Ready(Err(LockLost { reason }));
             }
-            let Poll::Ready(done) = work.as_mut().poll(cx) else { return Poll::Pending };
+            let Poll::Ready(done) = work.as_mut().poll(cx) else {
+                return Poll::Pending;
+            };
             // The work may have blocked for longer than the lease was valid.
             match self.inner.loss() {
                 Some(reason) => Poll::Ready(Err(LockLost { reason })),
@@ -255,7 +264,12 @@ impl<R: Runtime> Lease<R> {
 
     async fn result_of(&self, operation: Operation) -> Result<(), Error> {
         // Without a result the lease has ended, because its runtime has stopped.
-        let closed = || Err(LockLost { reason: LossReason::Closed }.into());
+        let closed = || {
+            Err(LockLost {
+                reason: LossReason::Closed,
+            }
+            .into())
+        };
         self.inner.result_of(operation).await.unwrap_or_else(closed)
     }
 }
@@ -291,7 +305,10 @@ pub struct Lost<R> {
 
 impl<R: Runtime> Lost<R> {
     pub(crate) fn new(inner: &Arc<LeaseInner<R>>) -> Self {
-        Self { signal: inner.lost(), inner: Arc::clone(inner) }
+        Self {
+            signal: inner.lost(),
+            inner: Arc::clone(inner),
+        }
     }
 
     /// Resolves with the reason when the lease is lost, or with `None` if it is released first.
@@ -304,7 +321,9 @@ impl<R: Runtime> Lost<R> {
         if let Some(reason) = self.inner.loss() {
             return Poll::Ready(Some(reason));
         }
-        let Some(signal) = &mut self.signal else { return Poll::Ready(None) };
+        let Some(signal) = &mut self.signal else {
+            return Poll::Ready(None);
+        };
         let signal = ready!(signal.poll_unpin(cx));
         self.signal = None;
         Poll::Ready(signal.ok())
@@ -324,7 +343,10 @@ impl<R: Runtime> Future for Lost<R> {
 
 impl<R> Clone for Lost<R> {
     fn clone(&self) -> Self {
-        Self { inner: Arc::clone(&self.inner), signal: self.signal.clone() }
+        Self {
+            inner: Arc::clone(&self.inner),
+            signal: self.signal.clone(),
+        }
     }
 }
 
@@ -374,9 +396,10 @@ impl<T> fmt::Debug for RunError<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Lease(error) => f.debug_tuple("Lease").field(error).finish(),
-            Self::LostMeanwhile { lost, .. } => {
-                f.debug_struct("LostMeanwhile").field("lost", lost).finish_non_exhaustive()
-            }
+            Self::LostMeanwhile { lost, .. } => f
+                .debug_struct("LostMeanwhile")
+                .field("lost", lost)
+                .finish_non_exhaustive(),
         }
     }
 }

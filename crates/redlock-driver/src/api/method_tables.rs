@@ -139,9 +139,15 @@ mod tests {
     /// A new method must be listed, and a removed one must not.
     #[test]
     fn every_public_method_is_listed() {
-        let (lease, _) = include_str!("lease.rs").split_once("pub struct Lost").unwrap();
-        let (health, _) = include_str!("manager/health.rs").split_once("pub struct Health").unwrap();
-        let (_, verify) = include_str!("verify/mod.rs").split_once("> Manager<R> {").unwrap();
+        let (lease, _) = include_str!("lease.rs")
+            .split_once("pub struct Lost")
+            .unwrap();
+        let (health, _) = include_str!("manager/health.rs")
+            .split_once("pub struct Health")
+            .unwrap();
+        let (_, verify) = include_str!("verify/mod.rs")
+            .split_once("> Manager<R> {")
+            .unwrap();
         let manager = [include_str!("manager/mod.rs"), verify, health].concat();
         let types = [
             ("Manager", manager.as_str(), manager_methods!()),
@@ -156,17 +162,27 @@ mod tests {
             let methods: Vec<&str> = source
                 .lines()
                 .filter_map(|line| line.strip_prefix("    pub "))
-                .map(|line| line.trim_start_matches("async ").trim_start_matches("const "))
+                .map(|line| {
+                    line.trim_start_matches("async ")
+                        .trim_start_matches("const ")
+                })
                 .filter_map(|line| line.strip_prefix("fn "))
                 .filter_map(|line| line.split(['(', '<']).next())
                 .collect();
             assert!(methods.len() > 4, "{methods:?}");
             for method in &methods {
                 let link = format!("(redlock_driver::{name}::{method})");
-                assert!(table.contains(&link), "{name}::{method} is missing in its table");
+                assert!(
+                    table.contains(&link),
+                    "{name}::{method} is missing in its table"
+                );
             }
             let listed = table.matches(&format!("(redlock_driver::{name}::")).count();
-            assert_eq!(listed, methods.len(), "{name}'s table lists a method that does not exist");
+            assert_eq!(
+                listed,
+                methods.len(),
+                "{name}'s table lists a method that does not exist"
+            );
         }
     }
 }

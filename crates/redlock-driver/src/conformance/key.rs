@@ -10,7 +10,10 @@ pub(super) fn key() -> Outcome<String> {
     static COUNT: AtomicU64 = AtomicU64::new(0);
     let number = COUNT.fetch_add(1, Ordering::Relaxed);
     let random = getrandom::u64().during("random numbers")?;
-    Ok(format!("{{redlock:conformance}}:{}:{number}:{random:016x}", std::process::id()))
+    Ok(format!(
+        "{{redlock:conformance}}:{}:{number}:{random:016x}",
+        std::process::id()
+    ))
 }
 
 /// The key of the fencing counter. It is not deleted.

@@ -15,22 +15,36 @@ pub(crate) struct Failure {
 
 impl Failure {
     pub(crate) fn certain(seen: impl Display) -> Self {
-        Self { seen: seen.to_string(), certain: true }
+        Self {
+            seen: seen.to_string(),
+            certain: true,
+        }
     }
 
     pub(crate) fn likely(seen: impl Display) -> Self {
-        Self { seen: seen.to_string(), certain: false }
+        Self {
+            seen: seen.to_string(),
+            certain: false,
+        }
     }
 }
 
 /// Fails unless it `holds`. The check is not repeated.
 pub(crate) fn must(holds: bool, otherwise: Arguments<'_>) -> Outcome {
-    if holds { Ok(()) } else { Err(Failure::certain(otherwise)) }
+    if holds {
+        Ok(())
+    } else {
+        Err(Failure::certain(otherwise))
+    }
 }
 
 /// Fails unless it `holds`. The check is repeated, because a busy machine may be the cause.
 pub(crate) fn should(holds: bool, otherwise: Arguments<'_>) -> Outcome {
-    if holds { Ok(()) } else { Err(Failure::likely(otherwise)) }
+    if holds {
+        Ok(())
+    } else {
+        Err(Failure::likely(otherwise))
+    }
 }
 
 /// Adds the current step of a check to an error.

@@ -31,7 +31,11 @@ impl<R: Runtime> Check<R> {
     where
         F: Future<Output = Outcome> + Send + 'static,
     {
-        Self { name, demand, run: Box::new(move |runtime| Box::pin(run(runtime))) }
+        Self {
+            name,
+            demand,
+            run: Box::new(move |runtime| Box::pin(run(runtime))),
+        }
     }
 
     /// The unique name of the check. It is the same for all runtimes.
@@ -65,7 +69,11 @@ impl<R: Runtime> Check<R> {
             match self.try_once(limit, runtime.clone()).await {
                 Ok(()) => return Ok(tries > 1),
                 Err(failure) if failure.certain || tries == TRIES => {
-                    return Err(Violation { check: self.name, seen: failure.seen, demand: self.demand });
+                    return Err(Violation {
+                        check: self.name,
+                        seen: failure.seen,
+                        demand: self.demand,
+                    });
                 }
                 Err(_) => {}
             }
@@ -77,8 +85,13 @@ impl<R: Runtime> Check<R> {
         let outcome = AssertUnwindSafe(async { (self.run)(runtime).await }).catch_unwind();
         match watchdog::within(limit, outcome).await {
             Some(Ok(outcome)) => outcome,
-            Some(Err(payload)) => Err(Failure::certain(format_args!("panicked: {}", text_of(&*payload)))),
-            None => Err(Failure::certain(format_args!("it made no progress for {limit:?}"))),
+            Some(Err(payload)) => Err(Failure::certain(format_args!(
+                "panicked: {}",
+                text_of(&*payload)
+            ))),
+            None => Err(Failure::certain(format_args!(
+                "it made no progress for {limit:?}"
+            ))),
         }
     }
 }
@@ -99,7 +112,8 @@ pub(crate) async fn run_all<R: Runtime>(
 
 fn text_of(payload: &(dyn Any + Send)) -> &str {
     let text = payload.downcast_ref::<&str>().copied();
-    text.or_else(|| payload.downcast_ref::<String>().map(String::as_str)).unwrap_or("with no text")
+    text.or_else(|| payload.downcast_ref::<String>().map(String::as_str))
+        .unwrap_or("with no text")
 }
 
 impl<R> fmt::Debug for Check<R> {

@@ -22,11 +22,17 @@ pub(super) const fn ms(millis: u64) -> Duration {
 
 /// Sleeps for this long.
 pub(super) async fn pause<R: Runtime>(runtime: &R, span: Duration) {
-    runtime.sleep_until(runtime.now().saturating_add(span)).await;
+    runtime
+        .sleep_until(runtime.now().saturating_add(span))
+        .await;
 }
 
 /// Returns the output of the future, or `None` if it takes longer than `span`.
-pub(super) async fn by<R: Runtime, F: Future>(runtime: &R, span: Duration, future: F) -> Option<F::Output> {
+pub(super) async fn by<R: Runtime, F: Future>(
+    runtime: &R,
+    span: Duration,
+    future: F,
+) -> Option<F::Output> {
     match select(pin!(future), pin!(pause(runtime, span))).await {
         Either::Left((output, _)) => Some(output),
         Either::Right(((), _)) => None,
@@ -50,7 +56,9 @@ pub(super) async fn eventually<R: Runtime>(
     let deadline = runtime.now().saturating_add(limit);
     while !condition() {
         if runtime.now() >= deadline {
-            return Err(Failure::likely(format_args!("{otherwise} within {limit:?}")));
+            return Err(Failure::likely(format_args!(
+                "{otherwise} within {limit:?}"
+            )));
         }
         pause(runtime, ms(2)).await;
         // If a sleep returns at once, this loop must still let the watchdog run.

@@ -23,7 +23,11 @@ pub(crate) async fn within<F: Future>(limit: Duration, future: F) -> Option<F::O
             return Poll::Ready(Some(output));
         }
         alarm.bell.waker.register(context.waker());
-        if alarm.bell.rung.load(Ordering::Acquire) { Poll::Ready(None) } else { Poll::Pending }
+        if alarm.bell.rung.load(Ordering::Acquire) {
+            Poll::Ready(None)
+        } else {
+            Poll::Pending
+        }
     })
     .await
 }
@@ -52,7 +56,14 @@ impl Alarm {
             }
         };
         // If no thread can be started, there is no limit.
-        drop(thread::Builder::new().name("redlock-conformance".into()).spawn(ring));
-        Self { bell, _running: running }
+        drop(
+            thread::Builder::new()
+                .name("redlock-conformance".into())
+                .spawn(ring),
+        );
+        Self {
+            bell,
+            _running: running,
+        }
     }
 }

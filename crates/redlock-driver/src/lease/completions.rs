@@ -74,7 +74,9 @@ impl Completions {
 
     /// The error for an operation on a lease that the manager or the runtime has ended: it is lost, and not merely unheld.
     pub(super) fn loss_error(&self) -> Option<Error> {
-        let reason = self.loss.or_else(|| self.abandoned.then_some(LossReason::Closed))?;
+        let reason = self
+            .loss
+            .or_else(|| self.abandoned.then_some(LossReason::Closed))?;
         Some(LockLost { reason }.into())
     }
 
@@ -90,18 +92,25 @@ impl Completions {
             Event::ExtendFailed(failure) => (Operation::Extend, Err(failure.clone().into())),
             Event::Lost { reason } => {
                 self.loss = Some(*reason);
-                return self.lost.take().map(|sender| Notification::Lost(sender, *reason));
+                return self
+                    .lost
+                    .take()
+                    .map(|sender| Notification::Lost(sender, *reason));
             }
             Event::Released(ReleaseOutcome::Released) => (Operation::Release, Ok(())),
             Event::Released(ReleaseOutcome::AlreadyExpired) => {
                 let reason = self.loss.unwrap_or(LossReason::Refused);
                 (Operation::Release, Err(LockLost { reason }.into()))
             }
-            Event::ReleaseFailed(quorum) => (Operation::Release, Err(Error::NotReleased(quorum.clone()))),
+            Event::ReleaseFailed(quorum) => {
+                (Operation::Release, Err(Error::NotReleased(quorum.clone())))
+            }
             _ => return None,
         };
         let completion = self.completion(operation);
-        let Completion::Pending(waker) = completion else { return None };
+        let Completion::Pending(waker) = completion else {
+            return None;
+        };
         let waker = waker.take();
         *completion = Completion::Done(result.map_err(Box::new));
         Some(Notification::Completed(waker))
@@ -110,13 +119,21 @@ impl Completions {
     /// Ends all operations without a result.
     pub(super) fn cancel_all(&mut self) -> [Option<Notification>; 4] {
         let cancel = |completion: &mut Completion| {
-            let Completion::Pending(waker) = completion else { return None };
+            let Completion::Pending(waker) = completion else {
+                return None;
+            };
             let waker = waker.take();
             *completion = Completion::None;
             Some(Notification::Completed(waker))
         };
-        let [acquire, extend, release] = [&mut self.acquire, &mut self.extend, &mut self.release].map(cancel);
-        [acquire, extend, release, self.lost.take().map(Notification::NotLost)]
+        let [acquire, extend, release] =
+            [&mut self.acquire, &mut self.extend, &mut self.release].map(cancel);
+        [
+            acquire,
+            extend,
+            release,
+            self.lost.take().map(Notification::NotLost),
+        ]
     }
 
     const fn completion(&mut self, operation: Operation) -> &mut Completion {

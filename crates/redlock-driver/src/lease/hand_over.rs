@@ -22,7 +22,10 @@ impl<R: Runtime> LeaseInner<R> {
     /// Ends the lease without deleting its key.
     pub(crate) fn hand_over(self: &Arc<Self>) -> Result<Ticket, Error> {
         let ticket = self.input(|state, now| {
-            state.machine.hand_over(now).map_err(|error| state.completions.loss_error().unwrap_or(error))
+            state
+                .machine
+                .hand_over(now)
+                .map_err(|error| state.completions.loss_error().unwrap_or(error))
         })?;
         // A lease that is handed over cannot be lost, so its signal ends. The sender is dropped outside the lock, because
         // that runs wakers.
@@ -30,19 +33,30 @@ impl<R: Runtime> LeaseInner<R> {
         drop(unneeded);
         self.context.counters.count_hand_over();
         let now = self.runtime().now();
-        let held_ms = self.lock().stopwatch.stop(now, &self.context.counters.times.held).map(log::millis);
+        let held_ms = self
+            .lock()
+            .stopwatch
+            .stop(now, &self.context.counters.times.held)
+            .map(log::millis);
         debug!(target: log_target::HAND_OVER, resource = &*printable(self.spec.resource()), held_ms, "handed over");
         Ok(ticket)
     }
 
     pub(crate) async fn take_over(self: &Arc<Self>, ticket: &Ticket) -> Result<(), Error> {
         let now = self.runtime().now();
-        self.start_acquire(now, Stopwatch::start(now, None), |machine, now| machine.take_over(now, ticket))?;
-        match self.result_of(Operation::Acquire).await.unwrap_or(Err(Error::NoRuntime)) {
+        self.start_acquire(now, Stopwatch::start(now, None), |machine, now| {
+            machine.take_over(now, ticket)
+        })?;
+        match self
+            .result_of(Operation::Acquire)
+            .await
+            .unwrap_or(Err(Error::NoRuntime))
+        {
             // A node refuses if it does not have the ticket, even if the resource is free.
-            Err(Error::NotAcquired(failure)) if failure.is_taken() => {
-                Err(LockLost { reason: LossReason::Refused }.into())
+            Err(Error::NotAcquired(failure)) if failure.is_taken() => Err(LockLost {
+                reason: LossReason::Refused,
             }
+            .into()),
             result => result,
         }
     }

@@ -11,8 +11,8 @@ use futures_util::FutureExt as _;
 use futures_util::future::Shared;
 use futures_util::task::AtomicWaker;
 use redlock_core::{
-    CommandId, Error, FencingToken, Instant, LeaseMachine, LeaseSpec, LeaseState, LossReason, NodeId,
-    Patience, Token,
+    CommandId, Error, FencingToken, Instant, LeaseMachine, LeaseSpec, LeaseState, LossReason,
+    NodeId, Patience, Token,
 };
 
 use super::completions::{Completions, Notification, Operation};
@@ -92,7 +92,10 @@ impl<R: Runtime> LeaseInner<R> {
             timer_key: OnceLock::new(),
             spec: machine.spec().clone(),
             state: Mutex::new(LockedLease {
-                labels: machine.spec().label().map(|label| Labels::new(&context.runtime, label)),
+                labels: machine
+                    .spec()
+                    .label()
+                    .map(|label| Labels::new(&context.runtime, label)),
                 machine,
                 completions: Completions::default(),
                 stopwatch: Stopwatch::STOPPED,
@@ -117,7 +120,9 @@ impl<R: Runtime> LeaseInner<R> {
 
     /// Registers the lease with its manager. Fails if the manager is closed or there is no runtime here.
     pub(crate) fn register(self: &Arc<Self>) -> Result<(), Error> {
-        self.context.leases.register(Arc::<Self>::clone(self), &self.timer)
+        self.context
+            .leases
+            .register(Arc::<Self>::clone(self), &self.timer)
     }
 
     pub(crate) fn runtime(&self) -> &R {
@@ -145,7 +150,10 @@ impl<R: Runtime> LeaseInner<R> {
     /// How long the lease is still held.
     pub(crate) fn valid_for(&self) -> Duration {
         let now = self.runtime().now();
-        let end = self.check_process().ok().and_then(|()| self.machine(LeaseMachine::valid_until));
+        let end = self
+            .check_process()
+            .ok()
+            .and_then(|()| self.machine(LeaseMachine::valid_until));
         end.map_or(Duration::ZERO, |end| end.saturating_since(now))
     }
 
@@ -188,8 +196,14 @@ impl<R: Runtime> LeaseInner<R> {
         pauses: bool,
         stopwatch: Stopwatch,
     ) -> Result<(), Error> {
-        let acquire = if pauses { LeaseMachine::acquire_after_pause } else { LeaseMachine::acquire };
-        self.start_acquire(now, stopwatch, |machine, now| Ok(acquire(machine, now, patience)?))
+        let acquire = if pauses {
+            LeaseMachine::acquire_after_pause
+        } else {
+            LeaseMachine::acquire
+        };
+        self.start_acquire(now, stopwatch, |machine, now| {
+            Ok(acquire(machine, now, patience)?)
+        })
     }
 
     /// Starts a request of the machine that ends as an acquire does.
@@ -204,10 +218,17 @@ impl<R: Runtime> LeaseInner<R> {
                 return Err(Error::NoRuntime);
             }
             if self.spec.fencing_key().is_some() {
-                state.machine.set_wall_clock(now, self.runtime().wall_clock_micros());
+                state
+                    .machine
+                    .set_wall_clock(now, self.runtime().wall_clock_micros());
             }
             if let Some(Start::InLine(key)) = &state.waiting.start {
-                state.waiting.taken = self.spec.resources().iter().position(|it| it == key).unwrap_or(0);
+                state.waiting.taken = self
+                    .spec
+                    .resources()
+                    .iter()
+                    .position(|it| it == key)
+                    .unwrap_or(0);
             }
             request(&mut state.machine, now)?;
             state.completions.start(Operation::Acquire);
@@ -228,7 +249,9 @@ impl<R: Runtime> LeaseInner<R> {
     ) -> Result<(), Error> {
         self.input(|state, now| {
             // The machine may have ended the previous extension before its result has reached `completions`.
-            if state.machine.state() == LeaseState::Held && state.completions.is_pending(Operation::Extend) {
+            if state.machine.state() == LeaseState::Held
+                && state.completions.is_pending(Operation::Extend)
+            {
                 return Err(Error::ExtensionPending);
             }
             let extended = request(&mut state.machine, now);
@@ -241,7 +264,12 @@ impl<R: Runtime> LeaseInner<R> {
     pub(crate) fn release(self: &Arc<Self>) -> Result<(), Error> {
         self.input(|state, now| {
             let released = state.machine.release(now);
-            released.map_err(|not_held| state.completions.loss_error().unwrap_or_else(|| not_held.into()))?;
+            released.map_err(|not_held| {
+                state
+                    .completions
+                    .loss_error()
+                    .unwrap_or_else(|| not_held.into())
+            })?;
             state.completions.start(Operation::Release);
             Ok::<_, Error>(())
         })?;
@@ -312,7 +340,10 @@ impl<R: Runtime> LeaseInner<R> {
         state.lost = None;
         drop(state);
         // Outside the lock, because this runs wakers.
-        notifications.into_iter().flatten().for_each(Notification::send);
+        notifications
+            .into_iter()
+            .flatten()
+            .for_each(Notification::send);
         drop(turn);
         self.notify_watcher();
         for InFlight { node, request, .. } in in_flight {

@@ -27,18 +27,33 @@ struct LabelledAttempt {
 impl Labels {
     pub(super) fn new(runtime: &impl Runtime, label: &Arc<str>) -> Box<Self> {
         let (host, pid) = runtime.host_and_pid();
-        let holder = HolderInfo { since_millis: 0, pid, host, label: Arc::clone(label) };
-        Box::new(Self { holder, attempts: VecDeque::new() })
+        let holder = HolderInfo {
+            since_millis: 0,
+            pid,
+            host,
+            label: Arc::clone(label),
+        };
+        Box::new(Self {
+            holder,
+            attempts: VecDeque::new(),
+        })
     }
 
     /// Gives a request the holder of its attempt.
     pub(super) fn apply(&mut self, runtime: &impl Runtime, request: &mut Request) {
-        if let Some(attempt) = self.attempts.iter_mut().rfind(|attempt| attempt.token == request.token) {
+        if let Some(attempt) = self
+            .attempts
+            .iter_mut()
+            .rfind(|attempt| attempt.token == request.token)
+        {
             attempt.last_command = request.id;
             request.set_holder(Some(Arc::clone(&attempt.holder)));
         } else if request.role == Role::Acquire {
             let since_millis = runtime.wall_clock_micros() / 1_000;
-            let holder = Arc::new(HolderInfo { since_millis, ..self.holder.clone() });
+            let holder = Arc::new(HolderInfo {
+                since_millis,
+                ..self.holder.clone()
+            });
             request.set_holder(Some(Arc::clone(&holder)));
             self.attempts.push_back(LabelledAttempt {
                 token: request.token,
@@ -53,7 +68,9 @@ impl Labels {
         while self.attempts.len() > 1
             && let Some(oldest) = self.attempts.front()
             && (self.attempts.len() > MOST_ATTEMPTS
-                || in_flight.iter().all(|command| command.id.get() > oldest.last_command.get()))
+                || in_flight
+                    .iter()
+                    .all(|command| command.id.get() > oldest.last_command.get()))
         {
             self.attempts.pop_front();
         }

@@ -3,8 +3,8 @@
 use std::sync::{Arc, MutexGuard};
 
 use redlock_core::{
-    Command, CommandId, Event, Fault, Instant, Intent, LeaseState, NodeId, NotAcquiredReason, Output,
-    Problem, Reply,
+    Command, CommandId, Event, Fault, Instant, Intent, LeaseState, NodeId, NotAcquiredReason,
+    Output, Problem, Reply,
 };
 
 use super::inner::{InFlight, LeaseInner, LockedLease, Traced};
@@ -18,13 +18,19 @@ use crate::wait::{Permit, Votes};
 
 impl<R: Runtime> LeaseInner<R> {
     /// Passes an input to the machine, with one reading of the clock, and carries out its outputs.
-    pub(super) fn input<T>(self: &Arc<Self>, input: impl FnOnce(&mut LockedLease, Instant) -> T) -> T {
+    pub(super) fn input<T>(
+        self: &Arc<Self>,
+        input: impl FnOnce(&mut LockedLease, Instant) -> T,
+    ) -> T {
         let state = self.lock();
         let now = self.runtime().now();
         self.input_locked(state, now, input).0
     }
 
-    pub(super) fn input_unless_settled(self: &Arc<Self>, input: impl FnOnce(&mut LockedLease, Instant)) {
+    pub(super) fn input_unless_settled(
+        self: &Arc<Self>,
+        input: impl FnOnce(&mut LockedLease, Instant),
+    ) {
         let state = self.lock();
         if !state.settled {
             let now = self.runtime().now();
@@ -63,7 +69,9 @@ impl<R: Runtime> LeaseInner<R> {
                     Output::Event(mut event) => {
                         explain_timeouts(&self.context.nodes, self.spec.resource(), &mut event);
                         if let Event::AcquireFailed(failure) = &mut event {
-                            state.waiting.explain(failure, state.stopwatch.elapsed(state.now));
+                            state
+                                .waiting
+                                .explain(failure, state.stopwatch.elapsed(state.now));
                         }
                         state = self.dispatch_event(state, &event, &mut woke);
                     }
@@ -92,9 +100,17 @@ impl<R: Runtime> LeaseInner<R> {
             state.machine.handle_reply(now, id, Ok(Reply::Int(0)));
             return state;
         }
-        let traced =
-            log::logs_replies().then(|| Box::new(Traced { node, intent: command.intent.name(), sent: now }));
-        let (extras, delayed) = (state.machine.extras(&command), state.machine.delayed_release(&command));
+        let traced = log::logs_replies().then(|| {
+            Box::new(Traced {
+                node,
+                intent: command.intent.name(),
+                sent: now,
+            })
+        });
+        let (extras, delayed) = (
+            state.machine.extras(&command),
+            state.machine.delayed_release(&command),
+        );
         let overridden = state.machine.override_of(&command);
         let mut request = Request::new(command, extras, delayed);
         if let Some(overridden) = overridden {
@@ -107,10 +123,27 @@ impl<R: Runtime> LeaseInner<R> {
         let is_plain = overridden.is_none() && state.machine.state() == LeaseState::Acquiring;
         let acquires = request.token_of(Role::Acquire).filter(|_| is_plain);
         let follows_unanswered = state.in_flight.iter().any(|it| it.node == node);
-        state.in_flight.iter_mut().filter(|it| it.node == node).for_each(|it| it.acquires = None);
+        state
+            .in_flight
+            .iter_mut()
+            .filter(|it| it.node == node)
+            .for_each(|it| it.acquires = None);
         let asked = Asked::of(&request);
-        state.in_flight.push(InFlight { id, node, asked, request: None, acquires, traced });
-        if let LockedLease { labels: Some(labels), machine, in_flight, .. } = &mut *state {
+        state.in_flight.push(InFlight {
+            id,
+            node,
+            asked,
+            request: None,
+            acquires,
+            traced,
+        });
+        if let LockedLease {
+            labels: Some(labels),
+            machine,
+            in_flight,
+            ..
+        } = &mut *state
+        {
             labels.apply(self.runtime(), &mut request);
             if !machine.has_output() {
                 labels.forget_answered(in_flight);
@@ -122,12 +155,23 @@ impl<R: Runtime> LeaseInner<R> {
             return state;
         }
         let more_follows = state.has_ended()
-            && *more_follows
-                .get_or_insert_with(|| state.waiting.turn.permit.as_ref().is_some_and(Permit::has_waiters));
+            && *more_follows.get_or_insert_with(|| {
+                state
+                    .waiting
+                    .turn
+                    .permit
+                    .as_ref()
+                    .is_some_and(Permit::has_waiters)
+            });
         let urgent = state.completions.abandoned && !self.context.leases.is_closed();
         drop(state);
         let reply_timeout = self.spec.config().operation_timeout();
-        let options = SendOptions { follows_unanswered, more_follows, urgent, reply_timeout };
+        let options = SendOptions {
+            follows_unanswered,
+            more_follows,
+            urgent,
+            reply_timeout,
+        };
         let sent = self.send_to_node(now, request, options);
         let mut state = self.lock();
         match sent {
@@ -140,10 +184,13 @@ impl<R: Runtime> LeaseInner<R> {
     /// Whether this reply to an acquire shows that the node has not stored its token. A connection of the user's may have
     /// repeated the acquire, whose second reply is a refusal.
     fn is_clean_refusal(&self, node: NodeId, reply: &Result<Reply, Fault>) -> bool {
-        reply
-            .as_ref()
-            .is_ok_and(|reply| matches!(reply, Reply::Nil | Reply::Int(0)) || reply.taken_key().is_some())
-            && self.context.nodes.get(node.index()).is_some_and(|node| node.abilities().is_managed)
+        reply.as_ref().is_ok_and(|reply| {
+            matches!(reply, Reply::Nil | Reply::Int(0)) || reply.taken_key().is_some()
+        }) && self
+            .context
+            .nodes
+            .get(node.index())
+            .is_some_and(|node| node.abilities().is_managed)
     }
 
     /// Gives a request to its node. Returns it if the node can take it only within a task of the runtime.
@@ -153,7 +200,9 @@ impl<R: Runtime> LeaseInner<R> {
         request: Request,
         options: SendOptions,
     ) -> Result<RequestId, Box<Request>> {
-        let Some(node) = self.context.nodes.get(request.node.index()) else { return Err(request.into()) };
+        let Some(node) = self.context.nodes.get(request.node.index()) else {
+            return Err(request.into());
+        };
         node.send(now, request, Arc::<Self>::clone(self), options)
     }
 
@@ -165,15 +214,19 @@ impl<R: Runtime> LeaseInner<R> {
     ) -> MutexGuard<'a, LockedLease> {
         let mut last_attempt = None;
         match event {
-            Event::AttemptFailed { cause, .. } => state.waiting.failed = Some(Votes::of(&cause.quorum)),
+            Event::AttemptFailed { cause, .. } => {
+                state.waiting.failed = Some(Votes::of(&cause.quorum))
+            }
             Event::Acquired { .. } => {
-                (last_attempt, state.waiting.was_held) = (state.waiting.turn.last_attempt.take(), true);
+                (last_attempt, state.waiting.was_held) =
+                    (state.waiting.turn.last_attempt.take(), true);
                 state.refused.clear();
             }
             Event::AcquireFailed(failure) => {
                 last_attempt = state.waiting.turn.last_attempt.take();
-                if let Some(attempt) =
-                    last_attempt.as_mut().filter(|_| failure.reason != NotAcquiredReason::Cancelled)
+                if let Some(attempt) = last_attempt
+                    .as_mut()
+                    .filter(|_| failure.reason != NotAcquiredReason::Cancelled)
                 {
                     attempt.failure = Some(failure.clone());
                 }
@@ -182,7 +235,9 @@ impl<R: Runtime> LeaseInner<R> {
         }
         self.context.counters.count(event, state.stopwatch);
         let now = state.now;
-        let time = state.stopwatch.on_event(now, event, &self.context.counters.times);
+        let time = state
+            .stopwatch
+            .on_event(now, event, &self.context.counters.times);
         let notification = state.completions.on_event(event);
         let is_reported = log::is_enabled() || self.context.listener.get().is_some();
         if notification.is_none() && last_attempt.is_none() && !is_reported {
@@ -212,10 +267,13 @@ impl<R: Runtime> LeaseInner<R> {
         if state.settled || state.machine.is_settled() {
             return self.settle(state);
         }
-        let LockedLease { waiting, machine, .. } = &mut *state;
+        let LockedLease {
+            waiting, machine, ..
+        } = &mut *state;
         let notifies_watcher = waiting.on_outputs(machine);
         let needs_runtime = state.needs_runtime();
-        let asks_timer = needs_runtime && !std::mem::replace(&mut state.needs_runtime, needs_runtime);
+        let asks_timer =
+            needs_runtime && !std::mem::replace(&mut state.needs_runtime, needs_runtime);
         let deadline = state.next_deadline();
         let permit = state.permit_to_pass_on();
         drop(state);
@@ -273,7 +331,13 @@ impl LockedLease {
 
     /// Whether this command deletes a token that its node has refused. Forgets the refusal in any case.
     fn is_needless(&mut self, command: &Command) -> bool {
-        let Some(at) = self.refused.iter().position(|(node, _)| *node == command.node) else { return false };
+        let Some(at) = self
+            .refused
+            .iter()
+            .position(|(node, _)| *node == command.node)
+        else {
+            return false;
+        };
         let (_, token) = self.refused.swap_remove(at);
         command.intent == Intent::CompareAndDelete { token }
     }
@@ -296,16 +360,28 @@ impl LockedLease {
     /// The permit, once the lease has ended and its deletes are sent, so that the commands of the next caller come behind
     /// them.
     fn permit_to_pass_on(&mut self) -> Option<Permit> {
-        if self.has_ended() && self.unsent.is_empty() { self.waiting.turn.permit.take() } else { None }
+        if self.has_ended() && self.unsent.is_empty() {
+            self.waiting.turn.permit.take()
+        } else {
+            None
+        }
     }
 
     fn has_ended(&self) -> bool {
-        !matches!(self.machine.state(), LeaseState::Acquiring | LeaseState::Held)
+        !matches!(
+            self.machine.state(),
+            LeaseState::Acquiring | LeaseState::Held
+        )
     }
 }
 
 impl<R: Runtime> ReplySink for LeaseInner<R> {
-    fn on_reply(self: Arc<Self>, now: Instant, id: CommandId, reply: Result<Reply, Fault>) -> usize {
+    fn on_reply(
+        self: Arc<Self>,
+        now: Instant,
+        id: CommandId,
+        reply: Result<Reply, Fault>,
+    ) -> usize {
         if log::logs_replies() {
             let sent = self
                 .lock()
@@ -319,9 +395,20 @@ impl<R: Runtime> ReplySink for LeaseInner<R> {
         }
         // Before the machine gets the reply, so that `health` agrees with the result that a caller has got.
         if self.context.refusals.concern(&reply) {
-            let sent = self.lock().in_flight.iter().find(|it| it.id == id).map(|it| (it.node, it.asked));
+            let sent = self
+                .lock()
+                .in_flight
+                .iter()
+                .find(|it| it.id == id)
+                .map(|it| (it.node, it.asked));
             if let Some((node, asked)) = sent {
-                self.context.refusals.on_reply(now, node.index(), self.spec.resource(), asked, &reply);
+                self.context.refusals.on_reply(
+                    now,
+                    node.index(),
+                    self.spec.resource(),
+                    asked,
+                    &reply,
+                );
             }
         }
         let (_next_callers, woke) = self.input_locked(self.lock(), now, |state, now| {
@@ -334,9 +421,11 @@ impl<R: Runtime> ReplySink for LeaseInner<R> {
                     let named = reply.as_ref().ok().and_then(Reply::taken_key);
                     taken = state.waiting.on_reply(&state.machine, node, named);
                 }
-                state
-                    .refused
-                    .extend(acquires.filter(|_| self.is_clean_refusal(node, &reply)).map(|it| (node, it)));
+                state.refused.extend(
+                    acquires
+                        .filter(|_| self.is_clean_refusal(node, &reply))
+                        .map(|it| (node, it)),
+                );
             }
             state.machine.handle_reply(now, id, reply);
             let taken = taken.filter(|_| state.machine.state() == LeaseState::Acquiring)?;
@@ -355,7 +444,12 @@ impl<R: Runtime> TimerTarget for LeaseInner<R> {
     fn on_deadline(self: Arc<Self>) {
         let (now, mut state) = (self.runtime().now(), self.lock());
         state.deadline = None;
-        let is_due = |state: &LockedLease| state.machine.next_timeout().is_some_and(|(at, _)| at <= now);
+        let is_due = |state: &LockedLease| {
+            state
+                .machine
+                .next_timeout()
+                .is_some_and(|(at, _)| at <= now)
+        };
         let misses_replies = is_due(&state) && !state.in_flight.is_empty();
         drop(state);
         if misses_replies {

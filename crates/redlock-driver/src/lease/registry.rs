@@ -33,25 +33,53 @@ type Listener = Box<dyn Fn(&str, &Event) + Send + Sync>;
 impl<R> Context<R> {
     /// Fails in a forked child of the process that has used the nodes.
     pub(crate) fn check_process(&self) -> Result<(), Error> {
-        if self.nodes.iter().any(Node::is_inherited) { Err(Error::NoRuntime) } else { Ok(()) }
+        if self.nodes.iter().any(Node::is_inherited) {
+            Err(Error::NoRuntime)
+        } else {
+            Ok(())
+        }
     }
 }
 
 impl<R: Runtime> Context<R> {
     pub(crate) fn new(runtime: R, nodes: Arc<[Node]>, counters: Counters) -> Self {
-        let (leases, lines, recent) = (LeaseRegistry::new(), Lines::new(&nodes), RecentLeases::default());
+        let (leases, lines, recent) = (
+            LeaseRegistry::new(),
+            Lines::new(&nodes),
+            RecentLeases::default(),
+        );
         // A full server hands out the items of a queue, so a claim does not show whether it grants leases.
         let refusals = Refusals::new(if counters.is_of_claims { &[] } else { &nodes });
-        Self { runtime, nodes, leases, counters, lines, recent, refusals, listener: OnceLock::new() }
+        Self {
+            runtime,
+            nodes,
+            leases,
+            counters,
+            lines,
+            recent,
+            refusals,
+            listener: OnceLock::new(),
+        }
     }
 
     /// Counts and logs an acquire that has failed while it waited for its permit. It has no machine yet that would report
     /// that.
-    pub(crate) fn on_permit_error(&self, spec: &LeaseSpec, mut stopwatch: Stopwatch, error: &Error) {
-        let Error::NotAcquired(failure) = error else { return };
+    pub(crate) fn on_permit_error(
+        &self,
+        spec: &LeaseSpec,
+        mut stopwatch: Stopwatch,
+        error: &Error,
+    ) {
+        let Error::NotAcquired(failure) = error else {
+            return;
+        };
         let (now, event) = (self.runtime.now(), Event::AcquireFailed(failure.clone()));
         self.counters.count(&event, stopwatch);
-        self.report(spec, &event, stopwatch.on_event(now, &event, &self.counters.times));
+        self.report(
+            spec,
+            &event,
+            stopwatch.on_event(now, &event, &self.counters.times),
+        );
     }
 
     /// Passes an event to the log and to the listener. The caller must hold no lock.
@@ -83,8 +111,16 @@ struct RegistryState<R> {
 
 impl<R: Runtime> LeaseRegistry<R> {
     pub(crate) const fn new() -> Self {
-        let state = RegistryState { timers: Vec::new(), idle: Vec::new(), open: Vec::new() };
-        Self { running: AtomicUsize::new(0), closed: AtomicBool::new(false), state: Mutex::new(state) }
+        let state = RegistryState {
+            timers: Vec::new(),
+            idle: Vec::new(),
+            open: Vec::new(),
+        };
+        Self {
+            running: AtomicUsize::new(0),
+            closed: AtomicBool::new(false),
+            state: Mutex::new(state),
+        }
     }
 
     /// Returns the timer for leases that are acquired on this runtime. If the runtime cannot be identified, each lease
@@ -92,7 +128,9 @@ impl<R: Runtime> LeaseRegistry<R> {
     pub(crate) fn timer(&self, runtime: &R) -> Arc<TimerDriver<R>> {
         let here = runtime.here();
         let mut state = lock(&self.state);
-        let found = here.as_ref().and_then(|here| state.timers.iter().find(|timer| timer.is_on(here)));
+        let found = here
+            .as_ref()
+            .and_then(|here| state.timers.iter().find(|timer| timer.is_on(here)));
         if let Some(found) = found {
             return Arc::clone(found);
         }
@@ -119,7 +157,11 @@ impl<R: Runtime> LeaseRegistry<R> {
             lease.abandon();
             return Err(Error::Closed);
         }
-        if started { Ok(()) } else { Err(Error::NoRuntime) }
+        if started {
+            Ok(())
+        } else {
+            Err(Error::NoRuntime)
+        }
     }
 
     /// Notes that a lease has ended.
@@ -179,7 +221,11 @@ impl<R: Runtime> LeaseRegistry<R> {
     }
 
     fn for_each(&self, act: impl Fn(Arc<dyn TimerTarget>)) {
-        let leases: Vec<_> = lock(&self.state).timers.iter().flat_map(|timer| timer.targets()).collect();
+        let leases: Vec<_> = lock(&self.state)
+            .timers
+            .iter()
+            .flat_map(|timer| timer.targets())
+            .collect();
         leases.into_iter().for_each(act);
     }
 }

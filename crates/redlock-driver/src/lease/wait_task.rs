@@ -7,7 +7,9 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use redlock_core::{LeaseMachine, LeaseState, NodeId, NotAcquired, NotAcquiredReason, Obstacle, printable};
+use redlock_core::{
+    LeaseMachine, LeaseState, NodeId, NotAcquired, NotAcquiredReason, Obstacle, printable,
+};
 use tracing::warn;
 
 use super::inner::LeaseInner;
@@ -55,7 +57,12 @@ pub(super) enum WaitTask {
 
 impl WaitState {
     pub(super) fn new(turn: Turn, series: SeriesId, start: Option<Start>) -> Self {
-        Self { turn, series: Some(series), start, ..Self::default() }
+        Self {
+            turn,
+            series: Some(series),
+            start,
+            ..Self::default()
+        }
     }
 
     /// Takes a node's reply to an acquire. If that names the first taken resource, returns the one to wait for.
@@ -84,7 +91,10 @@ impl WaitState {
 
     /// Names a key without expiry as the reason why a wait of this length has failed.
     pub(super) fn explain(&self, failure: &mut NotAcquired, waited: Duration) {
-        let is_taken = failure.reason == NotAcquiredReason::WaitedInVain { seen: Obstacle::Taken };
+        let is_taken = failure.reason
+            == NotAcquiredReason::WaitedInVain {
+                seen: Obstacle::Taken,
+            };
         if self.never_expires && is_taken && waited >= SHORTEST_EXPLAINED_WAIT {
             failure.reason = NotAcquiredReason::NeverExpires;
         }
@@ -95,7 +105,8 @@ impl WaitState {
     /// the task, so that leaving the line does not delay the caller.
     pub(super) fn on_outputs(&mut self, machine: &LeaseMachine) -> bool {
         let has_to_wait = self.failed.is_some() || self.start.is_some();
-        if self.task == WaitTask::Stopped && machine.state() == LeaseState::Acquiring && has_to_wait {
+        if self.task == WaitTask::Stopped && machine.state() == LeaseState::Acquiring && has_to_wait
+        {
             self.task = WaitTask::Requested;
         }
         self.task == WaitTask::Running
@@ -184,7 +195,10 @@ impl<R: Runtime> LeaseInner<R> {
         self.input_unless_settled(|state, now| {
             state.machine.skip_attempts_until(advice.skip_until);
             state.waiting.is_still_taken = advice.is_taken.unwrap_or(state.waiting.is_still_taken);
-            advice.hints.iter().for_each(|node| state.machine.handle_hint_with_full_timeout(now, *node));
+            advice
+                .hints
+                .iter()
+                .for_each(|node| state.machine.handle_hint_with_full_timeout(now, *node));
         });
     }
 
@@ -195,7 +209,15 @@ impl<R: Runtime> LeaseInner<R> {
         };
         let trigger = Trigger::Release(ValueDigest::of(token.to_hex().as_bytes()).manager());
         let (nodes, lines) = (&self.context.nodes, &self.context.lines);
-        Waiter::new(self.runtime(), nodes, lines, self.awaited(), self.spec.config(), trigger, has_permit)
+        Waiter::new(
+            self.runtime(),
+            nodes,
+            lines,
+            self.awaited(),
+            self.spec.config(),
+            trigger,
+            has_permit,
+        )
     }
 
     /// Lets other callers have the resources that the lease does not wait for.
@@ -209,13 +231,19 @@ impl<R: Runtime> LeaseInner<R> {
     /// Returns the resource that the lease waits for.
     fn awaited(&self) -> &Arc<str> {
         let taken = self.lock().waiting.taken;
-        self.spec.resources().get(taken).unwrap_or_else(|| self.spec.resource())
+        self.spec
+            .resources()
+            .get(taken)
+            .unwrap_or_else(|| self.spec.resource())
     }
 
     /// Whether the lease reserves this resource. Also true for the awaited one, until the end of the attempt makes its
     /// waiter the current one.
     fn reserves(&self, resource: &Arc<str>) -> bool {
-        let (index, state) = (self.spec.resources().iter().position(|it| it == resource), self.lock());
+        let (index, state) = (
+            self.spec.resources().iter().position(|it| it == resource),
+            self.lock(),
+        );
         let WaitState { turn, taken, .. } = &state.waiting;
         turn.permit
             .as_ref()
@@ -233,18 +261,32 @@ impl<R: Runtime> LeaseInner<R> {
     /// Finds out in the background whether other managers wait in the lines of the resources. The lease does not wait for
     /// that, because the node of a line may be slow.
     fn check_lines(&self) {
-        let Some(series) = self.series_to_inform() else { return };
-        let (resources, timeout) = (self.spec.resources(), self.spec.config().operation_timeout());
+        let Some(series) = self.series_to_inform() else {
+            return;
+        };
+        let (resources, timeout) = (
+            self.spec.resources(),
+            self.spec.config().operation_timeout(),
+        );
         let first = match resources.len() {
             ..=CHECKED_LINES => 0,
             count => (random_seed(self.runtime()).unwrap_or_default() % count as u64) as usize,
         };
-        for key in resources.iter().cycle().skip(first).take(resources.len().min(CHECKED_LINES)) {
+        for key in resources
+            .iter()
+            .cycle()
+            .skip(first)
+            .take(resources.len().min(CHECKED_LINES))
+        {
             let (context, key) = (Arc::clone(&self.context), Arc::clone(key));
             let mut place = context.lines.join(self.runtime(), &key, timeout);
             // If this fails there is no runtime, and the lease ends.
             let _ = fork::spawn(self.runtime(), async move {
-                if place.next().await.is_some_and(|position| !position.is_first) {
+                if place
+                    .next()
+                    .await
+                    .is_some_and(|position| !position.is_first)
+                {
                     context.recent.on_contention(series, Contention::Line(key));
                 }
             });

@@ -53,17 +53,30 @@ impl Abilities {
 
     /// A function of the user that opens connections. These may reconnect by themselves, so neither the uptime of the
     /// server nor a `WAIT` says anything about the next command.
-    pub(super) const FUNCTION: Self =
-        Self { accepts_restart_guard: false, accepts_replicas: false, ..Self::ADDRESS };
+    pub(super) const FUNCTION: Self = Self {
+        accepts_restart_guard: false,
+        accepts_replicas: false,
+        ..Self::ADDRESS
+    };
 
     /// One connection that the user keeps alive.
-    pub(super) const USER_CONNECTION: Self = Self { is_managed: false, ..Self::FUNCTION };
+    pub(super) const USER_CONNECTION: Self = Self {
+        is_managed: false,
+        ..Self::FUNCTION
+    };
 
     /// A server in memory. It accepts `replicas` without having any, so that tests can use the settings of production.
-    pub(super) const IN_MEMORY: Self = Self { is_redis: false, is_managed: false, ..Self::ADDRESS };
+    pub(super) const IN_MEMORY: Self = Self {
+        is_redis: false,
+        is_managed: false,
+        ..Self::ADDRESS
+    };
 
     /// The claims of a queue, which have only the commands of a fenced lease.
-    pub(super) const CLAIMS: Self = Self { supports_extras: true, ..Self::NONE };
+    pub(super) const CLAIMS: Self = Self {
+        supports_extras: true,
+        ..Self::NONE
+    };
 
     const NONE: Self = Self {
         is_redis: false,
@@ -99,6 +112,8 @@ impl Abilities {
     /// Fails unless the node stores labels and reads keys.
     pub(crate) fn require_holders(self, feature: &'static str) -> Result<(), ConfigError> {
         let reason = "it needs Redis or etcd, and a node is a transport of your own";
-        self.supports_holders.then_some(()).ok_or(ConfigError::Unsupported { feature, reason })
+        self.supports_holders
+            .then_some(())
+            .ok_or(ConfigError::Unsupported { feature, reason })
     }
 }

@@ -27,7 +27,10 @@ impl Node {
             && let Some((steps, false)) = self.usable_endpoint().and_then(Endpoint::take_steps)
             && let Some(step) = steps.last()
         {
-            cause = Problem::StillConnecting.cause().waiting_for(Some(step)).and(format!(" ({steps})"));
+            cause = Problem::StillConnecting
+                .cause()
+                .waiting_for(Some(step))
+                .and(format!(" ({steps})"));
         }
         self.explain_timeout(key, cause)
     }
@@ -56,14 +59,19 @@ impl Node {
             // Redis waits for the end of a line in the `ClientHello`, so the query does not fail by itself.
             let probe = async {
                 timeout::sleep(runtime, (left() / 2).min(CONNECT_TIMEOUT / 2)).await;
-                if speaks_resp(address, left()).await { mismatch(USE_NO_TLS) } else { pending().await }
+                if speaks_resp(address, left()).await {
+                    mismatch(USE_NO_TLS)
+                } else {
+                    pending().await
+                }
             };
             return select(pin!(query), pin!(probe)).await.factor_first().0;
         }
         let result = query.await;
         let is_closed = result.as_ref().is_err_and(is_closed_by_server);
         if is_closed
-            && timeout::timeout_at(runtime, deadline, speaks_tls(address, left())).await == Some(true)
+            && timeout::timeout_at(runtime, deadline, speaks_tls(address, left())).await
+                == Some(true)
         {
             return mismatch(USE_TLS);
         }
@@ -72,16 +80,25 @@ impl Node {
 
     /// Returns `None` also in a forked child, where the locks of the endpoint may be held for ever.
     pub(crate) fn usable_endpoint(&self) -> Option<&Endpoint> {
-        self.endpoint.as_ref().filter(|_| self.inner.peek().is_some())
+        self.endpoint
+            .as_ref()
+            .filter(|_| self.inner.peek().is_some())
     }
 }
 
 /// Whether a server that the URL names may have accepted the connection, and closed it without a reply.
 fn is_closed_by_server(cause: &Cause) -> bool {
     let is_other = matches!(cause.party(), Party::Client | Party::Primary | Party::Shard);
-    let is_early = matches!(cause.problem(), Problem::Refused | Problem::UnknownHost | Problem::SlowResolver)
-        || (cause.is_timeout() && matches!(cause.step(), Some(ConnectStep::LookUp | ConnectStep::Tcp)));
-    matches!(cause.kind(), CauseKind::Disconnected | CauseKind::Unreachable) && !is_other && !is_early
+    let is_early = matches!(
+        cause.problem(),
+        Problem::Refused | Problem::UnknownHost | Problem::SlowResolver
+    ) || (cause.is_timeout()
+        && matches!(cause.step(), Some(ConnectStep::LookUp | ConnectStep::Tcp)));
+    matches!(
+        cause.kind(),
+        CauseKind::Disconnected | CauseKind::Unreachable
+    ) && !is_other
+        && !is_early
 }
 
 impl Node {
@@ -96,16 +113,22 @@ impl Node {
     /// Returns `None` if there is nothing to add. `is_write` says that replicas must confirm the request, if the node has any.
     fn completed(&self, key: Option<&str>, cause: &Cause, is_write: bool) -> Option<Cause> {
         let (endpoint, replicas) = (self.endpoint.as_ref()?, self.inner.peek()?.options.replicas);
-        let is_connecting = matches!(cause.problem(), Problem::StillConnecting | Problem::NoConnection);
+        let is_connecting = matches!(
+            cause.problem(),
+            Problem::StillConnecting | Problem::NoConnection
+        );
         let is_silent = cause.kind() == CauseKind::Timeout || cause.problem() == Problem::NoReply;
-        let mut completed =
-            (cause.party() == Party::Server && (is_silent || is_connecting)).then(|| cause.clone())?;
+        let mut completed = (cause.party() == Party::Server && (is_silent || is_connecting))
+            .then(|| cause.clone())?;
         // A server looks at the limit of `WAIT` only every 100 ms, so its reply may come after a short timeout.
         if is_write && replicas > 0 && !is_connecting {
             let late = cause.detail().unwrap_or("no reply");
-            let text =
-                format!("{late}; it may be waiting for its replicas, of which {replicas} must confirm");
-            completed = cause.restated(cause.kind(), text).with_problem(Problem::AwaitsReplicas);
+            let text = format!(
+                "{late}; it may be waiting for its replicas, of which {replicas} must confirm"
+            );
+            completed = cause
+                .restated(cause.kind(), text)
+                .with_problem(Problem::AwaitsReplicas);
         }
         if let Some((party, address)) = endpoint.found_server(key) {
             completed = completed.at(party, &address);
@@ -117,7 +140,9 @@ impl Node {
 /// Completes the timeouts in an event of the lease on `key`. A silent node of which more is known gets a fault.
 pub(crate) fn explain_timeouts(nodes: &[Node], key: &str, event: &mut Event) {
     let (report, is_write) = match event {
-        Event::AcquireFailed(cause) | Event::AttemptFailed { cause, .. } => (&mut cause.quorum, true),
+        Event::AcquireFailed(cause) | Event::AttemptFailed { cause, .. } => {
+            (&mut cause.quorum, true)
+        }
         Event::ExtendFailed(ExtendError::NotExtended(cause)) | Event::RenewFailed { cause, .. } => {
             (cause, true)
         }

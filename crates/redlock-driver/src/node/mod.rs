@@ -26,7 +26,9 @@ pub use self::memory::MemoryServer;
 use self::spec::{NodeInner, NodeSpec};
 use self::transport::Transport;
 use crate::redis::{Connection, Endpoint};
-use crate::request::{KeyWatch, NodeState, OpenReleases, ReplySink, Request, RequestId, SendOptions};
+use crate::request::{
+    KeyWatch, NodeState, OpenReleases, ReplySink, Request, RequestId, SendOptions,
+};
 use crate::runtime::fork::{ProcessLocal, in_this_process};
 
 /// One node of a lease: a Redis server, a logical Redis behind your own connection, or a server in memory.
@@ -74,7 +76,12 @@ impl Node {
         );
         // The connection is open already, so it belongs to this process.
         let inner = ProcessLocal::new(NodeInner::new(&name, spec));
-        Self { name, is_cluster: false, endpoint: None, inner }
+        Self {
+            name,
+            is_cluster: false,
+            endpoint: None,
+            inner,
+        }
     }
 
     /// Makes a node that calls `connect` for each connection: at first use, when one breaks or falls silent, and every
@@ -95,7 +102,10 @@ impl Node {
         T: Future<Output = Result<C, Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
         C: Connection,
     {
-        FnNode { name: printable(&name.into()).into(), connect }
+        FnNode {
+            name: printable(&name.into()).into(),
+            connect,
+        }
     }
 
     /// Makes one logical node from a connection to a Redis Cluster. The keys of the lock and of its fencing counter
@@ -107,12 +117,18 @@ impl Node {
     /// Prefer a `redis+cluster://` [address](Address): such a connection does not follow `ASK`, does not leave a primary
     /// that is frozen, and wakes no callers.
     pub fn cluster(name: impl Into<Arc<str>>, connection: impl Connection) -> Self {
-        Self { is_cluster: true, ..Self::connection(name, connection) }
+        Self {
+            is_cluster: true,
+            ..Self::connection(name, connection)
+        }
     }
 
     /// Makes a node that sends its commands through your own [`Transport`].
     pub fn transport(name: impl Into<Arc<str>>, transport: impl Transport) -> Self {
-        Self::new(printable(&name.into()).into(), NodeSpec::of_transport(transport))
+        Self::new(
+            printable(&name.into()).into(),
+            NodeSpec::of_transport(transport),
+        )
     }
 
     /// The name of the node, without credentials.
@@ -155,7 +171,9 @@ impl Node {
         sink: Arc<dyn ReplySink>,
         options: SendOptions,
     ) -> Result<RequestId, Box<Request>> {
-        let Some(backend) = self.backend() else { return Err(request.into()) };
+        let Some(backend) = self.backend() else {
+            return Err(request.into());
+        };
         backend.send(now, request, sink, options)
     }
 
@@ -164,8 +182,15 @@ impl Node {
         &self,
         request: &Request,
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static + use<> {
-        let reply = self.backend().map(|backend| in_this_process(Arc::clone(backend).send_and_wait(request)));
-        let forked = || Cause::described(CauseKind::Closed, "it belongs to the parent of this process");
+        let reply = self
+            .backend()
+            .map(|backend| in_this_process(Arc::clone(backend).send_and_wait(request)));
+        let forked = || {
+            Cause::described(
+                CauseKind::Closed,
+                "it belongs to the parent of this process",
+            )
+        };
         async move {
             let reply = reply.ok_or_else(|| Fault::NotExecuted(forked()))?.await;
             reply.unwrap_or_else(|| Err(Fault::Unknown(forked())))
@@ -190,12 +215,14 @@ impl Node {
     /// Lets the node do what is due, without waiting for its task. In this way a caller at its deadline learns why there
     /// is no reply, and its next request does not go to a connection that has stalled.
     pub(crate) fn handle_timeout(&self) {
-        self.peek_backend().inspect(|backend| backend.handle_timeout());
+        self.peek_backend()
+            .inspect(|backend| backend.handle_timeout());
     }
 
     /// Cancels a request. Its reply is ignored.
     pub(crate) fn cancel(&self, request: RequestId) {
-        self.peek_backend().inspect(|backend| backend.cancel(request));
+        self.peek_backend()
+            .inspect(|backend| backend.cancel(request));
     }
 
     /// Resolves when no release has to be sent again: each has a reply, or its key must have expired.
@@ -207,7 +234,9 @@ impl Node {
 
     /// Returns the releases that have no final reply, if the node is a Redis server.
     pub(crate) fn open_releases(&self) -> OpenReleases {
-        self.peek_backend().map(|backend| backend.open_releases()).unwrap_or_default()
+        self.peek_backend()
+            .map(|backend| backend.open_releases())
+            .unwrap_or_default()
     }
 
     pub(crate) fn close(&self) {
@@ -226,17 +255,23 @@ impl Node {
 
     /// Whether sentinels have been replacing its primary at any time within the last `span`.
     pub(crate) fn had_failover(&self, span: Duration) -> bool {
-        self.peek_backend().is_some_and(|backend| backend.had_failover(span))
+        self.peek_backend()
+            .is_some_and(|backend| backend.had_failover(span))
     }
 
     /// Lets a user's transport look for problems, or checks that all sentinels can be asked.
     pub(crate) async fn check(&self) -> Result<(), Cause> {
-        self.backend().ok_or_else(|| Cause::new(CauseKind::Closed))?.check().await
+        self.backend()
+            .ok_or_else(|| Cause::new(CauseKind::Closed))?
+            .check()
+            .await
     }
 }
 
 impl fmt::Debug for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Node").field("name", &self.name).finish_non_exhaustive()
+        f.debug_struct("Node")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
     }
 }

@@ -35,14 +35,21 @@ impl Node {
     /// Connects to the primary that has `key`. Not part of the API.
     #[doc(hidden)]
     pub async fn connect_for(&self, key: &str) -> Result<AnyConnection, Cause> {
-        self.open(key).ok_or_else(|| Cause::described(CauseKind::Rejected, "this is no Redis server"))?.await
+        self.open(key)
+            .ok_or_else(|| Cause::described(CauseKind::Rejected, "this is no Redis server"))?
+            .await
     }
 
     /// Connects to each primary, and returns them with their names. Not part of the API.
     #[doc(hidden)]
-    pub async fn connect_to_primaries(&self) -> Result<Vec<(Arc<str>, Result<AnyConnection, Cause>)>, Cause> {
+    pub async fn connect_to_primaries(
+        &self,
+    ) -> Result<Vec<(Arc<str>, Result<AnyConnection, Cause>)>, Cause> {
         Ok(join_all(
-            self.primaries().await?.into_iter().map(|(name, connection)| async { (name, connection.await) }),
+            self.primaries()
+                .await?
+                .into_iter()
+                .map(|(name, connection)| async { (name, connection.await) }),
         )
         .await)
     }
@@ -51,7 +58,11 @@ impl Node {
     pub(crate) async fn primaries(&self) -> Result<Primaries, Cause> {
         match self.backend().and_then(|backend| backend.primaries()) {
             Some(primaries) => primaries.await,
-            None => Ok(self.open("").map(|server| (Arc::clone(&self.name), server)).into_iter().collect()),
+            None => Ok(self
+                .open("")
+                .map(|server| (Arc::clone(&self.name), server))
+                .into_iter()
+                .collect()),
         }
     }
 
@@ -73,11 +84,17 @@ impl Node {
 
     /// Returns the name of the primary that has `key`, if the node is a cluster and that is known.
     pub(crate) fn shard_of(&self, key: &str) -> Option<Arc<str>> {
-        self.members()?.map().owner(hash_slot(key.as_bytes())).cloned()
+        self.members()?
+            .map()
+            .owner(hash_slot(key.as_bytes()))
+            .cloned()
     }
 
     /// Opens a connection, or returns that of the user. Returns `None` if the node is not a Redis server.
-    pub(crate) fn open(&self, key: &str) -> Option<BoxFuture<'static, Result<AnyConnection, Cause>>> {
+    pub(crate) fn open(
+        &self,
+        key: &str,
+    ) -> Option<BoxFuture<'static, Result<AnyConnection, Cause>>> {
         self.backend()?.open(key)
     }
 

@@ -58,13 +58,21 @@ pub(super) struct NodeInner {
 impl NodeInner {
     /// Makes the state of a node that has no manager.
     pub(super) fn new(name: &Arc<str>, spec: Arc<NodeSpec>) -> Arc<Self> {
-        let options = BackendOptions { health: SharedHealth::new(name), ..BackendOptions::default() };
-        Arc::new(Self { spec, options, backend: OnceLock::new() })
+        let options = BackendOptions {
+            health: SharedHealth::new(name),
+            ..BackendOptions::default()
+        };
+        Arc::new(Self {
+            spec,
+            options,
+            backend: OnceLock::new(),
+        })
     }
 
     #[inline]
     pub(super) fn backend(&self) -> &Arc<dyn Backend> {
-        self.backend.get_or_init(|| (self.spec.build)(&self.options))
+        self.backend
+            .get_or_init(|| (self.spec.build)(&self.options))
     }
 }
 
@@ -72,39 +80,60 @@ impl Node {
     /// Makes a node that has no manager.
     pub(super) fn new(name: Arc<str>, spec: Arc<NodeSpec>) -> Self {
         let inner = ProcessLocal::unused(NodeInner::new(&name, spec));
-        Self { name, is_cluster: false, endpoint: None, inner }
+        Self {
+            name,
+            is_cluster: false,
+            endpoint: None,
+            inner,
+        }
     }
 
     /// Returns what the node can do. In a forked child that is everything, so that the error of a call names the fork.
     pub(crate) fn abilities(&self) -> Abilities {
-        self.inner.peek().map_or(Abilities::ADDRESS, |inner| (inner.spec.abilities)())
+        self.inner
+            .peek()
+            .map_or(Abilities::ADDRESS, |inner| (inner.spec.abilities)())
     }
 
     /// Fails if `config` has `replicas`, and the node cannot wait for them.
     pub(crate) fn check_replicas(self, config: &Config) -> Result<Self, ConfigError> {
         if config.replicas() > 0 && !self.abilities().accepts_replicas {
-            return Err(ConfigError::ReplicasUnsupported { node: self.name.as_ref().into() });
+            return Err(ConfigError::ReplicasUnsupported {
+                node: self.name.as_ref().into(),
+            });
         }
         Ok(self)
     }
 
     /// Builds the node of a manager, after [`check_replicas`](Self::check_replicas).
-    pub(crate) fn build(&self, runtime: &impl Runtime, config: &Config) -> Result<Self, ConfigError> {
-        let Some(inner) = self.inner.peek() else { return Ok(self.clone()) };
-        if self.abilities().is_managed && config.restart_guard().is_none() && config.replicas() == 0 {
+    pub(crate) fn build(
+        &self,
+        runtime: &impl Runtime,
+        config: &Config,
+    ) -> Result<Self, ConfigError> {
+        let Some(inner) = self.inner.peek() else {
+            return Ok(self.clone());
+        };
+        if self.abilities().is_managed && config.restart_guard().is_none() && config.replicas() == 0
+        {
             inner.backend();
             return Ok(self.clone());
         }
         // Other managers may have other clocks and settings, with which the same server is in another state.
         let health = SharedHealth::new(&self.name);
-        let options = BackendOptions { health, ..self.options(&inner.spec, runtime, config)? };
+        let options = BackendOptions {
+            health,
+            ..self.options(&inner.spec, runtime, config)?
+        };
         Ok(self.build_from(Arc::clone(&inner.spec), options))
     }
 
     /// Builds a second node with the same options and health, whose requests do not delay those of this one. A connection
     /// or a transport of the user is shared.
     pub(crate) fn build_sibling(&self) -> Self {
-        let build = |inner: &Arc<NodeInner>| self.build_from(Arc::clone(&inner.spec), inner.options.clone());
+        let build = |inner: &Arc<NodeInner>| {
+            self.build_from(Arc::clone(&inner.spec), inner.options.clone())
+        };
         self.inner.peek().map_or_else(|| self.clone(), build)
     }
 
@@ -118,7 +147,10 @@ impl Node {
     ) -> Result<Self, ConfigError> {
         let spec = NodeSpec::new(|| Abilities::CLAIMS, move |_| Arc::clone(&sender));
         let options = self.options(&spec, runtime, config)?;
-        Ok(Self { is_cluster: false, ..self.build_from(spec, options) })
+        Ok(Self {
+            is_cluster: false,
+            ..self.build_from(spec, options)
+        })
     }
 
     /// Returns the options that follow from the settings of a manager.
@@ -129,7 +161,9 @@ impl Node {
         config: &Config,
     ) -> Result<BackendOptions, ConfigError> {
         if config.restart_guard().is_some() && !(spec.abilities)().accepts_restart_guard {
-            return Err(ConfigError::RestartGuardUnsupported { node: self.name.as_ref().into() });
+            return Err(ConfigError::RestartGuardUnsupported {
+                node: self.name.as_ref().into(),
+            });
         }
         Ok(BackendOptions {
             runtime: Some(AnyRuntime::new(runtime.clone())),
@@ -141,7 +175,14 @@ impl Node {
 
     fn build_from(&self, spec: Arc<NodeSpec>, options: BackendOptions) -> Self {
         let backend = (spec.build)(&options).into();
-        Self { inner: self.inner.with(Arc::new(NodeInner { spec, options, backend })), ..self.clone() }
+        Self {
+            inner: self.inner.with(Arc::new(NodeInner {
+                spec,
+                options,
+                backend,
+            })),
+            ..self.clone()
+        }
     }
 }
 
@@ -161,11 +202,17 @@ mod tests {
     async fn managers_share_the_back_end_of_an_address_unless_they_set_options() {
         let runtime = FakeServer::new([]);
         let node = "redis://host".into_node(&runtime).unwrap();
-        let with_options =
-            [Config::builder().replicas(1), Config::builder().restart_guard(Duration::from_secs(600))]
-                .map(|config| node.build(&runtime, &config.build().unwrap()).unwrap());
-        assert!(node.inner.peek().unwrap().backend.get().is_none(), "no manager needs it so far");
-        let [one, other] = [node.clone(), node].map(|node| node.build(&runtime, &Config::default()).unwrap());
+        let with_options = [
+            Config::builder().replicas(1),
+            Config::builder().restart_guard(Duration::from_secs(600)),
+        ]
+        .map(|config| node.build(&runtime, &config.build().unwrap()).unwrap());
+        assert!(
+            node.inner.peek().unwrap().backend.get().is_none(),
+            "no manager needs it so far"
+        );
+        let [one, other] =
+            [node.clone(), node].map(|node| node.build(&runtime, &Config::default()).unwrap());
         assert!(is_shared(&one, &other));
         assert!(!is_shared(&one, &one.build_sibling()));
         assert!(with_options.iter().all(|own| !is_shared(&one, own)));
@@ -174,7 +221,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn each_manager_has_its_own_back_end_of_a_server_in_memory() {
         let runtime = FakeServer::new([]);
-        let node = MemoryServer::new(runtime.clone()).into_node(&runtime).unwrap();
+        let node = MemoryServer::new(runtime.clone())
+            .into_node(&runtime)
+            .unwrap();
         let [one, other] = [(); 2].map(|()| node.build(&runtime, &Config::default()).unwrap());
         assert!(!is_shared(&one, &other));
     }

@@ -47,7 +47,10 @@ pub trait Transport: Send + Sync + 'static {
     /// executed. Dropping it gives up the reply, not the command. No command may take effect twice. For one node, commands whose
     /// futures are first polled one after the other should arrive in that order. The lease is safe without that, but cleans
     /// up less well.
-    fn send(&self, command: &Command) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static;
+    fn send(
+        &self,
+        command: &Command,
+    ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static;
 
     /// Whether [`send_with_extras`](Self::send_with_extras) heeds the extras. Without that, fencing works on one node only,
     /// and a lease has one resource.
@@ -94,7 +97,10 @@ pub trait Transport: Send + Sync + 'static {
     /// The stream starts with the value of the key, or `None` if there is no key. Then it has an item for each change. It
     /// may end at any time, and may miss changes: the caller also asks again after each `retry_delay`. It is polled within
     /// a task of the runtime, and dropped when the caller has the lease or gives up.
-    fn watch(&self, key: &Arc<str>) -> Option<impl Stream<Item = Option<Vec<u8>>> + Send + 'static> {
+    fn watch(
+        &self,
+        key: &Arc<str>,
+    ) -> Option<impl Stream<Item = Option<Vec<u8>>> + Send + 'static> {
         let _ = key;
         None::<Empty<_>>
     }
@@ -184,7 +190,10 @@ pub trait Transport: Send + Sync + 'static {
 
 /// Sends each command to the node with its index.
 impl Transport for Arc<[Node]> {
-    fn send(&self, command: &Command) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
+    fn send(
+        &self,
+        command: &Command,
+    ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
         send_to_one(self, command.clone().into())
     }
 
@@ -193,7 +202,8 @@ impl Transport for Arc<[Node]> {
     }
 
     fn supports_several_resources(&self) -> bool {
-        self.iter().all(|node| node.abilities().supports_several_resources)
+        self.iter()
+            .all(|node| node.abilities().supports_several_resources)
     }
 
     fn send_with_extras(
@@ -210,7 +220,10 @@ impl Transport for Arc<[Node]> {
         extras: &CommandExtras,
         release: DelayedRelease,
     ) -> Option<impl Future<Output = Result<Reply, Fault>> + Send + 'static> {
-        Some(send_to_one(self, Request::new(command.clone(), extras.clone(), Some(release))))
+        Some(send_to_one(
+            self,
+            Request::new(command.clone(), extras.clone(), Some(release)),
+        ))
     }
 }
 
@@ -218,7 +231,9 @@ fn send_to_one(
     nodes: &[Node],
     command: Request,
 ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static + use<> {
-    let reply = nodes.get(command.node.index()).map(|node| node.send_and_wait(&command));
+    let reply = nodes
+        .get(command.node.index())
+        .map(|node| node.send_and_wait(&command));
     async move {
         match reply {
             Some(reply) => reply.await,

@@ -36,9 +36,13 @@ impl Endpoint {
     ) -> Result<R::Connection, Cause> {
         match self {
             Self::Server(server) => server.connect(runtime, attempt, pushes).await,
-            Self::Sentinel(sentinels) => Box::pin(sentinels.connect(runtime, attempt, pushes)).await,
+            Self::Sentinel(sentinels) => {
+                Box::pin(sentinels.connect(runtime, attempt, pushes)).await
+            }
             Self::Cluster(members, primary) => {
-                members.connect(runtime, primary.as_deref(), attempt, pushes).await
+                members
+                    .connect(runtime, primary.as_deref(), attempt, pushes)
+                    .await
             }
         }
     }
@@ -48,9 +52,10 @@ impl Endpoint {
         match self {
             Self::Server(_) => None,
             Self::Sentinel(sentinels) => Some((Party::Primary, sentinels.last_named()?)),
-            Self::Cluster(members, _) => {
-                Some((Party::Shard, Arc::clone(members.map().owner(hash_slot(key?.as_bytes()))?)))
-            }
+            Self::Cluster(members, _) => Some((
+                Party::Shard,
+                Arc::clone(members.map().owner(hash_slot(key?.as_bytes()))?),
+            )),
         }
     }
 
@@ -66,7 +71,9 @@ impl Endpoint {
             Self::Sentinel(sentinels) => sentinels.first()?,
             Self::Cluster(members, _) => members.first_seed()?,
         };
-        server.host_and_port().map(|(host, port)| ((host.to_owned(), port), is_tls(server.client())))
+        server
+            .host_and_port()
+            .map(|(host, port)| ((host.to_owned(), port), is_tls(server.client())))
     }
 
     /// Keeps the steps of a dial for a query that has ended or was dropped, for [`take_steps`](Self::take_steps).

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use futures_channel::oneshot;
 use redis::{PushInfo, PushKind, RedisResult, Value};
-use redlock_core::{Command, CommandId, DelayedRelease, Instant, Intent, NodeId, Token, Ttl, script};
+use redlock_core::{
+    Command, CommandId, DelayedRelease, Instant, Intent, NodeId, Token, Ttl, script,
+};
 
 use super::codec::PackedPipeline;
 use super::socket::{Connect, Connection, PushSender};
@@ -18,7 +20,14 @@ use crate::runtime::{NotRunning, Runtime, lock};
 /// A command on key `k`, with a deadline in milliseconds after the fake's epoch.
 pub(super) fn command(intent: Intent, deadline: u64) -> Request {
     let deadline = Instant::from_epoch(Duration::from_millis(deadline));
-    Command { id: CommandId::new(1), node: NodeId::new(0), deadline, key: Arc::from("k"), intent }.into()
+    Command {
+        id: CommandId::new(1),
+        node: NodeId::new(0),
+        deadline,
+        key: Arc::from("k"),
+        intent,
+    }
+    .into()
 }
 
 pub(super) fn token(number: u8) -> Token {
@@ -26,35 +35,74 @@ pub(super) fn token(number: u8) -> Token {
 }
 
 pub(super) fn set(number: u8, deadline: u64) -> Request {
-    command(Intent::SetNxPx { token: token(number), ttl: Ttl::from_millis(1_000).unwrap() }, deadline)
+    command(
+        Intent::SetNxPx {
+            token: token(number),
+            ttl: Ttl::from_millis(1_000).unwrap(),
+        },
+        deadline,
+    )
 }
 
 pub(super) fn fenced(number: u8, deadline: u64) -> Request {
     let ttl = Ttl::from_millis(1_000).unwrap();
-    command(Intent::FencedAcquire { fence: Arc::from("f"), token: token(number), ttl }, deadline)
+    command(
+        Intent::FencedAcquire {
+            fence: Arc::from("f"),
+            token: token(number),
+            ttl,
+        },
+        deadline,
+    )
 }
 
 pub(super) fn delete(number: u8, deadline: u64) -> Request {
-    command(Intent::CompareAndDelete { token: token(number) }, deadline)
+    command(
+        Intent::CompareAndDelete {
+            token: token(number),
+        },
+        deadline,
+    )
 }
 
 pub(super) fn extend(number: u8, deadline: u64) -> Request {
     let ttl = Ttl::from_millis(1_000).unwrap();
-    command(Intent::CompareAndPexpire { token: token(number), ttl }, deadline)
+    command(
+        Intent::CompareAndPexpire {
+            token: token(number),
+            ttl,
+        },
+        deadline,
+    )
 }
 
 /// A release that leaves the key until `until` milliseconds after the fake's epoch.
 pub(super) fn delayed_release(number: u8, deadline: u64, until: u64) -> Request {
-    let (command, extras) = Request { ttl: Ttl::from_millis(until), ..extend(number, deadline) }.to_command();
+    let (command, extras) = Request {
+        ttl: Ttl::from_millis(until),
+        ..extend(number, deadline)
+    }
+    .to_command();
     let until = Instant::from_epoch(Duration::from_millis(until));
-    Request::new(command, extras, Some(DelayedRelease::new(token(0xff), until)))
+    Request::new(
+        command,
+        extras,
+        Some(DelayedRelease::new(token(0xff), until)),
+    )
 }
 
 /// The same request for the keys `a` and `k`.
 pub(super) fn on_two_keys(request: &Request) -> Request {
     let (command, mut extras) = request.to_command();
     extras.resources = Some(["a".into(), "k".into()].into());
-    Request::new(Command { key: "a".into(), ..command }, extras, request.delayed())
+    Request::new(
+        Command {
+            key: "a".into(),
+            ..command
+        },
+        extras,
+        request.delayed(),
+    )
 }
 
 /// The arguments of a command, its name included.
@@ -121,8 +169,14 @@ struct FakeCall {
 
 impl FakeServer {
     pub(crate) fn new(dials: impl IntoIterator<Item = FakeDial>) -> Self {
-        let server = FakeState { dials: dials.into_iter().collect(), ..FakeState::default() };
-        Self { epoch: tokio::time::Instant::now(), server: Arc::new(Mutex::new(server)) }
+        let server = FakeState {
+            dials: dials.into_iter().collect(),
+            ..FakeState::default()
+        };
+        Self {
+            epoch: tokio::time::Instant::now(),
+            server: Arc::new(Mutex::new(server)),
+        }
     }
 
     pub(super) fn client() -> redis::Client {
@@ -158,7 +212,9 @@ impl FakeServer {
     /// `IFEQ` is shown as `SETIFEQ`, and the script of a first acquire as `SET`.
     pub(super) fn calls(&self, connection: usize) -> Vec<String> {
         let server = lock(&self.server);
-        let Some(calls) = server.connections.get(connection) else { return Vec::new() };
+        let Some(calls) = server.connections.get(connection) else {
+            return Vec::new();
+        };
         calls.iter().map(|call| summary(&call.words)).collect()
     }
 
@@ -168,31 +224,53 @@ impl FakeServer {
     }
 
     pub(super) fn words(&self, connection: usize, call: usize) -> Vec<String> {
-        lock(&self.server).connections[connection][call].words.clone()
+        lock(&self.server).connections[connection][call]
+            .words
+            .clone()
     }
 
     /// Replies to a command. Returns false if the client does not wait for the reply.
     pub(super) fn reply(&self, connection: usize, call: usize, reply: RedisResult<Value>) -> bool {
-        let sender = lock(&self.server).connections[connection][call].reply.take();
-        sender.expect("the command has no reply yet").send(reply).is_ok()
+        let sender = lock(&self.server).connections[connection][call]
+            .reply
+            .take();
+        sender
+            .expect("the command has no reply yet")
+            .send(reply)
+            .is_ok()
     }
 
     /// Pushes an invalidation of this key, or with `None` of all keys.
     pub(super) fn invalidate(&self, connection: usize, key: Option<&str>) {
-        let changed =
-            key.map_or(Value::Nil, |key| Value::Array(vec![Value::BulkString(key.as_bytes().to_vec())]));
-        self.push(connection, PushInfo { kind: PushKind::Invalidate, data: vec![changed] });
+        let changed = key.map_or(Value::Nil, |key| {
+            Value::Array(vec![Value::BulkString(key.as_bytes().to_vec())])
+        });
+        self.push(
+            connection,
+            PushInfo {
+                kind: PushKind::Invalidate,
+                data: vec![changed],
+            },
+        );
     }
 
     fn push(&self, connection: usize, message: PushInfo) {
         let pushes = lock(&self.server).pushes.get(&connection).cloned();
-        pushes.expect("a connection that receives push messages").push(message);
+        pushes
+            .expect("a connection that receives push messages")
+            .push(message);
     }
 
     /// Breaks a connection that receives push messages.
     pub(super) fn disconnect(&self, connection: usize) {
         self.hang_up(connection);
-        self.push(connection, PushInfo { kind: PushKind::Disconnection, data: vec![] });
+        self.push(
+            connection,
+            PushInfo {
+                kind: PushKind::Disconnection,
+                data: vec![],
+            },
+        );
     }
 
     /// Breaks a connection. Its commands in flight fail.
@@ -204,7 +282,9 @@ impl FakeServer {
 }
 
 fn summary(words: &[String]) -> String {
-    let token = words.iter().find(|word| word.len() == 40 && word[..2].repeat(20) == **word);
+    let token = words
+        .iter()
+        .find(|word| word.len() == 40 && word[..2].repeat(20) == **word);
     let verb = match &words[0][..] {
         "SET" if words.iter().any(|word| word == "IFEQ") => "SETIFEQ",
         "EVAL" if words[1] == script::SET_NX_PX => "SET",
@@ -229,7 +309,9 @@ impl Runtime for FakeServer {
     }
 
     fn here(&self) -> Option<impl Eq + Send + Sync + 'static> {
-        tokio::runtime::Handle::try_current().map(|runtime| runtime.id()).ok()
+        tokio::runtime::Handle::try_current()
+            .map(|runtime| runtime.id())
+            .ok()
     }
 }
 
@@ -245,14 +327,18 @@ impl Connect for FakeServer {
             let mut server = lock(&self.server);
             server.dialled += 1;
             let password = client.get_connection_info().redis_settings().password();
-            server.passwords.push(password.unwrap_or_default().to_owned());
+            server
+                .passwords
+                .push(password.unwrap_or_default().to_owned());
             server.dials.pop_front().unwrap_or(FakeDial::Accept)
         };
         async move {
             let refused = || io::Error::from(io::ErrorKind::ConnectionRefused).into();
             match &dial {
                 FakeDial::Accept => {}
-                FakeDial::AcceptAfter(span) | FakeDial::BreakAfter(span) => tokio::time::sleep(*span).await,
+                FakeDial::AcceptAfter(span) | FakeDial::BreakAfter(span) => {
+                    tokio::time::sleep(*span).await
+                }
                 FakeDial::Refuse => return Err(refused()),
                 FakeDial::RefuseAfter(span) => {
                     tokio::time::sleep(*span).await;
@@ -267,7 +353,11 @@ impl Connect for FakeServer {
             let number = server.connections.len() - 1;
             drop(server);
             let broken = matches!(dial, FakeDial::BreakAfter(_));
-            Ok(FakeConnection { number, broken, socket: Arc::new(FakeSocket(fake)) })
+            Ok(FakeConnection {
+                number,
+                broken,
+                socket: Arc::new(FakeSocket(fake)),
+            })
         }
     }
 
@@ -276,7 +366,10 @@ impl Connect for FakeServer {
         client: &redis::Client,
         pushes: PushSender,
     ) -> impl Future<Output = RedisResult<Option<FakeConnection>>> + Send + 'static {
-        assert_eq!(client.get_connection_info().redis_settings().protocol(), redis::ProtocolVersion::RESP3);
+        assert_eq!(
+            client.get_connection_info().redis_settings().protocol(),
+            redis::ProtocolVersion::RESP3
+        );
         let (fake, dialled) = (self.clone(), self.connect(client));
         async move {
             let connection = dialled.await?;
@@ -315,13 +408,19 @@ impl FakeConnection {
             return receiver;
         }
         let sender = Some(sender).filter(|_| !self.broken);
-        server.connections[self.number].push(FakeCall { words, reply: sender });
+        server.connections[self.number].push(FakeCall {
+            words,
+            reply: sender,
+        });
         receiver
     }
 }
 
 impl Connection for FakeConnection {
-    fn call(&self, command: redis::Cmd) -> impl Future<Output = RedisResult<Value>> + Send + 'static {
+    fn call(
+        &self,
+        command: redis::Cmd,
+    ) -> impl Future<Output = RedisResult<Value>> + Send + 'static {
         let this = self.clone();
         async move {
             lock(&this.socket.0.server).batches.push(1);
@@ -338,13 +437,19 @@ impl Connection for FakeConnection {
         let this = self.clone();
         async move {
             lock(&this.socket.0.server).batches.push(commands.len());
-            let receivers: Vec<_> =
-                commands.to_pipeline().cmd_iter().map(|command| this.send(command)).collect();
+            let receivers: Vec<_> = commands
+                .to_pipeline()
+                .cmd_iter()
+                .map(|command| this.send(command))
+                .collect();
             let mut replies = Vec::new();
             for receiver in receivers {
                 let reply = receiver.await;
-                replies
-                    .push(reply.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::BrokenPipe).into()))?);
+                replies.push(
+                    reply.unwrap_or_else(|_| {
+                        Err(io::Error::from(io::ErrorKind::BrokenPipe).into())
+                    })?,
+                );
             }
             Ok(replies)
         }

@@ -80,7 +80,8 @@ impl Description {
 
     /// Returns the SHA-1 digest by which a server finds the script.
     pub(crate) fn digest(&self) -> &str {
-        self.digest.get_or_init(|| redis::Script::new(self.script).get_hash().to_owned())
+        self.digest
+            .get_or_init(|| redis::Script::new(self.script).get_hash().to_owned())
     }
 }
 
@@ -91,24 +92,34 @@ impl PartialEq for Description {
     }
 }
 
-pub(crate) static SET: Description = Description::acquire(script::SET_NX_PX, &[Syntax::SetNx], is_nil);
-pub(super) static SET_ALL: Description = Description::acquire(script::SET_ALL_NX_PX, TEXT, names_key);
-pub(super) static FENCED: Description = Description::acquire(script::FENCED_ACQUIRE, SCRIPT, is_zero);
+pub(crate) static SET: Description =
+    Description::acquire(script::SET_NX_PX, &[Syntax::SetNx], is_nil);
+pub(super) static SET_ALL: Description =
+    Description::acquire(script::SET_ALL_NX_PX, TEXT, names_key);
+pub(super) static FENCED: Description =
+    Description::acquire(script::FENCED_ACQUIRE, SCRIPT, is_zero);
 pub(super) static FENCED_WITH_PROPOSAL: Description =
     Description::acquire(script::FENCED_ACQUIRE_WITH_PROPOSAL, SCRIPT, is_zero);
-pub(super) static FENCED_ALL: Description = Description::acquire(script::FENCED_ACQUIRE_ALL, TEXT, names_key);
+pub(super) static FENCED_ALL: Description =
+    Description::acquire(script::FENCED_ACQUIRE_ALL, TEXT, names_key);
 pub(super) static RAISE_COUNTER: Description = Description::new(script::RAISE_COUNTER);
 // A take-over is rare, and its text saves it from `NOSCRIPT`. It finds no key that a release could free.
 pub(super) static TAKE_OVER: Description = Description::with(script::TAKE_OVER, TEXT);
 pub(super) static FENCED_TAKE_OVER: Description = Description::with(script::FENCED_TAKE_OVER, TEXT);
-pub(super) static EXTEND: Description = Description::with(script::COMPARE_AND_PEXPIRE, SCRIPT_OR_SET);
-pub(super) static EXTEND_ALL: Description = Description::with(script::COMPARE_AND_PEXPIRE_ALL, TEXT);
-pub(crate) static DELETE: Description = Description::with(script::COMPARE_AND_DELETE, SCRIPT_OR_DELETE);
+pub(super) static EXTEND: Description =
+    Description::with(script::COMPARE_AND_PEXPIRE, SCRIPT_OR_SET);
+pub(super) static EXTEND_ALL: Description =
+    Description::with(script::COMPARE_AND_PEXPIRE_ALL, TEXT);
+pub(crate) static DELETE: Description =
+    Description::with(script::COMPARE_AND_DELETE, SCRIPT_OR_DELETE);
 pub(super) static DELETE_ALL: Description = Description::with(script::COMPARE_AND_DELETE_ALL, TEXT);
-pub(super) static DELAYED_RELEASE: Description = Description::with(script::DELAYED_RELEASE, SCRIPT_OR_SET);
-pub(super) static DELAYED_RELEASE_ALL: Description = Description::with(script::DELAYED_RELEASE, TEXT);
+pub(super) static DELAYED_RELEASE: Description =
+    Description::with(script::DELAYED_RELEASE, SCRIPT_OR_SET);
+pub(super) static DELAYED_RELEASE_ALL: Description =
+    Description::with(script::DELAYED_RELEASE, TEXT);
 // It has the syntaxes of a delete, so it fails only if the user has no way to release a lease.
-pub(crate) static TRIAL: Description = Description::with(include_str!("trial.lua"), SCRIPT_OR_DELETE);
+pub(crate) static TRIAL: Description =
+    Description::with(include_str!("trial.lua"), SCRIPT_OR_DELETE);
 pub(super) static READ: Description = Description::with("", &[Syntax::Get]);
 pub(super) static TIME_LEFT: Description = Description::with("", &[Syntax::Pttl]);
 pub(super) static NOTHING: Description = Description::with("return 0", TEXT);
@@ -116,7 +127,12 @@ pub(super) static NOTHING: Description = Description::with("return 0", TEXT);
 const TEXT: &[Syntax] = &[Syntax::Eval];
 const SCRIPT: &[Syntax] = &[Syntax::Eval, Syntax::EvalSha];
 const SCRIPT_OR_SET: &[Syntax] = &[Syntax::Eval, Syntax::EvalSha, Syntax::SetIfEq];
-const SCRIPT_OR_DELETE: &[Syntax] = &[Syntax::Eval, Syntax::EvalSha, Syntax::DelIfEq, Syntax::DelEx];
+const SCRIPT_OR_DELETE: &[Syntax] = &[
+    Syntax::Eval,
+    Syntax::EvalSha,
+    Syntax::DelIfEq,
+    Syntax::DelEx,
+];
 
 const fn is_nil(reply: &Reply) -> bool {
     matches!(reply, Reply::Nil)

@@ -69,8 +69,10 @@ impl HealthTracker {
         match reply {
             // Errors that only writes get are left to `Refusals`: here, each read would end the outage.
             Reply::Error(error)
-                if matches!(ErrorClass::of(error.code()), ErrorClass::Unavailable | ErrorClass::NoLogin)
-                    || error.code() == "MASTERDOWN" =>
+                if matches!(
+                    ErrorClass::of(error.code()),
+                    ErrorClass::Unavailable | ErrorClass::NoLogin
+                ) || error.code() == "MASTERDOWN" =>
             {
                 self.on_down(now, error.to_cause())
             }
@@ -111,7 +113,10 @@ impl HealthTracker {
     /// Takes what is known of the last restart of the server.
     pub(crate) fn set_quarantine(&self, now: Instant, quarantine: &Quarantine) {
         let mut seen = self.lock();
-        let running = seen.quarantine.take().filter(|(_, last)| refusal(last, now).is_some());
+        let running = seen
+            .quarantine
+            .take()
+            .filter(|(_, last)| refusal(last, now).is_some());
         seen.quarantine = Some((running.map_or(now, |(since, _)| since), quarantine.clone()));
     }
 
@@ -130,10 +135,16 @@ impl HealthTracker {
 
     pub(crate) fn state(&self, now: Instant) -> NodeState {
         let seen = self.lock();
-        let quarantine =
-            || seen.quarantine.as_ref().and_then(|(since, it)| Some((*since, refusal(it, now)?)));
+        let quarantine = || {
+            seen.quarantine
+                .as_ref()
+                .and_then(|(since, it)| Some((*since, refusal(it, now)?)))
+        };
         match seen.down.clone().or_else(quarantine) {
-            Some((since, cause)) => NodeState::Down { duration: now.saturating_since(since), cause },
+            Some((since, cause)) => NodeState::Down {
+                duration: now.saturating_since(since),
+                cause,
+            },
             None if self.is_connected.load(Ordering::Relaxed) => NodeState::Connected,
             None => NodeState::Unused,
         }
@@ -144,7 +155,9 @@ impl HealthTracker {
     fn end_outage(&self, now: Instant, is_connected: bool) -> Option<Duration> {
         let mut seen = self.lock();
         self.is_connected.store(is_connected, Ordering::Relaxed);
-        seen.down.take().map(|(since, _)| now.saturating_since(since))
+        seen.down
+            .take()
+            .map(|(since, _)| now.saturating_since(since))
     }
 
     fn lock(&self) -> MutexGuard<'_, Seen> {
@@ -158,7 +171,9 @@ impl HealthEvent {
         let millis = |time: &Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         match self {
             Self::Down(cause) => warn!(target: log_target::HEALTH, %node, %cause, "node is down"),
-            Self::StillDown(cause) => debug!(target: log_target::HEALTH, %node, %cause, "node is still down"),
+            Self::StillDown(cause) => {
+                debug!(target: log_target::HEALTH, %node, %cause, "node is still down")
+            }
             Self::Back(time) => {
                 warn!(target: log_target::HEALTH, %node, down_ms = millis(time), "node is back");
             }
@@ -171,6 +186,12 @@ impl HealthEvent {
 
 /// Returns why the restart guard would refuse an acquire.
 fn refusal(quarantine: &Quarantine, now: Instant) -> Option<Cause> {
-    let acquire = Intent::SetNxPx { token: NO_TOKEN, ttl: Ttl::from_millis(1)? };
-    quarantine.check(now, &acquire).err().map(|fault| fault.cause().clone())
+    let acquire = Intent::SetNxPx {
+        token: NO_TOKEN,
+        ttl: Ttl::from_millis(1)?,
+    };
+    quarantine
+        .check(now, &acquire)
+        .err()
+        .map(|fault| fault.cause().clone())
 }

@@ -43,7 +43,10 @@ pub(crate) struct ManagerDigest(u64);
 impl ValueDigest {
     pub(crate) fn of(value: &[u8]) -> Self {
         let start = value.get(..2 * MANAGER_LEN).unwrap_or(value);
-        Self { value: hash(value), manager: ManagerDigest(hash(start)) }
+        Self {
+            value: hash(value),
+            manager: ManagerDigest(hash(start)),
+        }
     }
 
     pub(crate) const fn manager(self) -> ManagerDigest {

@@ -9,8 +9,8 @@ use std::slice;
 use std::sync::Arc;
 
 use redlock_core::{
-    Command, CommandExtras, CommandId, DelayedRelease, Fault, HolderInfo, Instant, Intent, MemoryScript,
-    NodeId, Override, Quarantine, ServerError, StoredValue, Token, Ttl,
+    Command, CommandExtras, CommandId, DelayedRelease, Fault, HolderInfo, Instant, Intent,
+    MemoryScript, NodeId, Override, Quarantine, ServerError, StoredValue, Token, Ttl,
 };
 
 pub(crate) use self::description::{Description, Syntax};
@@ -76,7 +76,10 @@ impl FromIterator<Self> for OpenReleases {
     fn from_iter<I: IntoIterator<Item = Self>>(parts: I) -> Self {
         parts.into_iter().fold(Self::default(), |mut all, part| {
             all.open.extend(part.open);
-            Self { confirmed: all.confirmed + part.confirmed, ..all }
+            Self {
+                confirmed: all.confirmed + part.confirmed,
+                ..all
+            }
         })
     }
 }
@@ -111,26 +114,51 @@ pub(crate) enum Role {
 impl Request {
     /// Makes the request for a command of a lease.
     #[inline]
-    pub(crate) fn new(command: Command, mut extras: CommandExtras, delayed: Option<DelayedRelease>) -> Self {
+    pub(crate) fn new(
+        command: Command,
+        mut extras: CommandExtras,
+        delayed: Option<DelayedRelease>,
+    ) -> Self {
         use description::*;
-        let Command { id, node, deadline, key, intent } = command;
+        let Command {
+            id,
+            node,
+            deadline,
+            key,
+            intent,
+        } = command;
         let (token, is_several) = (Some(intent.token()), extras.resources.is_some());
         let proposal = extras.proposal.take();
         let (role, [one, several], ttl, fence) = match intent {
             Intent::SetNxPx { ttl, .. } => (Role::Acquire, [&SET, &SET_ALL], Some(ttl), None),
             Intent::FencedAcquire { fence, ttl, .. } => {
                 extras.proposal = proposal.or_else(|| is_several.then_some(0));
-                let one = if proposal.is_some() { &FENCED_WITH_PROPOSAL } else { &FENCED };
+                let one = if proposal.is_some() {
+                    &FENCED_WITH_PROPOSAL
+                } else {
+                    &FENCED
+                };
                 (Role::Acquire, [one, &FENCED_ALL], Some(ttl), Some(fence))
             }
-            Intent::CompareAndPexpire { ttl, .. } if delayed.is_some() => {
-                (Role::Release, [&DELAYED_RELEASE, &DELAYED_RELEASE_ALL], Some(ttl), None)
+            Intent::CompareAndPexpire { ttl, .. } if delayed.is_some() => (
+                Role::Release,
+                [&DELAYED_RELEASE, &DELAYED_RELEASE_ALL],
+                Some(ttl),
+                None,
+            ),
+            Intent::CompareAndPexpire { ttl, .. } => {
+                (Role::Extend, [&EXTEND, &EXTEND_ALL], Some(ttl), None)
             }
-            Intent::CompareAndPexpire { ttl, .. } => (Role::Extend, [&EXTEND, &EXTEND_ALL], Some(ttl), None),
             Intent::CompareAndDelete { .. } => (Role::Release, [&DELETE, &DELETE_ALL], None, None),
         };
-        let details = (is_several || fence.is_some() || delayed.is_some())
-            .then(|| Arc::new(Details { fence, extras, delayed, ..Details::default() }));
+        let details = (is_several || fence.is_some() || delayed.is_some()).then(|| {
+            Arc::new(Details {
+                fence,
+                extras,
+                delayed,
+                ..Details::default()
+            })
+        });
         let description = if is_several { several } else { one };
         Self {
             id,
@@ -176,7 +204,11 @@ impl Request {
         let keys: Arc<[Arc<str>]> = keys.iter().copied().map(Arc::from).collect();
         let key = keys.first().cloned().unwrap_or_default();
         let arguments = arguments.iter().map(|argument| argument.to_vec()).collect();
-        let mut details = Details { arguments, options, ..Details::default() };
+        let mut details = Details {
+            arguments,
+            options,
+            ..Details::default()
+        };
         details.extras.resources = Some(keys);
         Self {
             details: Some(Arc::new(details)),
@@ -186,8 +218,22 @@ impl Request {
 
     /// Gives the script of a queue the id, role, token, ttl and deadline of the lease's request that it carries out.
     pub(crate) fn in_place_of(self, request: &Self) -> Self {
-        let Self { id, deadline, role, token, ttl, .. } = *request;
-        Self { id, deadline, role, token, ttl, ..self }
+        let Self {
+            id,
+            deadline,
+            role,
+            token,
+            ttl,
+            ..
+        } = *request;
+        Self {
+            id,
+            deadline,
+            role,
+            token,
+            ttl,
+            ..self
+        }
     }
 
     fn without_token(
@@ -219,7 +265,12 @@ impl Request {
 
     /// Makes a request whose reply is that of `PTTL`, for a node that is a Redis server.
     pub(crate) fn time_left(key: Arc<str>, deadline: Instant) -> Self {
-        Self::without_token(RequestKind::TimeLeft, &description::TIME_LEFT, key, deadline)
+        Self::without_token(
+            RequestKind::TimeLeft,
+            &description::TIME_LEFT,
+            key,
+            deadline,
+        )
     }
 
     pub(crate) fn is_read(&self) -> bool {
@@ -239,13 +290,19 @@ impl Request {
     /// Returns the value that is stored, or compared with.
     #[inline]
     pub(crate) fn value(&self) -> Option<StoredValue> {
-        Some(StoredValue::held(self.token?, self.holder().map(Arc::as_ref)))
+        Some(StoredValue::held(
+            self.token?,
+            self.holder().map(Arc::as_ref),
+        ))
     }
 
     /// Returns the value that a delayed release leaves.
     #[inline]
     pub(crate) fn replacement(&self) -> Option<StoredValue> {
-        Some(StoredValue::released(self.delayed()?.replacement, self.holder().map(Arc::as_ref)))
+        Some(StoredValue::released(
+            self.delayed()?.replacement,
+            self.holder().map(Arc::as_ref),
+        ))
     }
 
     /// Returns the command for a node that is not a Redis server. A request without a token becomes a delete that
@@ -259,13 +316,27 @@ impl Request {
             (Role::Acquire, Some(ttl), None) => Intent::SetNxPx { token, ttl },
             (_, Some(ttl), _) => Intent::CompareAndPexpire { token, ttl },
         };
-        let Self { id, node, deadline, .. } = *self;
-        (Command { id, node, deadline, key: Arc::clone(&self.key), intent }, extras)
+        let Self {
+            id, node, deadline, ..
+        } = *self;
+        (
+            Command {
+                id,
+                node,
+                deadline,
+                key: Arc::clone(&self.key),
+                intent,
+            },
+            extras,
+        )
     }
 
     /// Returns the script for a server in memory.
     pub(crate) fn to_memory_script(&self) -> MemoryScript {
-        let last = self.details.as_ref().map(|details| details.arguments.clone());
+        let last = self
+            .details
+            .as_ref()
+            .map(|details| details.arguments.clone());
         let Some((model, last)) = self.description.model.zip(last) else {
             return MemoryScript::of(self.overridden(), self.delayed());
         };
@@ -277,7 +348,9 @@ impl Request {
     /// Returns the request that deletes the token from the same keys.
     pub(crate) fn to_delete(&self) -> Self {
         let (command, extras) = self.to_command();
-        let intent = Intent::CompareAndDelete { token: command.intent.token() };
+        let intent = Intent::CompareAndDelete {
+            token: command.intent.token(),
+        };
         let mut delete = Self::new(Command { intent, ..command }, extras, None);
         delete.set_holder(self.holder().cloned());
         delete.is_abandoned = self.is_abandoned;
@@ -304,7 +377,10 @@ impl Request {
 
     /// Returns all keys, without the fencing counter.
     pub(crate) fn keys(&self) -> &[Arc<str>] {
-        let several = self.details.as_ref().and_then(|details| details.extras.resources.as_deref());
+        let several = self
+            .details
+            .as_ref()
+            .and_then(|details| details.extras.resources.as_deref());
         several.unwrap_or_else(|| slice::from_ref(&self.key))
     }
 
@@ -318,7 +394,11 @@ impl Request {
 
     /// Returns the token that a take-over replaces.
     pub(crate) fn ticket(&self) -> Option<Token> {
-        if let Override::TakeOver(ticket) = self.overridden()? { Some(ticket) } else { None }
+        if let Override::TakeOver(ticket) = self.overridden()? {
+            Some(ticket)
+        } else {
+            None
+        }
     }
 
     pub(crate) fn is_script(&self) -> bool {
@@ -334,7 +414,9 @@ impl Request {
     /// Returns the last arguments of a [`RequestKind::Script`].
     #[inline]
     pub(crate) fn arguments(&self) -> &[Vec<u8>] {
-        self.details.as_ref().map_or(&[], |details| &details.arguments)
+        self.details
+            .as_ref()
+            .map_or(&[], |details| &details.arguments)
     }
 
     /// Returns the size of the arguments of a [`RequestKind::Script`], in bytes.
@@ -344,7 +426,10 @@ impl Request {
     }
 
     pub(crate) fn to_open_release(&self) -> Option<OpenRelease> {
-        Some(OpenRelease { token: self.token_of(Role::Release)?, is_abandoned: self.is_abandoned })
+        Some(OpenRelease {
+            token: self.token_of(Role::Release)?,
+            is_abandoned: self.is_abandoned,
+        })
     }
 
     /// Returns the token, if the request has this role.
@@ -354,7 +439,11 @@ impl Request {
 
     /// Fails if the restart guard does not let the request through.
     pub(crate) fn check(&self, quarantine: &Quarantine, now: Instant) -> Result<(), Fault> {
-        if self.role == Role::Acquire { quarantine.check(now, &self.to_command().0.intent) } else { Ok(()) }
+        if self.role == Role::Acquire {
+            quarantine.check(now, &self.to_command().0.intent)
+        } else {
+            Ok(())
+        }
     }
 }
 

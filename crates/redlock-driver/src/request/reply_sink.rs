@@ -13,7 +13,8 @@ pub(crate) trait ReplySink: Send + Sync {
     /// Takes the reply to a command, or the reason why there will be none. Called once for each command that is not cancelled.
     /// The reply was there at `now`. If this woke a caller, returns how many nodes the caller sends its commands to, and
     /// otherwise 0.
-    fn on_reply(self: Arc<Self>, now: Instant, id: CommandId, reply: Result<Reply, Fault>) -> usize;
+    fn on_reply(self: Arc<Self>, now: Instant, id: CommandId, reply: Result<Reply, Fault>)
+    -> usize;
 }
 
 /// Identifies a request at its node. Later requests have larger numbers.

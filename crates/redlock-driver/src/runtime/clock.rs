@@ -51,7 +51,9 @@ impl SuspendAwareClock {
     pub fn suspended(&self, reading: std::time::Instant) -> Duration {
         let seen = self.suspended.load(Ordering::Relaxed);
         let not_more = || Duration::from_nanos(seen);
-        let Some(total) = self.with_sleep() else { return not_more() };
+        let Some(total) = self.with_sleep() else {
+            return not_more();
+        };
         let more = not_more().saturating_add(NOISE);
         if total.saturating_sub(reading.saturating_duration_since(self.started)) < more {
             return not_more();
@@ -62,11 +64,16 @@ impl SuspendAwareClock {
             return not_more();
         }
         let ahead = u64::try_from(ahead.as_nanos()).unwrap_or(u64::MAX);
-        Duration::from_nanos(self.suspended.fetch_max(ahead, Ordering::Relaxed).max(ahead))
+        Duration::from_nanos(
+            self.suspended
+                .fetch_max(ahead, Ordering::Relaxed)
+                .max(ahead),
+        )
     }
 
     fn with_sleep(&self) -> Option<Duration> {
-        self.started_with_sleep.and_then(|started| with_sleep()?.checked_sub(started))
+        self.started_with_sleep
+            .and_then(|started| with_sleep()?.checked_sub(started))
     }
 
     fn awake(&self) -> Duration {
@@ -83,7 +90,9 @@ impl Default for SuspendAwareClock {
 /// The wall clock in microseconds since 1970; 0 if it shows an earlier time.
 #[expect(clippy::disallowed_methods, reason = "this is the clock")]
 pub(crate) fn wall_clock_micros() -> u64 {
-    let since_1970 = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let since_1970 = SystemTime::now()
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .unwrap_or_default();
     u64::try_from(since_1970.as_micros()).unwrap_or_default()
 }
 
@@ -127,7 +136,9 @@ mod tests {
     #[test]
     fn suspension_advances_the_clock() {
         let mut clock = SuspendAwareClock::new();
-        let Some(started) = clock.started_with_sleep else { return };
+        let Some(started) = clock.started_with_sleep else {
+            return;
+        };
         let before = clock.suspended(monotonic());
         // Simulates a suspension of one second since the epoch.
         clock.started_with_sleep = started.checked_sub(Duration::from_secs(1));
@@ -141,7 +152,10 @@ mod tests {
     fn moved_test_clock_is_not_a_suspension() {
         let clock = SuspendAwareClock::new();
         let hour = Duration::from_secs(3_600);
-        for moved in [monotonic().checked_sub(hour), monotonic().checked_add(hour)].into_iter().flatten() {
+        for moved in [monotonic().checked_sub(hour), monotonic().checked_add(hour)]
+            .into_iter()
+            .flatten()
+        {
             assert_eq!(clock.suspended(moved), Duration::ZERO);
         }
     }

@@ -34,17 +34,26 @@ enum Owner {
 impl<T> ProcessLocal<T> {
     /// Wraps a value that belongs to this process.
     pub(crate) fn new(value: T) -> Self {
-        Self { value: Some(value), owner: Owner::Creator(forkguard::new()) }
+        Self {
+            value: Some(value),
+            owner: Owner::Creator(forkguard::new()),
+        }
     }
 
     /// Wraps a value that has no sockets yet. It belongs to the process that first uses it or one of its clones.
     pub(crate) fn unused(value: T) -> Self {
-        Self { value: Some(value), owner: Owner::FirstUser(Arc::default()) }
+        Self {
+            value: Some(value),
+            owner: Owner::FirstUser(Arc::default()),
+        }
     }
 
     /// Wraps another value with the same owner.
     pub(crate) fn with(&self, value: T) -> Self {
-        Self { value: Some(value), owner: self.owner.clone() }
+        Self {
+            value: Some(value),
+            owner: self.owner.clone(),
+        }
     }
 
     /// Returns the value for use, or `None` in a forked child.

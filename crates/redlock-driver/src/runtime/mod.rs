@@ -73,7 +73,10 @@ pub trait Runtime: Clone + Send + Sync + 'static {
     #[doc(hidden)]
     fn host_and_pid(&self) -> (Arc<str>, u32) {
         #[cfg(unix)]
-        let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+        let host = rustix::system::uname()
+            .nodename()
+            .to_string_lossy()
+            .into_owned();
         #[cfg(not(unix))]
         let host = std::env::var("COMPUTERNAME").unwrap_or_default();
         (host.into(), std::process::id())
@@ -90,13 +93,18 @@ pub trait Runtime: Clone + Send + Sync + 'static {
 /// Returns a number from the random bytes of the runtime.
 pub(crate) fn random_seed(runtime: &impl Runtime) -> Result<u64, redlock_core::Error> {
     let mut bytes = [0; size_of::<u64>()];
-    runtime.fill_with_random(&mut bytes).map(|()| u64::from_le_bytes(bytes))
+    runtime
+        .fill_with_random(&mut bytes)
+        .map(|()| u64::from_le_bytes(bytes))
 }
 
 /// No async runtime is running here, so a task could not be spawned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("no async runtime is running here")]
-#[expect(clippy::exhaustive_structs, reason = "released without `non_exhaustive`")]
+#[expect(
+    clippy::exhaustive_structs,
+    reason = "released without `non_exhaustive`"
+)]
 pub struct NotRunning;
 
 /// A runtime without its type, for nodes that are made before the type is known.

@@ -44,7 +44,11 @@ impl RandomPool {
         }
         state.left -= 1;
         let left = state.left;
-        state.seeds.get_mut(left).map(std::mem::take).ok_or(Error::NoRandomness)
+        state
+            .seeds
+            .get_mut(left)
+            .map(std::mem::take)
+            .ok_or(Error::NoRandomness)
     }
 }
 
@@ -77,7 +81,9 @@ mod tests {
         let pool = RandomPool::default();
         pool.next(Instant::EPOCH, fill).unwrap();
         let old = pool.state.lock().unwrap().seeds;
-        let seed = pool.next(Instant::EPOCH.saturating_add(FRESH), fill).unwrap();
+        let seed = pool
+            .next(Instant::EPOCH.saturating_add(FRESH), fill)
+            .unwrap();
         assert!(!old.contains(&seed));
     }
 
@@ -91,7 +97,9 @@ mod tests {
         let old = pool.state.lock().unwrap().seeds;
         match fork().unwrap() {
             Fork::Child => {
-                let is_new = pool.next(Instant::EPOCH, fill).is_ok_and(|seed| !old.contains(&seed));
+                let is_new = pool
+                    .next(Instant::EPOCH, fill)
+                    .is_ok_and(|seed| !old.contains(&seed));
                 std::process::exit(i32::from(!is_new));
             }
             Fork::Parent(child) => assert_eq!(waitpid(child).unwrap(), 0),

@@ -28,11 +28,16 @@ pub async fn on_thread<T: Send + 'static>(
         _ = sender.send(call());
     };
     if THREADS.fetch_add(1, Ordering::Relaxed) >= MOST_THREADS
-        || thread::Builder::new().name("redlock-call".to_owned()).spawn(run).is_err()
+        || thread::Builder::new()
+            .name("redlock-call".to_owned())
+            .spawn(run)
+            .is_err()
     {
         return Err(io_error_with(Problem::NoThread.cause()));
     }
-    result.await.map_err(|_| io_error_with(Problem::Panicked.cause()))?
+    result
+        .await
+        .map_err(|_| io_error_with(Problem::Panicked.cause()))?
 }
 
 /// Bounds the threads that a resolver or a file system keeps while it hangs. The pool of tokio has the same limit.

@@ -72,7 +72,10 @@ pub(crate) struct CancelSignal {
 impl CancelSignal {
     pub(crate) fn new() -> Self {
         let (_sender, receiver) = oneshot::channel();
-        Self { _sender, cancelled: receiver.shared() }
+        Self {
+            _sender,
+            cancelled: receiver.shared(),
+        }
     }
 
     /// Resolves when the signal is dropped. The future does not keep the signal alive.

@@ -23,10 +23,15 @@ pub(crate) async fn sleep(runtime: &impl Runtime, duration: Duration) {
 }
 
 /// Resolves at `deadline`, or when the runtime stops. A task keeps the time, so this future may be polled anywhere.
-pub(crate) async fn sleep_in_task(runtime: &impl Runtime, deadline: Instant) -> Result<(), NotRunning> {
+pub(crate) async fn sleep_in_task(
+    runtime: &impl Runtime,
+    deadline: Instant,
+) -> Result<(), NotRunning> {
     if runtime.now() < deadline {
         let clock = runtime.clone();
-        let _ = fork::spawn_until_dropped(runtime, async move { sleep_until(&clock, deadline).await })?.await;
+        let _ =
+            fork::spawn_until_dropped(runtime, async move { sleep_until(&clock, deadline).await })?
+                .await;
     }
     Ok(())
 }

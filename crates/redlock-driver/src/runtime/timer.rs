@@ -72,7 +72,9 @@ struct Slot {
 impl<R: Runtime> TimerDriver<R> {
     /// Makes a driver for the runtime that is running here.
     pub(crate) fn new(runtime: R) -> Self {
-        let here = runtime.here().map(|here| Box::new(here) as Box<dyn Any + Send + Sync>);
+        let here = runtime
+            .here()
+            .map(|here| Box::new(here) as Box<dyn Any + Send + Sync>);
         // If the runtime cannot be identified, the driver serves only one lease.
         let shut_down = here.is_none();
         let state = TimerState {
@@ -86,12 +88,19 @@ impl<R: Runtime> TimerDriver<R> {
             woken: false,
             shut_down,
         };
-        Self { runtime, here, state: Mutex::new(state) }
+        Self {
+            runtime,
+            here,
+            state: Mutex::new(state),
+        }
     }
 
     /// Whether the driver runs on this runtime.
     pub(crate) fn is_on<T: Eq + 'static>(&self, here: &T) -> bool {
-        self.here.as_deref().and_then(<dyn Any + Send + Sync>::downcast_ref::<T>) == Some(here)
+        self.here
+            .as_deref()
+            .and_then(<dyn Any + Send + Sync>::downcast_ref::<T>)
+            == Some(here)
     }
 
     pub(crate) fn is_here(&self) -> bool {
@@ -106,7 +115,10 @@ impl<R: Runtime> TimerDriver<R> {
             None => TimerKey(state.slots.len()),
         };
         target.on_registered(key);
-        let slot = Slot { target: Some(target), deadline: None };
+        let slot = Slot {
+            target: Some(target),
+            deadline: None,
+        };
         match state.slots.get_mut(key.0) {
             Some(free) => *free = slot,
             None => state.slots.push(slot),
@@ -124,7 +136,9 @@ impl<R: Runtime> TimerDriver<R> {
     /// Calls the target at `deadline` at the latest. An earlier deadline stays, because calls may arrive out of order.
     pub(crate) fn set(&self, key: TimerKey, deadline: Instant) {
         let mut state = lock(&self.state);
-        let Some(slot) = state.slots.get_mut(key.0) else { return };
+        let Some(slot) = state.slots.get_mut(key.0) else {
+            return;
+        };
         if slot.deadline.is_some_and(|known| known <= deadline) {
             return;
         }
@@ -180,7 +194,12 @@ impl<R: Runtime> TimerDriver<R> {
     fn poll_expired(&self, armed: Option<Instant>, due: &mut Due) {
         let now = self.runtime.now();
         let mut state = lock(&self.state);
-        let TimerState { deadlines, slots, calls, .. } = &mut *state;
+        let TimerState {
+            deadlines,
+            slots,
+            calls,
+            ..
+        } = &mut *state;
         while due.expired.len() < MOST_AT_ONCE
             && let Some(Reverse((at, key))) = deadlines.peek().copied()
             && at <= now
@@ -219,7 +238,10 @@ struct Due {
 
 impl TimerState {
     fn targets(&self) -> Vec<Arc<dyn TimerTarget>> {
-        self.slots.iter().filter_map(|slot| slot.target.clone()).collect()
+        self.slots
+            .iter()
+            .filter_map(|slot| slot.target.clone())
+            .collect()
     }
 
     fn is_empty(&self) -> bool {
@@ -231,8 +253,11 @@ impl TimerState {
         let targets = self.slots.len() - self.free.len();
         if self.deadlines.len() > 2 * targets + 64 {
             let slots = &self.slots;
-            self.deadlines
-                .retain(|Reverse((at, key))| slots.get(key.0).is_some_and(|slot| slot.deadline == Some(*at)));
+            self.deadlines.retain(|Reverse((at, key))| {
+                slots
+                    .get(key.0)
+                    .is_some_and(|slot| slot.deadline == Some(*at))
+            });
         }
     }
 }
@@ -247,9 +272,17 @@ fn wake(mut state: MutexGuard<'_, TimerState>) {
 }
 
 async fn drive<R: Runtime>(mut guard: DriverGuard<R>) {
-    let Some(driver) = guard.0.clone() else { return };
+    let Some(driver) = guard.0.clone() else {
+        return;
+    };
     let (expired, calls) = (Vec::new(), Vec::new());
-    let mut due = Due { expired, calls, wakes_at: Instant::EPOCH, more: false, finished: false };
+    let mut due = Due {
+        expired,
+        calls,
+        wakes_at: Instant::EPOCH,
+        more: false,
+        finished: false,
+    };
     let mut timer = pin!(None);
     let mut armed = None;
     loop {
@@ -301,7 +334,9 @@ impl<R: Runtime> Drop for DriverGuard<R> {
             state.started = false;
             state.targets()
         };
-        targets.into_iter().for_each(TimerTarget::on_runtime_stopped);
+        targets
+            .into_iter()
+            .for_each(TimerTarget::on_runtime_stopped);
     }
 }
 

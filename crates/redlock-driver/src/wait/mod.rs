@@ -15,7 +15,9 @@ mod in_process;
 mod times;
 
 pub use self::between_processes::IdleWaiter;
-pub(crate) use self::between_processes::fairness_rules::{Contention, RecentLeases, SeriesId, Start};
+pub(crate) use self::between_processes::fairness_rules::{
+    Contention, RecentLeases, SeriesId, Start,
+};
 pub(crate) use self::between_processes::line::{Lines, wake_line};
 pub(crate) use self::between_processes::{Advice, Trigger, Votes, Waiter};
 pub(crate) use self::in_process::pool::{PoolKey, PoolMember, Pools};

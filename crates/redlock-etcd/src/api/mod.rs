@@ -1,6 +1,12 @@
 //! etcd's API: its messages, and how one request is sent to one member.
 
-#[allow(dead_code, unnameable_types, unreachable_pub, clippy::all, reason = "generated code")]
+#[allow(
+    dead_code,
+    unnameable_types,
+    unreachable_pub,
+    clippy::all,
+    reason = "generated code"
+)]
 mod etcd;
 mod range;
 
@@ -101,7 +107,10 @@ pub(crate) async fn call<C: Call>(
 ) -> Result<C::Reply, Status> {
     if C::IS_STREAM {
         let (open, mut replies) = Box::pin(open_stream(channel, C::PATH, request, token)).await?;
-        let reply = replies.message().await?.ok_or_else(|| Status::unavailable("no reply"))?;
+        let reply = replies
+            .message()
+            .await?
+            .ok_or_else(|| Status::unavailable("no reply"))?;
         drop(open);
         // A stream that is dropped before its end is reset, and etcd counts it as cancelled.
         let _ = replies.message().await;
@@ -110,8 +119,13 @@ pub(crate) async fn call<C: Call>(
     let mut client = Grpc::new(channel);
     ready(&mut client).await?;
     let path = PathAndQuery::from_static(C::PATH);
-    let reply =
-        client.unary(with_metadata(request, token), path, ProstCodec::<C, C::Reply>::default()).await?;
+    let reply = client
+        .unary(
+            with_metadata(request, token),
+            path,
+            ProstCodec::<C, C::Reply>::default(),
+        )
+        .await?;
     Ok(reply.into_inner())
 }
 
@@ -119,10 +133,16 @@ pub(crate) async fn call<C: Call>(
 pub(crate) type Watch = BoxStream<'static, Result<WatchResponse, Status>>;
 
 /// Watches a key at one member. The first response says that the watch has begun.
-pub(crate) async fn watch(channel: Channel, key: Vec<u8>, token: AuthToken) -> Result<Watch, Status> {
-    let create =
-        WatchRequest { request_union: Some(RequestUnion::CreateRequest(WatchCreateRequest { key })) };
-    let (open, responses) = open_stream(channel, "/etcdserverpb.Watch/Watch", create, token).await?;
+pub(crate) async fn watch(
+    channel: Channel,
+    key: Vec<u8>,
+    token: AuthToken,
+) -> Result<Watch, Status> {
+    let create = WatchRequest {
+        request_union: Some(RequestUnion::CreateRequest(WatchCreateRequest { key })),
+    };
+    let (open, responses) =
+        open_stream(channel, "/etcdserverpb.Watch/Watch", create, token).await?;
     Ok(Box::pin(responses.inspect(move |_| {
         let _owned_by_the_stream = &open;
     })))
@@ -140,13 +160,27 @@ async fn open_stream<T: Message + 'static, R: Message + Default + 'static>(
     let mut client = Grpc::new(channel);
     ready(&mut client).await?;
     let (open, dropped) = oneshot::channel();
-    let requests = stream::iter([request]).chain(stream::pending()).take_until(dropped);
-    let (path, codec) = (PathAndQuery::from_static(path), ProstCodec::<T, R>::default());
-    Ok((open, client.streaming(with_metadata(requests, token), path, codec).await?.into_inner()))
+    let requests = stream::iter([request])
+        .chain(stream::pending())
+        .take_until(dropped);
+    let (path, codec) = (
+        PathAndQuery::from_static(path),
+        ProstCodec::<T, R>::default(),
+    );
+    Ok((
+        open,
+        client
+            .streaming(with_metadata(requests, token), path, codec)
+            .await?
+            .into_inner(),
+    ))
 }
 
 async fn ready(client: &mut Grpc<Channel>) -> Result<(), Status> {
-    client.ready().await.map_err(|error| Status::from_error(error.into()))
+    client
+        .ready()
+        .await
+        .map_err(|error| Status::from_error(error.into()))
 }
 
 /// Adds the token, and lets a member that knows no leader refuse the request.

@@ -5,7 +5,10 @@ use super::etcd::RangeRequest;
 impl RangeRequest {
     /// Reads one key with its value.
     pub(crate) fn of(key: &[u8]) -> Self {
-        Self { key: key.to_vec(), ..Self::default() }
+        Self {
+            key: key.to_vec(),
+            ..Self::default()
+        }
     }
 
     /// Reads at most `limit` of the keys that begin with `prefix`, without their values.
@@ -15,12 +18,23 @@ impl RangeRequest {
             all @ [start @ .., last] => (all.to_vec(), [start, &[last + 1]].concat()),
             [] => (vec![0], vec![0]),
         };
-        Self { key, range_end, limit, keys_only: true, ..Self::default() }
+        Self {
+            key,
+            range_end,
+            limit,
+            keys_only: true,
+            ..Self::default()
+        }
     }
 
     /// Reads only keys that were created before this revision, the latest first.
     pub(crate) fn created_before(self, revision: i64) -> Self {
-        Self { max_create_revision: revision - 1, sort_order: DESCEND, sort_target: CREATE, ..self }
+        Self {
+            max_create_revision: revision - 1,
+            sort_order: DESCEND,
+            sort_target: CREATE,
+            ..self
+        }
     }
 }
 

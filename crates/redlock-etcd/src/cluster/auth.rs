@@ -30,12 +30,19 @@ struct State {
 impl Auth {
     pub(crate) fn new(name: String, password: String) -> Self {
         let logins = Logins::new(AuthenticateRequest { name, password });
-        Self { logins, turn: Semaphore::new(1), state: Mutex::default() }
+        Self {
+            logins,
+            turn: Semaphore::new(1),
+            state: Mutex::default(),
+        }
     }
 
     /// Returns the token, unless it is `silent`.
     pub(super) fn token(&self, silent: Option<&AuthToken>) -> Option<AuthToken> {
-        self.state().token.clone().filter(|token| Some(token) != silent)
+        self.state()
+            .token
+            .clone()
+            .filter(|token| Some(token) != silent)
     }
 
     /// Stores a new token.
@@ -94,7 +101,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn tokens_are_replaced_ever_more_rarely_until_a_reply() {
-        let (auth, runtime) = (Auth::new("name".into(), "password".into()), Tokio::default());
+        let (auth, runtime) = (
+            Auth::new("name".into(), "password".into()),
+            Tokio::default(),
+        );
         for (number, seconds) in [2, 4, 8, 16, 32, 64, 64, 2].into_iter().enumerate() {
             let token = Some(number.into());
             auth.on_login(token.clone());
@@ -102,7 +112,8 @@ mod tests {
                 auth.on_reply();
             }
             let start = runtime.now();
-            auth.silence(&token, &runtime, Duration::from_millis(500)).await;
+            auth.silence(&token, &runtime, Duration::from_millis(500))
+                .await;
             assert_eq!(runtime.now().saturating_since(start).as_secs(), seconds);
             assert_eq!(auth.token(None).as_ref(), Some(&token));
         }

@@ -36,7 +36,10 @@ impl Channels {
                 .keep_alive_timeout(KEEP_ALIVE);
             (endpoint, Connector::new(runtime.clone()))
         });
-        Self { endpoints: endpoints.collect(), state: Mutex::new(State::Unused) }
+        Self {
+            endpoints: endpoints.collect(),
+            state: Mutex::new(State::Unused),
+        }
     }
 
     /// Returns the channels, which are as many as the members.
@@ -62,15 +65,28 @@ impl Channels {
 
     /// Returns the name of each member: its host and port.
     pub(crate) fn names(&self) -> impl Iterator<Item = String> + '_ {
-        self.endpoints
-            .iter()
-            .map(|(endpoint, _)| endpoint.uri().authority().map(ToString::to_string).unwrap_or_default())
+        self.endpoints.iter().map(|(endpoint, _)| {
+            endpoint
+                .uri()
+                .authority()
+                .map(ToString::to_string)
+                .unwrap_or_default()
+        })
     }
 
     /// Adds the step to a timeout, if all members are being connected to.
     pub(crate) fn explain(&self, cause: Cause) -> Cause {
-        let steps: Option<Vec<_>> = self.endpoints.iter().map(|(_, connector)| connector.step()).collect();
-        match steps.into_iter().flatten().max().filter(|_| cause.kind() == CauseKind::Timeout) {
+        let steps: Option<Vec<_>> = self
+            .endpoints
+            .iter()
+            .map(|(_, connector)| connector.step())
+            .collect();
+        match steps
+            .into_iter()
+            .flatten()
+            .max()
+            .filter(|_| cause.kind() == CauseKind::Timeout)
+        {
             None => cause,
             step => Problem::StillConnecting.cause().waiting_for(step),
         }
@@ -78,7 +94,9 @@ impl Channels {
 
     /// Returns why DNS gave no answer, if a connection goes to the last address of a member.
     pub(super) fn dns_failure(&self) -> Option<Cause> {
-        self.endpoints.iter().find_map(|(_, connector)| connector.dns_failure())
+        self.endpoints
+            .iter()
+            .find_map(|(_, connector)| connector.dns_failure())
     }
 
     /// Lets further requests use new connections.

@@ -24,7 +24,12 @@ pub(super) struct Connector {
 
 impl Connector {
     pub(super) fn new(runtime: Tokio) -> Self {
-        Self { runtime, resolver: Arc::default(), step: Arc::default(), dns_failure: Arc::default() }
+        Self {
+            runtime,
+            resolver: Arc::default(),
+            step: Arc::default(),
+            dns_failure: Arc::default(),
+        }
     }
 
     /// Returns the step that is under way.
@@ -34,7 +39,10 @@ impl Connector {
 
     /// Returns why DNS gave no answer, if the last connection went to the addresses of an earlier one.
     pub(super) fn dns_failure(&self) -> Option<Cause> {
-        self.dns_failure.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.dns_failure
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     fn reach(&self, step: Option<ConnectStep>) {
@@ -43,16 +51,33 @@ impl Connector {
 
     async fn connect(&self, uri: &Uri) -> io::Result<(TcpStream, Option<Cause>)> {
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        let look_up = self.runtime.look_up_host(host).ok_or(io::ErrorKind::Unsupported)?;
+        let look_up = self
+            .runtime
+            .look_up_host(host)
+            .ok_or(io::ErrorKind::Unsupported)?;
         self.reach(Some(ConnectStep::LookUp));
-        let resolved =
-            self.resolver.resolve(&self.runtime, (host, uri.port_u16().unwrap_or(0)), look_up, true);
+        let resolved = self.resolver.resolve(
+            &self.runtime,
+            (host, uri.port_u16().unwrap_or(0)),
+            look_up,
+            true,
+        );
         let resolved = resolved.await.map_err(io_error_with)?;
         self.reach(Some(ConnectStep::Tcp));
         // The system repeats a lost packet ever more rarely, so a new attempt finds a member that is back sooner.
-        let attempts = happy_eyeballs(&self.runtime, resolved.addresses.into_iter().map(TcpStream::connect));
-        let late = |_| io::Error::other(format!("no connection in time: waiting for {}", ConnectStep::Tcp));
-        let stream = tokio::time::timeout(CONNECT_TIMEOUT, attempts).await.map_err(late)??;
+        let attempts = happy_eyeballs(
+            &self.runtime,
+            resolved.addresses.into_iter().map(TcpStream::connect),
+        );
+        let late = |_| {
+            io::Error::other(format!(
+                "no connection in time: waiting for {}",
+                ConnectStep::Tcp
+            ))
+        };
+        let stream = tokio::time::timeout(CONNECT_TIMEOUT, attempts)
+            .await
+            .map_err(late)??;
         stream.set_nodelay(true)?;
         Ok((stream, resolved.failure))
     }
@@ -72,8 +97,13 @@ impl tower_service::Service<Uri> for Connector {
         Box::pin(async move {
             let connected = this.connect(&uri).await;
             this.reach(None);
-            *this.dns_failure.lock().unwrap_or_else(PoisonError::into_inner) =
-                connected.as_ref().ok().and_then(|(_, failure)| failure.clone());
+            *this
+                .dns_failure
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner) = connected
+                .as_ref()
+                .ok()
+                .and_then(|(_, failure)| failure.clone());
             connected.map(|(stream, _)| TokioIo::new(stream))
         })
     }

@@ -36,12 +36,18 @@ enum Effect {
 impl CallError {
     /// Makes an error after which the call is not made again.
     pub(crate) const fn last(cause: Cause) -> Self {
-        Self { cause, is_final: true }
+        Self {
+            cause,
+            is_final: true,
+        }
     }
 
     /// Makes an error after which the same call may succeed.
     pub(crate) const fn passing(cause: Cause) -> Self {
-        Self { cause, is_final: false }
+        Self {
+            cause,
+            is_final: false,
+        }
     }
 
     pub(super) fn timeout() -> Self {
@@ -50,7 +56,9 @@ impl CallError {
 
     /// Whether the text of the server contains these words.
     pub(crate) fn says(&self, words: &str) -> bool {
-        self.cause.detail().is_some_and(|detail| detail.contains(words))
+        self.cause
+            .detail()
+            .is_some_and(|detail| detail.contains(words))
     }
 
     /// Whether the token of the request is not valid any more.
@@ -82,7 +90,10 @@ impl TryError {
 
 impl From<TryError> for CallError {
     fn from(error: TryError) -> Self {
-        Self { is_final: error.is_final(), cause: error.cause }
+        Self {
+            is_final: error.is_final(),
+            cause: error.cause,
+        }
     }
 }
 
@@ -93,12 +104,22 @@ impl From<Status> for TryError {
             if let Some(cause) = innermost(error).downcast_ref().and_then(io_cause) {
                 return Self::new(cause, Effect::None);
             }
-            let kind = if is_refusal(error) { CauseKind::Rejected } else { CauseKind::Unreachable };
-            return Self::new(Cause::with_detail(kind, innermost(error).to_string()), Effect::None);
+            let kind = if is_refusal(error) {
+                CauseKind::Rejected
+            } else {
+                CauseKind::Unreachable
+            };
+            return Self::new(
+                Cause::with_detail(kind, innermost(error).to_string()),
+                Effect::None,
+            );
         }
         if let Some(error) = status.source() {
             let detail = innermost(error).to_string();
-            return Self::new(Cause::with_detail(CauseKind::Disconnected, detail), Effect::Unknown);
+            return Self::new(
+                Cause::with_detail(CauseKind::Disconnected, detail),
+                Effect::Unknown,
+            );
         }
         let cause = Cause::with_detail(CauseKind::Server, message);
         let says = |texts: &[&str]| texts.iter().any(|words| message.contains(words));
@@ -124,11 +145,20 @@ impl From<Status> for TryError {
 }
 
 /// Errors of a member that cannot take the request. Their codes differ between the versions of etcd.
-const ABOUT_MEMBER: &[&str] = &["no leader", "too many requests", "not capable", "not supported for learner"];
+const ABOUT_MEMBER: &[&str] = &[
+    "no leader",
+    "too many requests",
+    "not capable",
+    "not supported for learner",
+];
 
 /// Errors that a new login ends.
-const ABOUT_TOKEN: &[&str] =
-    &["invalid auth token", "user name is empty", "auth store is old", "revision in header is old"];
+const ABOUT_TOKEN: &[&str] = &[
+    "invalid auth token",
+    "user name is empty",
+    "auth store is old",
+    "revision in header is old",
+];
 
 /// Errors that each member would reply again.
 const ABOUT_REQUEST: &[&str] = &[
@@ -172,37 +202,89 @@ mod tests {
     #[test]
     fn errors_of_etcd_say_whether_the_request_was_executed() {
         for (code, message, effect) in [
-            (Code::NotFound, "etcdserver: requested lease not found", Effect::Refused),
-            (Code::PermissionDenied, "etcdserver: permission denied", Effect::Refused),
-            (Code::ResourceExhausted, "etcdserver: too many requests", Effect::None),
+            (
+                Code::NotFound,
+                "etcdserver: requested lease not found",
+                Effect::Refused,
+            ),
+            (
+                Code::PermissionDenied,
+                "etcdserver: permission denied",
+                Effect::Refused,
+            ),
+            (
+                Code::ResourceExhausted,
+                "etcdserver: too many requests",
+                Effect::None,
+            ),
             (Code::Unavailable, "etcdserver: no leader", Effect::None),
-            (Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded", Effect::UnknownAndFinal),
-            (Code::Unavailable, "etcdserver: request timed out", Effect::Unknown),
-            (Code::Unavailable, "etcdserver: leader changed", Effect::Unknown),
+            (
+                Code::ResourceExhausted,
+                "etcdserver: mvcc: database space exceeded",
+                Effect::UnknownAndFinal,
+            ),
+            (
+                Code::Unavailable,
+                "etcdserver: request timed out",
+                Effect::Unknown,
+            ),
+            (
+                Code::Unavailable,
+                "etcdserver: leader changed",
+                Effect::Unknown,
+            ),
             (Code::Unknown, "etcdserver: too many requests", Effect::None),
-            (Code::FailedPrecondition, "etcdserver: not capable", Effect::None),
-            (Code::Unavailable, "etcdserver: rpc not supported for learner", Effect::None),
-            (Code::Unknown, "etcdserver: invalid auth token", Effect::UnknownAndFinal),
-            (Code::Unknown, "etcdserver: mvcc: database space exceeded", Effect::UnknownAndFinal),
+            (
+                Code::FailedPrecondition,
+                "etcdserver: not capable",
+                Effect::None,
+            ),
+            (
+                Code::Unavailable,
+                "etcdserver: rpc not supported for learner",
+                Effect::None,
+            ),
+            (
+                Code::Unknown,
+                "etcdserver: invalid auth token",
+                Effect::UnknownAndFinal,
+            ),
+            (
+                Code::Unknown,
+                "etcdserver: mvcc: database space exceeded",
+                Effect::UnknownAndFinal,
+            ),
             (Code::Unknown, "anything else", Effect::Unknown),
         ] {
             let error = TryError::from(Status::new(code, message));
-            assert_eq!((error.effect, error.cause.kind()), (effect, CauseKind::Server), "{message}");
+            assert_eq!(
+                (error.effect, error.cause.kind()),
+                (effect, CauseKind::Server),
+                "{message}"
+            );
         }
     }
 
     #[test]
     fn broken_connection_leaves_the_effect_unknown() {
         let mut status = Status::new(Code::Unavailable, "broken pipe");
-        status.set_source(std::sync::Arc::new(std::io::Error::from(std::io::ErrorKind::BrokenPipe)));
+        status.set_source(std::sync::Arc::new(std::io::Error::from(
+            std::io::ErrorKind::BrokenPipe,
+        )));
         let error = TryError::from(status);
-        assert_eq!((error.effect, error.cause.kind()), (Effect::Unknown, CauseKind::Disconnected));
+        assert_eq!(
+            (error.effect, error.cause.kind()),
+            (Effect::Unknown, CauseKind::Disconnected)
+        );
     }
 
     #[test]
     fn request_without_a_connection_was_not_sent() {
         let refused = std::io::Error::from(std::io::ErrorKind::ConnectionRefused);
         let error = TryError::from(Status::from_error(ConnectError(refused.into()).into()));
-        assert_eq!((error.effect, error.cause.kind()), (Effect::None, CauseKind::Unreachable));
+        assert_eq!(
+            (error.effect, error.cause.kind()),
+            (Effect::None, CauseKind::Unreachable)
+        );
     }
 }

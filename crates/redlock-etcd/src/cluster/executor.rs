@@ -12,7 +12,10 @@ pub(super) struct Executor(pub(super) Handle);
 
 impl hyper::rt::Executor<BoxFuture<'static, ()>> for Executor {
     fn execute(&self, future: BoxFuture<'static, ()>) {
-        self.0.spawn(Task { future: Some(future), fork_guard: forkguard::new() });
+        self.0.spawn(Task {
+            future: Some(future),
+            fork_guard: forkguard::new(),
+        });
     }
 }
 
@@ -37,7 +40,9 @@ impl Future for Task {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         self.forget_in_a_child();
-        self.future.as_mut().map_or(Poll::Ready(()), |future| future.as_mut().poll(cx))
+        self.future
+            .as_mut()
+            .map_or(Poll::Ready(()), |future| future.as_mut().poll(cx))
     }
 }
 

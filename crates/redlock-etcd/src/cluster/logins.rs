@@ -37,7 +37,11 @@ struct Login {
 
 impl Logins {
     pub(super) fn new(credentials: AuthenticateRequest) -> Self {
-        Self { credentials, sent: Mutex::default(), is_urgent: AtomicBool::new(false) }
+        Self {
+            credentials,
+            sent: Mutex::default(),
+            is_urgent: AtomicBool::new(false),
+        }
     }
 
     /// Returns the first token that any member gives, or the error of this one, which is known to run at `now`.
@@ -58,7 +62,8 @@ impl Logins {
                 self.clear();
                 return reply;
             }
-            self.sent().retain(|login| !matches!(login.reply.peek(), Some(Err(_))));
+            self.sent()
+                .retain(|login| !matches!(login.reply.peek(), Some(Err(_))));
             if logins[at].member == member {
                 return reply;
             }
@@ -74,17 +79,29 @@ impl Logins {
     fn send_if_due(&self, member: usize, channel: &Channel, now: Instant) -> Vec<Login> {
         let runtime = Handle::try_current().ok().map(|runtime| runtime.id());
         let mut sent = self.sent();
-        sent.retain(|login| login.runtime == runtime && now.saturating_since(login.sent_at) < LIFETIME);
+        sent.retain(|login| {
+            login.runtime == runtime && now.saturating_since(login.sent_at) < LIFETIME
+        });
         if let Some(own) = sent.iter_mut().find(|login| login.member == member) {
             // A member that runs may have passed the login to a leader that has died, and then says so only after 7 s.
             if !self.is_urgent.load(Ordering::Relaxed) {
                 own.seen_at = now;
             }
         } else if sent.len() < MOST_LOGINS
-            && sent.iter().all(|login| now.saturating_since(login.seen_at) >= LOGIN_TIMEOUT)
+            && sent
+                .iter()
+                .all(|login| now.saturating_since(login.seen_at) >= LOGIN_TIMEOUT)
         {
-            let reply = log_in(channel.clone(), self.credentials.clone()).boxed().shared();
-            sent.push(Login { member, sent_at: now, seen_at: now, runtime, reply });
+            let reply = log_in(channel.clone(), self.credentials.clone())
+                .boxed()
+                .shared();
+            sent.push(Login {
+                member,
+                sent_at: now,
+                seen_at: now,
+                runtime,
+                reply,
+            });
         }
         sent.clone()
     }

@@ -60,7 +60,11 @@ impl Cluster {
     }
 
     /// Returns the output of a future, or `None` if `end` comes first.
-    pub(crate) async fn until<T>(&self, end: Instant, future: impl Future<Output = T>) -> Option<T> {
+    pub(crate) async fn until<T>(
+        &self,
+        end: Instant,
+        future: impl Future<Output = T>,
+    ) -> Option<T> {
         tokio::select! {
             biased;
             output = future => Some(output),
@@ -101,7 +105,9 @@ impl Cluster {
     pub(crate) async fn watch(&self, key: Vec<u8>, end: Instant) -> Result<Watch, CallError> {
         let (channels, token) = (self.channels.get()?, self.token(end).await?);
         let member = self.current.load(Ordering::Relaxed);
-        Ok(api::watch(channels[member].clone(), key, token).await.map_err(TryError::from)?)
+        Ok(api::watch(channels[member].clone(), key, token)
+            .await
+            .map_err(TryError::from)?)
     }
 
     /// Sends a request to each member, and returns the replies with the names of the members.
@@ -111,28 +117,38 @@ impl Cluster {
         end: Instant,
     ) -> Result<Vec<(String, Result<C::Reply, CallError>)>, CallError> {
         let (channels, token) = (self.channels.get()?, &self.token(end).await?);
-        let calls = channels.iter().zip(self.channels.names()).map(|(channel, name)| async move {
-            let call = |token| {
-                api::call(channel.clone(), request.clone(), token)
-                    .map_err(|status| CallError::from(TryError::from(status)))
-            };
-            let reply = self.until(end, async {
-                match (call(token.clone()).await, &self.auth) {
-                    // A token expires at each member that gets no requests.
-                    (Err(error), Some(auth)) if error.is_about_token() => {
-                        auth.forget(token);
-                        call(self.token(end).await?).await
+        let calls = channels
+            .iter()
+            .zip(self.channels.names())
+            .map(|(channel, name)| async move {
+                let call = |token| {
+                    api::call(channel.clone(), request.clone(), token)
+                        .map_err(|status| CallError::from(TryError::from(status)))
+                };
+                let reply = self.until(end, async {
+                    match (call(token.clone()).await, &self.auth) {
+                        // A token expires at each member that gets no requests.
+                        (Err(error), Some(auth)) if error.is_about_token() => {
+                            auth.forget(token);
+                            call(self.token(end).await?).await
+                        }
+                        (reply, _) => reply,
                     }
-                    (reply, _) => reply,
-                }
+                });
+                (
+                    name,
+                    reply.await.unwrap_or_else(|| Err(CallError::timeout())),
+                )
             });
-            (name, reply.await.unwrap_or_else(|| Err(CallError::timeout())))
-        });
         Ok(join_all(calls).await)
     }
 
     /// Does what [`change`](Self::change) does, for a request that changes no key.
-    pub(crate) async fn call<C: KeepsKeys>(&self, request: &C, end: Instant) -> Result<C::Reply, CallError> {
+    pub(crate) async fn call<C: KeepsKeys>(
+        &self,
+        request: &C,
+        end: Instant,
+    ) -> Result<C::Reply, CallError> {
         self.change(request, &mut Tries::default(), end).await
     }
 
@@ -149,12 +165,20 @@ impl Cluster {
         let mut is_repeated = false;
         loop {
             let token = self.token(end).await?;
-            let send =
-                |_, channel| api::call(channel, request.clone(), token.clone()).map_err(TryError::from);
+            let send = |_, channel| {
+                api::call(channel, request.clone(), token.clone()).map_err(TryError::from)
+            };
             let reply = self.ask_members(send, C::IS_WRITE, C::is_no, tries, end);
-            let Some(auth) = &self.auth else { return reply.await };
+            let Some(auth) = &self.auth else {
+                return reply.await;
+            };
             let replaced = async {
-                auth.silence(&token, &self.runtime, reply_timeout(self.runtime.now(), end)).await;
+                auth.silence(
+                    &token,
+                    &self.runtime,
+                    reply_timeout(self.runtime.now(), end),
+                )
+                .await;
                 Box::pin(self.log_in(auth, Some(&token), end)).await
             };
             let reply = tokio::select! {
@@ -186,7 +210,9 @@ impl Cluster {
     }
 
     async fn token(&self, end: Instant) -> Result<AuthToken, CallError> {
-        let Some(auth) = &self.auth else { return Ok(None) };
+        let Some(auth) = &self.auth else {
+            return Ok(None);
+        };
         match auth.token(None) {
             Some(token) => Ok(token),
             None => Box::pin(self.log_in(auth, None, end)).await,
@@ -207,8 +233,9 @@ impl Cluster {
             loop {
                 // This cheap request tells a busy member from a frozen one. Some versions refuse it without a token.
                 if has_choice
-                    && let Err(error) =
-                        api::call(channel.clone(), StatusRequest {}, None).await.map_err(TryError::from)
+                    && let Err(error) = api::call(channel.clone(), StatusRequest {}, None)
+                        .await
+                        .map_err(TryError::from)
                     && error.is_about_member()
                 {
                     return Err(error);
@@ -220,11 +247,16 @@ impl Cluster {
             }
         };
         // The caller whose turn it is may have a later deadline.
-        let _turn = self.until(end, auth.turn.acquire()).await.ok_or_else(CallError::timeout)?;
+        let _turn = self
+            .until(end, auth.turn.acquire())
+            .await
+            .ok_or_else(CallError::timeout)?;
         if let Some(token) = auth.token(silent) {
             return Ok(token);
         }
-        let token = self.ask_members(send, false, |_| false, &mut Tries::default(), end).await?;
+        let token = self
+            .ask_members(send, false, |_| false, &mut Tries::default(), end)
+            .await?;
         auth.on_login(token.clone());
         Ok(token)
     }

@@ -22,8 +22,20 @@ struct Member {
 
 impl Schedule {
     pub(super) fn new(members: usize, first: usize, now: Instant, end: Instant) -> Self {
-        let members = vec![Member { free_at: Some(now), cause: Cause::new(CauseKind::Timeout) }; members];
-        Self { members, start: now, reply_timeout: reply_timeout(now, end), next: first, send_at: now }
+        let members = vec![
+            Member {
+                free_at: Some(now),
+                cause: Cause::new(CauseKind::Timeout)
+            };
+            members
+        ];
+        Self {
+            members,
+            start: now,
+            reply_timeout: reply_timeout(now, end),
+            next: first,
+            send_at: now,
+        }
     }
 
     /// Returns how long a member may take to reply before another one is asked too.
@@ -52,7 +64,10 @@ impl Schedule {
 
     /// Notes that a member has failed. The next one is asked at once, and this one again after a pause.
     pub(super) fn on_error(&mut self, member: usize, cause: Cause, now: Instant) {
-        self.members[member] = Member { free_at: Some(now.saturating_add(PAUSE)), cause };
+        self.members[member] = Member {
+            free_at: Some(now.saturating_add(PAUSE)),
+            cause,
+        };
         self.send_at = now;
     }
 

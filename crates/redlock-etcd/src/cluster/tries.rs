@@ -34,6 +34,10 @@ impl Tries {
 
     /// Ends a command that has failed. It can send nothing afterwards.
     pub(crate) const fn into_fault(self, cause: Cause) -> Fault {
-        if self.may_be_executed() { Fault::Unknown(cause) } else { Fault::NotExecuted(cause) }
+        if self.may_be_executed() {
+            Fault::Unknown(cause)
+        } else {
+            Fault::NotExecuted(cause)
+        }
     }
 }

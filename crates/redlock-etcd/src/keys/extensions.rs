@@ -29,7 +29,11 @@ impl Extensions {
             next = number + 1;
         }
         all.insert(id(next), ttl);
-        Extension { all: self.clone(), id: id(next), requested: ttl }
+        Extension {
+            all: self.clone(),
+            id: id(next),
+            requested: ttl,
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Id, Ttl>> {
@@ -40,7 +44,11 @@ impl Extensions {
 impl Extension {
     /// Returns the longest ttl of this extension and those that have begun since.
     pub(super) fn ttl(&self) -> Ttl {
-        self.all.lock().get(&self.id).copied().unwrap_or(self.requested)
+        self.all
+            .lock()
+            .get(&self.id)
+            .copied()
+            .unwrap_or(self.requested)
     }
 }
 

@@ -74,16 +74,22 @@ impl Releases {
     ) -> impl Future<Output = Result<bool, Fault>> {
         // Not in the task, because tasks may start in any order.
         let mut state = self.lock();
-        let at = state.refused.iter().position(|token| *token == release.token);
+        let at = state
+            .refused
+            .iter()
+            .position(|token| *token == release.token);
         let was_refused = at.and_then(|at| state.refused.remove(at)).is_some();
         let keys = Arc::clone(&release.resources);
         let begin = |key| state.under_way.entry(key).or_default().subscribe();
-        let under_way: Option<Vec<_>> = (!was_refused).then(|| keys.iter().cloned().map(begin).collect());
+        let under_way: Option<Vec<_>> =
+            (!was_refused).then(|| keys.iter().cloned().map(begin).collect());
         drop(state);
         async move {
             if was_refused
                 && let Ok(found) = self.keys.read_all(&keys, end).await
-                && !found.iter().any(|found| found.value.starts_with(release.token.to_hex().as_bytes()))
+                && !found
+                    .iter()
+                    .any(|found| found.value.starts_with(release.token.to_hex().as_bytes()))
             {
                 return Ok(false);
             }
@@ -91,7 +97,11 @@ impl Releases {
             drop(under_way);
             let mut state = self.lock();
             for key in &*keys {
-                if state.under_way.get(key).is_some_and(watch::Sender::is_closed) {
+                if state
+                    .under_way
+                    .get(key)
+                    .is_some_and(watch::Sender::is_closed)
+                {
                     state.under_way.remove(key);
                 }
             }
@@ -151,7 +161,13 @@ impl Releases {
             Some(delayed) => {
                 let replacement = StoredValue::released(delayed.replacement, holder);
                 self.keys
-                    .release_later(keys, value.as_bytes(), (delayed, replacement.as_bytes()), tries, end)
+                    .release_later(
+                        keys,
+                        value.as_bytes(),
+                        (delayed, replacement.as_bytes()),
+                        tries,
+                        end,
+                    )
                     .await
             }
             None => self.keys.delete(keys, value.as_bytes(), tries, end).await,

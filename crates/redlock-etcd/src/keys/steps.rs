@@ -20,7 +20,8 @@ use tokio::sync::watch;
 use super::extensions::Extension;
 use super::transaction::{self, Condition};
 use crate::api::{
-    KeyValue, LeaseGrantRequest, LeaseRevokeRequest, RangeRequest, ResponseHeader, TxnRequest, TxnResponse,
+    KeyValue, LeaseGrantRequest, LeaseRevokeRequest, RangeRequest, ResponseHeader, TxnRequest,
+    TxnResponse,
 };
 use crate::cluster::{CallError, Cluster, Tries};
 
@@ -53,7 +54,11 @@ pub(super) enum Released {
 
 impl Keys {
     pub(crate) fn new(cluster: Arc<Cluster>) -> Self {
-        Self { cluster, revision: AtomicI64::new(0), revoking: watch::Sender::default() }
+        Self {
+            cluster,
+            revision: AtomicI64::new(0),
+            revoking: watch::Sender::default(),
+        }
     }
 
     /// Sets the keys if all are free.
@@ -87,16 +92,20 @@ impl Keys {
         tries: &mut Tries,
         end: Instant,
     ) -> Result<Acquired, CallError> {
-        let mut put =
-            transaction::put(keys.iter().map(|key| (key.as_bytes(), Condition::Free)), value, lease);
+        let mut put = transaction::put(
+            keys.iter().map(|key| (key.as_bytes(), Condition::Free)),
+            value,
+            lease,
+        );
         put.success.extend(place.map(transaction::also_delete));
         let reply = self.change(&put, tries, end).await?;
         if reply.succeeded {
             return Ok(Acquired::At(revision(reply.header)));
         }
         // The transaction may have been executed before, when it was sent to another member.
-        let (ours, others): (Vec<_>, Vec<_>) =
-            transaction::found(reply).into_iter().partition(|found| found.lease == lease);
+        let (ours, others): (Vec<_>, Vec<_>) = transaction::found(reply)
+            .into_iter()
+            .partition(|found| found.lease == lease);
         Ok(match ours.first() {
             Some(first) if ours.len() == keys.len() => Acquired::At(first.create_revision),
             _ => Acquired::Taken(others.first().map_or(0, |other| index(keys, other))),
@@ -119,7 +128,10 @@ impl Keys {
             }
             // The ttl is taken after the read. If a later extension has written `old`, the new lease begins later than
             // that one's, and is not shorter.
-            if self.replace(&old, value, extension.ttl(), tries, end).await? {
+            if self
+                .replace(&old, value, extension.ttl(), tries, end)
+                .await?
+            {
                 return Ok(true);
             }
         }
@@ -164,16 +176,25 @@ impl Keys {
         end: Instant,
     ) -> Result<bool, CallError> {
         let lease = self.grant(ttl, end).await?;
-        let unchanged = old.iter().map(|old| (&*old.key, Condition::ChangedAt(old.mod_revision)));
+        let unchanged = old
+            .iter()
+            .map(|old| (&*old.key, Condition::ChangedAt(old.mod_revision)));
         let put = transaction::put(unchanged, value, lease);
         // Only a reply shows which lease the keys have. Revoking that one would delete them, so after an error both stay.
         let reply = self.change(&put, tries, end).await?;
         let replaced = if reply.succeeded {
             old.len()
         } else {
-            transaction::found(reply).iter().filter(|found| found.lease == lease).count()
+            transaction::found(reply)
+                .iter()
+                .filter(|found| found.lease == lease)
+                .count()
         };
-        for unused in if replaced == 0 { [lease].into() } else { leases(old) } {
+        for unused in if replaced == 0 {
+            [lease].into()
+        } else {
+            leases(old)
+        } {
             self.revoke(unused);
         }
         Ok(replaced == old.len())
@@ -198,7 +219,9 @@ impl Keys {
             let (deleted, mut ours) = (reply.succeeded, transaction::found(reply));
             ours.retain(|found| found.value == value);
             if deleted || ours.is_empty() {
-                leases(&ours).into_iter().for_each(|lease| self.revoke(lease));
+                leases(&ours)
+                    .into_iter()
+                    .for_each(|lease| self.revoke(lease));
                 return Ok(Released::of(ours.len(), keys.len()));
             }
             delete = transaction::delete(ours.iter().map(|found| &*found.key), value);
@@ -215,9 +238,15 @@ impl Keys {
         end: Instant,
     ) -> Result<Released, CallError> {
         let found = try_join_all(keys.iter().map(|key| self.read(key.as_bytes(), end))).await?;
-        let ours: Vec<_> = found.into_iter().flatten().filter(|found| found.value == value).collect();
+        let ours: Vec<_> = found
+            .into_iter()
+            .flatten()
+            .filter(|found| found.value == value)
+            .collect();
         for id in leases(&ours) {
-            self.cluster.change(&LeaseRevokeRequest { id }, tries, end).await?;
+            self.cluster
+                .change(&LeaseRevokeRequest { id }, tries, end)
+                .await?;
         }
         Ok(Released::of(ours.len(), keys.len()))
     }
@@ -228,19 +257,33 @@ impl Keys {
         keys: &[Arc<str>],
         end: Instant,
     ) -> Result<Option<usize>, CallError> {
-        Ok(self.read_all(keys, end).await?.first().map(|found| index(keys, found)))
+        Ok(self
+            .read_all(keys, end)
+            .await?
+            .first()
+            .map(|found| index(keys, found)))
     }
 
     /// Returns those of the keys that exist.
-    pub(super) async fn read_all(&self, keys: &[Arc<str>], end: Instant) -> Result<Vec<KeyValue>, CallError> {
+    pub(super) async fn read_all(
+        &self,
+        keys: &[Arc<str>],
+        end: Instant,
+    ) -> Result<Vec<KeyValue>, CallError> {
         if let [key] = keys {
             return self.read(key.as_bytes(), end).await.map(Vec::from_iter);
         }
         let read = transaction::read(keys.iter().map(|key| key.as_bytes()));
-        self.change(&read, &mut Tries::default(), end).await.map(transaction::found)
+        self.change(&read, &mut Tries::default(), end)
+            .await
+            .map(transaction::found)
     }
 
-    pub(crate) async fn read(&self, key: &[u8], end: Instant) -> Result<Option<KeyValue>, CallError> {
+    pub(crate) async fn read(
+        &self,
+        key: &[u8],
+        end: Instant,
+    ) -> Result<Option<KeyValue>, CallError> {
         let before = self.revision.load(Ordering::Acquire);
         let reply = self.cluster.call(&RangeRequest::of(key), end).await?;
         self.check_revision(before, reply.header)?;
@@ -278,7 +321,11 @@ impl Keys {
         end: Instant,
     ) -> Result<TxnResponse, CallError> {
         let before = self.revision.load(Ordering::Acquire);
-        let reply = self.cluster.change(transaction, tries, end).await.map_err(name_the_limit)?;
+        let reply = self
+            .cluster
+            .change(transaction, tries, end)
+            .await
+            .map_err(name_the_limit)?;
         self.check_revision(before, reply.header)?;
         Ok(reply)
     }
@@ -287,13 +334,17 @@ impl Keys {
     /// would get a fencing token that was given out before.
     fn check_revision(&self, before: i64, header: Option<ResponseHeader>) -> Result<(), CallError> {
         // The revisions of another cluster cannot be compared.
-        self.cluster.check_id(header.unwrap_or_default().cluster_id)?;
+        self.cluster
+            .check_id(header.unwrap_or_default().cluster_id)?;
         let now = revision(header);
         if now < before {
             let detail = format!(
                 "the revision of etcd went back from {before} to {now}: restore backups with --bump-revision"
             );
-            return Err(CallError::last(Cause::with_detail(CauseKind::UnexpectedReply, detail)));
+            return Err(CallError::last(Cause::with_detail(
+                CauseKind::UnexpectedReply,
+                detail,
+            )));
         }
         self.revision.fetch_max(now, Ordering::AcqRel);
         Ok(())
@@ -310,7 +361,9 @@ impl Keys {
         let end = cluster.runtime().now().saturating_add(REVOKE_TIMEOUT);
         // This fails only if the runtime stops.
         let _ = self.cluster.runtime().spawn(async move {
-            let _ = cluster.change(&LeaseRevokeRequest { id }, &mut Tries::default(), end).await;
+            let _ = cluster
+                .change(&LeaseRevokeRequest { id }, &mut Tries::default(), end)
+                .await;
             drop(revoking);
         });
     }
@@ -328,7 +381,9 @@ impl Released {
 
 /// Returns the index of a key that was read.
 fn index(keys: &[Arc<str>], found: &KeyValue) -> usize {
-    keys.iter().position(|key| key.as_bytes() == found.key).unwrap_or(0)
+    keys.iter()
+        .position(|key| key.as_bytes() == found.key)
+        .unwrap_or(0)
 }
 
 fn leases(keys: &[KeyValue]) -> BTreeSet<i64> {

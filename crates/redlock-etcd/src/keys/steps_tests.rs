@@ -11,7 +11,11 @@ use crate::keys::extensions::Extensions;
 const OURS: &[u8] = b"ours";
 
 fn keys(servers: &EtcdCluster) -> Keys {
-    let endpoints = servers.urls().into_iter().map(|url| Endpoint::from_shared(url).unwrap()).collect();
+    let endpoints = servers
+        .urls()
+        .into_iter()
+        .map(|url| Endpoint::from_shared(url).unwrap())
+        .collect();
     Keys::new(Arc::new(Cluster::new(Tokio::default(), endpoints, None)))
 }
 
@@ -29,7 +33,10 @@ impl Keys {
     }
 
     async fn ours(&self, key: &str) -> Option<KeyValue> {
-        self.read(key.as_bytes(), self.end()).await.unwrap().filter(|found| found.value == OURS)
+        self.read(key.as_bytes(), self.end())
+            .await
+            .unwrap()
+            .filter(|found| found.value == OURS)
     }
 }
 
@@ -39,18 +46,41 @@ async fn late_extension_does_not_give_the_key_back_to_an_older_lease() {
     let servers = EtcdCluster::start(1);
     let keys = keys(&servers);
     for (key, by_revision) in [("revision", true), ("value", false)] {
-        keys.acquire(&[key.into()], OURS, ttl(), None, &mut Tries::default(), keys.end()).await.unwrap();
+        keys.acquire(
+            &[key.into()],
+            OURS,
+            ttl(),
+            None,
+            &mut Tries::default(),
+            keys.end(),
+        )
+        .await
+        .unwrap();
         let first = keys.ours(key).await.unwrap();
         let older = keys.grant(ttl(), keys.end()).await.unwrap();
         assert!(
-            keys.extend(&[key.into()], OURS, &extension(), &mut Tries::default(), keys.end()).await.unwrap()
+            keys.extend(
+                &[key.into()],
+                OURS,
+                &extension(),
+                &mut Tries::default(),
+                keys.end()
+            )
+            .await
+            .unwrap()
         );
         let extended = keys.ours(key).await.unwrap();
 
-        let condition =
-            if by_revision { Condition::ChangedAt(first.mod_revision) } else { Condition::Value(OURS) };
+        let condition = if by_revision {
+            Condition::ChangedAt(first.mod_revision)
+        } else {
+            Condition::Value(OURS)
+        };
         let late = transaction::put([(key.as_bytes(), condition)], OURS, older);
-        let reply = keys.change(&late, &mut Tries::default(), keys.end()).await.unwrap();
+        let reply = keys
+            .change(&late, &mut Tries::default(), keys.end())
+            .await
+            .unwrap();
         assert_eq!(reply.succeeded, !by_revision);
         let lease = keys.ours(key).await.unwrap().lease;
         assert_eq!(lease, if by_revision { extended.lease } else { older });
@@ -62,7 +92,14 @@ async fn late_acquire_finds_no_lease() {
     let servers = EtcdCluster::start(1);
     let keys = keys(&servers);
     let lease = keys.grant(ttl(), keys.end()).await.unwrap();
-    keys.cluster.change(&LeaseRevokeRequest { id: lease }, &mut Tries::default(), keys.end()).await.unwrap();
+    keys.cluster
+        .change(
+            &LeaseRevokeRequest { id: lease },
+            &mut Tries::default(),
+            keys.end(),
+        )
+        .await
+        .unwrap();
     let late = transaction::put([(&b"key"[..], Condition::Free)], OURS, lease);
     let (mut tries, end) = (Tries::default(), keys.end());
     assert!(keys.change(&late, &mut tries, end).await.is_err() && !tries.may_be_executed());
@@ -78,15 +115,36 @@ async fn requests_may_be_executed_twice() {
     keys.cluster.prefer(frozen);
     servers.freeze(frozen);
     let key = "key";
-    let created =
-        keys.acquire(&[key.into()], OURS, ttl(), None, &mut Tries::default(), keys.end()).await.unwrap();
+    let created = keys
+        .acquire(
+            &[key.into()],
+            OURS,
+            ttl(),
+            None,
+            &mut Tries::default(),
+            keys.end(),
+        )
+        .await
+        .unwrap();
     keys.cluster.prefer(frozen);
-    assert!(keys.extend(&[key.into()], OURS, &extension(), &mut Tries::default(), keys.end()).await.unwrap());
+    assert!(
+        keys.extend(
+            &[key.into()],
+            OURS,
+            &extension(),
+            &mut Tries::default(),
+            keys.end()
+        )
+        .await
+        .unwrap()
+    );
     servers.thaw(frozen);
     servers.wait_until_ready();
     let found = keys.ours(key).await.unwrap();
     assert_eq!(Acquired::At(found.create_revision), created);
-    let released = keys.delete(&[key.into()], OURS, &mut Tries::default(), keys.end()).await;
+    let released = keys
+        .delete(&[key.into()], OURS, &mut Tries::default(), keys.end())
+        .await;
     assert_eq!(released.unwrap(), Released::All);
     assert_eq!(keys.ours(key).await, None);
 }

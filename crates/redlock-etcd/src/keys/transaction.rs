@@ -7,7 +7,8 @@ use crate::api::compare::{CompareTarget, TargetUnion};
 use crate::api::request_op::Request;
 use crate::api::response_op::Response;
 use crate::api::{
-    Compare, DeleteRangeRequest, KeyValue, PutRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse,
+    Compare, DeleteRangeRequest, KeyValue, PutRequest, RangeRequest, RequestOp, TxnRequest,
+    TxnResponse,
 };
 
 /// What a key must look like, so that a transaction changes it.
@@ -28,18 +29,29 @@ pub(super) fn put<'a>(
     value: &[u8],
     lease: i64,
 ) -> TxnRequest {
-    change_or_read(keys, |key| Request::RequestPut(PutRequest { key, value: value.to_vec(), lease }))
+    change_or_read(keys, |key| {
+        Request::RequestPut(PutRequest {
+            key,
+            value: value.to_vec(),
+            lease,
+        })
+    })
 }
 
 /// Deletes the keys, and replies what they were. If one of them lacks this value, reads them instead.
 pub(crate) fn delete<'a>(keys: impl IntoIterator<Item = &'a [u8]>, value: &'a [u8]) -> TxnRequest {
     let keys = keys.into_iter().map(|key| (key, Condition::Value(value)));
-    change_or_read(keys, |key| Request::RequestDeleteRange(DeleteRangeRequest { key, prev_kv: true }))
+    change_or_read(keys, |key| {
+        Request::RequestDeleteRange(DeleteRangeRequest { key, prev_kv: true })
+    })
 }
 
 /// Reads the keys at one revision. etcd writes nothing to its log for that.
 pub(super) fn read<'a>(keys: impl IntoIterator<Item = &'a [u8]>) -> TxnRequest {
-    TxnRequest { success: keys.into_iter().map(range).collect(), ..TxnRequest::default() }
+    TxnRequest {
+        success: keys.into_iter().map(range).collect(),
+        ..TxnRequest::default()
+    }
 }
 
 /// Succeeds if no key from `first` to `last` has a lease. etcd writes nothing to its log for that.
@@ -51,21 +63,30 @@ pub(crate) fn none_expires(first: &[u8], last: &[u8]) -> TxnRequest {
         target_union: Some(TargetUnion::Lease(0)),
         ..Compare::default()
     };
-    TxnRequest { compare: vec![compare], ..TxnRequest::default() }
+    TxnRequest {
+        compare: vec![compare],
+        ..TxnRequest::default()
+    }
 }
 
 /// Returns the step that deletes a further key.
 pub(super) fn also_delete(key: &str) -> RequestOp {
-    op(Request::RequestDeleteRange(DeleteRangeRequest { key: key.into(), prev_kv: false }))
+    op(Request::RequestDeleteRange(DeleteRangeRequest {
+        key: key.into(),
+        prev_kv: false,
+    }))
 }
 
 /// Returns the keys that the transaction has read or deleted, in its order.
 pub(super) fn found(reply: TxnResponse) -> Vec<KeyValue> {
-    let keys = reply.responses.into_iter().filter_map(|step| match step.response? {
-        Response::ResponseRange(range) => range.kvs.into_iter().next(),
-        Response::ResponseDeleteRange(deleted) => deleted.prev_kvs.into_iter().next(),
-        Response::ResponsePut(_) => None,
-    });
+    let keys = reply
+        .responses
+        .into_iter()
+        .filter_map(|step| match step.response? {
+            Response::ResponseRange(range) => range.kvs.into_iter().next(),
+            Response::ResponseDeleteRange(deleted) => deleted.prev_kvs.into_iter().next(),
+            Response::ResponsePut(_) => None,
+        });
     keys.collect()
 }
 
@@ -88,7 +109,12 @@ fn compare(condition: &Condition<'_>, key: &[u8]) -> Compare {
         Condition::ChangedAt(revision) => (CompareTarget::Mod, TargetUnion::ModRevision(*revision)),
         Condition::Value(value) => (CompareTarget::Value, TargetUnion::Value(value.to_vec())),
     };
-    Compare { target: target.into(), key: key.to_vec(), target_union: Some(value), ..Compare::default() }
+    Compare {
+        target: target.into(),
+        key: key.to_vec(),
+        target_union: Some(value),
+        ..Compare::default()
+    }
 }
 
 fn range(key: &[u8]) -> RequestOp {
@@ -96,5 +122,7 @@ fn range(key: &[u8]) -> RequestOp {
 }
 
 const fn op(request: Request) -> RequestOp {
-    RequestOp { request: Some(request) }
+    RequestOp {
+        request: Some(request),
+    }
 }

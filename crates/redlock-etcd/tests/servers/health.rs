@@ -18,7 +18,10 @@ async fn cluster_is_down_without_a_majority_of_its_members() {
     assert_eq!(state(), NodeState::Unused);
     let leader = servers.wait_for_leader();
     servers.freeze((leader + 1) % 3);
-    eventually("two members are enough", async || probe().await == NodeState::Connected).await;
+    eventually("two members are enough", async || {
+        probe().await == NodeState::Connected
+    })
+    .await;
 
     servers.freeze(leader);
     assert!(matches!(probe().await, NodeState::Down { .. }));
@@ -26,7 +29,10 @@ async fn cluster_is_down_without_a_majority_of_its_members() {
     assert_eq!(warnings.outages_of(&name).last().unwrap(), "node is down");
 
     servers.thaw(leader);
-    eventually("the cluster is back", async || probe().await == NodeState::Connected).await;
+    eventually("the cluster is back", async || {
+        probe().await == NodeState::Connected
+    })
+    .await;
     assert_eq!(warnings.outages_of(&name).last().unwrap(), "node is back");
     servers.thaw((leader + 1) % 3);
 }

@@ -13,18 +13,29 @@ use crate::{eventually, manager, node, patient, require_password};
 
 /// The keys of the waiters for `r`.
 fn places(servers: &EtcdCluster) -> Vec<String> {
-    servers.ctl(&["get", "--prefix", "r:", "--keys-only"]).split_whitespace().map(String::from).collect()
+    servers
+        .ctl(&["get", "--prefix", "r:", "--keys-only"])
+        .split_whitespace()
+        .map(String::from)
+        .collect()
 }
 
 #[tokio::test]
 async fn refused_attempt_writes_nothing() {
     let servers = EtcdCluster::start(1);
     let relay = GrpcRelay::start(&servers).await;
-    let _lease = manager(&servers, patient()).lock("r").acquire().await.unwrap();
+    let _lease = manager(&servers, patient())
+        .lock("r")
+        .acquire()
+        .await
+        .unwrap();
     let writes = ["LeaseGrant", "Txn", "LeaseRevoke"].map(|method| relay.refuse(method, DENIED));
     let other = Manager::single(relay.node(), patient().build().unwrap()).unwrap();
     let refused = other.lock("r").label("other").try_acquire().await;
-    assert!(matches!(&refused, Err(Error::NotAcquired(failure)) if failure.is_taken()), "{refused:?}");
+    assert!(
+        matches!(&refused, Err(Error::NotAcquired(failure)) if failure.is_taken()),
+        "{refused:?}"
+    );
     other.close().await;
     assert_eq!(relay.clear(), writes.len());
 }
@@ -46,16 +57,34 @@ async fn place_of_a_dead_waiter_expires_and_refuses_no_acquire() {
     assert_eq!(first.next().await, Some(true));
     let mut second = Box::pin(live.join_line(&key).unwrap());
     assert_eq!(second.next().await, Some(false));
-    let listed = node(&servers).reader(&runtime).unwrap().list("", None, HANG_LIMIT).await.unwrap();
+    let listed = node(&servers)
+        .reader(&runtime)
+        .unwrap()
+        .list("", None, HANG_LIMIT)
+        .await
+        .unwrap();
     assert!(listed.keys.is_empty());
     dead.close();
-    manager(&servers, patient()).lock("r").try_acquire().await.unwrap().release().await.unwrap();
-    assert_eq!((first.next().await, second.next().await), (None, Some(true)));
+    manager(&servers, patient())
+        .lock("r")
+        .try_acquire()
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
+    assert_eq!(
+        (first.next().await, second.next().await),
+        (None, Some(true))
+    );
 
     // The same as if this process had been frozen.
     let lost = places(&servers).remove(0);
     servers.ctl(&["lease", "revoke", lost.rsplit(':').next().unwrap()]);
-    eventually("it joins again", async || places(&servers).iter().any(|place| *place != lost)).await;
+    eventually("it joins again", async || {
+        places(&servers).iter().any(|place| *place != lost)
+    })
+    .await;
     drop(second);
     live.cleaned_up().await;
     assert!(places(&servers).is_empty());
@@ -68,13 +97,28 @@ async fn user_with_the_right_to_one_key_waits_without_a_line() {
     servers.ctl(&["role", "grant-permission", "locker", "readwrite", "r"]);
     let node = node(&servers).user("locker", "secret");
     let transport = node.clone().transport(&Tokio::default()).unwrap();
-    assert_eq!(pin!(transport.join_line(&"r".into()).unwrap()).next().await, None);
-    assert_eq!(pin!(transport.join_line(&"locks/r".into()).unwrap()).next().await, Some(true));
+    assert_eq!(
+        pin!(transport.join_line(&"r".into()).unwrap()).next().await,
+        None
+    );
+    assert_eq!(
+        pin!(transport.join_line(&"locks/r".into()).unwrap())
+            .next()
+            .await,
+        Some(true)
+    );
 
-    let lock = || Manager::single(node.clone(), patient().build().unwrap()).unwrap().lock("r");
+    let lock = || {
+        Manager::single(node.clone(), patient().build().unwrap())
+            .unwrap()
+            .lock("r")
+    };
     let (lease, waiter) = (lock().acquire().await.unwrap(), lock());
     let waits = tokio::spawn(async move { waiter.acquire_within(HANG_LIMIT).await });
-    eventually("the key is watched", async || servers.metric("etcd_debugging_mvcc_watcher_total") > 0).await;
+    eventually("the key is watched", async || {
+        servers.metric("etcd_debugging_mvcc_watcher_total") > 0
+    })
+    .await;
     lease.release().await.unwrap();
     waits.await.unwrap().unwrap().release().await.unwrap();
 }
@@ -92,12 +136,19 @@ async fn waiter_keeps_its_turn_if_an_attempt_outlasts_the_retry_delay() {
 
 async fn serve_in_order(retry_delay: Duration) {
     let servers = EtcdCluster::start(1);
-    let lease = manager(&servers, patient()).lock("r").acquire().await.unwrap();
+    let lease = manager(&servers, patient())
+        .lock("r")
+        .acquire()
+        .await
+        .unwrap();
     let mut waiters = Vec::new();
     for count in 1..=4 {
         let manager = manager(&servers, patient().retry_delay(retry_delay));
         let lock = manager.lock("r");
-        let token = tokio::spawn(async move { lock.acquire_within(HANG_LIMIT).await.ok()?.fencing_token() });
+        let token =
+            tokio::spawn(
+                async move { lock.acquire_within(HANG_LIMIT).await.ok()?.fencing_token() },
+            );
         waiters.push((manager, token));
         eventually("it has a place", async || places(&servers).len() == count).await;
     }
@@ -110,5 +161,8 @@ async fn serve_in_order(retry_delay: Duration) {
         manager.close().await;
     }
     assert!(tokens.is_sorted(), "{tokens:?}");
-    assert_eq!(servers.ctl(&["get", "--prefix", "", "--keys-only"]).trim(), "");
+    assert_eq!(
+        servers.ctl(&["get", "--prefix", "", "--keys-only"]).trim(),
+        ""
+    );
 }

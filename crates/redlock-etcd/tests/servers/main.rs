@@ -1,6 +1,10 @@
 //! Leases on real etcd servers: what differs from Redis, and what goes wrong with servers.
 
-#![allow(clippy::expect_used, clippy::unwrap_used, reason = "a test fails by panicking")]
+#![allow(
+    clippy::expect_used,
+    clippy::unwrap_used,
+    reason = "a test fails by panicking"
+)]
 
 mod cluster;
 mod health;
@@ -36,24 +40,36 @@ fn node(servers: &EtcdCluster) -> EtcdNode {
 }
 
 fn manager(servers: &EtcdCluster, config: ConfigBuilder) -> Manager {
-    Manager::single(node(servers), config.build().expect("valid settings")).expect("valid addresses")
+    Manager::single(node(servers), config.build().expect("valid settings"))
+        .expect("valid addresses")
 }
 
 /// Settings for leases that must succeed on a busy machine.
 fn patient() -> ConfigBuilder {
-    Config::builder().ttl(2 * HANG_LIMIT).operation_timeout(HANG_LIMIT)
+    Config::builder()
+        .ttl(2 * HANG_LIMIT)
+        .operation_timeout(HANG_LIMIT)
 }
 
 /// The time until a key expires, or `None` if there is no key.
 async fn time_left(servers: &EtcdCluster, key: &str) -> Option<Duration> {
-    node(servers).reader(&Tokio::default()).unwrap().read(key, HANG_LIMIT).await.unwrap()?.expires_in
+    node(servers)
+        .reader(&Tokio::default())
+        .unwrap()
+        .read(key, HANG_LIMIT)
+        .await
+        .unwrap()?
+        .expires_in
 }
 
 /// Waits until the condition holds, while other tasks run.
 async fn eventually(what: &str, condition: impl AsyncFn() -> bool) {
     let watch = Stopwatch::start();
     while !condition().await {
-        assert!(watch.elapsed() < HANG_LIMIT, "{what}: not within {HANG_LIMIT:?}");
+        assert!(
+            watch.elapsed() < HANG_LIMIT,
+            "{what}: not within {HANG_LIMIT:?}"
+        );
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -64,7 +80,14 @@ fn require_password(servers: &EtcdCluster) {
         &["user", "add", "root:root"][..],
         &["user", "grant-role", "root", "root"],
         &["role", "add", "locker"],
-        &["role", "grant-permission", "locker", "readwrite", "locks/", "--prefix=true"],
+        &[
+            "role",
+            "grant-permission",
+            "locker",
+            "readwrite",
+            "locks/",
+            "--prefix=true",
+        ],
         &["user", "add", "locker:secret"],
         &["user", "grant-role", "locker", "locker"],
     ] {

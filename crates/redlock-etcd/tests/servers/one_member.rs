@@ -14,7 +14,14 @@ async fn close_waits_until_etcd_leases_are_revoked() {
     for _ in 0..3 {
         relay.refuse("LeaseRevoke", NO_LEADER);
     }
-    manager.lock("r").acquire().await.unwrap().release().await.unwrap();
+    manager
+        .lock("r")
+        .acquire()
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
     manager.close().await;
     assert!(servers.ctl(&["lease", "list"]).contains("found 0 leases"));
 }
@@ -41,11 +48,27 @@ async fn waiting_manager_is_woken_and_leaves_no_watch() {
 async fn fencing_by_clock_is_refused() {
     let servers = EtcdCluster::start(1);
     let manager = manager(&servers, patient().fencing_by_clock(true));
-    for lock in [manager.lock("r"), manager.lock("r").fencing("counter"), manager.lock_all(["a", "b"])] {
+    for lock in [
+        manager.lock("r"),
+        manager.lock("r").fencing("counter"),
+        manager.lock_all(["a", "b"]),
+    ] {
         let refused = lock.try_acquire().await.unwrap_err();
-        assert!(refused.to_string().contains("fencing_by_clock does not work on etcd"), "{refused}");
-        let lease = lock.configure(|settings| settings.fencing_by_clock(false)).acquire().await.unwrap();
+        assert!(
+            refused
+                .to_string()
+                .contains("fencing_by_clock does not work on etcd"),
+            "{refused}"
+        );
+        let lease = lock
+            .configure(|settings| settings.fencing_by_clock(false))
+            .acquire()
+            .await
+            .unwrap();
         assert!(lease.fencing_token().is_some());
     }
-    assert!(matches!(manager.verify(HANG_LIMIT).await, Err(Error::FencingUnsupported(_))));
+    assert!(matches!(
+        manager.verify(HANG_LIMIT).await,
+        Err(Error::FencingUnsupported(_))
+    ));
 }

@@ -37,8 +37,14 @@ impl GrpcRelay {
     /// Starts a relay to the first member. It ends with the runtime.
     pub(crate) async fn start(servers: &EtcdCluster) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let relay = Self { address: listener.local_addr().unwrap().to_string(), plan: Arc::default() };
-        let (member, plan) = (servers.urls()[0].replace("http://", ""), Arc::clone(&relay.plan));
+        let relay = Self {
+            address: listener.local_addr().unwrap().to_string(),
+            plan: Arc::default(),
+        };
+        let (member, plan) = (
+            servers.urls()[0].replace("http://", ""),
+            Arc::clone(&relay.plan),
+        );
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
                 tokio::spawn(serve(client, member.clone(), Arc::clone(&plan)));
@@ -93,7 +99,12 @@ impl GrpcRelay {
     ) -> impl Future<Output = Held> + use<> {
         let (sender, held) = oneshot::channel();
         self.push(method, action(sender));
-        async move { tokio::time::timeout(HANG_LIMIT, held).await.expect(method).unwrap() }
+        async move {
+            tokio::time::timeout(HANG_LIMIT, held)
+                .await
+                .expect(method)
+                .unwrap()
+        }
     }
 
     fn push(&self, method: &'static str, action: Action) {
@@ -113,8 +124,15 @@ async fn serve(client: TcpStream, member: String, plan: Arc<Plan>) -> Relayed {
     let mut client = h2::server::handshake(client).await?;
     while let Some((request, respond)) = client.accept().await.transpose()? {
         let mut plan = plan.lock().unwrap();
-        let planned = plan.iter().position(|(method, _)| request.uri().path().ends_with(method));
-        tokio::spawn(relay(request, respond, member.clone(), planned.map(|at| plan.remove(at).1)));
+        let planned = plan
+            .iter()
+            .position(|(method, _)| request.uri().path().ends_with(method));
+        tokio::spawn(relay(
+            request,
+            respond,
+            member.clone(),
+            planned.map(|at| plan.remove(at).1),
+        ));
     }
     Ok(())
 }
@@ -128,10 +146,17 @@ async fn relay(
     let (head, mut body) = request.into_parts();
     let message = read(&mut body).await?;
     let execute = async {
-        let (reply, mut body) = member.ready().await?.send_request(Request::from_parts(head, ()), false)?;
+        let (reply, mut body) = member
+            .ready()
+            .await?
+            .send_request(Request::from_parts(head, ()), false)?;
         body.send_data(message, true)?;
         let (head, mut body) = reply.await?.into_parts();
-        Relayed::Ok((Response::from_parts(head, ()), read(&mut body).await?, body.trailers().await?))
+        Relayed::Ok((
+            Response::from_parts(head, ()),
+            read(&mut body).await?,
+            body.trailers().await?,
+        ))
     };
     let error = |status: Status| (status.into_http(), Bytes::new(), None);
     let (head, message, trailers) = match action {
@@ -143,7 +168,11 @@ async fn relay(
             // A frame of gRPC begins with a flag for compression and four bytes of length.
             let message = edit(&frame[5..]);
             let length = u32::try_from(message.len())?.to_be_bytes();
-            (head, [&[0][..], &length, &message].concat().into(), trailers)
+            (
+                head,
+                [&[0][..], &length, &message].concat().into(),
+                trailers,
+            )
         }
         Some(Action::HoldRequest(test)) => {
             wait_for(test).await;
@@ -181,6 +210,10 @@ async fn read(body: &mut RecvStream) -> Relayed<Bytes> {
 /// Errors of etcd.
 pub(crate) const LEADER_CHANGED: (Code, &str) = (Code::Unavailable, "etcdserver: leader changed");
 pub(crate) const NO_LEADER: (Code, &str) = (Code::Unavailable, "etcdserver: no leader");
-pub(crate) const OLD_TOKEN: (Code, &str) = (Code::Unauthenticated, "etcdserver: invalid auth token");
+pub(crate) const OLD_TOKEN: (Code, &str) =
+    (Code::Unauthenticated, "etcdserver: invalid auth token");
 pub(crate) const DENIED: (Code, &str) = (Code::PermissionDenied, "etcdserver: permission denied");
-pub(crate) const FULL: (Code, &str) = (Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded");
+pub(crate) const FULL: (Code, &str) = (
+    Code::ResourceExhausted,
+    "etcdserver: mvcc: database space exceeded",
+);

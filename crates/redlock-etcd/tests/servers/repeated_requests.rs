@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use redlock_driver::{Command, CommandId, Fault, Intent, NodeId, Reply, Runtime as _, Token, Transport, Ttl};
+use redlock_driver::{
+    Command, CommandId, Fault, Intent, NodeId, Reply, Runtime as _, Token, Transport, Ttl,
+};
 use redlock_tests::harness::{EtcdCluster, HANG_LIMIT};
 use redlock_tokio::{Error, Manager, Tokio};
 
@@ -13,11 +15,17 @@ const TOKEN: Token = Token::from_bytes([7; Token::LEN]);
 const DELETE: Intent = Intent::CompareAndDelete { token: TOKEN };
 
 fn acquire() -> Intent {
-    Intent::SetNxPx { token: TOKEN, ttl: Ttl::from_millis(600_000).unwrap() }
+    Intent::SetNxPx {
+        token: TOKEN,
+        ttl: Ttl::from_millis(600_000).unwrap(),
+    }
 }
 
 fn extend(seconds: u64) -> Intent {
-    Intent::CompareAndPexpire { token: TOKEN, ttl: Ttl::from_millis(seconds * 1_000).unwrap() }
+    Intent::CompareAndPexpire {
+        token: TOKEN,
+        ttl: Ttl::from_millis(seconds * 1_000).unwrap(),
+    }
 }
 
 /// A transport behind a relay.
@@ -28,7 +36,10 @@ struct Client<T> {
 
 fn client(relay: &GrpcRelay) -> Client<impl Transport + use<>> {
     let runtime = Tokio::default();
-    Client { transport: relay.node().transport(&runtime).unwrap(), runtime }
+    Client {
+        transport: relay.node().transport(&runtime).unwrap(),
+        runtime,
+    }
 }
 
 impl<T: Transport> Client<T> {
@@ -36,10 +47,26 @@ impl<T: Transport> Client<T> {
         self.send_within(HANG_LIMIT, key, intent).await
     }
 
-    async fn send_within(&self, limit: Duration, key: &str, intent: Intent) -> Result<Reply, Fault> {
-        let (id, node, deadline) =
-            (CommandId::new(1), NodeId::new(0), self.runtime.now().saturating_add(limit));
-        self.transport.send(&Command { id, node, deadline, key: key.into(), intent }).await
+    async fn send_within(
+        &self,
+        limit: Duration,
+        key: &str,
+        intent: Intent,
+    ) -> Result<Reply, Fault> {
+        let (id, node, deadline) = (
+            CommandId::new(1),
+            NodeId::new(0),
+            self.runtime.now().saturating_add(limit),
+        );
+        self.transport
+            .send(&Command {
+                id,
+                node,
+                deadline,
+                key: key.into(),
+                intent,
+            })
+            .await
     }
 }
 
@@ -53,13 +80,26 @@ async fn failed_login_after_an_executed_extension_leads_to_no_second_holder() {
     relay.replace_reply("Txn", LEADER_CHANGED);
     relay.refuse("Txn", OLD_TOKEN);
     relay.refuse("Authenticate", DENIED);
-    assert!(matches!(lease.extend(HOUR).await, Err(Error::NotExtended(_))));
+    assert!(matches!(
+        lease.extend(HOUR).await,
+        Err(Error::NotExtended(_))
+    ));
     // Takes longer than what the extension has left to do in the background.
-    holder.lock("other").acquire().await.unwrap().release().await.unwrap();
+    holder
+        .lock("other")
+        .acquire()
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
 
     let second = manager(&servers, patient()).lock("r").try_acquire().await;
     assert!(lease.is_valid());
-    assert!(matches!(&second, Err(Error::NotAcquired(failure)) if failure.is_taken()), "{second:?}");
+    assert!(
+        matches!(&second, Err(Error::NotAcquired(failure)) if failure.is_taken()),
+        "{second:?}"
+    );
 }
 
 #[tokio::test]
@@ -76,7 +116,10 @@ async fn command_is_not_executed_only_if_none_of_its_tries_was() {
         ] {
             for executed in [false, true] {
                 let key = format!("{intent:?}, {refusals:?}, executed: {executed}");
-                client.send(if intent == acquire() { "login" } else { &key }, acquire()).await.unwrap();
+                client
+                    .send(if intent == acquire() { "login" } else { &key }, acquire())
+                    .await
+                    .unwrap();
                 if executed {
                     relay.replace_reply("Txn", LEADER_CHANGED);
                 }
@@ -84,7 +127,11 @@ async fn command_is_not_executed_only_if_none_of_its_tries_was() {
                     relay.refuse(method, *error);
                 }
                 let fault = client.send(&key, intent.clone()).await.unwrap_err();
-                assert_eq!(matches!(fault, Fault::Unknown(_)), executed, "{key}: {fault:?}");
+                assert_eq!(
+                    matches!(fault, Fault::Unknown(_)),
+                    executed,
+                    "{key}: {fault:?}"
+                );
                 assert_eq!(relay.clear(), 0, "{key}");
             }
         }
@@ -118,10 +165,16 @@ async fn delayed_extension_does_not_shorten_a_later_one() {
         };
         let (_, later) = tokio::join!(client.send(step, extend(100)), later);
         assert_eq!(later, Ok(Reply::Int(1)));
-        assert!(time_left(&servers, step).await > Some(HOUR / 2), "delayed at {step}");
+        assert!(
+            time_left(&servers, step).await > Some(HOUR / 2),
+            "delayed at {step}"
+        );
 
         assert_eq!(client.send(step, extend(100)).await, Ok(Reply::Int(1)));
-        assert!(time_left(&servers, step).await.unwrap() < HOUR / 2, "a later one may shorten it");
+        assert!(
+            time_left(&servers, step).await.unwrap() < HOUR / 2,
+            "a later one may shorten it"
+        );
     }
 }
 
@@ -139,7 +192,10 @@ async fn write_without_a_reply_is_sent_to_the_same_member_again() {
     // The second delete finds no key, which does not mean that the lease was lost.
     client.send("r", acquire()).await.unwrap();
     let _held = relay.hold_reply("Txn");
-    assert!(matches!(client.send("r", DELETE).await, Err(Fault::Unknown(_))));
+    assert!(matches!(
+        client.send("r", DELETE).await,
+        Err(Fault::Unknown(_))
+    ));
 
     // The reply to the first one comes shortly after that to the second.
     client.send("r", acquire()).await.unwrap();
@@ -149,7 +205,10 @@ async fn write_without_a_reply_is_sent_to_the_same_member_again() {
         drop(second.await);
         tokio::time::sleep(Duration::from_millis(5)).await;
     };
-    assert_eq!(tokio::join!(client.send("r", DELETE), swap).0, Ok(Reply::Int(1)));
+    assert_eq!(
+        tokio::join!(client.send("r", DELETE), swap).0,
+        Ok(Reply::Int(1))
+    );
 }
 
 #[tokio::test]
@@ -161,8 +220,13 @@ async fn delete_is_repeated_after_its_deadline() {
     for _ in 0..100 {
         relay.refuse("Txn", NO_LEADER);
     }
-    let reply = client.send_within(Duration::from_millis(200), "r", DELETE).await;
+    let reply = client
+        .send_within(Duration::from_millis(200), "r", DELETE)
+        .await;
     assert!(matches!(reply, Err(Fault::Unknown(_))), "{reply:?}");
     relay.clear();
-    eventually("the key is deleted", async || time_left(&servers, "r").await.is_none()).await;
+    eventually("the key is deleted", async || {
+        time_left(&servers, "r").await.is_none()
+    })
+    .await;
 }

@@ -16,7 +16,11 @@ fn names(count: usize) -> impl Iterator<Item = String> {
 }
 
 fn keys(servers: &EtcdCluster, prefix: &str) -> Vec<String> {
-    servers.ctl(&["get", "--prefix", prefix, "--keys-only"]).split_whitespace().map(String::from).collect()
+    servers
+        .ctl(&["get", "--prefix", prefix, "--keys-only"])
+        .split_whitespace()
+        .map(String::from)
+        .collect()
 }
 
 async fn is_taken(lock: &Lock) -> bool {
@@ -34,23 +38,46 @@ async fn lease_on_128_resources_is_awaited_extended_and_released() {
         let all = all.clone();
         async move { all.acquire_within(HOUR).await }
     });
-    eventually("it waits for the taken key", async || keys(&servers, "r127:").len() == 1).await;
+    eventually("it waits for the taken key", async || {
+        keys(&servers, "r127:").len() == 1
+    })
+    .await;
     assert_eq!(keys(&servers, "").len(), 2);
     let before = single.fencing_token();
     single.release().await.unwrap();
-    let lease = tokio::time::timeout(HANG_LIMIT, waits).await.unwrap().unwrap().unwrap();
+    let lease = tokio::time::timeout(HANG_LIMIT, waits)
+        .await
+        .unwrap()
+        .unwrap()
+        .unwrap();
     assert!(lease.fencing_token() > before);
 
     lease.extend(HOUR).await.unwrap();
     for key in ["r000", "r064", "r127"] {
         assert!(is_taken(&other.lock(key)).await && is_taken(&other.lock_all(["free", key])).await);
-        assert_eq!(other.holder(key).await.unwrap().unwrap().label(), Some("job 1"));
+        assert_eq!(
+            other.holder(key).await.unwrap().unwrap().label(),
+            Some("job 1")
+        );
         assert!(time_left(&servers, key).await > Some(HOUR / 2));
     }
     // The next acquire must not overtake this release.
     drop(lease);
-    manager.lock("r127").try_acquire().await.unwrap().release().await.unwrap();
-    all.hold_at_least(HOUR).try_acquire().await.unwrap().release().await.unwrap();
+    manager
+        .lock("r127")
+        .try_acquire()
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
+    all.hold_at_least(HOUR)
+        .try_acquire()
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
     manager.close().await;
     assert!(names(128).eq(keys(&servers, "")));
     assert!(other.holder("r127").await.unwrap().unwrap().is_released());
@@ -59,10 +86,19 @@ async fn lease_on_128_resources_is_awaited_extended_and_released() {
 
 #[tokio::test]
 async fn refusal_names_the_limit() {
-    let servers =
-        EtcdCluster::builder().arg("--max-txn-ops", "4").arg("--max-request-bytes", "10000").start(1);
+    let servers = EtcdCluster::builder()
+        .arg("--max-txn-ops", "4")
+        .arg("--max-request-bytes", "10000")
+        .start(1);
     let manager = manager(&servers, patient());
-    manager.lock_all(names(4)).acquire().await.unwrap().release().await.unwrap();
+    manager
+        .lock_all(names(4))
+        .acquire()
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
     let long = |times| manager.lock_all(names(4).map(|name| name.repeat(times)));
     for (lock, limit) in [
         (manager.lock_all(names(129)), "128"),
@@ -70,8 +106,10 @@ async fn refusal_names_the_limit() {
         (long(500), "--max-request-bytes"),
         (long(50_000), "--max-request-bytes"),
     ] {
-        let refused =
-            tokio::time::timeout(HANG_LIMIT / 2, lock.try_acquire()).await.expect(limit).unwrap_err();
+        let refused = tokio::time::timeout(HANG_LIMIT / 2, lock.try_acquire())
+            .await
+            .expect(limit)
+            .unwrap_err();
         assert!(refused.to_string().contains(limit), "{refused}");
     }
     assert!(keys(&servers, "").is_empty());
@@ -82,14 +120,27 @@ async fn loss_of_one_key_is_reported_and_the_others_are_released() {
     let servers = EtcdCluster::start(1);
     let other = manager(&servers, patient());
     for case in ["extend", "release", "span"] {
-        let manager =
-            manager(&servers, if case == "span" { patient().hold_at_least(HOUR) } else { patient() });
+        let manager = manager(
+            &servers,
+            if case == "span" {
+                patient().hold_at_least(HOUR)
+            } else {
+                patient()
+            },
+        );
         let names = ["a", "b", "c"].map(|name| format!("{case}/{name}"));
         let lease = manager.lock_all(names.clone()).acquire().await.unwrap();
         servers.ctl(&["del", &names[1]]);
         let next = other.lock(&*names[1]).acquire().await.unwrap();
-        let ended = if case == "extend" { lease.extend(HOUR).await } else { lease.release().await };
-        assert!(matches!(ended, Err(Error::LockLost(_))), "{case}: {ended:?}");
+        let ended = if case == "extend" {
+            lease.extend(HOUR).await
+        } else {
+            lease.release().await
+        };
+        assert!(
+            matches!(ended, Err(Error::LockLost(_))),
+            "{case}: {ended:?}"
+        );
         manager.close().await;
         next.release().await.unwrap();
         for key in [&names[0], &names[2]] {
@@ -117,16 +168,29 @@ async fn repeated_write_counts_only_if_it_finds_all_keys() {
         }
     };
     let kept = manager.lock_all(["a1", "a2"]).hold_at_least(HOUR);
-    let lease = tokio::join!(repeat_without("other"), kept.try_acquire()).1.unwrap();
-    tokio::join!(repeat_without("other"), lease.extend(HOUR / 10)).1.unwrap();
-    tokio::join!(repeat_without("other"), lease.release()).1.unwrap();
+    let lease = tokio::join!(repeat_without("other"), kept.try_acquire())
+        .1
+        .unwrap();
+    tokio::join!(repeat_without("other"), lease.extend(HOUR / 10))
+        .1
+        .unwrap();
+    tokio::join!(repeat_without("other"), lease.release())
+        .1
+        .unwrap();
 
     let lease = manager.lock_all(["b1", "b2"]).acquire().await.unwrap();
     let ((), extended) = tokio::join!(repeat_without("b2"), lease.extend(HOUR));
     assert!(matches!(extended, Err(Error::LockLost(_))), "{extended:?}");
-    assert_eq!(keys(&servers, "b"), ["b1"], "it stays until the holder has stopped");
+    assert_eq!(
+        keys(&servers, "b"),
+        ["b1"],
+        "it stays until the holder has stopped"
+    );
     drop(lease);
-    eventually("the other key is deleted", async || keys(&servers, "b").is_empty()).await;
+    eventually("the other key is deleted", async || {
+        keys(&servers, "b").is_empty()
+    })
+    .await;
 
     let lock = manager.lock_all(["c1", "c2"]);
     assert!(tokio::join!(repeat_without("c2"), is_taken(&lock)).1);
@@ -138,7 +202,9 @@ async fn repeated_write_counts_only_if_it_finds_all_keys() {
 async fn key_that_is_taken_after_the_read_leaves_the_others_free() {
     let servers = EtcdCluster::start(1);
     let relay = GrpcRelay::start(&servers).await;
-    let both = Manager::single(relay.node(), patient().build().unwrap()).unwrap().lock_all(["a", "b"]);
+    let both = Manager::single(relay.node(), patient().build().unwrap())
+        .unwrap()
+        .lock_all(["a", "b"]);
     let granted = relay.hold_reply("LeaseGrant");
     let take = async {
         let _held = granted.await;
@@ -157,10 +223,18 @@ async fn key_that_is_taken_after_the_read_leaves_the_others_free() {
 #[tokio::test(flavor = "multi_thread")]
 async fn overlapping_sets_have_one_holder_for_each_resource() {
     const RESOURCES: usize = 16;
-    let clients = if std::env::var_os("REDLOCK_LONG").is_some() { 64 } else { 12 };
+    let clients = if std::env::var_os("REDLOCK_LONG").is_some() {
+        64
+    } else {
+        12
+    };
     let servers = EtcdCluster::builder().arg("--bcrypt-cost", "4").start(3);
     require_password(&servers);
-    let relays: Vec<_> = servers.urls().iter().map(|url| Relay::start(url.replace("http://", ""))).collect();
+    let relays: Vec<_> = servers
+        .urls()
+        .iter()
+        .map(|url| Relay::start(url.replace("http://", "")))
+        .collect();
     for relay in &relays {
         relay.delay_replies(Duration::from_millis(30));
     }

@@ -1,6 +1,11 @@
 //! Leases on a Redis Cluster: here through connections of the `redis` crate, and in the modules by its URL.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a test fails by panicking"
+)]
 
 mod health;
 mod line;
@@ -16,16 +21,27 @@ use std::sync::{Arc, Mutex};
 
 use redis::cluster::{ClusterClientBuilder, NodeAddress};
 use redis::cluster_async::ClusterConnection;
-use redlock_tests::harness::{Cut, HANG_LIMIT, Relay, Server, ServerBuilder, may_own_servers, wait_until};
+use redlock_tests::harness::{
+    Cut, HANG_LIMIT, Relay, Server, ServerBuilder, may_own_servers, wait_until,
+};
 use redlock_tokio::{AioConnection, BasicAuth, Config, Error, Manager, Node, credentials_fn};
 
 fn block_on(test: impl Future<Output = ()>) {
-    tokio::runtime::Runtime::new().expect("a runtime").block_on(test);
+    tokio::runtime::Runtime::new()
+        .expect("a runtime")
+        .block_on(test);
 }
 
 async fn connect(urls: Vec<String>) -> AioConnection<ClusterConnection> {
-    let client = ClusterClientBuilder::new(urls).retries(0).build().expect("a client");
-    client.get_async_connection().await.expect("a connection").into()
+    let client = ClusterClientBuilder::new(urls)
+        .retries(0)
+        .build()
+        .expect("a client");
+    client
+        .get_async_connection()
+        .await
+        .expect("a connection")
+        .into()
 }
 
 redlock_tests::cluster_suite!(redlock_tokio::Tokio, block_on, connect);
@@ -47,7 +63,10 @@ fn single_shard_cluster(server: ServerBuilder) -> Server {
     });
     slots.exec(&mut server.connection()).unwrap();
     wait_until("the cluster is ready", HANG_LIMIT, || {
-        let info: String = redis::cmd("CLUSTER").arg("INFO").query(&mut server.connection()).unwrap();
+        let info: String = redis::cmd("CLUSTER")
+            .arg("INFO")
+            .query(&mut server.connection())
+            .unwrap();
         info.contains("cluster_state:ok")
     });
     server
@@ -72,9 +91,16 @@ async fn lost_reply_is_an_unknown_outcome_without_retries() {
             .build()
             .unwrap();
         let connection = client.get_async_connection().await.unwrap();
-        let config = Config::builder().operation_timeout(HANG_LIMIT).attempts(1).build().unwrap();
-        let manager =
-            Manager::single(Node::cluster("shards", AioConnection::from(connection)), config).unwrap();
+        let config = Config::builder()
+            .operation_timeout(HANG_LIMIT)
+            .attempts(1)
+            .build()
+            .unwrap();
+        let manager = Manager::single(
+            Node::cluster("shards", AioConnection::from(connection)),
+            config,
+        )
+        .unwrap();
         let lock = manager.lock("{a}").fencing("{a}:fence");
         // From here on the server knows the script.
         lock.acquire().await.unwrap().release().await.unwrap();
@@ -84,8 +110,16 @@ async fn lost_reply_is_an_unknown_outcome_without_retries() {
             other => panic!("{other:?}"),
         };
         println!("with {retries} retries: {failure}");
-        assert_eq!(server.get("{a}:fence").as_deref(), Some("2"), "the script was executed once");
-        assert_eq!((failure.is_unreachable(), failure.is_taken()), (retries == 0, retries > 0), "{failure}");
+        assert_eq!(
+            server.get("{a}:fence").as_deref(),
+            Some("2"),
+            "the script was executed once"
+        );
+        assert_eq!(
+            (failure.is_unreachable(), failure.is_taken()),
+            (retries == 0, retries > 0),
+            "{failure}"
+        );
         manager.close().await;
         assert_eq!(server.get("{a}"), None);
     }
@@ -112,14 +146,37 @@ async fn cluster_credentials_come_from_a_function() {
         .build()
         .unwrap();
     let connection = AioConnection::from(client.get_async_connection().await.unwrap());
-    let config = Config::builder().operation_timeout(HANG_LIMIT).build().unwrap();
+    let config = Config::builder()
+        .operation_timeout(HANG_LIMIT)
+        .build()
+        .unwrap();
     let manager = Manager::single(Node::cluster("shards", connection), config).unwrap();
-    manager.lock("{a}").acquire().await.unwrap().release().await.unwrap();
+    manager
+        .lock("{a}")
+        .acquire()
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
 
     let mut admin = server.connection();
-    redis::cmd("CONFIG").arg(&["SET", "requirepass", "open"]).exec(&mut admin).unwrap();
+    redis::cmd("CONFIG")
+        .arg(&["SET", "requirepass", "open"])
+        .exec(&mut admin)
+        .unwrap();
     *current.lock().unwrap() = "open";
-    redis::cmd("CLIENT").arg(&["KILL", "TYPE", "normal"]).exec(&mut admin).unwrap();
-    manager.lock("{a}").acquire_within(HANG_LIMIT).await.unwrap().release().await.unwrap();
+    redis::cmd("CLIENT")
+        .arg(&["KILL", "TYPE", "normal"])
+        .exec(&mut admin)
+        .unwrap();
+    manager
+        .lock("{a}")
+        .acquire_within(HANG_LIMIT)
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
     manager.close().await;
 }

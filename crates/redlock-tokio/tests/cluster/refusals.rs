@@ -10,7 +10,9 @@ use tokio::time::sleep;
 const LOGGED: [&str; 2] = ["node is refusing leases", "node is granting leases again"];
 
 fn patient() -> ConfigBuilder {
-    Config::builder().operation_timeout(HANG_LIMIT).ttl(2 * HANG_LIMIT)
+    Config::builder()
+        .operation_timeout(HANG_LIMIT)
+        .ttl(2 * HANG_LIMIT)
 }
 
 fn single(url: String) -> Manager {
@@ -24,23 +26,41 @@ fn causes(health: &Health) -> Vec<String> {
         NodeState::Connected => String::new(),
         other => panic!("{other:?}"),
     };
-    health.nodes().iter().map(|node| cause(node.state())).collect()
+    health
+        .nodes()
+        .iter()
+        .map(|node| cause(node.state()))
+        .collect()
 }
 
 fn send(server: &Server, line: &str) {
     let words: Vec<_> = line.split(' ').collect();
-    cmd(words[0]).arg(&words[1..]).exec(&mut server.connection()).unwrap();
+    cmd(words[0])
+        .arg(&words[1..])
+        .exec(&mut server.connection())
+        .unwrap();
 }
 
 /// Lets saving fail, because a folder has the name of the file.
 fn break_disk(server: &Server, is_broken: bool) {
-    let file = format!("{}/{}", server.config_get("dir"), server.config_get("dbfilename"));
-    if is_broken { std::fs::create_dir(file) } else { std::fs::remove_dir(file) }.unwrap();
+    let file = format!(
+        "{}/{}",
+        server.config_get("dir"),
+        server.config_get("dbfilename")
+    );
+    if is_broken {
+        std::fs::create_dir(file)
+    } else {
+        std::fs::remove_dir(file)
+    }
+    .unwrap();
     server.config_set("save", "100000 1");
     server.config_set("stop-writes-on-bgsave-error", "yes");
     send(server, "BGSAVE");
     let mut connection = server.connection();
-    wait_until("the save has ended", HANG_LIMIT, || cmd("PING").exec(&mut connection).is_err() == is_broken);
+    wait_until("the save has ended", HANG_LIMIT, || {
+        cmd("PING").exec(&mut connection).is_err() == is_broken
+    });
 }
 
 #[tokio::test]
@@ -50,8 +70,12 @@ async fn each_kind_of_refusal_is_found_by_a_lease_or_a_probe_and_ends() {
     }
     type Switch = fn(&Server, bool);
     let kinds: [(_, Switch); 5] = [
-        ("OOM", |server, on| server.config_set("maxmemory", if on { "1" } else { "0" })),
-        ("NOREPLICAS", |server, on| server.config_set("min-replicas-to-write", if on { "1" } else { "0" })),
+        ("OOM", |server, on| {
+            server.config_set("maxmemory", if on { "1" } else { "0" })
+        }),
+        ("NOREPLICAS", |server, on| {
+            server.config_set("min-replicas-to-write", if on { "1" } else { "0" })
+        }),
         ("MISCONF", break_disk),
         ("READONLY", |server, on| {
             send(
@@ -64,11 +88,21 @@ async fn each_kind_of_refusal_is_found_by_a_lease_or_a_probe_and_ends() {
             );
         }),
         ("command", |server, on| {
-            send(server, if on { "ACL SETUSER default -set" } else { "ACL SETUSER default +set" });
+            send(
+                server,
+                if on {
+                    "ACL SETUSER default -set"
+                } else {
+                    "ACL SETUSER default +set"
+                },
+            );
         }),
     ];
     for (code, switch) in kinds {
-        let (server, warnings) = (Server::builder().direct().password("secret").start(), Warnings::record());
+        let (server, warnings) = (
+            Server::builder().direct().password("secret").start(),
+            Warnings::record(),
+        );
         // Before Redis 6.2.7, scripts ignore `min-replicas-to-write`.
         if code == "NOREPLICAS" && server.info("redis_version").as_deref() == Some("6.2.6") {
             continue;
@@ -78,17 +112,42 @@ async fn each_kind_of_refusal_is_found_by_a_lease_or_a_probe_and_ends() {
         leasing.lock("a").try_acquire().await.unwrap_err();
         reading.lock("a").try_acquire().await.unwrap_err();
         reading.holder("health").await.unwrap();
-        for health in [leasing.health(), probing.probe("health").await.unwrap(), reading.health()] {
-            assert!(!health.is_usable() && causes(&health)[0].contains(code), "{code}: {health:?}");
+        for health in [
+            leasing.health(),
+            probing.probe("health").await.unwrap(),
+            reading.health(),
+        ] {
+            assert!(
+                !health.is_usable() && causes(&health)[0].contains(code),
+                "{code}: {health:?}"
+            );
         }
 
         switch(&server, false);
-        leasing.lock("a").try_acquire().await.unwrap().release().await.unwrap();
+        leasing
+            .lock("a")
+            .try_acquire()
+            .await
+            .unwrap()
+            .release()
+            .await
+            .unwrap();
         reading.holder("health").await.unwrap();
-        for health in [leasing.health(), probing.probe("health").await.unwrap(), reading.health()] {
-            assert!(health.is_usable() && causes(&health) == [""], "{code}: {health:?}");
+        for health in [
+            leasing.health(),
+            probing.probe("health").await.unwrap(),
+            reading.health(),
+        ] {
+            assert!(
+                health.is_usable() && causes(&health) == [""],
+                "{code}: {health:?}"
+            );
         }
-        assert_eq!(warnings.outages_of(server.address()), LOGGED.map(|line| [line; 3]).concat(), "{code}");
+        assert_eq!(
+            warnings.outages_of(server.address()),
+            LOGGED.map(|line| [line; 3]).concat(),
+            "{code}"
+        );
         assert_eq!(probing.stats(), single(server.url()).stats());
         wait_until("no key is left", HANG_LIMIT, || server.keys().is_empty());
     }
@@ -100,7 +159,11 @@ async fn full_node_stays_down_beside_renewals_and_taken_keys() {
         return;
     }
     let servers = [(); 3].map(|()| Server::start());
-    let manager = Manager::redlock(servers.iter().map(|it| it.url()), patient().build().unwrap()).unwrap();
+    let manager = Manager::redlock(
+        servers.iter().map(|it| it.url()),
+        patient().build().unwrap(),
+    )
+    .unwrap();
     let held = manager.lock("held").acquire().await.unwrap();
     manager.probe("health").await.unwrap();
     servers[0].config_set("maxmemory", "1");
@@ -112,12 +175,21 @@ async fn full_node_stays_down_beside_renewals_and_taken_keys() {
         }
     }
     let health = manager.health();
-    assert!(health.is_usable() && causes(&health)[0].contains("OOM") && causes(&health)[1..] == ["", ""]);
+    assert!(
+        health.is_usable()
+            && causes(&health)[0].contains("OOM")
+            && causes(&health)[1..] == ["", ""]
+    );
 
     servers[1].config_set("maxmemory", "1");
     assert!(!manager.probe("health").await.unwrap().is_usable());
     held.extend(HANG_LIMIT).await.unwrap();
-    manager.lock("held").fencing("counter").try_acquire().await.unwrap_err();
+    manager
+        .lock("held")
+        .fencing("counter")
+        .try_acquire()
+        .await
+        .unwrap_err();
     held.release().await.unwrap();
     assert!(!manager.health().is_usable());
 }
@@ -130,9 +202,17 @@ async fn error_about_one_key_is_no_refusal_and_missing_replicas_are_one() {
     let server = Server::builder().direct().start();
     let manager = single(server.url());
     server.set("lock:counter", "no number");
-    send(&server, "ACL SETUSER default resetkeys ~lock:a ~lock:counter");
+    send(
+        &server,
+        "ACL SETUSER default resetkeys ~lock:a ~lock:counter",
+    );
     manager.lock("forbidden").try_acquire().await.unwrap_err();
-    manager.lock("lock:a").fencing("lock:counter").try_acquire().await.unwrap_err();
+    manager
+        .lock("lock:a")
+        .fencing("lock:counter")
+        .try_acquire()
+        .await
+        .unwrap_err();
     assert_eq!(causes(&manager.health()), [""]);
 
     // The user has no right to the key of a trial.
@@ -143,9 +223,20 @@ async fn error_about_one_key_is_no_refusal_and_missing_replicas_are_one() {
     assert!(manager.probe("forbidden").await.unwrap().is_usable());
 
     send(&server, "ACL SETUSER default allkeys");
-    let config = patient().operation_timeout(Duration::from_secs(3)).replicas(1).build().unwrap();
-    let health = Manager::single(server.url(), config).unwrap().probe("health").await.unwrap();
-    assert!(causes(&health)[0].starts_with("not confirmed by replicas"), "{health:?}");
+    let config = patient()
+        .operation_timeout(Duration::from_secs(3))
+        .replicas(1)
+        .build()
+        .unwrap();
+    let health = Manager::single(server.url(), config)
+        .unwrap()
+        .probe("health")
+        .await
+        .unwrap();
+    assert!(
+        causes(&health)[0].starts_with("not confirmed by replicas"),
+        "{health:?}"
+    );
 }
 
 #[tokio::test]
@@ -154,13 +245,26 @@ async fn cluster_is_down_while_one_shard_is_full() {
         return;
     }
     let (cluster, warnings) = (Cluster::with_replicas(|server| server), Warnings::record());
-    let (manager, shard) = (single(cluster.url()), &cluster.shards()[cluster.shard_of("a")]);
+    let (manager, shard) = (
+        single(cluster.url()),
+        &cluster.shards()[cluster.shard_of("a")],
+    );
     assert_ne!(cluster.shard_of("a"), cluster.shard_of("b"));
     shard.config_set("maxmemory", "1");
     assert!(!manager.probe("a").await.unwrap().is_usable());
-    manager.lock("b").acquire().await.unwrap().release().await.unwrap();
+    manager
+        .lock("b")
+        .acquire()
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
     let cause = causes(&manager.probe("b").await.unwrap()).remove(0);
-    assert!(cause.contains("OOM") && cause.contains(shard.address()), "{cause}");
+    assert!(
+        cause.contains("OOM") && cause.contains(shard.address()),
+        "{cause}"
+    );
     shard.config_set("maxmemory", "0");
     assert!(manager.probe("b").await.unwrap().is_usable());
     assert_eq!(warnings.outages_of(shard.address()), LOGGED);
@@ -168,15 +272,26 @@ async fn cluster_is_down_while_one_shard_is_full() {
 
 #[tokio::test]
 async fn node_that_releases_no_lease_is_down_although_it_grants_them() {
-    for (keys, command) in [("~*", "del"), ("~*", "get"), ("~*", "@scripting"), ("~a ~b ~c ~health", "del")] {
+    for (keys, command) in [
+        ("~*", "del"),
+        ("~*", "get"),
+        ("~*", "@scripting"),
+        ("~a ~b ~c ~health", "del"),
+    ] {
         if !may_own_servers() {
             return;
         }
         let server = Server::builder().direct().start();
-        send(&server, &format!("ACL SETUSER locker on >secret {keys} +set +get +del +@scripting"));
+        send(
+            &server,
+            &format!("ACL SETUSER locker on >secret {keys} +set +get +del +@scripting"),
+        );
         let [leasing, probing] =
             [(); 2].map(|()| single(format!("redis://locker:secret@{}", server.address())));
-        let (lease, rule) = (leasing.lock("a").try_acquire().await.unwrap(), format!("{keys} -{command}"));
+        let (lease, rule) = (
+            leasing.lock("a").try_acquire().await.unwrap(),
+            format!("{keys} -{command}"),
+        );
         assert!(probing.probe("health").await.unwrap().is_usable(), "{rule}");
 
         send(&server, &format!("ACL SETUSER locker -{command}"));
@@ -192,8 +307,18 @@ async fn node_that_releases_no_lease_is_down_although_it_grants_them() {
         }
 
         send(&server, &format!("ACL SETUSER locker +{command}"));
-        leasing.lock("c").try_acquire().await.unwrap().release().await.unwrap();
-        assert!(leasing.health().is_usable() && probing.probe("health").await.unwrap().is_usable(), "{rule}");
+        leasing
+            .lock("c")
+            .try_acquire()
+            .await
+            .unwrap()
+            .release()
+            .await
+            .unwrap();
+        assert!(
+            leasing.health().is_usable() && probing.probe("health").await.unwrap().is_usable(),
+            "{rule}"
+        );
     }
 }
 
@@ -209,7 +334,10 @@ async fn probe_of_an_exact_key_finds_a_full_server_and_disturbs_no_lease() {
         for (limit, is_full) in [("1", true), ("1", true), ("0", false)] {
             server.config_set("maxmemory", limit);
             let health = probing.probe("a").await.unwrap();
-            assert_eq!((!health.is_usable(), causes(&health)[0].contains("OOM")), (is_full, is_full));
+            assert_eq!(
+                (!health.is_usable(), causes(&health)[0].contains("OOM")),
+                (is_full, is_full)
+            );
         }
     };
     follows_the_limit().await;
@@ -224,6 +352,11 @@ async fn probe_of_an_exact_key_finds_a_full_server_and_disturbs_no_lease() {
                 lock.try_acquire().await.unwrap().release().await.unwrap();
             }
         };
-        assert!(tokio::join!(probing.probe("a"), leases).0.unwrap().is_usable());
+        assert!(
+            tokio::join!(probing.probe("a"), leases)
+                .0
+                .unwrap()
+                .is_usable()
+        );
     }
 }

@@ -16,23 +16,41 @@ fn with_each_deployment(test: impl Fn(&Manager)) {
     }
     let (server, cluster) = (Server::start(), Cluster::start());
     for url in [server.url(), cluster.url()] {
-        let config = Config::builder().ttl(3 * HANG_LIMIT).operation_timeout(HANG_LIMIT / 2);
+        let config = Config::builder()
+            .ttl(3 * HANG_LIMIT)
+            .operation_timeout(HANG_LIMIT / 2);
         let manager = Manager::single(url, config.build().unwrap()).unwrap();
         test(&manager);
         runtime().block_on(manager.close());
     }
-    assert_eq!(cluster.shards().iter().chain([&server]).flat_map(Server::keys).collect::<Vec<_>>(), [""; 0]);
+    assert_eq!(
+        cluster
+            .shards()
+            .iter()
+            .chain([&server])
+            .flat_map(Server::keys)
+            .collect::<Vec<_>>(),
+        [""; 0]
+    );
 }
 
 async fn cycle(manager: &Manager, resource: String) {
-    manager.lock(resource).try_acquire().await.unwrap().release().await.unwrap();
+    manager
+        .lock(resource)
+        .try_acquire()
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
 }
 
 #[test]
 fn end_of_a_runtime_costs_the_others_no_request() {
     with_each_deployment(|manager| {
-        let work =
-            |thread| (0..50).for_each(|it| runtime().block_on(cycle(manager, format!("{thread}:{it}"))));
+        let work = |thread| {
+            (0..50).for_each(|it| runtime().block_on(cycle(manager, format!("{thread}:{it}"))))
+        };
         thread::scope(|scope| (0..4).for_each(|thread| _ = scope.spawn(move || work(thread))));
     });
 }

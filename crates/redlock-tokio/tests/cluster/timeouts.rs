@@ -14,14 +14,28 @@ async fn frozen_primary_is_named_in_place_of_its_sentinels() {
         return;
     }
     let deployment = SentinelDeployment::builder().start();
-    let config = patient().operation_timeout(Duration::from_millis(300)).build().unwrap();
+    let config = patient()
+        .operation_timeout(Duration::from_millis(300))
+        .build()
+        .unwrap();
     let manager = Manager::single(deployment.url(), config).unwrap();
     let lease = manager.lock("a").acquire_within(HANG_LIMIT).await.unwrap();
     let primary = &deployment.servers()[0];
     primary.freeze();
     let name = format!("the sentinels name the primary {}", primary.address());
-    assert_has(&lease.extend(HANG_LIMIT).await.unwrap_err().to_string(), &name);
-    assert_has(&manager.lock("b").try_acquire().await.unwrap_err().to_string(), &name);
+    assert_has(
+        &lease.extend(HANG_LIMIT).await.unwrap_err().to_string(),
+        &name,
+    );
+    assert_has(
+        &manager
+            .lock("b")
+            .try_acquire()
+            .await
+            .unwrap_err()
+            .to_string(),
+        &name,
+    );
     assert_has(&manager.holder("a").await.unwrap_err().to_string(), &name);
     assert_has(&lease.release().await.unwrap_err().to_string(), &name);
 }
@@ -29,8 +43,13 @@ async fn frozen_primary_is_named_in_place_of_its_sentinels() {
 #[tokio::test(start_paused = true)]
 async fn slow_provider_is_named_in_place_of_the_server() {
     let address = Address::from(format!("redis://{}", unused_address()));
-    let manager =
-        Manager::single(address.set_credentials_provider(credentials_fn(pending)), Config::default());
+    let manager = Manager::single(
+        address.set_credentials_provider(credentials_fn(pending)),
+        Config::default(),
+    );
     let error = manager.unwrap().lock("a").try_acquire().await.unwrap_err();
-    assert_has(&error.to_string(), "waiting for the provider of credentials");
+    assert_has(
+        &error.to_string(),
+        "waiting for the provider of credentials",
+    );
 }

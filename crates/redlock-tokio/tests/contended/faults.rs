@@ -25,14 +25,24 @@ const RELAYED: [usize; 2] = [1, 4];
 impl Nodes {
     pub(crate) fn start(ttl: Duration) -> Self {
         let nodes: Vec<_> = (0..5)
-            .map(|node| Server::builder().appendonly(!NOT_PERSISTENT.contains(&node)).start())
+            .map(|node| {
+                Server::builder()
+                    .appendonly(!NOT_PERSISTENT.contains(&node))
+                    .start()
+            })
             .collect();
         let relay = |(number, node): (usize, &Server)| {
-            RELAYED.contains(&number).then(|| Relay::start(node.address()))
+            RELAYED
+                .contains(&number)
+                .then(|| Relay::start(node.address()))
         };
         let relays = nodes.iter().enumerate().map(relay).collect();
         let downtime = ttl + Duration::from_millis(200);
-        Self { nodes, relays, downtime: usize::try_from(downtime.as_millis()).unwrap() }
+        Self {
+            nodes,
+            relays,
+            downtime: usize::try_from(downtime.as_millis()).unwrap(),
+        }
     }
 
     pub(crate) fn nodes(&self) -> &[Server] {
@@ -40,8 +50,9 @@ impl Nodes {
     }
 
     pub(crate) fn urls(&self) -> Vec<String> {
-        let url =
-            |(node, relay): (&Server, &Option<Relay>)| relay.as_ref().map_or_else(|| node.url(), Relay::url);
+        let url = |(node, relay): (&Server, &Option<Relay>)| {
+            relay.as_ref().map_or_else(|| node.url(), Relay::url)
+        };
         self.nodes.iter().zip(&self.relays).map(url).collect()
     }
 }
@@ -64,8 +75,8 @@ pub(crate) enum Fault {
 }
 
 use Fault::{
-    BlackHole, Close, Delay, DropReplies, FlushScripts, Freeze, Kill, KillClients, PauseClients, Refuse,
-    Reset,
+    BlackHole, Close, Delay, DropReplies, FlushScripts, Freeze, Kill, KillClients, PauseClients,
+    Refuse, Reset,
 };
 
 const NODE_FAULTS: [Fault; 5] = [Freeze, Kill, PauseClients, KillClients, FlushScripts];
@@ -83,14 +94,24 @@ impl Fault {
             let (nodes, stop) = (Arc::clone(nodes), Arc::clone(stop));
             let mut random = Random::new(seed + number);
             thread::spawn(move || {
-                let mut counts: Vec<_> =
-                    NODE_FAULTS.iter().chain(&NETWORK_FAULTS).map(|&kind| (kind, 0)).collect();
+                let mut counts: Vec<_> = NODE_FAULTS
+                    .iter()
+                    .chain(&NETWORK_FAULTS)
+                    .map(|&kind| (kind, 0))
+                    .collect();
                 while !stop.load(Ordering::Relaxed) {
                     let node = *random.one_of(group);
                     let relayed = nodes.relays[node].is_some() && random.below(2) == 0;
-                    let kind = *random.one_of(if relayed { &NETWORK_FAULTS[..] } else { &NODE_FAULTS[..] });
+                    let kind = *random.one_of(if relayed {
+                        &NETWORK_FAULTS[..]
+                    } else {
+                        &NODE_FAULTS[..]
+                    });
                     kind.inject(&nodes, node, &mut random);
-                    counts.iter_mut().filter(|(other, _)| *other == kind).for_each(|(_, times)| *times += 1);
+                    counts
+                        .iter_mut()
+                        .filter(|(other, _)| *other == kind)
+                        .for_each(|(_, times)| *times += 1);
                     sleep(20 + random.below(200));
                 }
                 counts
@@ -102,8 +123,12 @@ impl Fault {
     /// Causes this fault on a node, and returns when it is over.
     fn inject(self, nodes: &Nodes, number: usize, random: &mut Random) {
         let node = &nodes.nodes[number];
-        let ask =
-            |words: &[&str]| redis::cmd(words[0]).arg(&words[1..]).exec(&mut node.connection()).unwrap();
+        let ask = |words: &[&str]| {
+            redis::cmd(words[0])
+                .arg(&words[1..])
+                .exec(&mut node.connection())
+                .unwrap()
+        };
         let span = 50 + random.below(500);
         match self {
             Self::Freeze => {
@@ -113,7 +138,11 @@ impl Fault {
             }
             Self::Kill => {
                 node.kill();
-                sleep(if NOT_PERSISTENT.contains(&number) { nodes.downtime } else { span });
+                sleep(if NOT_PERSISTENT.contains(&number) {
+                    nodes.downtime
+                } else {
+                    span
+                });
                 node.restart();
             }
             Self::PauseClients => {
@@ -122,7 +151,12 @@ impl Fault {
             }
             Self::KillClients => ask(&["CLIENT", "KILL", "TYPE", "normal"]),
             Self::FlushScripts => ask(&["SCRIPT", "FLUSH"]),
-            Self::Delay | Self::Close | Self::Reset | Self::BlackHole | Self::DropReplies | Self::Refuse => {
+            Self::Delay
+            | Self::Close
+            | Self::Reset
+            | Self::BlackHole
+            | Self::DropReplies
+            | Self::Refuse => {
                 if let Some(relay) = &nodes.relays[number] {
                     self.inject_on_network(relay, span, random);
                 }
@@ -154,7 +188,11 @@ impl Fault {
                 sleep(span);
                 relay.refuse(false);
             }
-            Self::Freeze | Self::Kill | Self::PauseClients | Self::KillClients | Self::FlushScripts => {}
+            Self::Freeze
+            | Self::Kill
+            | Self::PauseClients
+            | Self::KillClients
+            | Self::FlushScripts => {}
         }
     }
 }

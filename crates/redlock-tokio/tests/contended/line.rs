@@ -13,9 +13,16 @@ const KEY: &str = "lock:a";
 const LINE: &str = "lock:a:redlock-line:{lock:a}";
 
 fn lock(urls: &[String]) -> Lock {
-    let config = Config::builder().ttl(10 * HANG_LIMIT).operation_timeout(HANG_LIMIT).build().unwrap();
-    let manager =
-        if let [url] = urls { Manager::single(url, config) } else { Manager::redlock(urls, config) };
+    let config = Config::builder()
+        .ttl(10 * HANG_LIMIT)
+        .operation_timeout(HANG_LIMIT)
+        .build()
+        .unwrap();
+    let manager = if let [url] = urls {
+        Manager::single(url, config)
+    } else {
+        Manager::redlock(urls, config)
+    };
     manager.unwrap().lock(KEY)
 }
 
@@ -50,10 +57,17 @@ async fn sixty_four_clients_are_served_with_a_password_and_a_node_down() {
         return;
     }
     let servers = [(); 3].map(|()| Server::builder().direct().password("secret").start());
-    let urls = servers.each_ref().map(|server| format!("redis://:secret@{}", server.address()));
+    let urls = servers
+        .each_ref()
+        .map(|server| format!("redis://:secret@{}", server.address()));
     servers[0].kill();
-    serve(&urls, 64, || servers[1..].iter().map(places).sum::<usize>() >= 64).await;
-    wait_until("no key is left", HANG_LIMIT, || servers[1..].iter().all(|server| server.keys().is_empty()));
+    serve(&urls, 64, || {
+        servers[1..].iter().map(places).sum::<usize>() >= 64
+    })
+    .await;
+    wait_until("no key is left", HANG_LIMIT, || {
+        servers[1..].iter().all(|server| server.keys().is_empty())
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -61,14 +75,28 @@ async fn clients_are_served_whatever_right_is_missing() {
     if !may_own_servers() {
         return;
     }
-    for rights in ["~lock:* +@all -pttl", "~lock:a +@all", "~lock:* +@all -client"] {
-        let server = Server::builder().direct().config(&format!("user locker on >secret {rights}\n")).start();
+    for rights in [
+        "~lock:* +@all -pttl",
+        "~lock:a +@all",
+        "~lock:* +@all -client",
+    ] {
+        let server = Server::builder()
+            .direct()
+            .config(&format!("user locker on >secret {rights}\n"))
+            .start();
         let was_denied = || {
-            let log: Vec<redis::Value> =
-                redis::cmd("ACL").arg("LOG").query(&mut server.connection()).unwrap();
+            let log: Vec<redis::Value> = redis::cmd("ACL")
+                .arg("LOG")
+                .query(&mut server.connection())
+                .unwrap();
             !log.is_empty() && (places(&server) >= 4 || !rights.ends_with("-pttl"))
         };
-        serve(&[format!("redis://locker:secret@{}", server.address())], 4, was_denied).await;
+        serve(
+            &[format!("redis://locker:secret@{}", server.address())],
+            4,
+            was_denied,
+        )
+        .await;
         wait_until("no key is left", HANG_LIMIT, || server.keys().is_empty());
     }
 }
@@ -81,7 +109,10 @@ async fn other_data_with_the_name_of_the_line_is_left_alone() {
     let server = Server::builder().direct().start();
     server.set(LINE, "other data");
     serve(&[server.url()], 4, || server.command_calls("set") > 14).await;
-    assert_eq!((server.get(LINE).as_deref(), server.pttl(LINE)), (Some("other data"), -1));
+    assert_eq!(
+        (server.get(LINE).as_deref(), server.pttl(LINE)),
+        (Some("other data"), -1)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -100,19 +131,38 @@ async fn client_that_cannot_be_woken_holds_up_no_other() {
     if !may_own_servers() {
         return;
     }
-    let server = Server::builder().direct().config("user plain on >secret ~* +@all -client\n").start();
+    let server = Server::builder()
+        .direct()
+        .config("user plain on >secret ~* +@all -client\n")
+        .start();
     let client = redis::Client::open(server.url()).unwrap();
     let connect = move || {
         let client = client.clone();
-        async move { Ok(AioConnection::from(client.get_multiplexed_async_connection().await?)) }
+        async move {
+            Ok(AioConnection::from(
+                client.get_multiplexed_async_connection().await?,
+            ))
+        }
     };
-    let config =
-        || Config::builder().retry_delay(10 * HANG_LIMIT).operation_timeout(HANG_LIMIT).build().unwrap();
-    let without_right = Manager::single(format!("redis://plain:secret@{}", server.address()), config());
-    for first in [without_right, Manager::single(Node::from_fn("own", connect), config())] {
+    let config = || {
+        Config::builder()
+            .retry_delay(10 * HANG_LIMIT)
+            .operation_timeout(HANG_LIMIT)
+            .build()
+            .unwrap()
+    };
+    let without_right = Manager::single(
+        format!("redis://plain:secret@{}", server.address()),
+        config(),
+    );
+    for first in [
+        without_right,
+        Manager::single(Node::from_fn("own", connect), config()),
+    ] {
         server.set(KEY, "another client");
         let (first, before) = (first.unwrap(), server.command_calls("del"));
-        let waiting = tokio::spawn(async move { first.lock(KEY).acquire_within(20 * HANG_LIMIT).await });
+        let waiting =
+            tokio::spawn(async move { first.lock(KEY).acquire_within(20 * HANG_LIMIT).await });
         // Only the script of the line deletes keys here.
         let has_left = || server.command_calls("del") > before && places(&server) == 0;
         wait_until("the first has left the line", HANG_LIMIT, has_left);
@@ -129,15 +179,26 @@ async fn expiry_is_noticed_although_the_server_does_not_look_for_it() {
         return;
     }
     for rights in ["+@all", "+@all -pttl"] {
-        let server =
-            Server::builder().direct().config(&format!("user locker on >secret ~* {rights}\n")).start();
+        let server = Server::builder()
+            .direct()
+            .config(&format!("user locker on >secret ~* {rights}\n"))
+            .start();
         let fill = "for n = 1, 100000 do redis.call('SET', n, 1, 'EX', 3600) end";
-        redis::cmd("EVAL").arg(fill).arg(0).exec(&mut server.connection()).unwrap();
+        redis::cmd("EVAL")
+            .arg(fill)
+            .arg(0)
+            .exec(&mut server.connection())
+            .unwrap();
         server.set_px(KEY, "a crashed holder", Duration::from_secs(1));
         let lock = lock(&[format!("redis://locker:secret@{}", server.address())]);
         let lock = lock.configure(|settings| settings.retry_delay(10 * HANG_LIMIT));
         let acquired = tokio::time::timeout(HANG_LIMIT, lock.acquire_within(20 * HANG_LIMIT)).await;
-        acquired.expect("the caller is woken").unwrap().release().await.unwrap();
+        acquired
+            .expect("the caller is woken")
+            .unwrap()
+            .release()
+            .await
+            .unwrap();
     }
 }
 
@@ -160,6 +221,14 @@ async fn distant_client_is_served_beside_a_near_one_that_never_pauses() {
             }
         });
     }
-    wait_until("the near client holds the lease", HANG_LIMIT, || server.get(KEY).is_some());
-    lock(&[relay.url()]).acquire_within(HANG_LIMIT).await.unwrap().release().await.unwrap();
+    wait_until("the near client holds the lease", HANG_LIMIT, || {
+        server.get(KEY).is_some()
+    });
+    lock(&[relay.url()])
+        .acquire_within(HANG_LIMIT)
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
 }

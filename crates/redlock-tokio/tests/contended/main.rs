@@ -1,6 +1,11 @@
 //! Contended leases on five nodes, with random faults of a minority: never two holders, and no key outlives its ttl.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a test fails by panicking"
+)]
 
 mod faults;
 mod line;
@@ -41,7 +46,11 @@ fn one_holder_at_a_time_while_a_minority_fails() {
     if !may_own_servers() {
         return;
     }
-    let cycles = if std::env::var_os("REDLOCK_LONG").is_some() { 100_000 } else { 3_000 };
+    let cycles = if std::env::var_os("REDLOCK_LONG").is_some() {
+        100_000
+    } else {
+        3_000
+    };
     let nodes = Arc::new(Nodes::start(TTL));
     let stop = Arc::new(AtomicBool::new(false));
     let threads = Fault::start(&nodes, SEED, &stop);
@@ -50,10 +59,19 @@ fn one_holder_at_a_time_while_a_minority_fails() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let (manager, taken, tried) = runtime.block_on(contend(&nodes, &witness, cycles));
     stop.store(true, Ordering::Relaxed);
-    let faults: Vec<_> = threads.into_iter().map(|thread| thread.join().unwrap()).collect();
+    let faults: Vec<_> = threads
+        .into_iter()
+        .map(|thread| thread.join().unwrap())
+        .collect();
 
     // All faults are over. Keys that are left expire with their ttl.
-    let keys = || nodes.nodes().iter().map(|node| node.keys().len()).sum::<usize>();
+    let keys = || {
+        nodes
+            .nodes()
+            .iter()
+            .map(|node| node.keys().len())
+            .sum::<usize>()
+    };
     let left = keys();
     let gone = wait_until("no key is left", HANG_LIMIT, || keys() == 0);
     let idle = wait_until("nothing runs", HANG_LIMIT, || manager.stats().running == 0);
@@ -66,11 +84,21 @@ fn one_holder_at_a_time_while_a_minority_fails() {
     );
     witness.verify();
     assert!(witness.done() >= cycles);
-    assert!(faults.iter().flatten().all(|(_, times)| *times > 0 || cycles < 100_000), "{faults:?}");
+    assert!(
+        faults
+            .iter()
+            .flatten()
+            .all(|(_, times)| *times > 0 || cycles < 100_000),
+        "{faults:?}"
+    );
     runtime.block_on(manager.close());
 }
 
-async fn contend(nodes: &Arc<Nodes>, witness: &Arc<Witness>, cycles: usize) -> (Manager, Duration, usize) {
+async fn contend(
+    nodes: &Arc<Nodes>,
+    witness: &Arc<Witness>,
+    cycles: usize,
+) -> (Manager, Duration, usize) {
     let config = Config::builder()
         .ttl(TTL)
         .operation_timeout(OPERATION)
@@ -90,7 +118,11 @@ async fn contend(nodes: &Arc<Nodes>, witness: &Arc<Witness>, cycles: usize) -> (
                 while !witness.has_seen(cycles) {
                     let asked = Stopwatch::start();
                     let acquired = lock.acquire_within(PATIENCE).await;
-                    assert!(asked.elapsed() < PATIENCE + HANG_LIMIT, "{:?}", asked.elapsed());
+                    assert!(
+                        asked.elapsed() < PATIENCE + HANG_LIMIT,
+                        "{:?}",
+                        asked.elapsed()
+                    );
                     match acquired {
                         Ok(lease) => {
                             witness.hold(&mut connection, resource, &lease).await;

@@ -52,8 +52,16 @@ async fn lock_other_names(managers: [Manager; 2], stop: Arc<AtomicBool>) -> usiz
 #[tokio::test(flavor = "multi_thread")]
 async fn all_waiters_on_many_resources_are_served() {
     let Some(nodes) = own_servers(1) else { return };
-    let resources = if std::env::var_os("REDLOCK_LONG").is_some() { 1_000 } else { 50 };
-    let config = Config::builder().operation_timeout(HANG_LIMIT).ttl(2 * HANG_LIMIT).build().unwrap();
+    let resources = if std::env::var_os("REDLOCK_LONG").is_some() {
+        1_000
+    } else {
+        50
+    };
+    let config = Config::builder()
+        .operation_timeout(HANG_LIMIT)
+        .ttl(2 * HANG_LIMIT)
+        .build()
+        .unwrap();
     let managers = [(); 2].map(|()| Manager::single(nodes[0].url(), config.clone()).unwrap());
     let (watch, stop) = (Stopwatch::start(), Arc::new(AtomicBool::new(false)));
     let others = tokio::spawn(lock_other_names(managers.clone(), Arc::clone(&stop)));
@@ -61,14 +69,18 @@ async fn all_waiters_on_many_resources_are_served() {
     let mut callers = JoinSet::new();
     for (number, turns) in all.iter().enumerate() {
         for own in [0, 1].repeat(5) {
-            let (lock, turns) = (managers[own].lock(format!("account:{number}")), Arc::clone(turns));
+            let (lock, turns) = (
+                managers[own].lock(format!("account:{number}")),
+                Arc::clone(turns),
+            );
             callers.spawn(async move { take_turn(&lock, own, &turns).await });
         }
     }
     let (served, took) = (callers.join_all().await.len(), watch.elapsed());
     stop.store(true, Ordering::Relaxed);
     let mut counts = [0; 6];
-    all.iter().for_each(|turns| counts[turns.lock().unwrap().most as usize] += 1);
+    all.iter()
+        .for_each(|turns| counts[turns.lock().unwrap().most as usize] += 1);
     println!(
         "{served} waiters served in {took:.1?} beside {} other locks; resources by most turns passed over: {counts:?}",
         others.await.unwrap()

@@ -6,12 +6,19 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use redis::cmd;
 use redlock_tests::harness::{HANG_LIMIT, Relay, SentinelDeployment, Server, may_own_servers};
-use redlock_tokio::{AioConnection, Config, ConfigError, Error, Lock, Manager, MemoryServer, Node, Tokio};
+use redlock_tokio::{
+    AioConnection, Config, ConfigError, Error, Lock, Manager, MemoryServer, Node, Tokio,
+};
 
 const PASSWORD: &str = "open-sesame";
 
 fn config(replicas: u32) -> Config {
-    Config::builder().ttl(10 * HANG_LIMIT).operation_timeout(HANG_LIMIT).replicas(replicas).build().unwrap()
+    Config::builder()
+        .ttl(10 * HANG_LIMIT)
+        .operation_timeout(HANG_LIMIT)
+        .replicas(replicas)
+        .build()
+        .unwrap()
 }
 
 /// Gives the replica two seconds.
@@ -20,7 +27,13 @@ fn impatient(lock: Lock) -> Lock {
 }
 
 fn primary_and_replica() -> [Server; 2] {
-    let start = |()| Server::builder().direct().password(PASSWORD).arg("--masterauth", PASSWORD).start();
+    let start = |()| {
+        Server::builder()
+            .direct()
+            .password(PASSWORD)
+            .arg("--masterauth", PASSWORD)
+            .start()
+    };
     let servers = [(); 2].map(start);
     servers[1].follow(&servers[0]);
     servers
@@ -35,11 +48,15 @@ async fn fail_over(replicas: u32) -> [bool; 2] {
     // So that a busy machine causes no failover.
     let down_after = |millis| {
         let words = ["SET", service, "down-after-milliseconds", millis];
-        cmd("SENTINEL").arg(&words).exec(&mut deployment.sentinel().connection()).unwrap();
+        cmd("SENTINEL")
+            .arg(&words)
+            .exec(&mut deployment.sentinel().connection())
+            .unwrap();
     };
     down_after("60000");
     let client = |replicas| {
-        let node = Node::sentinel([deployment.sentinel().url()], service).primary_like(primary.url());
+        let node =
+            Node::sentinel([deployment.sentinel().url()], service).primary_like(primary.url());
         Manager::single(node, config(replicas)).unwrap()
     };
     let confirmed = client(1).lock("confirmed").acquire().await.unwrap();
@@ -51,12 +68,24 @@ async fn fail_over(replicas: u32) -> [bool; 2] {
     down_after("2000");
     deployment.wait_for_promotion(1);
     down_after("60000");
-    let next = Server::builder().direct().password(PASSWORD).arg("--masterauth", PASSWORD).start();
+    let next = Server::builder()
+        .direct()
+        .password(PASSWORD)
+        .arg("--masterauth", PASSWORD)
+        .start();
     next.follow(replica);
 
     let second = lock().acquire_within(HANG_LIMIT).await.unwrap();
-    assert_eq!(replica.get("confirmed").as_deref(), Some(confirmed.token().to_hex().as_str()));
-    first.map_or([false; 2], |first| [first.is_valid(), first.fencing_token() == second.fencing_token()])
+    assert_eq!(
+        replica.get("confirmed").as_deref(),
+        Some(confirmed.token().to_hex().as_str())
+    );
+    first.map_or([false; 2], |first| {
+        [
+            first.is_valid(),
+            first.fencing_token() == second.fencing_token(),
+        ]
+    })
 }
 
 #[test]
@@ -64,12 +93,20 @@ fn failover_gives_two_holders_only_without_the_setting() {
     if !may_own_servers() {
         return;
     }
-    let (rounds, at_once) = if std::env::var_os("REDLOCK_LONG").is_some() { (10, 5) } else { (1, 1) };
+    let (rounds, at_once) = if std::env::var_os("REDLOCK_LONG").is_some() {
+        (10, 5)
+    } else {
+        (1, 1)
+    };
     for _ in 0..rounds {
         thread::scope(|scope| {
             for _ in 0..at_once {
-                scope.spawn(|| assert_eq!(fail_over(0), [true, true], "two holders, with one token"));
-                scope.spawn(|| assert_eq!(fail_over(1), [false, false], "two holders, with one token"));
+                scope.spawn(|| {
+                    assert_eq!(fail_over(0), [true, true], "two holders, with one token")
+                });
+                scope.spawn(|| {
+                    assert_eq!(fail_over(1), [false, false], "two holders, with one token")
+                });
             }
         });
     }
@@ -88,12 +125,19 @@ async fn without_its_replica_a_primary_grants_nothing() {
     let kept = kept.acquire_within(HANG_LIMIT).await.unwrap();
 
     replica.cut_replication();
-    let acquires = (0..64).map(async |number| lock(&number.to_string()).try_acquire().await.map(drop));
-    let ((extended, released), acquired) =
-        join(join(held.extend(20 * HANG_LIMIT), kept.release()), join_all(acquires)).await;
+    let acquires =
+        (0..64).map(async |number| lock(&number.to_string()).try_acquire().await.map(drop));
+    let ((extended, released), acquired) = join(
+        join(held.extend(20 * HANG_LIMIT), kept.release()),
+        join_all(acquires),
+    )
+    .await;
     for result in acquired.into_iter().chain([extended, released]) {
         let error = result.unwrap_err().to_string();
-        assert!(error.contains("not confirmed by replicas: 0 of 1"), "{error}");
+        assert!(
+            error.contains("not confirmed by replicas: 0 of 1"),
+            "{error}"
+        );
     }
     assert!(held.is_valid() && held.valid_for() < 10 * HANG_LIMIT);
 
@@ -109,15 +153,24 @@ async fn replica_has_each_lease_of_64_distant_clients_with_the_documented_rights
     }
     let [primary, replica] = primary_and_replica();
     let user = "SETUSER locker on >secret ~* +set +eval +evalsha +get +del +pexpire +exists +incr +psetex +wait +client|id";
-    cmd("ACL").arg(user.split(' ').collect::<Vec<_>>()).exec(&mut primary.connection()).unwrap();
+    cmd("ACL")
+        .arg(user.split(' ').collect::<Vec<_>>())
+        .exec(&mut primary.connection())
+        .unwrap();
     let relay = Relay::start(primary.address());
     relay.delay_replies(Duration::from_millis(30));
     let url = format!("redis://locker:secret@{}", relay.address());
     join_all((0..64).map(async |number| {
         let resources = [format!("a{number}"), format!("b{number}")];
-        let lock = Manager::single(&url, config(1)).unwrap().lock_all(resources.clone()).fencing("fence");
+        let lock = Manager::single(&url, config(1))
+            .unwrap()
+            .lock_all(resources.clone())
+            .fencing("fence");
         let lease = lock.try_acquire().await.unwrap();
-        assert_eq!(replica.get(&resources[1]).as_deref(), Some(lease.token().to_hex().as_str()));
+        assert_eq!(
+            replica.get(&resources[1]).as_deref(),
+            Some(lease.token().to_hex().as_str())
+        );
         lease.release().await.unwrap();
     }))
     .await;
@@ -132,14 +185,28 @@ async fn setting_is_advised_where_it_helps_and_refused_where_it_proves_nothing()
     for (replicas, is_advised) in [(0, true), (1, false)] {
         let manager = Manager::single(primary.url(), config(replicas)).unwrap();
         let findings = manager.verify(HANG_LIMIT).await.unwrap().findings;
-        let has_advice = findings.iter().any(|finding| finding.kind.remedy().contains("replicas(1)"));
+        let has_advice = findings
+            .iter()
+            .any(|finding| finding.kind.remedy().contains("replicas(1)"));
         assert_eq!(has_advice, is_advised, "{findings:?}");
-        let for_one_lock = manager.lock("k").configure(|settings| settings.replicas(2)).acquire().await;
-        assert!(matches!(for_one_lock, Err(Error::Config(ConfigError::PerManager { field: "replicas" }))));
+        let for_one_lock = manager
+            .lock("k")
+            .configure(|settings| settings.replicas(2))
+            .acquire()
+            .await;
+        assert!(matches!(
+            for_one_lock,
+            Err(Error::Config(ConfigError::PerManager { field: "replicas" }))
+        ));
     }
     let client = redis::Client::open(primary.url()).unwrap();
-    let own = redlock_driver::dial(&client, &redlock_driver::dial_settings()).await.unwrap();
+    let own = redlock_driver::dial(&client, &redlock_driver::dial_settings())
+        .await
+        .unwrap();
     let refused = Manager::single(Node::connection("own", AioConnection::from(own)), config(1));
-    assert_eq!(refused.unwrap_err(), ConfigError::ReplicasUnsupported { node: "own".into() });
+    assert_eq!(
+        refused.unwrap_err(),
+        ConfigError::ReplicasUnsupported { node: "own".into() }
+    );
     assert!(Manager::single(MemoryServer::new(Tokio::default()), config(1)).is_ok());
 }

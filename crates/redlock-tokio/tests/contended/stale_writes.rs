@@ -28,7 +28,10 @@ struct Resource {
 impl Resource {
     /// A client got this token. `before` is the largest token that any client had when it asked.
     fn on_token(&mut self, token: u64, before: u64) {
-        assert!(token > before, "{token} is not larger than {before}, which was there before");
+        assert!(
+            token > before,
+            "{token} is not larger than {before}, which was there before"
+        );
         assert!(self.tokens.insert(token), "{token} was given twice");
     }
 
@@ -52,8 +55,14 @@ fn fencing_tokens_are_unique_and_in_order_while_leases_expire() {
     if !may_own_servers() {
         return;
     }
-    let cycles = if std::env::var_os("REDLOCK_LONG").is_some() { 100_000 } else { 2_000 };
-    let nodes: Vec<_> = (0..3).map(|_| Server::builder().appendonly(true).start()).collect();
+    let cycles = if std::env::var_os("REDLOCK_LONG").is_some() {
+        100_000
+    } else {
+        2_000
+    };
+    let nodes: Vec<_> = (0..3)
+        .map(|_| Server::builder().appendonly(true).start())
+        .collect();
     let urls: Vec<_> = nodes.iter().map(|node| node.url()).collect();
     let stop = Arc::new(AtomicBool::new(false));
     let faults = {
@@ -61,7 +70,8 @@ fn fencing_tokens_are_unique_and_in_order_while_leases_expire() {
         thread::spawn(move || inject_faults(&nodes, &stop))
     };
 
-    let resources: Arc<Vec<Mutex<Resource>>> = Arc::new((0..RESOURCES).map(|_| Mutex::default()).collect());
+    let resources: Arc<Vec<Mutex<Resource>>> =
+        Arc::new((0..RESOURCES).map(|_| Mutex::default()).collect());
     let done = Arc::new(AtomicUsize::new(0));
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let managers = runtime.block_on(async {
@@ -89,14 +99,30 @@ fn fencing_tokens_are_unique_and_in_order_while_leases_expire() {
     });
     stop.store(true, Ordering::Relaxed);
     let faults = faults.join().unwrap();
-    let refused: usize = resources.iter().map(|resource| resource.lock().unwrap().refused).sum();
-    let failed: u64 = managers.iter().map(|manager| manager.stats().attempts_failed).sum();
-    println!("{cycles} leases, {refused} writes refused, {failed} attempts failed, {faults} faults");
-    assert!(refused > 0, "no client wrote after its lease had expired and another one had written");
+    let refused: usize = resources
+        .iter()
+        .map(|resource| resource.lock().unwrap().refused)
+        .sum();
+    let failed: u64 = managers
+        .iter()
+        .map(|manager| manager.stats().attempts_failed)
+        .sum();
+    println!(
+        "{cycles} leases, {refused} writes refused, {failed} attempts failed, {faults} faults"
+    );
+    assert!(
+        refused > 0,
+        "no client wrote after its lease had expired and another one had written"
+    );
 }
 
 fn manager(urls: &[String]) -> Manager {
-    let config = Config::builder().ttl(TTL).operation_timeout(TTL / 2).retry_delay(TTL / 10).build().unwrap();
+    let config = Config::builder()
+        .ttl(TTL)
+        .operation_timeout(TTL / 2)
+        .retry_delay(TTL / 10)
+        .build()
+        .unwrap();
     Manager::redlock(urls.to_vec(), config).unwrap()
 }
 

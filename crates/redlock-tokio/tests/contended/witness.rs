@@ -45,9 +45,13 @@ impl Witness {
 
     pub(crate) async fn connect(&self) -> MultiplexedConnection {
         let client = redis::Client::open(self.server.url()).unwrap();
-        let settings =
-            redis::AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
-        client.get_multiplexed_async_connection_with_config(&settings).await.unwrap()
+        let settings = redis::AsyncConnectionConfig::new()
+            .set_connection_timeout(None)
+            .set_response_timeout(None);
+        client
+            .get_multiplexed_async_connection_with_config(&settings)
+            .await
+            .unwrap()
     }
 
     pub(crate) fn done(&self) -> usize {
@@ -57,15 +61,24 @@ impl Witness {
     /// Whether there were enough leases. On a busy machine, up to ten times as many are needed.
     pub(crate) fn has_seen(&self, cycles: usize) -> bool {
         let done = self.done();
-        done >= cycles && (done > 10 * cycles || self.overran.load(Ordering::Relaxed) * 1_000 < done)
+        done >= cycles
+            && (done > 10 * cycles || self.overran.load(Ordering::Relaxed) * 1_000 < done)
     }
 
     /// Holds the lease for a moment, and checks that there is no other holder.
-    pub(crate) async fn hold(&self, server: &mut MultiplexedConnection, resource: usize, lease: &Lease) {
+    pub(crate) async fn hold(
+        &self,
+        server: &mut MultiplexedConnection,
+        resource: usize,
+        lease: &Lease,
+    ) {
         let (inside, counter) = (format!("inside-{resource}"), format!("counter-{resource}"));
         let count = |what: &AtomicUsize| what.fetch_add(1, Ordering::Relaxed);
         // Starts the stopwatch first, so that the validity is not overestimated.
-        let holder = Holder { since: Stopwatch::start(), valid_for: lease.valid_for() };
+        let holder = Holder {
+            since: Stopwatch::start(),
+            valid_for: lease.valid_for(),
+        };
         let before = self.inside[resource].lock().unwrap().replace(holder);
         if before.is_some_and(|other| other.since.elapsed() < other.valid_for) && lease.is_valid() {
             count(&self.shared);
@@ -86,7 +99,11 @@ impl Witness {
         let in_time = lease.valid_for() > Duration::from_millis(500);
         let mut leave = redis::pipe();
         if in_time {
-            leave.cmd("SET").arg(&counter).arg(number.unwrap_or(0) + 1).ignore();
+            leave
+                .cmd("SET")
+                .arg(&counter)
+                .arg(number.unwrap_or(0) + 1)
+                .ignore();
         }
         leave.cmd("DECR").arg(&inside).ignore();
         leave.exec_async(server).await.unwrap();
@@ -107,17 +124,28 @@ impl Witness {
 
     /// Checks that there were never two holders.
     pub(crate) fn verify(&self) {
-        assert_eq!(self.shared.load(Ordering::Relaxed), 0, "two holders at once");
+        assert_eq!(
+            self.shared.load(Ordering::Relaxed),
+            0,
+            "two holders at once"
+        );
         let counted: usize = (0..self.inside.len())
             .filter_map(|resource| self.server.get(&format!("counter-{resource}")))
             .map(|counter| counter.parse::<usize>().unwrap())
             .sum();
         let overran = self.overran.load(Ordering::Relaxed);
         if overran == 0 {
-            assert_eq!(self.seen_inside.load(Ordering::Relaxed), 0, "the server saw two holders at once");
+            assert_eq!(
+                self.seen_inside.load(Ordering::Relaxed),
+                0,
+                "the server saw two holders at once"
+            );
             assert_eq!(counted, self.done(), "an increment was lost");
         }
-        assert!(overran * 1_000 < self.done(), "{overran} holders were too slow to tell anything");
+        assert!(
+            overran * 1_000 < self.done(),
+            "{overran} holders were too slow to tell anything"
+        );
     }
 }
 

@@ -9,7 +9,11 @@ use redlock_driver::{Instant, Manager, NotRunning, Runtime};
 use redlock_tokio::{Config, Error, MemoryServer, Tokio};
 
 fn poll_once(future: impl Future) {
-    assert!(pin!(future).poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    assert!(
+        pin!(future)
+            .poll(&mut Context::from_waker(Waker::noop()))
+            .is_pending()
+    );
 }
 
 /// Closes a manager at the first reading of the clock after its second lease was registered, as another thread could.
@@ -18,8 +22,11 @@ struct Closing(Tokio, Arc<Mutex<Option<Manager<Self>>>>);
 
 impl Runtime for Closing {
     fn now(&self) -> Instant {
-        let manager =
-            self.1.lock().ok().and_then(|mut it| it.take_if(|manager| manager.stats().running == 2));
+        let manager = self
+            .1
+            .lock()
+            .ok()
+            .and_then(|mut it| it.take_if(|manager| manager.stats().running == 2));
         if let Some(manager) = manager {
             poll_once(manager.close());
         }
@@ -42,7 +49,10 @@ async fn acquire_that_is_closed_before_its_first_command_says_closed() {
     let manager = Manager::single_on(runtime.clone(), server, Config::default()).unwrap();
     let _held = manager.lock("a").acquire().await.unwrap();
     *runtime.1.lock().unwrap() = Some(manager.clone());
-    assert_eq!(manager.lock("a").acquire().await.unwrap_err(), Error::Closed);
+    assert_eq!(
+        manager.lock("a").acquire().await.unwrap_err(),
+        Error::Closed
+    );
 }
 
 #[tokio::test(start_paused = true)]

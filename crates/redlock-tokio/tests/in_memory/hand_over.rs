@@ -9,7 +9,9 @@ use redlock_tokio::{Config, Error, Manager, MemoryServer, Ticket, Tokio};
 const SPAN: Duration = Duration::from_secs(600);
 
 fn servers(count: usize) -> Vec<MemoryServer> {
-    (0..count).map(|_| MemoryServer::new(Tokio::default())).collect()
+    (0..count)
+        .map(|_| MemoryServer::new(Tokio::default()))
+        .collect()
 }
 
 fn manager(servers: &[MemoryServer]) -> Manager {
@@ -20,7 +22,14 @@ fn manager(servers: &[MemoryServer]) -> Manager {
 }
 
 async fn ticket(servers: &[MemoryServer]) -> Ticket {
-    manager(servers).lock("a").acquire().await.unwrap().hand_over(SPAN).await.unwrap()
+    manager(servers)
+        .lock("a")
+        .acquire()
+        .await
+        .unwrap()
+        .hand_over(SPAN)
+        .await
+        .unwrap()
 }
 
 #[tokio::test(start_paused = true)]
@@ -29,10 +38,16 @@ async fn failed_hand_over_says_that_the_lease_is_released() {
     let lease = manager(&servers).lock("a").acquire().await.unwrap();
     servers[1..].iter().for_each(|server| server.refuse(true));
     let kept = lease.extend(SPAN).await.unwrap_err().to_string();
-    assert!(kept.starts_with("not extended, but not lost either: "), "{kept}");
+    assert!(
+        kept.starts_with("not extended, but not lost either: "),
+        "{kept}"
+    );
     let error = lease.hand_over(SPAN).await.unwrap_err();
     let start = "not handed over, so the lease is released: extended at ";
-    assert!(matches!(error, Error::NotExtended(_)) && error.to_string().starts_with(start), "{error}");
+    assert!(
+        matches!(error, Error::NotExtended(_)) && error.to_string().starts_with(start),
+        "{error}"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -40,8 +55,18 @@ async fn node_without_the_ticket_is_not_called_locked() {
     let servers = servers(3);
     let ticket = ticket(&servers[..1]).await;
     servers[2].refuse(true);
-    let error = manager(&servers).lock("a").take_over(&ticket).await.unwrap_err();
+    let error = manager(&servers)
+        .lock("a")
+        .take_over(&ticket)
+        .await
+        .unwrap_err();
     let text = error.to_string();
-    assert!(matches!(error, Error::NotAcquired(_)) && text.starts_with("not taken over: "), "{text}");
-    assert!(text.contains("does not have the ticket") && !text.contains("locked"), "{text}");
+    assert!(
+        matches!(error, Error::NotAcquired(_)) && text.starts_with("not taken over: "),
+        "{text}"
+    );
+    assert!(
+        text.contains("does not have the ticket") && !text.contains("locked"),
+        "{text}"
+    );
 }

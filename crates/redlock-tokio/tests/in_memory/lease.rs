@@ -4,8 +4,8 @@ use std::future::Future;
 use std::time::Duration;
 
 use redlock_tokio::{
-    Cause, CauseKind, Config, ConfigError, Error, Fault, LockLost, LossReason, Manager, MemoryServer, Node,
-    Renewal, Tokio,
+    Cause, CauseKind, Config, ConfigError, Error, Fault, LockLost, LossReason, Manager,
+    MemoryServer, Node, Renewal, Tokio,
 };
 use tokio::time::{Instant, sleep, timeout};
 
@@ -18,7 +18,10 @@ fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-#[expect(clippy::disallowed_methods, reason = "the test is about how little real time passes")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the test is about how little real time passes"
+)]
 fn real_time() -> std::time::Instant {
     std::time::Instant::now()
 }
@@ -30,12 +33,21 @@ async fn ten_minutes_of_renewals_take_little_real_time() {
     let single = Manager::single(&nodes[0], Config::default()).unwrap();
     let redlock = Manager::redlock(&nodes, Config::default()).unwrap();
     for (manager, resource) in [(single, "single"), (redlock, "redlock")] {
-        let lease = manager.lock(resource).auto_renew(Renewal::ThirdOfTtl).acquire().await.unwrap();
+        let lease = manager
+            .lock(resource)
+            .auto_renew(Renewal::ThirdOfTtl)
+            .acquire()
+            .await
+            .unwrap();
         let start = Instant::now();
         assert_eq!(timeout(seconds(600), lease.lost()).await.ok(), None);
         assert!(start.elapsed() >= seconds(600));
         assert!(lease.is_valid());
-        assert!((58..=60).contains(&manager.stats().renewed), "{:?}", manager.stats());
+        assert!(
+            (58..=60).contains(&manager.stats().renewed),
+            "{:?}",
+            manager.stats()
+        );
         lease.release().await.unwrap();
         assert_eq!(manager.stats().clock_regressions, 0);
     }
@@ -51,7 +63,11 @@ async fn lease_without_renewal_expires() {
     // 30 s less 1 % and 2 ms.
     assert_eq!(lease.valid_for(), Duration::from_millis(29_698));
     assert_eq!(lease.lost().await, LossReason::Expired);
-    assert!((29_698..29_700).contains(&start.elapsed().as_millis()), "{:?}", start.elapsed());
+    assert!(
+        (29_698..29_700).contains(&start.elapsed().as_millis()),
+        "{:?}",
+        start.elapsed()
+    );
     assert!(!lease.is_valid() && lease.valid_for().is_zero());
     // The key exists for longer, because clocks may differ.
     assert!(nodes[0].get("r").is_some());
@@ -61,16 +77,29 @@ async fn lease_without_renewal_expires() {
 async fn lease_expires_when_the_quorum_is_gone() {
     let nodes = nodes::<5>();
     let manager = Manager::redlock(&nodes, Config::default()).unwrap();
-    let lease = manager.lock("r").auto_renew(Renewal::ThirdOfTtl).acquire().await.unwrap();
+    let lease = manager
+        .lock("r")
+        .auto_renew(Renewal::ThirdOfTtl)
+        .acquire()
+        .await
+        .unwrap();
     sleep(seconds(3_600)).await;
     nodes[..3].iter().for_each(MemoryServer::hang);
     let left = lease.valid_for();
     let start = Instant::now();
     let stopped = lease.run(std::future::pending::<()>()).await.unwrap_err();
-    assert_eq!(stopped, LockLost { reason: LossReason::Expired });
+    assert_eq!(
+        stopped,
+        LockLost {
+            reason: LossReason::Expired
+        }
+    );
     // The timer's resolution is 1 ms.
     let elapsed = start.elapsed();
-    assert!(elapsed >= left && elapsed <= left + Duration::from_millis(2), "{elapsed:?} of {left:?}");
+    assert!(
+        elapsed >= left && elapsed <= left + Duration::from_millis(2),
+        "{elapsed:?} of {left:?}"
+    );
     // The failed renewals must not delete the keys of a lease that is still valid.
     assert!(nodes[3].get("r").is_some());
     drop(lease);
@@ -83,16 +112,28 @@ async fn lease_expires_when_the_quorum_is_gone() {
 async fn renewal_continues_when_a_minority_forgets() {
     let nodes = nodes::<5>();
     let manager = Manager::redlock(&nodes, Config::default()).unwrap();
-    let repairing =
-        manager.lock("repaired").configure(|settings| settings.auto_renew(Renewal::ThirdOfTtl).repair(true));
+    let repairing = manager
+        .lock("repaired")
+        .configure(|settings| settings.auto_renew(Renewal::ThirdOfTtl).repair(true));
     let repaired = repairing.acquire().await.unwrap();
-    let kept = manager.lock("kept").auto_renew(Renewal::ThirdOfTtl).acquire().await.unwrap();
+    let kept = manager
+        .lock("kept")
+        .auto_renew(Renewal::ThirdOfTtl)
+        .acquire()
+        .await
+        .unwrap();
     sleep(seconds(1)).await;
     nodes[0].restart_empty();
     sleep(seconds(60)).await;
     assert!(repaired.is_valid() && kept.is_valid());
-    assert!(nodes[0].get("repaired").is_some(), "the renewal has set the key again");
-    assert!(nodes[0].get("kept").is_none(), "without `repair` the key stays missing");
+    assert!(
+        nodes[0].get("repaired").is_some(),
+        "the renewal has set the key again"
+    );
+    assert!(
+        nodes[0].get("kept").is_none(),
+        "without `repair` the key stays missing"
+    );
     nodes[1].restart_empty();
     nodes[2].restart_empty();
     assert_eq!(kept.lost().await, LossReason::Refused);
@@ -108,33 +149,58 @@ async fn restart_guard_prevents_a_second_holder() {
             config = config.restart_guard(seconds(11));
         }
         let config = config.build().unwrap();
-        let managers = [&config, &config].map(|config| Manager::redlock(&nodes, config.clone()).unwrap());
+        let managers =
+            [&config, &config].map(|config| Manager::redlock(&nodes, config.clone()).unwrap());
         nodes[2].refuse(true);
         let first = managers[0].lock("r").acquire().await.unwrap();
         nodes[2].refuse(false);
         nodes[1].restart_empty();
         let second = managers[1].lock("r").acquire().await;
         assert!(first.is_valid());
-        assert_eq!(second.is_ok(), !guarded, "guarded: {guarded}, second lease: {second:?}");
+        assert_eq!(
+            second.is_ok(),
+            !guarded,
+            "guarded: {guarded}, second lease: {second:?}"
+        );
         let Err(error) = second else { continue };
         let text = error.to_string();
-        assert!(text.contains("in quarantine: restarted 0 s ago, no votes for 11 s more"), "{text}");
-        let again = managers[1].lock("r").acquire_within(seconds(20)).await.unwrap();
+        assert!(
+            text.contains("in quarantine: restarted 0 s ago, no votes for 11 s more"),
+            "{text}"
+        );
+        let again = managers[1]
+            .lock("r")
+            .acquire_within(seconds(20))
+            .await
+            .unwrap();
         assert!(again.is_valid() && !first.is_valid());
-        assert!(nodes[1].get("r").is_none(), "the other two nodes are a majority");
+        assert!(
+            nodes[1].get("r").is_none(),
+            "the other two nodes are a majority"
+        );
         again.release().await.unwrap();
         // The node votes again.
         sleep(seconds(2)).await;
         nodes[0].refuse(true);
-        managers[1].lock("r").acquire().await.unwrap().release().await.unwrap();
+        managers[1]
+            .lock("r")
+            .acquire()
+            .await
+            .unwrap()
+            .release()
+            .await
+            .unwrap();
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn restart_guard_keeps_held_leases() {
     let nodes = nodes::<3>();
-    let config =
-        Config::builder().restart_guard(seconds(31)).auto_renew(Renewal::ThirdOfTtl).build().unwrap();
+    let config = Config::builder()
+        .restart_guard(seconds(31))
+        .auto_renew(Renewal::ThirdOfTtl)
+        .build()
+        .unwrap();
     let manager = Manager::redlock(&nodes, config).unwrap();
     let lease = manager.lock("r").acquire().await.unwrap();
     nodes.iter().for_each(MemoryServer::restart_with_data);
@@ -142,7 +208,10 @@ async fn restart_guard_keeps_held_leases() {
     assert!(lease.is_valid(), "all nodes restarted with their data");
     nodes.iter().for_each(MemoryServer::restart_with_data);
     lease.release().await.unwrap();
-    assert!(nodes.iter().all(|node| node.get("r").is_none()), "a release is sent to nodes in quarantine");
+    assert!(
+        nodes.iter().all(|node| node.get("r").is_none()),
+        "a release is sent to nodes in quarantine"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -150,24 +219,67 @@ async fn invalid_restart_guards_are_rejected() {
     let guarded = || Config::builder().restart_guard(seconds(31));
     let node = Node::transport("mine", FailingTransport);
     let refused = Manager::single(node, guarded().build().unwrap()).unwrap_err();
-    assert_eq!(refused, ConfigError::RestartGuardUnsupported { node: "mine".into() });
-    assert!(refused.to_string().starts_with("node mine: restart_guard cannot be kept"), "{refused}");
+    assert_eq!(
+        refused,
+        ConfigError::RestartGuardUnsupported {
+            node: "mine".into()
+        }
+    );
+    assert!(
+        refused
+            .to_string()
+            .starts_with("node mine: restart_guard cannot be kept"),
+        "{refused}"
+    );
 
     let short = guarded().ttl(seconds(31)).build().unwrap_err();
-    assert!(matches!(short, ConfigError::TooShort { field: "restart_guard", .. }), "{short}");
+    assert!(
+        matches!(
+            short,
+            ConfigError::TooShort {
+                field: "restart_guard",
+                ..
+            }
+        ),
+        "{short}"
+    );
     let server = MemoryServer::new(Tokio::default());
     let manager = Manager::single(&server, guarded().build().unwrap()).unwrap();
-    let longer = manager.lock("r").ttl(seconds(60)).acquire().await.unwrap_err();
+    let longer = manager
+        .lock("r")
+        .ttl(seconds(60))
+        .acquire()
+        .await
+        .unwrap_err();
     assert!(
-        matches!(longer, Error::Config(ConfigError::TooShort { field: "restart_guard", .. })),
+        matches!(
+            longer,
+            Error::Config(ConfigError::TooShort {
+                field: "restart_guard",
+                ..
+            })
+        ),
         "{longer}"
     );
-    let own = manager.lock("r").configure(|settings| settings.restart_guard(seconds(60)));
+    let own = manager
+        .lock("r")
+        .configure(|settings| settings.restart_guard(seconds(60)));
     let own = own.acquire().await.unwrap_err();
-    assert_eq!(own, Error::Config(ConfigError::PerManager { field: "restart_guard" }));
+    assert_eq!(
+        own,
+        Error::Config(ConfigError::PerManager {
+            field: "restart_guard"
+        })
+    );
     let lease = manager.lock("r").acquire().await.unwrap();
     let extended = lease.extend(seconds(60)).await.unwrap_err();
-    assert!(matches!(extended, Error::Config(ConfigError::TooLong { field: "ttl", .. })), "{extended}");
+    assert!(
+        matches!(
+            extended,
+            Error::Config(ConfigError::TooLong { field: "ttl", .. })
+        ),
+        "{extended}"
+    );
     assert!(lease.is_valid());
 }
 
@@ -187,9 +299,11 @@ impl redlock_driver::Transport for FailingTransport {
 async fn max_hold_ends_a_renewed_lease() {
     let nodes = nodes::<3>();
     let manager = Manager::redlock(&nodes, Config::default()).unwrap();
-    let lock = manager
-        .lock("r")
-        .configure(|settings| settings.auto_renew(Renewal::ThirdOfTtl).max_hold(seconds(300)));
+    let lock = manager.lock("r").configure(|settings| {
+        settings
+            .auto_renew(Renewal::ThirdOfTtl)
+            .max_hold(seconds(300))
+    });
     let lease = lock.acquire().await.unwrap();
     let start = Instant::now();
     assert_eq!(lease.lost().await, LossReason::MaxHold);
@@ -200,8 +314,9 @@ async fn max_hold_ends_a_renewed_lease() {
 async fn single_renew_attempt_ends_the_lease_at_the_first_failure() {
     let nodes = nodes::<3>();
     let manager = Manager::redlock(&nodes, Config::default()).unwrap();
-    let lock =
-        manager.lock("r").configure(|settings| settings.auto_renew(Renewal::ThirdOfTtl).renew_attempts(1));
+    let lock = manager
+        .lock("r")
+        .configure(|settings| settings.auto_renew(Renewal::ThirdOfTtl).renew_attempts(1));
     let lease = lock.acquire().await.unwrap();
     nodes[..2].iter().for_each(|node| node.refuse(true));
     let start = Instant::now();
@@ -224,8 +339,14 @@ async fn leases_work_from_spawned_tasks() {
             .await
     });
     assert_eq!(done.await.unwrap(), Ok(true));
-    let lease = tokio::spawn(async move { lock.acquire().await }).await.unwrap().unwrap();
-    tokio::spawn(async move { lease.release().await }).await.unwrap().unwrap();
+    let lease = tokio::spawn(async move { lock.acquire().await })
+        .await
+        .unwrap()
+        .unwrap();
+    tokio::spawn(async move { lease.release().await })
+        .await
+        .unwrap()
+        .unwrap();
 }
 
 /// The acquire is polled where no runtime runs.
@@ -246,15 +367,31 @@ fn lease_ends_with_its_runtime() {
     let server = MemoryServer::new(Tokio::default());
     let manager = Manager::single(&server, Config::default()).unwrap();
     let first = tokio::runtime::Runtime::new().unwrap();
-    let lease = first.block_on(manager.lock("r").auto_renew(Renewal::ThirdOfTtl).acquire()).unwrap();
+    let lease = first
+        .block_on(manager.lock("r").auto_renew(Renewal::ThirdOfTtl).acquire())
+        .unwrap();
     let lost = lease.lost();
     drop(first);
     assert!(!lease.is_valid());
     let second = tokio::runtime::Runtime::new().unwrap();
     assert_eq!(second.block_on(lost), LossReason::Closed);
     let released = second.block_on(lease.release());
-    assert_eq!(released, Err(Error::LockLost(LockLost { reason: LossReason::Closed })));
+    assert_eq!(
+        released,
+        Err(Error::LockLost(LockLost {
+            reason: LossReason::Closed
+        }))
+    );
     // The manager still works on another runtime.
     server.remove("r");
-    second.block_on(async { manager.lock("r").acquire().await.unwrap().release().await.unwrap() });
+    second.block_on(async {
+        manager
+            .lock("r")
+            .acquire()
+            .await
+            .unwrap()
+            .release()
+            .await
+            .unwrap()
+    });
 }

@@ -1,6 +1,10 @@
 //! Several resources: all of them, or one of them.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::panic,
+    reason = "a test fails by panicking"
+)]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -53,7 +57,10 @@ async fn deadlock_lasts_one_pause() {
         let mut acquired = [one.await.unwrap(), other.await.unwrap()].map(|at| at - start);
         acquired.sort();
         // The caller whose key is out of order keeps it for up to 37.5 ms.
-        assert!(acquired[0] > ms(15) && acquired[1] < ms(300), "{acquired:?}");
+        assert!(
+            acquired[0] > ms(15) && acquired[1] < ms(300),
+            "{acquired:?}"
+        );
         settle().await;
         assert!(servers.iter().all(|server| server.keys().is_empty()));
     }
@@ -70,7 +77,11 @@ async fn eight_callers_all_get_the_locks() {
         let all = Locks::new(servers.each_ref().map(|server| manager(server).lock("r")));
         let inside = Arc::clone(&inside);
         for (index, server) in servers.iter().enumerate() {
-            server.set_request_delay(if index == number % 3 { Duration::ZERO } else { ms(10) });
+            server.set_request_delay(if index == number % 3 {
+                Duration::ZERO
+            } else {
+                ms(10)
+            });
         }
         callers.spawn(async move {
             for _ in 0..5 {
@@ -100,7 +111,10 @@ async fn whole_ends_with_its_earliest_part() {
     ];
     let leases = Locks::new(parts).acquire().await.unwrap();
     assert!(leases[0].fencing_token().is_some() && leases[1].fencing_token().is_none());
-    assert_eq!(leases[0].require_fencing_token().ok(), leases[0].fencing_token());
+    assert_eq!(
+        leases[0].require_fencing_token().ok(),
+        leases[0].fencing_token()
+    );
     assert_eq!(
         leases[1].require_fencing_token().unwrap_err().to_string(),
         "require_fencing_token cannot be used here: the lock has neither fencing nor shared_fencing"
@@ -111,7 +125,11 @@ async fn whole_ends_with_its_earliest_part() {
     let refused = leases.extend(ms(2)).await.unwrap_err();
     assert!(matches!(refused.error, Error::Config(_)), "{refused}");
     leases.extend(ms(8_000)).await.unwrap();
-    assert!(leases.iter().all(|lease| lease.valid_for() > ms(7_900) && lease.valid_for() < ms(8_000)));
+    assert!(
+        leases
+            .iter()
+            .all(|lease| lease.valid_for() > ms(7_900) && lease.valid_for() < ms(8_000))
+    );
 
     let lost = leases.lost();
     let stopped = leases.run(std::future::pending::<()>()).await.unwrap_err();
@@ -129,8 +147,11 @@ async fn whole_ends_with_its_earliest_part() {
 async fn part_that_ends_before_the_others_are_held_keeps_no_span() {
     let (near, far) = (server(), server());
     far.set_reply_delay(ms(50));
-    let short = manager(&near).lock("r").configure(|settings| settings.max_hold(ms(10)));
-    let all = Locks::new([short, manager(&far).lock("r")].map(|lock| lock.hold_at_least(ms(3_600_000))));
+    let short = manager(&near)
+        .lock("r")
+        .configure(|settings| settings.max_hold(ms(10)));
+    let all =
+        Locks::new([short, manager(&far).lock("r")].map(|lock| lock.hold_at_least(ms(3_600_000))));
     all.try_acquire().await.unwrap_err();
     settle().await;
     assert_eq!((near.get("r"), far.get("r")), (None, None));
@@ -140,8 +161,14 @@ async fn part_that_ends_before_the_others_are_held_keeps_no_span() {
 async fn leases_that_are_won_but_not_returned_keep_no_span() {
     let server = server();
     server.set_reply_delay(ms(10));
-    let manager =
-        Manager::single(&server, Config::builder().hold_at_least(ms(3_600_000)).build().unwrap()).unwrap();
+    let manager = Manager::single(
+        &server,
+        Config::builder()
+            .hold_at_least(ms(3_600_000))
+            .build()
+            .unwrap(),
+    )
+    .unwrap();
     let lock = manager.lock("cancelled");
     let mut acquire = Box::pin(lock.acquire());
     tokio::time::timeout(ms(1), &mut acquire).await.unwrap_err();
@@ -153,7 +180,11 @@ async fn leases_that_are_won_but_not_returned_keep_no_span() {
     for name in names {
         server.set(name, "another client", Some(ms(100)));
     }
-    let lease = manager.lock_any(names).acquire_within(ms(1_000)).await.unwrap();
+    let lease = manager
+        .lock_any(names)
+        .acquire_within(ms(1_000))
+        .await
+        .unwrap();
     settle().await;
     assert_eq!(manager.stats().acquired, 4);
     assert_eq!(server.keys(), [lease.resource()]);
@@ -165,7 +196,8 @@ async fn close_deletes_leases_that_no_caller_has_got() {
     near.set_reply_delay(ms(10));
     far.hang();
     let closing = manager(&near);
-    let [alone, part] = ["alone", "part"].map(|name| closing.lock(name).hold_at_least(ms(3_600_000)));
+    let [alone, part] =
+        ["alone", "part"].map(|name| closing.lock(name).hold_at_least(ms(3_600_000)));
     let all = Locks::new([part, manager(&far).lock("part")]);
     let (mut alone, mut all) = (Box::pin(alone.acquire()), Box::pin(all.acquire()));
     tokio::time::timeout(ms(1), &mut alone).await.unwrap_err();
@@ -178,12 +210,23 @@ async fn close_deletes_leases_that_no_caller_has_got() {
 #[tokio::test(start_paused = true)]
 async fn lock_any_is_refused_if_one_resource_cannot_work() {
     let manager = manager(&server());
-    for any in [manager.lock_any(["a", "b", "c"]).fencing("c"), manager.lock_any(["a", "b", ""])] {
+    for any in [
+        manager.lock_any(["a", "b", "c"]).fencing("c"),
+        manager.lock_any(["a", "b", ""]),
+    ] {
         let refused = any.config().unwrap_err();
         // The resources are asked in random order.
         for _ in 0..10 {
-            let all = [any.try_acquire().await, any.acquire().await, any.acquire_within(ms(9)).await];
-            assert!(all.iter().all(|acquired| acquired.as_ref().err() == Some(&refused)), "{all:?}");
+            let all = [
+                any.try_acquire().await,
+                any.acquire().await,
+                any.acquire_within(ms(9)).await,
+            ];
+            assert!(
+                all.iter()
+                    .all(|acquired| acquired.as_ref().err() == Some(&refused)),
+                "{all:?}"
+            );
         }
     }
     assert_eq!(manager.stats().acquired, 0);
@@ -194,13 +237,20 @@ async fn counter_that_is_the_resource_of_another_part_is_refused() {
     let (server, elsewhere) = (server(), manager(&server()));
     let manager = manager(&server);
     let fenced = || manager.lock("x").fencing("y");
-    for (parts, part) in [([fenced(), manager.lock("y")], 0), ([manager.lock_all(["a", "y"]), fenced()], 1)] {
+    for (parts, part) in [
+        ([fenced(), manager.lock("y")], 0),
+        ([manager.lock_all(["a", "y"]), fenced()], 1),
+    ] {
         let refused = Locks::new(parts).acquire().await.unwrap_err();
         let expected = ConfigError::FencingKeyIsResource { key: "y".into() };
         assert_eq!((refused.part, refused.error), (part, expected.into()));
     }
     assert_eq!(server.keys(), [""; 0]);
     // Parts may share a counter, and another server has other keys.
-    let allowed = Locks::new([fenced(), manager.lock("z").fencing("y"), elsewhere.lock("y")]);
+    let allowed = Locks::new([
+        fenced(),
+        manager.lock("z").fencing("y"),
+        elsewhere.lock("y"),
+    ]);
     allowed.acquire().await.unwrap().release().await.unwrap();
 }

@@ -19,7 +19,9 @@ fn pool(taken: usize) -> ([MemoryServer; 3], Manager, AnyLock) {
     let any = manager.lock_any((0..50).map(|number| format!("slot:{number}")));
     for server in &servers {
         server.set_reply_delay(ms(2));
-        any.resources().take(taken).for_each(|name| server.set(name, "another client", None));
+        any.resources()
+            .take(taken)
+            .for_each(|name| server.set(name, "another client", None));
     }
     (servers, manager, any)
 }
@@ -29,25 +31,39 @@ async fn free_resources_cost_one_attempt_each() {
     let (_servers, manager, any) = pool(0);
     let leases = join_all((0..50).map(|_| any.acquire())).await;
     assert!(leases.iter().all(Result::is_ok));
-    assert_eq!((manager.stats().acquired, manager.stats().not_acquired), (50, 0));
+    assert_eq!(
+        (manager.stats().acquired, manager.stats().not_acquired),
+        (50, 0)
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn outage_is_reported_only_while_it_lasts() {
     let (servers, _manager, any) = pool(50);
-    let (during, after, ()) =
-        tokio::join!(any.acquire_within(ms(2_000)), any.acquire_within(ms(4_000)), async {
+    let (during, after, ()) = tokio::join!(
+        any.acquire_within(ms(2_000)),
+        any.acquire_within(ms(4_000)),
+        async {
             for (pause, refuses) in [(1_000, true), (2_000, false)] {
                 sleep(ms(pause)).await;
                 servers.iter().for_each(|server| server.refuse(refuses));
             }
-        });
-    assert!(matches!(&during, Err(Error::NotAcquired(failure)) if failure.is_unreachable()), "{during:?}");
-    assert!(matches!(&after, Err(Error::NotAcquired(failure)) if failure.is_taken()), "{after:?}");
+        }
+    );
+    assert!(
+        matches!(&during, Err(Error::NotAcquired(failure)) if failure.is_unreachable()),
+        "{during:?}"
+    );
+    assert!(
+        matches!(&after, Err(Error::NotAcquired(failure)) if failure.is_taken()),
+        "{after:?}"
+    );
 
     servers.iter().for_each(MemoryServer::hang);
     let start = Instant::now();
-    assert!(matches!(any.acquire().await, Err(Error::NotAcquired(failure)) if failure.is_unreachable()));
+    assert!(
+        matches!(any.acquire().await, Err(Error::NotAcquired(failure)) if failure.is_unreachable())
+    );
     assert!(start.elapsed() < ms(600), "{:?}", start.elapsed());
 }
 
@@ -58,9 +74,15 @@ async fn attempt_of_a_cancelled_caller_goes_to_the_next_while_a_node_is_down() {
     let (start, wait) = (Instant::now(), || any.acquire_within(ms(9_000)));
     let (first, second, ()) = tokio::join!(timeout(ms(101), wait()), wait(), async {
         sleep(ms(100)).await;
-        servers[1..].iter().for_each(|server| assert!(server.remove("slot:7")));
+        servers[1..]
+            .iter()
+            .for_each(|server| assert!(server.remove("slot:7")));
     });
-    assert!(first.is_err() && start.elapsed() < ms(120), "{first:?} after {:?}", start.elapsed());
+    assert!(
+        first.is_err() && start.elapsed() < ms(120),
+        "{first:?} after {:?}",
+        start.elapsed()
+    );
     assert_eq!(second.unwrap().resource(), "slot:7");
 }
 

@@ -20,15 +20,23 @@ fn ms(millis: u64) -> Duration {
 async fn example_runs_its_first_two_readers_together() {
     let start = Instant::now();
     example::example(None).await.unwrap();
-    assert!((ms(900)..ms(1_000)).contains(&start.elapsed()), "{:?}", start.elapsed());
+    assert!(
+        (ms(900)..ms(1_000)).contains(&start.elapsed()),
+        "{:?}",
+        start.elapsed()
+    );
 }
 
 /// Six processes read without a pause for several seconds, and two write now and then.
 #[tokio::test(start_paused = true)]
 async fn readers_share_and_writers_are_alone_and_not_starved() {
     for (count, one_is_down) in [(1, false), (3, false), (3, true)] {
-        let servers: Vec<_> = (0..count).map(|_| MemoryServer::new(Tokio::default())).collect();
-        servers.iter().for_each(|server| server.set_reply_delay(ms(2)));
+        let servers: Vec<_> = (0..count)
+            .map(|_| MemoryServer::new(Tokio::default()))
+            .collect();
+        servers
+            .iter()
+            .for_each(|server| server.set_reply_delay(ms(2)));
         servers[0].refuse(one_is_down);
         let (readers, most_readers, is_written) = (Cell::new(0), Cell::new(0), Cell::new(false));
         join_all((0..8).map(async |process| {

@@ -26,8 +26,18 @@ macro_rules! assert_names {
 fn lists_of_names_are_borrowed() {
     let names = ["a", "b"];
     let strings = Vec::from(names.map(String::from));
-    assert_names!(&names, &names[..], &strings, &strings[..], &BTreeSet::from(names));
-    assert_names!(&names.map(Arc::<str>::from), &names.map(Box::<str>::from), &names.map(Cow::from));
+    assert_names!(
+        &names,
+        &names[..],
+        &strings,
+        &strings[..],
+        &BTreeSet::from(names)
+    );
+    assert_names!(
+        &names.map(Arc::<str>::from),
+        &names.map(Box::<str>::from),
+        &names.map(Cow::from)
+    );
 }
 
 /// The released states accept these, and a wider bound can make them ambiguous.
@@ -35,7 +45,10 @@ fn lists_of_names_are_borrowed() {
 fn types_of_names_are_inferred() {
     let strings = ["a", "b"].map(String::from);
     assert_eq!(manager().lock(strings[0].as_ref()).resource(), "a");
-    assert_names!(strings.iter().map(AsRef::as_ref), [strings[0].as_ref(), strings[1].as_ref()]);
+    assert_names!(
+        strings.iter().map(AsRef::as_ref),
+        [strings[0].as_ref(), strings[1].as_ref()]
+    );
     let lock_all: fn(&Manager, [String; 2]) -> Lock = Manager::lock_all;
     assert_eq!(lock_all(&manager(), strings).resource(), "a");
 }
@@ -88,9 +101,30 @@ async fn errors_of_run_are_boxed_whatever_the_work_returns()
     let (lock, number) = (manager().lock("a"), Cell::new(7));
     assert_eq!(lock.run(async |_| 7).await?, 7);
     assert_eq!(lock.run(async |_| NoDebug(7)).await?.0, 7);
-    assert_eq!(Locks::new([lock.clone()]).run(async |_| NoDebug(7)).await?.0, 7);
-    assert_eq!(lock.run(async |_| Page(&number)).await.map_err(Error::from)?.0.get(), 7);
-    assert_eq!(Locks::new([lock]).run(async |_| Page(&number)).await.map_err(PartError::from)?.0.get(), 7);
+    assert_eq!(
+        Locks::new([lock.clone()])
+            .run(async |_| NoDebug(7))
+            .await?
+            .0,
+        7
+    );
+    assert_eq!(
+        lock.run(async |_| Page(&number))
+            .await
+            .map_err(Error::from)?
+            .0
+            .get(),
+        7
+    );
+    assert_eq!(
+        Locks::new([lock])
+            .run(async |_| Page(&number))
+            .await
+            .map_err(PartError::from)?
+            .0
+            .get(),
+        7
+    );
     Ok(())
 }
 
@@ -99,10 +133,22 @@ async fn work_runs_in_a_spawned_task() {
     let task = tokio::spawn(async {
         let (manager, names, patience) = (manager(), vec!["a".to_owned()], Duration::from_secs(1));
         assert!(manager.lock("a").run(|_: &Lease| async { true }).await?);
-        assert!(manager.lock_all(&names).run_within(patience, async |lease| lease.is_valid()).await?);
-        assert!(manager.lock_any(&names).run_within(patience, async |lease| lease.is_valid()).await?);
+        assert!(
+            manager
+                .lock_all(&names)
+                .run_within(patience, async |lease| lease.is_valid())
+                .await?
+        );
+        assert!(
+            manager
+                .lock_any(&names)
+                .run_within(patience, async |lease| lease.is_valid())
+                .await?
+        );
         let locks = Locks::new([manager.lock("a")]);
-        locks.run_within(patience, async |leases| leases.extend(patience).await).await??;
+        locks
+            .run_within(patience, async |leases| leases.extend(patience).await)
+            .await??;
         Ok::<_, Error>(())
     });
     task.await.unwrap().unwrap();

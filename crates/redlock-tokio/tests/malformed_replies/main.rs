@@ -1,6 +1,11 @@
 //! A server that sends 10,000 malformed replies: nothing panics, and no lease is held that it did not grant.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a test fails by panicking"
+)]
 
 mod mutate;
 mod reply;
@@ -36,12 +41,16 @@ fn malformed_replies_grant_no_lease() {
     let watch = Stopwatch::start();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let (replies, counts) = runtime.block_on(async {
-        let asking: Vec<_> = (0..SERVERS as u64).map(|number| tokio::spawn(ask(SEED + number))).collect();
+        let asking: Vec<_> = (0..SERVERS as u64)
+            .map(|number| tokio::spawn(ask(SEED + number)))
+            .collect();
         let (mut replies, mut counts) = (0, Counts::new());
         for asked in asking {
             let (sent, results) = asked.await.unwrap();
             replies += sent;
-            results.into_iter().for_each(|(what, times)| *counts.entry(what).or_default() += times);
+            results
+                .into_iter()
+                .for_each(|(what, times)| *counts.entry(what).or_default() += times);
         }
         (replies, counts)
     });
@@ -58,7 +67,10 @@ fn malformed_replies_grant_no_lease() {
         "not extended",
         "released",
     ] {
-        assert!(counts.get(what).is_some_and(|&times| times > 5), "{what}: {counts:?}");
+        assert!(
+            counts.get(what).is_some_and(|&times| times > 5),
+            "{what}: {counts:?}"
+        );
     }
 }
 
@@ -76,14 +88,24 @@ async fn ask(seed: u64) -> (usize, Counts) {
     let mut counts = Counts::new();
     for round in 0.. {
         // On a busy machine the node often counts as down, and then nothing is sent.
-        let extended = if compares { "extended by a command" } else { "extended by a script" };
-        if server.replies() >= REPLIES / SERVERS && counts.get(extended).is_some_and(|&times| times > 2) {
+        let extended = if compares {
+            "extended by a command"
+        } else {
+            "extended by a script"
+        };
+        if server.replies() >= REPLIES / SERVERS
+            && counts.get(extended).is_some_and(|&times| times > 2)
+        {
             break;
         }
         let mut count = |what| *counts.entry(what).or_default() += 1;
         // If the node counts as down, nothing is sent.
         let lock = manager.lock("malformed");
-        let lock = if round % 2 == 0 { lock } else { lock.fencing("fence") };
+        let lock = if round % 2 == 0 {
+            lock
+        } else {
+            lock.fencing("fence")
+        };
         let lease = match lock.acquire().await {
             Ok(lease) => lease,
             Err(Error::NotAcquired(_)) => {
@@ -94,9 +116,16 @@ async fn ask(seed: u64) -> (usize, Counts) {
             Err(other) => panic!("{other}"),
         };
         let token = lease.token().to_hex().as_str().to_owned();
-        let grant = server.grant_of(&token).expect("the server has got the command");
+        let grant = server
+            .grant_of(&token)
+            .expect("the server has got the command");
         if let Some(fence) = lease.fencing_token() {
-            assert_eq!(grant.fenced(), Some(fence.get()), "held by {}", escaped(&grant.bytes));
+            assert_eq!(
+                grant.fenced(),
+                Some(fence.get()),
+                "held by {}",
+                escaped(&grant.bytes)
+            );
             count("fenced");
         } else {
             assert!(grant.is_grant(), "held by {}", escaped(&grant.bytes));
@@ -105,13 +134,19 @@ async fn ask(seed: u64) -> (usize, Counts) {
         let before = lease.valid_for();
         match lease.extend(Duration::from_secs(60)).await {
             Ok(()) => {
-                let yes = server.extension_of(&token).expect("the server has got the command");
+                let yes = server
+                    .extension_of(&token)
+                    .expect("the server has got the command");
                 let is_yes = if compares { yes.is_ok() } else { yes.is_one() };
                 assert!(is_yes, "extended by {}", escaped(&yes.bytes));
                 count(extended);
             }
             Err(_) => {
-                assert!(lease.valid_for() <= before, "{:?} after {before:?}", lease.valid_for());
+                assert!(
+                    lease.valid_for() <= before,
+                    "{:?} after {before:?}",
+                    lease.valid_for()
+                );
                 count("not extended");
             }
         }

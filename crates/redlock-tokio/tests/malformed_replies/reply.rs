@@ -24,7 +24,10 @@ impl SentReply {
 
     /// The fencing token, from an integer or a text.
     pub(crate) fn fenced(&self) -> Option<u64> {
-        let number = self.number().or_else(|| self.digits()).filter(|&number| number > 0)?;
+        let number = self
+            .number()
+            .or_else(|| self.digits())
+            .filter(|&number| number > 0)?;
         u64::try_from(number).ok()
     }
 
@@ -52,21 +55,32 @@ impl SentReply {
         };
         let (length, rest) = line(rest)?;
         let text = rest.get(..length.parse().ok()?)?;
-        if plain { Some(text) } else { text.splitn(2, |byte| *byte == b':').nth(1) }
+        if plain {
+            Some(text)
+        } else {
+            text.splitn(2, |byte| *byte == b':').nth(1)
+        }
     }
 
     /// The number in a text.
     fn digits(&self) -> Option<i128> {
         let digits = self.text()?;
         let canonical = digits.iter().all(u8::is_ascii_digit) && !digits.starts_with(b"0");
-        std::str::from_utf8(digits).ok().filter(|_| canonical)?.parse().ok()
+        std::str::from_utf8(digits)
+            .ok()
+            .filter(|_| canonical)?
+            .parse()
+            .ok()
     }
 }
 
 /// Splits off the first line. Like the `redis` crate, it ignores blanks around a number.
 fn line(bytes: &[u8]) -> Option<(&str, &[u8])> {
     let end = bytes.windows(2).position(|pair| pair == b"\r\n")?;
-    Some((std::str::from_utf8(&bytes[..end]).ok()?.trim(), &bytes[end + 2..]))
+    Some((
+        std::str::from_utf8(&bytes[..end]).ok()?.trim(),
+        &bytes[end + 2..],
+    ))
 }
 
 /// An attribute, which may precede any reply.

@@ -34,7 +34,10 @@ impl MalformedServer {
     /// With `compares` the server has the compare commands and refuses scripts with one key; otherwise it is the other
     /// way round.
     pub(crate) fn start(seed: u64, compares: bool) -> Self {
-        let record = Arc::new(Mutex::new(Record { compares, ..Record::default() }));
+        let record = Arc::new(Mutex::new(Record {
+            compares,
+            ..Record::default()
+        }));
         let (kept, mut random) = (Arc::clone(&record), Random::new(seed));
         let server = FakeServer::with_handler(move |connection, words| {
             kept.lock().unwrap().reply(connection, words, &mut random)
@@ -75,11 +78,16 @@ impl Record {
         if self.incomplete.contains(&connection) {
             return FakeReply::Bytes(Vec::new());
         }
-        let is_compare_command =
-            words[0] == b"DELIFEQ" || words[0] == b"DELEX" || words.iter().any(|word| word == b"IFEQ");
+        let is_compare_command = words[0] == b"DELIFEQ"
+            || words[0] == b"DELEX"
+            || words.iter().any(|word| word == b"IFEQ");
         let is_script_with_one_key =
             words[0].starts_with(b"EVAL") && words.get(2).is_some_and(|keys| keys == b"1");
-        let is_refused = if self.compares { is_script_with_one_key } else { is_compare_command };
+        let is_refused = if self.compares {
+            is_script_with_one_key
+        } else {
+            is_compare_command
+        };
         if is_refused {
             let refusal: &[u8] = match &words[0][..] {
                 b"SET" => b"-ERR syntax error\r\n",
@@ -95,7 +103,9 @@ impl Record {
         if words[0].starts_with(b"EVAL") && !matches!(&words[2][..], b"1" | b"2") {
             return FakeReply::Bytes(b"-NOPERM no joined deletes\r\n".to_vec());
         }
-        let token = words.iter().find(|word| word.len() == 40 && *word != &words[1]);
+        let token = words
+            .iter()
+            .find(|word| word.len() == 40 && *word != &words[1]);
         let token = String::from_utf8(token.unwrap().clone()).unwrap();
         // The client repeats a delete until its reply is valid. Only the first reply is malformed, because the repeated
         // deletes of all leases would otherwise break each new connection.
@@ -109,7 +119,9 @@ impl Record {
             _ => b":1\r\n",
         };
         let bytes = mutate(right, random);
-        let reply = SentReply { bytes: bytes.clone() };
+        let reply = SentReply {
+            bytes: bytes.clone(),
+        };
         if acquires {
             self.grants.insert(token, reply);
         } else if extends {

@@ -45,7 +45,14 @@ fn compare(cluster: &Cluster, rounds: usize) -> Result<(), Failure> {
         measured.push([rates[0], rates[1], rates[1] / rates[0]]);
     }
     let [floor, redlock, ratio] = [0, 1, 2].map(|column| {
-        quantile(&mut measured.iter().map(|round| round[column]).collect::<Vec<_>>(), 50).unwrap_or(f64::NAN)
+        quantile(
+            &mut measured
+                .iter()
+                .map(|round| round[column])
+                .collect::<Vec<_>>(),
+            50,
+        )
+        .unwrap_or(f64::NAN)
     });
     println!("\n{CYCLES}, cycles/s: floor {floor:.0}, redlock {redlock:.0} ({ratio:.2})");
     Ok(())
@@ -60,8 +67,13 @@ enum Client {
 
 impl Client {
     async fn bare(cluster: &Cluster) -> Result<Self, Failure> {
-        let mut connection = ClusterClient::new(cluster.urls())?.get_async_connection().await?;
-        let digest = Script::new(COMPARE_AND_DELETE).prepare_invoke().load_async(&mut connection).await?;
+        let mut connection = ClusterClient::new(cluster.urls())?
+            .get_async_connection()
+            .await?;
+        let digest = Script::new(COMPARE_AND_DELETE)
+            .prepare_invoke()
+            .load_async(&mut connection)
+            .await?;
         Ok(Self::Bare(connection, digest))
     }
 
@@ -78,15 +90,32 @@ impl Client {
                 Ok::<_, Failure>(())
             });
         }
-        tasks.join_all().await.into_iter().collect::<Result<(), _>>()?;
+        tasks
+            .join_all()
+            .await
+            .into_iter()
+            .collect::<Result<(), _>>()?;
         Ok(f64::from(TASKS * cycles) / started.elapsed().as_secs_f64())
     }
 
     async fn cycle(&mut self, key: &str) -> Result<(), Failure> {
         match self {
             Self::Bare(connection, digest) => {
-                cmd("SET").arg(key).arg(TOKEN).arg("NX").arg("PX").arg(30_000).exec_async(connection).await?;
-                cmd("EVALSHA").arg(&*digest).arg(1).arg(key).arg(TOKEN).exec_async(connection).await?;
+                cmd("SET")
+                    .arg(key)
+                    .arg(TOKEN)
+                    .arg("NX")
+                    .arg("PX")
+                    .arg(30_000)
+                    .exec_async(connection)
+                    .await?;
+                cmd("EVALSHA")
+                    .arg(&*digest)
+                    .arg(1)
+                    .arg(key)
+                    .arg(TOKEN)
+                    .exec_async(connection)
+                    .await?;
             }
             Self::Redlock(manager) => manager.lock(key).acquire().await?.release().await?,
         }

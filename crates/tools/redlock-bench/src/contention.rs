@@ -35,7 +35,13 @@ impl Contention {
 
     const fn new(name: &'static str, nodes: usize, workers: usize, seconds: u64) -> Self {
         let duration = Duration::from_secs(seconds);
-        Self { name, nodes, workers, duration, long: seconds >= 60 }
+        Self {
+            name,
+            nodes,
+            workers,
+            duration,
+            long: seconds >= 60,
+        }
     }
 
     pub(crate) fn run(&self, servers: &[Server]) -> Result<(), Failure> {
@@ -49,7 +55,11 @@ impl Contention {
                     running.start(&worker, HOLD, span.clone());
                 }
                 let summary = Summary::of(running.finish().await?, self.workers, span)?;
-                self.print(kind.name(), summary, command_count::executed(servers)? - before);
+                self.print(
+                    kind.name(),
+                    summary,
+                    command_count::executed(servers)? - before,
+                );
             }
             Ok(())
         })
@@ -57,7 +67,14 @@ impl Contention {
 
     fn print(&self, library: &str, summary: Summary, commands: u64) {
         let seconds = self.duration.as_secs_f64();
-        let Summary { acquisitions, changes, longest_wait, least_wins, most_wins, .. } = summary;
+        let Summary {
+            acquisitions,
+            changes,
+            longest_wait,
+            least_wins,
+            most_wins,
+            ..
+        } = summary;
         // There is no change if at most one worker acquired the lease.
         let commands = commands as f64 / changes.max(1) as f64;
         println!(

@@ -9,7 +9,11 @@ use crate::failure::Failure;
 pub(crate) fn program() -> Result<PathBuf, Failure> {
     let program = std::env::current_exe()?.with_file_name("redlock-bench-core");
     if !program.is_file() {
-        return Err(format!("{} was not built: run `cargo xtask bench`", program.display()).into());
+        return Err(format!(
+            "{} was not built: run `cargo xtask bench`",
+            program.display()
+        )
+        .into());
     }
     Ok(program)
 }
@@ -17,7 +21,11 @@ pub(crate) fn program() -> Result<PathBuf, Failure> {
 /// Runs it. It prints a line for each kind of round.
 pub(crate) fn measure() -> Result<(), Failure> {
     let status = Command::new(program()?).status()?;
-    if status.success() { Ok(()) } else { Err(format!("redlock-bench-core: {status}").into()) }
+    if status.success() {
+        Ok(())
+    } else {
+        Err(format!("redlock-bench-core: {status}").into())
+    }
 }
 
 pub(crate) const HEAD: &str = "\

@@ -21,18 +21,24 @@ pub(crate) fn count(check: bool) -> Result<(), Failure> {
     if check {
         let recorded: f64 = read_record(RECORD).ok_or("no figure on record")?;
         if core > recorded * TOLERANCE {
-            return Err(
-                format!("the core takes {core:.0} instructions a cycle; {recorded} are on record").into()
-            );
+            return Err(format!(
+                "the core takes {core:.0} instructions a cycle; {recorded} are on record"
+            )
+            .into());
         }
         println!("(on record: {recorded})");
         return Ok(());
     }
-    let [server] = &servers(1)?[..] else { return Err("one node".into()) };
+    let [server] = &servers(1)?[..] else {
+        return Err("one node".into());
+    };
     for (tasks, few, many) in [(1, 200, 1_200), (64, 5, 25)] {
         for kind in [Kind::Baseline, Kind::Redlock] {
             let cycle = count_cycle(kind, tasks, [few, many], server)?;
-            print(&format!("{}: a cycle, 1 node, {tasks} at once", kind.name()), cycle);
+            print(
+                &format!("{}: a cycle, 1 node, {tasks} at once", kind.name()),
+                cycle,
+            );
         }
     }
     Ok(())
@@ -45,7 +51,10 @@ pub(crate) fn main(arguments: &[String]) -> Result<(), Failure> {
     };
     let (tasks, cycles): (usize, usize) = (tasks.parse()?, cycles.parse()?);
     in_one_thread(async {
-        let kind = Kind::ALL.into_iter().find(|it| it.name() == kind).ok_or("no such subject")?;
+        let kind = Kind::ALL
+            .into_iter()
+            .find(|it| it.name() == kind)
+            .ok_or("no such subject")?;
         let subject = Subject::new(kind, std::slice::from_ref(url)).await?;
         let mut running = tokio::task::JoinSet::new();
         for task in 0..tasks {
@@ -70,17 +79,32 @@ fn count_core() -> Result<f64, Failure> {
     let [few, many] = [1_000_u32, 11_000];
     let run = |times: u32| {
         run_callgrind(Command::new("valgrind"), |valgrind| {
-            Ok(valgrind.arg(core_program::program()?).args(["repeat", &times.to_string()]))
+            Ok(valgrind
+                .arg(core_program::program()?)
+                .args(["repeat", &times.to_string()]))
         })
     };
     Ok((run(many)? - run(few)?) / f64::from(many - few))
 }
 
-fn count_cycle(kind: Kind, tasks: u32, [few, many]: [u32; 2], server: &Server) -> Result<f64, Failure> {
-    let [url] = &urls(std::slice::from_ref(server))[..] else { return Err("one node".into()) };
+fn count_cycle(
+    kind: Kind,
+    tasks: u32,
+    [few, many]: [u32; 2],
+    server: &Server,
+) -> Result<f64, Failure> {
+    let [url] = &urls(std::slice::from_ref(server))[..] else {
+        return Err("one node".into());
+    };
     let run = |cycles: u32| {
         run_callgrind(Command::new("valgrind"), |valgrind| {
-            let arguments = [ROLE, kind.name(), &tasks.to_string(), &cycles.to_string(), url];
+            let arguments = [
+                ROLE,
+                kind.name(),
+                &tasks.to_string(),
+                &cycles.to_string(),
+                url,
+            ];
             Ok(valgrind.arg(std::env::current_exe()?).args(arguments))
         })
     };
@@ -95,7 +119,9 @@ fn run_callgrind(
     valgrind.args(["--tool=callgrind", "--callgrind-out-file=/dev/null"]);
     let output = arguments(&mut valgrind)?.output()?;
     let report = String::from_utf8_lossy(&output.stderr);
-    let collected = report.lines().find_map(|line| line.split_once("Collected : ")?.1.trim().parse().ok());
+    let collected = report
+        .lines()
+        .find_map(|line| line.split_once("Collected : ")?.1.trim().parse().ok());
     match collected {
         Some(collected) if output.status.success() => Ok(collected),
         _ => Err(format!("{valgrind:?}: {}\n{report}", output.status).into()),
@@ -108,7 +134,12 @@ fn print(name: &str, instructions: f64) {
 
 /// Reads the figure on record, which is on the first line without `#`.
 fn read_record(record: &str) -> Option<f64> {
-    record.lines().find(|line| !line.starts_with('#'))?.trim().parse().ok()
+    record
+        .lines()
+        .find(|line| !line.starts_with('#'))?
+        .trim()
+        .parse()
+        .ok()
 }
 
 /// The first argument of the process that is counted.

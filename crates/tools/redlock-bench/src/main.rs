@@ -76,7 +76,9 @@ fn run(options: &Options) -> Result<(), Failure> {
             }
             Group::Held if options.wants(group, held::NAME, true) => {
                 println!("\n{}", held::HEAD);
-                let [server] = &servers(1)?[..] else { return Err("one node".into()) };
+                let [server] = &servers(1)?[..] else {
+                    return Err("one node".into());
+                };
                 held::run(server)?;
             }
             Group::Held | Group::Core => {}
@@ -95,7 +97,10 @@ fn cycles(options: &Options) -> Result<(), Failure> {
     let mut rows = Vec::new();
     for workload in Workload::ALL.iter().filter(|workload| wanted(workload)) {
         head.print();
-        rows.push((workload.name, cycles::compare(workload, &servers(workload.nodes)?, rounds)?));
+        rows.push((
+            workload.name,
+            cycles::compare(workload, &servers(workload.nodes)?, rounds)?,
+        ));
     }
     if rows.len() == Workload::ALL.len() {
         plots::svg::save("cycles.svg", &plots::cycles::draw(&rows)?)?;

@@ -80,16 +80,26 @@ impl Options {
         let mut options = Self::default();
         let mut words = words.iter();
         while let Some(word) = words.next() {
-            let mut value = || words.next().cloned().ok_or_else(|| format!("{word} needs a value"));
+            let mut value = || {
+                words
+                    .next()
+                    .cloned()
+                    .ok_or_else(|| format!("{word} needs a value"))
+            };
             match word.as_str() {
                 // Scripts may name this group as released states do.
-                "--only" => options.only = Some(value()?.replace("hand-over", Group::HolderChange.name())),
+                "--only" => {
+                    options.only = Some(value()?.replace("hand-over", Group::HolderChange.name()))
+                }
                 "--long" => options.long = true,
                 "--instructions" => options.instructions = true,
                 "--check" => options.check = true,
                 rounds if options.rounds.is_none() && !rounds.starts_with('-') => {
-                    options.rounds =
-                        Some(rounds.parse().map_err(|_| format!("not a number of rounds: {rounds}"))?);
+                    options.rounds = Some(
+                        rounds
+                            .parse()
+                            .map_err(|_| format!("not a number of rounds: {rounds}"))?,
+                    );
                 }
                 _ => return Err(format!("bench has no option {word}").into()),
             }
@@ -109,7 +119,9 @@ impl Options {
     pub(crate) fn wants(&self, group: Group, workload: &str, long: bool) -> bool {
         let is_long = long && !self.long;
         match &self.only {
-            Some(only) if group == Group::Held => group.name().contains(only) || workload.contains(only),
+            Some(only) if group == Group::Held => {
+                group.name().contains(only) || workload.contains(only)
+            }
             Some(only) => !is_long && (group.name().contains(only) || workload.contains(only)),
             None => !is_long,
         }
@@ -135,11 +147,20 @@ mod tests {
 
     #[test]
     fn unknown_arguments_are_named() {
-        assert_eq!(parse("--lnog"), Err("bench has no option --lnog".to_owned()));
+        assert_eq!(
+            parse("--lnog"),
+            Err("bench has no option --lnog".to_owned())
+        );
         assert_eq!(parse("3 4"), Err("bench has no option 4".to_owned()));
-        assert_eq!(parse("many"), Err("not a number of rounds: many".to_owned()));
+        assert_eq!(
+            parse("many"),
+            Err("not a number of rounds: many".to_owned())
+        );
         assert_eq!(parse("--only"), Err("--only needs a value".to_owned()));
-        assert_eq!(parse("--check"), Err("--check needs --instructions".to_owned()));
+        assert_eq!(
+            parse("--check"),
+            Err("--check needs --instructions".to_owned())
+        );
     }
 
     #[test]
@@ -149,12 +170,37 @@ mod tests {
         assert!(!wants("", Group::Held, "10000 leases", true));
         assert!(wants("--long", Group::Held, "10000 leases", true));
         assert!(wants("--only held", Group::Held, "10000 leases", true));
-        assert!(wants("--only hand-over", Group::HolderChange, "one process, 1 node", false));
+        assert!(wants(
+            "--only hand-over",
+            Group::HolderChange,
+            "one process, 1 node",
+            false
+        ));
         assert!(!wants("--only held", Group::Cycles, "alone, 1 node", false));
         assert!(wants("--only alone", Group::Cycles, "alone, 1 node", false));
-        assert!(!wants("--only contention", Group::Contention, "8 tasks, 60 s", true));
-        assert!(!wants("--only tasks", Group::Contention, "8 tasks, 60 s", true));
-        assert!(wants("--only 60 --long", Group::Contention, "8 tasks, 60 s", true));
-        assert!(!wants("--only 60 --long", Group::Contention, "8 tasks, 1 node", false));
+        assert!(!wants(
+            "--only contention",
+            Group::Contention,
+            "8 tasks, 60 s",
+            true
+        ));
+        assert!(!wants(
+            "--only tasks",
+            Group::Contention,
+            "8 tasks, 60 s",
+            true
+        ));
+        assert!(wants(
+            "--only 60 --long",
+            Group::Contention,
+            "8 tasks, 60 s",
+            true
+        ));
+        assert!(!wants(
+            "--only 60 --long",
+            Group::Contention,
+            "8 tasks, 1 node",
+            false
+        ));
     }
 }

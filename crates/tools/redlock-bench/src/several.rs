@@ -22,17 +22,30 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
             let (runtime, servers) = (Threads::All.runtime()?, servers(count)?);
             let by_hand = runtime.block_on(two_locks(&urls(&servers), clients, false))?;
             let together = runtime.block_on(two_locks(&urls(&servers), clients, true))?;
-            println!("{name:<40} | {HOLDS} holds in {together:.2?}, one lock after the other {by_hand:.2?}");
+            println!(
+                "{name:<40} | {HOLDS} holds in {together:.2?}, one lock after the other {by_hand:.2?}"
+            );
         }
     }
-    let rows =
-        [(true, 100, 100), (true, 1, 10_000), (true, 10_000, 8), (false, 10_000, 1), (false, 10_000, 10_000)];
+    let rows = [
+        (true, 100, 100),
+        (true, 1, 10_000),
+        (true, 10_000, 8),
+        (false, 10_000, 1),
+        (false, 10_000, 10_000),
+    ];
     for (is_any, callers, resources) in rows {
-        let name =
-            format!("{}, {callers} callers, {resources} resources", if is_any { "lock_any" } else { "lock" });
+        let name = format!(
+            "{}, {callers} callers, {resources} resources",
+            if is_any { "lock_any" } else { "lock" }
+        );
         if options.wants(Group::Several, &name, false) {
-            let row =
-                Threads::All.runtime()?.block_on(wait_in_vain(&servers(1)?, is_any, callers, resources))?;
+            let row = Threads::All.runtime()?.block_on(wait_in_vain(
+                &servers(1)?,
+                is_any,
+                callers,
+                resources,
+            ))?;
             println!("{name:<40} | {row}");
         }
     }
@@ -40,23 +53,41 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
 }
 
 /// Lets clients with managers of their own hold two locks for 2 ms. With two servers, each has one of the locks.
-async fn two_locks(urls: &[String], clients: usize, is_together: bool) -> Result<Duration, Failure> {
+async fn two_locks(
+    urls: &[String],
+    clients: usize,
+    is_together: bool,
+) -> Result<Duration, Failure> {
     let (started, mut tasks) = (Instant::now(), JoinSet::new());
     for _ in 0..clients {
-        let (a, b) = (manager(&urls[..1])?.lock("a"), manager(&urls[urls.len() - 1..])?.lock("b"));
+        let (a, b) = (
+            manager(&urls[..1])?.lock("a"),
+            manager(&urls[urls.len() - 1..])?.lock("b"),
+        );
         tasks.spawn(async move {
             for _ in 0..HOLDS / clients {
                 let _leases = if is_together {
-                    Vec::from_iter(Locks::new([b.clone(), a.clone()]).acquire_within(PATIENCE).await?)
+                    Vec::from_iter(
+                        Locks::new([b.clone(), a.clone()])
+                            .acquire_within(PATIENCE)
+                            .await?,
+                    )
                 } else {
-                    vec![a.acquire_within(PATIENCE).await?, b.acquire_within(PATIENCE).await?]
+                    vec![
+                        a.acquire_within(PATIENCE).await?,
+                        b.acquire_within(PATIENCE).await?,
+                    ]
                 };
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
             Ok::<_, Error>(())
         });
     }
-    tasks.join_all().await.into_iter().collect::<Result<(), _>>()?;
+    tasks
+        .join_all()
+        .await
+        .into_iter()
+        .collect::<Result<(), _>>()?;
     Ok(started.elapsed())
 }
 
@@ -67,18 +98,29 @@ async fn wait_in_vain(
     callers: usize,
     resources: usize,
 ) -> Result<String, Failure> {
-    let names: Vec<_> = (0..resources).map(|number| format!("slot:{number}")).collect();
+    let names: Vec<_> = (0..resources)
+        .map(|number| format!("slot:{number}"))
+        .collect();
     let (other, manager) = (manager(&urls(servers))?, manager(&urls(servers))?);
-    let _taken = Locks::new(names.iter().map(|name| other.lock(&**name))).acquire_within(PATIENCE).await?;
-    let held =
-        manager.lock("held").ttl(Duration::from_secs(2)).auto_renew(Renewal::ThirdOfTtl).acquire().await?;
+    let _taken = Locks::new(names.iter().map(|name| other.lock(&**name)))
+        .acquire_within(PATIENCE)
+        .await?;
+    let held = manager
+        .lock("held")
+        .ttl(Duration::from_secs(2))
+        .auto_renew(Renewal::ThirdOfTtl)
+        .acquire()
+        .await?;
     let (before, started, mut tasks) = (executed(servers)?, Instant::now(), JoinSet::new());
     let any = manager.lock_any(names.clone());
     for name in names.iter().cycle().take(callers) {
         let (any, one) = (any.clone(), manager.lock(&**name));
         tasks.spawn(async move {
-            let waited =
-                if is_any { any.acquire_within(PATIENCE).await } else { one.acquire_within(PATIENCE).await };
+            let waited = if is_any {
+                any.acquire_within(PATIENCE).await
+            } else {
+                one.acquire_within(PATIENCE).await
+            };
             usize::from(matches!(waited, Err(Error::NotAcquired(failure)) if failure.is_taken()))
         });
     }

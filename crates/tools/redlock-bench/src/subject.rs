@@ -119,7 +119,9 @@ impl Baseline {
         for url in urls {
             let config = redis::AsyncConnectionConfig::new().set_response_timeout(None);
             let client = redis::Client::open(url.clone())?;
-            let mut connection = client.get_multiplexed_async_connection_with_config(&config).await?;
+            let mut connection = client
+                .get_multiplexed_async_connection_with_config(&config)
+                .await?;
             release.prepare_invoke().load_async(&mut connection).await?;
             nodes.push(connection);
         }
@@ -128,13 +130,22 @@ impl Baseline {
 
     async fn acquire(&self, resource: &str) -> Result<Replies, Failure> {
         let mut command = redis::cmd("SET");
-        command.arg(resource).arg(TOKEN).arg("NX").arg("PX").arg(30_000);
+        command
+            .arg(resource)
+            .arg(TOKEN)
+            .arg("NX")
+            .arg("PX")
+            .arg(30_000);
         self.until_quorum(command, &Value::Okay).await
     }
 
     async fn release(&self, resource: &str) -> Result<Replies, Failure> {
         let mut command = redis::cmd("EVALSHA");
-        command.arg(self.release.get_hash()).arg(1).arg(resource).arg(TOKEN);
+        command
+            .arg(self.release.get_hash())
+            .arg(1)
+            .arg(resource)
+            .arg(TOKEN);
         self.until_quorum(command, &Value::Int(1)).await
     }
 

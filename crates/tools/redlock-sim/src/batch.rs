@@ -39,7 +39,10 @@ impl Batch {
     #[must_use]
     pub fn run(&self) -> Findings {
         let (next, stop) = (AtomicU64::new(0), AtomicBool::new(false));
-        let findings = Mutex::new(Findings { summary: Summary::default(), violation: None });
+        let findings = Mutex::new(Findings {
+            summary: Summary::default(),
+            violation: None,
+        });
         let threads = thread::available_parallelism().map_or(1, NonZeroUsize::get);
         thread::scope(|scope| {
             for _ in 0..threads {
@@ -51,23 +54,39 @@ impl Batch {
                         }
                         let chunk = self.run_chunk(begin, self.seeds.min(begin + CHUNK));
                         stop.fetch_or(chunk.violation.is_some(), Ordering::Relaxed);
-                        findings.lock().unwrap_or_else(std::sync::PoisonError::into_inner).add(chunk);
+                        findings
+                            .lock()
+                            .unwrap_or_else(std::sync::PoisonError::into_inner)
+                            .add(chunk);
                     }
                 });
             }
         });
-        findings.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner)
+        findings
+            .into_inner()
+            .unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
     fn run_chunk(&self, begin: u64, end: u64) -> Findings {
         let mut summary = Summary::default();
         for offset in begin..end {
-            match run(Scenario::from_seed(self.from.wrapping_add(offset), self.mode)) {
+            match run(Scenario::from_seed(
+                self.from.wrapping_add(offset),
+                self.mode,
+            )) {
                 Ok(one) => summary.add(&one),
-                Err(violation) => return Findings { summary, violation: Some(violation) },
+                Err(violation) => {
+                    return Findings {
+                        summary,
+                        violation: Some(violation),
+                    };
+                }
             }
         }
-        Findings { summary, violation: None }
+        Findings {
+            summary,
+            violation: None,
+        }
     }
 }
 

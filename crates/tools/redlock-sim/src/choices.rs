@@ -21,16 +21,20 @@ impl Choices {
     /// Reads the choices from bytes. When these are used up, each further choice is the quietest one: see
     /// [`below`](Self::below).
     pub(crate) fn from_bytes(bytes: &[u8]) -> Self {
-        Self(Source::Bytes { bytes: bytes.to_vec(), read: 0 })
+        Self(Source::Bytes {
+            bytes: bytes.to_vec(),
+            read: 0,
+        })
     }
 
     /// Derives another sequence from the same origin. This one does not change. Bytes are read backwards.
     pub(crate) fn fork(&self) -> Self {
         Self(match &self.0 {
             Source::Seed(state) => Source::Seed(mix(state ^ 0x0a9a_2700_c401_ce50)),
-            Source::Bytes { bytes, .. } => {
-                Source::Bytes { bytes: bytes.iter().rev().copied().collect(), read: 0 }
-            }
+            Source::Bytes { bytes, .. } => Source::Bytes {
+                bytes: bytes.iter().rev().copied().collect(),
+                read: 0,
+            },
         })
     }
 
@@ -49,11 +53,18 @@ impl Choices {
                     257..=65_536 => 2,
                     _ => 4,
                 };
-                let word =
-                    bytes.iter().skip(*read).take(width).fold(0, |word, byte| word << 8 | u64::from(*byte));
+                let word = bytes
+                    .iter()
+                    .skip(*read)
+                    .take(width)
+                    .fold(0, |word, byte| word << 8 | u64::from(*byte));
                 let complete = *read + width <= bytes.len();
                 *read = (*read + width).min(bytes.len());
-                if complete { scale(word, 8 * width as u32, bound) } else { 0 }
+                if complete {
+                    scale(word, 8 * width as u32, bound)
+                } else {
+                    0
+                }
             }
         }
     }
@@ -100,7 +111,9 @@ mod tests {
     fn same_seed_gives_same_choices() {
         let draw = |seed| {
             let mut choices = Choices::from_seed(seed);
-            (0..20).map(|_| choices.below(1_000_000)).collect::<Vec<_>>()
+            (0..20)
+                .map(|_| choices.below(1_000_000))
+                .collect::<Vec<_>>()
         };
         assert_eq!(draw(1), draw(1));
         assert_ne!(draw(1), draw(2));

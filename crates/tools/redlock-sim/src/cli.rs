@@ -29,13 +29,21 @@ pub(crate) enum Command {
 
 impl Command {
     pub(crate) fn parse(args: impl IntoIterator<Item = String>) -> Result<Self, String> {
-        let mut batch = Batch { from: 0, seeds: DEFAULT_SEEDS, mode: Mode::Sound };
+        let mut batch = Batch {
+            from: 0,
+            seeds: DEFAULT_SEEDS,
+            mode: Mode::Sound,
+        };
         let (mut only, mut trace) = (None, false);
         let mut args = args.into_iter();
         while let Some(arg) = args.next() {
             let mut value = || args.next().ok_or_else(|| format!("{arg} needs a value"));
             match arg.as_str() {
-                "--seeds" => batch.seeds = value()?.parse().map_err(|error| format!("{arg}: {error}"))?,
+                "--seeds" => {
+                    batch.seeds = value()?
+                        .parse()
+                        .map_err(|error| format!("{arg}: {error}"))?
+                }
                 "--from" => batch.from = parse_seed(&value()?)?,
                 "--seed" => only = Some(parse_seed(&value()?)?),
                 "--mode" => batch.mode = value()?.parse()?,
@@ -45,7 +53,11 @@ impl Command {
             }
         }
         match only {
-            Some(seed) => Ok(Self::Show { seed, mode: batch.mode, trace }),
+            Some(seed) => Ok(Self::Show {
+                seed,
+                mode: batch.mode,
+                trace,
+            }),
             None if trace => Err("--trace needs --seed: one scenario at a time".to_owned()),
             None => Ok(Self::Run(batch)),
         }
@@ -54,8 +66,11 @@ impl Command {
 
 /// Parses a decimal number, or the first 16 digits of a hexadecimal one.
 fn parse_seed(text: &str) -> Result<u64, String> {
-    let hexadecimal = || u64::from_str_radix(text.trim_start_matches("0x").get(..16).unwrap_or(text), 16);
-    text.parse().or_else(|_| hexadecimal()).map_err(|_| format!("{text} is no seed"))
+    let hexadecimal =
+        || u64::from_str_radix(text.trim_start_matches("0x").get(..16).unwrap_or(text), 16);
+    text.parse()
+        .or_else(|_| hexadecimal())
+        .map_err(|_| format!("{text} is no seed"))
 }
 
 #[cfg(test)]
@@ -70,12 +85,27 @@ mod tests {
     fn options_are_parsed() {
         assert!(matches!(
             parse(""),
-            Ok(Command::Run(Batch { from: 0, seeds: DEFAULT_SEEDS, mode: Mode::Sound }))
+            Ok(Command::Run(Batch {
+                from: 0,
+                seeds: DEFAULT_SEEDS,
+                mode: Mode::Sound
+            }))
         ));
-        assert!(matches!(parse("--from 7 --seeds 9"), Ok(Command::Run(Batch { from: 7, seeds: 9, .. }))));
+        assert!(matches!(
+            parse("--from 7 --seeds 9"),
+            Ok(Command::Run(Batch {
+                from: 7,
+                seeds: 9,
+                ..
+            }))
+        ));
         assert!(matches!(
             parse("--seed 7 --mode one-token --trace"),
-            Ok(Command::Show { seed: 7, mode: Mode::OneToken, trace: true })
+            Ok(Command::Show {
+                seed: 7,
+                mode: Mode::OneToken,
+                trace: true
+            })
         ));
         assert!(matches!(parse("--seeds 4 --help"), Ok(Command::Help)));
     }
@@ -91,13 +121,20 @@ mod tests {
         ] {
             assert_eq!(parse(line).unwrap_err(), message);
         }
-        assert!(parse("--mode none").unwrap_err().starts_with("no such mode: none; there are sound, "));
+        assert!(
+            parse("--mode none")
+                .unwrap_err()
+                .starts_with("no such mode: none; there are sound, ")
+        );
     }
 
     #[test]
     fn commit_hash_is_a_seed() {
         assert_eq!(parse_seed("17"), Ok(17));
-        assert_eq!(parse_seed("f6c1a204212929ebd02427478be930550c83c5ce"), Ok(0xf6c1_a204_2129_29eb));
+        assert_eq!(
+            parse_seed("f6c1a204212929ebd02427478be930550c83c5ce"),
+            Ok(0xf6c1_a204_2129_29eb)
+        );
         assert_eq!(parse_seed("0xff"), Err("0xff is no seed".to_owned()));
     }
 }

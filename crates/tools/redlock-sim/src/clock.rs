@@ -50,8 +50,14 @@ impl Clock {
 
     /// Returns the reading at a true time.
     pub(crate) fn read(&self, at: u64) -> Instant {
-        let elapsed = self.stopped_at.unwrap_or(at).saturating_sub(self.stopped_for).min(HORIZON);
-        Instant::from_epoch(Duration::from_nanos(self.offset + elapsed * self.rate / MILLION))
+        let elapsed = self
+            .stopped_at
+            .unwrap_or(at)
+            .saturating_sub(self.stopped_for)
+            .min(HORIZON);
+        Instant::from_epoch(Duration::from_nanos(
+            self.offset + elapsed * self.rate / MILLION,
+        ))
     }
 
     /// Returns the first true time at which the clock shows `shown` or more.
@@ -76,7 +82,9 @@ impl Clock {
 
 /// Converts a span on a clock with this drift to true time, rounded down.
 pub(crate) fn true_span(span: Duration, drift_ppm: i32) -> u64 {
-    let span = u64::try_from(span.as_nanos()).unwrap_or(u64::MAX).min(HORIZON);
+    let span = u64::try_from(span.as_nanos())
+        .unwrap_or(u64::MAX)
+        .min(HORIZON);
     span * MILLION / MILLION.saturating_add_signed(drift_ppm.into())
 }
 
@@ -108,8 +116,14 @@ mod tests {
         clock.stop(10);
         assert_eq!(clock.read(30), clock.read(10));
         clock.start(30);
-        assert_eq!(clock.read(35), Instant::from_epoch(Duration::from_nanos(15)));
-        assert_eq!(clock.true_time(Instant::from_epoch(Duration::from_nanos(15))), 35);
+        assert_eq!(
+            clock.read(35),
+            Instant::from_epoch(Duration::from_nanos(15))
+        );
+        assert_eq!(
+            clock.true_time(Instant::from_epoch(Duration::from_nanos(15))),
+            35
+        );
     }
 
     #[test]

@@ -40,7 +40,11 @@ fn run(batch: &Batch) -> ExitCode {
         findings.summary.events(),
         ran as f64 / seconds.max(1e-9),
     );
-    if let Some(seed) = findings.violation.as_ref().and_then(|violation| violation.seed) {
+    if let Some(seed) = findings
+        .violation
+        .as_ref()
+        .and_then(|violation| violation.seed)
+    {
         println!();
         print!("{}", run_traced(Scenario::from_seed(seed, batch.mode)).1);
     }
@@ -66,18 +70,31 @@ fn run_seed(seed: u64, mode: Mode, trace: bool) -> ExitCode {
 /// failure to find none.
 fn print_result(mode: Mode, violation: Option<&Violation>) -> ExitCode {
     match violation {
-        None if mode.is_unsafe() => println!("NO VIOLATION FOUND, although mode {mode} breaks an assumption"),
+        None if mode.is_unsafe() => {
+            println!("NO VIOLATION FOUND, although mode {mode} breaks an assumption")
+        }
         None => println!("no violation"),
         Some(violation) => {
-            let expected = if mode.is_unsafe() { ", as was to be expected" } else { "" };
+            let expected = if mode.is_unsafe() {
+                ", as was to be expected"
+            } else {
+                ""
+            };
             println!("\nVIOLATION{expected}: {violation}");
             println!("reproduce: {}", violation.reproduce().unwrap_or_default());
         }
     }
-    if violation.is_some() == mode.is_unsafe() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if violation.is_some() == mode.is_unsafe() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
 }
 
-#[allow(clippy::disallowed_methods, reason = "prints how long the run took; scenarios never read this clock")]
+#[allow(
+    clippy::disallowed_methods,
+    reason = "prints how long the run took; scenarios never read this clock"
+)]
 fn now() -> Instant {
     Instant::now()
 }

@@ -72,7 +72,10 @@ impl Mode {
     /// Returns whether the mode must lead to a violation.
     #[must_use]
     pub const fn is_unsafe(self) -> bool {
-        !matches!(self, Self::Sound | Self::SharedServer | Self::GuardedRestart | Self::NamedRevision)
+        !matches!(
+            self,
+            Self::Sound | Self::SharedServer | Self::GuardedRestart | Self::NamedRevision
+        )
     }
 
     /// Returns the only invariant that is checked, unless all are.
@@ -118,10 +121,13 @@ impl FromStr for Mode {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Self, String> {
-        Self::ALL.into_iter().find(|mode| mode.name() == name).ok_or_else(|| {
-            let names = Self::ALL.map(Self::name).join(", ");
-            format!("no such mode: {name}; there are {names}")
-        })
+        Self::ALL
+            .into_iter()
+            .find(|mode| mode.name() == name)
+            .ok_or_else(|| {
+                let names = Self::ALL.map(Self::name).join(", ");
+                format!("no such mode: {name}; there are {names}")
+            })
     }
 }
 
@@ -135,7 +141,10 @@ mod tests {
             assert_eq!(mode.to_string().parse(), Ok(mode));
         }
         assert!(
-            "soundly".parse::<Mode>().unwrap_err().starts_with("no such mode: soundly; there are sound, ")
+            "soundly"
+                .parse::<Mode>()
+                .unwrap_err()
+                .starts_with("no such mode: soundly; there are sound, ")
         );
     }
 }

@@ -17,14 +17,22 @@ impl Scenario {
     /// Creates the scenario of a seed.
     #[must_use]
     pub fn from_seed(seed: u64, mode: Mode) -> Self {
-        Self { choices: Choices::from_seed(seed), mode, seed: Some(seed) }
+        Self {
+            choices: Choices::from_seed(seed),
+            mode,
+            seed: Some(seed),
+        }
     }
 
     /// Decodes a scenario of [`Mode::Sound`] from any bytes. Choices that the bytes leave open are the quietest ones,
     /// so a short input gives a quiet scenario.
     #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Self {
-        Self { choices: Choices::from_bytes(bytes), mode: Mode::Sound, seed: None }
+        Self {
+            choices: Choices::from_bytes(bytes),
+            mode: Mode::Sound,
+            seed: None,
+        }
     }
 }
 
@@ -42,7 +50,11 @@ pub fn run_traced(scenario: Scenario) -> (Result<Summary, Violation>, Trace) {
 }
 
 fn play(scenario: Scenario, trace: Trace) -> (Result<Summary, Violation>, Trace) {
-    let Scenario { choices, mode, seed } = scenario;
+    let Scenario {
+        choices,
+        mode,
+        seed,
+    } = scenario;
     let violation = |broken: InvariantViolation, at| Violation {
         invariant: broken.invariant,
         what: broken.what,

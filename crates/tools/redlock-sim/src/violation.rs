@@ -26,13 +26,20 @@ impl Violation {
             Mode::Sound => String::new(),
             mode => format!(" --mode {mode}"),
         };
-        self.seed.map(|seed| format!("cargo xtask sim --seed {seed}{mode} --trace"))
+        self.seed
+            .map(|seed| format!("cargo xtask sim --seed {seed}{mode} --trace"))
     }
 }
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} at {} ms: {}", self.invariant, crate::clock::format_ms(self.at), self.what)
+        write!(
+            f,
+            "{} at {} ms: {}",
+            self.invariant,
+            crate::clock::format_ms(self.at),
+            self.what
+        )
     }
 }
 

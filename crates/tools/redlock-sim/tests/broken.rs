@@ -13,11 +13,30 @@ fn assert_two_holders_within(mode: Mode, seeds: u64) {
 /// Runs up to `seeds` seeds and expects a violation of this invariant, with a command that reproduces it.
 #[track_caller]
 fn assert_violation_within(invariant: &str, mode: Mode, seeds: u64) {
-    let findings = Batch { from: 0, seeds, mode }.run();
-    let found = findings.violation.as_ref().map(|violation| violation.invariant);
-    assert_eq!(found, Some(invariant), "mode {mode}, {seeds} seeds: {:?}", findings.violation);
-    let reproduce = findings.violation.and_then(|violation| violation.reproduce()).unwrap_or_default();
-    assert!(reproduce.ends_with(&format!(" --mode {mode} --trace")), "{reproduce}");
+    let findings = Batch {
+        from: 0,
+        seeds,
+        mode,
+    }
+    .run();
+    let found = findings
+        .violation
+        .as_ref()
+        .map(|violation| violation.invariant);
+    assert_eq!(
+        found,
+        Some(invariant),
+        "mode {mode}, {seeds} seeds: {:?}",
+        findings.violation
+    );
+    let reproduce = findings
+        .violation
+        .and_then(|violation| violation.reproduce())
+        .unwrap_or_default();
+    assert!(
+        reproduce.ends_with(&format!(" --mode {mode} --trace")),
+        "{reproduce}"
+    );
 }
 
 #[test]
@@ -33,10 +52,23 @@ fn restart_without_data_gives_two_holders() {
 /// Runs restarts without data, as in mode `restart-empty`, which does lead to two holders with the same seeds.
 #[test]
 fn restart_guard_prevents_two_holders() {
-    let findings = Batch { from: 0, seeds: 3_000, mode: Mode::GuardedRestart }.run();
+    let findings = Batch {
+        from: 0,
+        seeds: 3_000,
+        mode: Mode::GuardedRestart,
+    }
+    .run();
     assert_eq!(findings.violation, None);
-    assert!(findings.summary.times(Coverage::KeptBack) > 1_000, "{}", findings.summary);
-    assert!(findings.summary.times(Coverage::Acquired) > 3_000, "{}", findings.summary);
+    assert!(
+        findings.summary.times(Coverage::KeptBack) > 1_000,
+        "{}",
+        findings.summary
+    );
+    assert!(
+        findings.summary.times(Coverage::Acquired) > 3_000,
+        "{}",
+        findings.summary
+    );
     let unguarded = |seed: &u64| run(Scenario::from_seed(*seed, Mode::RestartEmpty)).is_err();
     assert!((0..300).filter(unguarded).count() > 10);
 }
@@ -94,22 +126,42 @@ fn late_extension_that_moves_the_end_back_gives_two_holders() {
 /// Runs the same extensions as mode `late-extension`. Each names the revision of the key that it replaces.
 #[test]
 fn extension_that_names_the_revision_is_safe() {
-    let findings = Batch { from: 0, seeds: 10_000, mode: Mode::NamedRevision }.run();
+    let findings = Batch {
+        from: 0,
+        seeds: 10_000,
+        mode: Mode::NamedRevision,
+    }
+    .run();
     assert_eq!(findings.violation, None);
-    assert!(findings.summary.times(Coverage::Lengthened) > 1_000, "{}", findings.summary);
+    assert!(
+        findings.summary.times(Coverage::Lengthened) > 1_000,
+        "{}",
+        findings.summary
+    );
 }
 
 #[test]
 fn every_unsafe_mode_has_a_test_here() {
     let tested = 12;
-    assert_eq!(Mode::ALL.into_iter().filter(|mode| mode.is_unsafe()).count(), tested);
+    assert_eq!(
+        Mode::ALL
+            .into_iter()
+            .filter(|mode| mode.is_unsafe())
+            .count(),
+        tested
+    );
 }
 
 /// A server behind two nodes costs availability, but not safety: any two majorities of nodes share a node, and the
 /// server behind it gives a key to one client only.
 #[test]
 fn same_server_for_all_clients_is_safe() {
-    let findings = Batch { from: 0, seeds: 1_500, mode: Mode::SharedServer }.run();
+    let findings = Batch {
+        from: 0,
+        seeds: 1_500,
+        mode: Mode::SharedServer,
+    }
+    .run();
     assert_eq!(findings.violation, None);
     assert!(findings.summary.times(Coverage::Renewed) > 100);
 }
@@ -118,6 +170,8 @@ fn same_server_for_all_clients_is_safe() {
 #[test]
 fn holder_is_refused_after_restarts_without_data() {
     let ran = (0..500).filter_map(|seed| run(Scenario::from_seed(seed, Mode::RestartEmpty)).ok());
-    let refused: u64 = ran.map(|summary| summary.times(Coverage::LostRefused)).sum();
+    let refused: u64 = ran
+        .map(|summary| summary.times(Coverage::LostRefused))
+        .sum();
     assert!(refused > 0);
 }

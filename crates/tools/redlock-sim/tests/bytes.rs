@@ -28,7 +28,10 @@ fn random_bytes_give_eventful_scenarios() {
         let bytes = random_bytes(seed, (seed as usize % 40) * 50);
         match run(Scenario::from_bytes(&bytes)) {
             Ok(summary) => total.add(&summary),
-            Err(violation) => panic!("{}\n{violation}", run_traced(Scenario::from_bytes(&bytes)).1),
+            Err(violation) => panic!(
+                "{}\n{violation}",
+                run_traced(Scenario::from_bytes(&bytes)).1
+            ),
         }
     }
     for mark in [

@@ -28,15 +28,27 @@ fn batch_equals_the_sum_of_its_scenarios() {
     for seed in 100..300 {
         alone.add(&run(Scenario::from_seed(seed, Mode::Sound)).unwrap());
     }
-    let together = Batch { from: 100, seeds: 200, mode: Mode::Sound }.run();
+    let together = Batch {
+        from: 100,
+        seeds: 200,
+        mode: Mode::Sound,
+    }
+    .run();
     assert_eq!(together.summary, alone);
 }
 
 #[test]
 fn lowest_failing_seed_is_reported() {
-    let batch = Batch { from: 0, seeds: 2_000, mode: Mode::OneToken };
+    let batch = Batch {
+        from: 0,
+        seeds: 2_000,
+        mode: Mode::OneToken,
+    };
     let lowest = (0..2_000).find(|seed| run(Scenario::from_seed(*seed, Mode::OneToken)).is_err());
     for _ in 0..3 {
-        assert_eq!(batch.run().violation.and_then(|violation| violation.seed), lowest);
+        assert_eq!(
+            batch.run().violation.and_then(|violation| violation.seed),
+            lowest
+        );
     }
 }

@@ -6,7 +6,12 @@ const SEEDS: u64 = 2_500;
 
 #[test]
 fn no_invariant_is_broken_and_everything_is_covered() {
-    let findings = Batch { from: 0, seeds: SEEDS, mode: Mode::Sound }.run();
+    let findings = Batch {
+        from: 0,
+        seeds: SEEDS,
+        mode: Mode::Sound,
+    }
+    .run();
     if let Some(violation) = findings.violation {
         panic!("{violation}\nreproduce: {}", violation.reproduce().unwrap());
     }

@@ -47,14 +47,21 @@ pub(crate) fn output(command: &mut Command) -> Result<String, String> {
 pub(crate) fn output_alone(command: &mut Command) -> Result<String, String> {
     let shown = show(command);
     let mut run = || {
-        let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
+        let child = command
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .spawn()?;
         let _guard = KillOnExit::new(&child)?;
         child.wait_with_output()
     };
     let output = run().map_err(|error: io::Error| format!("`{shown}` cannot be run: {error}"))?;
     if !output.status.success() {
         let message = String::from_utf8_lossy(&output.stderr);
-        return Err(format!("`{shown}`: {}\n{}", output.status, message.trim_end()));
+        return Err(format!(
+            "`{shown}`: {}\n{}",
+            output.status,
+            message.trim_end()
+        ));
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
@@ -72,8 +79,8 @@ impl Workspace {
     pub(crate) fn at(root: &Path) -> Result<Self, String> {
         let mut command = cargo(&["metadata", "--format-version", "1", "--no-deps", "--locked"]);
         let metadata = output(command.current_dir(root))?;
-        let metadata =
-            serde_json::from_str(&metadata).map_err(|error| format!("`cargo metadata`: {error}"))?;
+        let metadata = serde_json::from_str(&metadata)
+            .map_err(|error| format!("`cargo metadata`: {error}"))?;
         Ok(Self(metadata))
     }
 
@@ -91,28 +98,45 @@ impl Workspace {
     pub(crate) fn published_dependencies(&self) -> Vec<&str> {
         let packages = self.0["packages"].as_array().into_iter().flatten();
         let published = packages.filter(|package| is_published(package));
-        let dependencies: Vec<&Value> =
-            published.filter_map(|package| package["dependencies"].as_array()).flatten().collect();
+        let dependencies: Vec<&Value> = published
+            .filter_map(|package| package["dependencies"].as_array())
+            .flatten()
+            .collect();
         let mut names = self.published();
-        names.retain(|name| dependencies.iter().any(|dependency| dependency["name"] == *name));
+        names.retain(|name| {
+            dependencies
+                .iter()
+                .any(|dependency| dependency["name"] == *name)
+        });
         names
     }
 
     /// Returns the names of the features of a package.
     pub(crate) fn features(&self, name: &str) -> impl Iterator<Item = &String> {
-        let package =
-            self.0["packages"].as_array().into_iter().flatten().find(|package| package["name"] == name);
-        package.and_then(|package| package["features"].as_object()).into_iter().flat_map(|all| all.keys())
+        let package = self.0["packages"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .find(|package| package["name"] == name);
+        package
+            .and_then(|package| package["features"].as_object())
+            .into_iter()
+            .flat_map(|all| all.keys())
     }
 
     fn names(&self, chosen: impl Fn(&Value) -> bool) -> Vec<&str> {
         let packages = self.0["packages"].as_array().into_iter().flatten();
-        packages.filter(|package| chosen(package)).filter_map(|package| package["name"].as_str()).collect()
+        packages
+            .filter(|package| chosen(package))
+            .filter_map(|package| package["name"].as_str())
+            .collect()
     }
 
     /// Returns the folder that cargo builds into.
     pub(crate) fn target_directory(&self) -> PathBuf {
-        self.0["target_directory"].as_str().map_or_else(|| workspace_root().join("target"), PathBuf::from)
+        self.0["target_directory"]
+            .as_str()
+            .map_or_else(|| workspace_root().join("target"), PathBuf::from)
     }
 }
 
@@ -128,21 +152,36 @@ fn is_published(package: &Value) -> bool {
 
 /// Returns the root of the workspace, which is three folders above this package.
 pub(crate) fn workspace_root() -> PathBuf {
-    let package = env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
-    PathBuf::from(package).ancestors().nth(3).map(PathBuf::from).unwrap_or_default()
+    let package =
+        env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
+    PathBuf::from(package)
+        .ancestors()
+        .nth(3)
+        .map(PathBuf::from)
+        .unwrap_or_default()
 }
 
 /// Formats a command as it is typed in a shell.
 pub(crate) fn show(command: &Command) -> String {
     let program = command.get_program().to_string_lossy();
     // Printed without the folder of the toolchain.
-    let program = if program.ends_with("/cargo") { "cargo".to_owned() } else { quote(&program) };
+    let program = if program.ends_with("/cargo") {
+        "cargo".to_owned()
+    } else {
+        quote(&program)
+    };
     let settings = command.get_envs().filter_map(|(name, value)| {
         let value = value?.to_string_lossy();
         Some(format!("{}={}", name.to_string_lossy(), quote(&value)))
     });
-    let arguments = command.get_args().map(|argument| quote(&argument.to_string_lossy()));
-    settings.chain([program]).chain(arguments).collect::<Vec<_>>().join(" ")
+    let arguments = command
+        .get_args()
+        .map(|argument| quote(&argument.to_string_lossy()));
+    settings
+        .chain([program])
+        .chain(arguments)
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 fn quote(word: &str) -> String {
@@ -162,10 +201,17 @@ mod tests {
     fn metadata_of_the_workspace_is_read() {
         let workspace = Workspace::read().unwrap();
         let packages = workspace.published();
-        assert!(["redlock-core", "redlock-cli"].iter().all(|name| packages.contains(name)));
+        assert!(
+            ["redlock-core", "redlock-cli"]
+                .iter()
+                .all(|name| packages.contains(name))
+        );
         assert!(!packages.contains(&"redlock-tests"), "{packages:?}");
         let libraries = workspace.published_libraries();
-        assert!(libraries.contains(&"redlock-core") && !libraries.contains(&"redlock-cli"), "{libraries:?}");
+        assert!(
+            libraries.contains(&"redlock-core") && !libraries.contains(&"redlock-cli"),
+            "{libraries:?}"
+        );
         assert!(!libraries.contains(&"redlock-tests"), "{libraries:?}");
         let dependencies = workspace.published_dependencies();
         assert!(dependencies.contains(&"redlock-core") && !dependencies.contains(&"redlock-cli"));
@@ -175,8 +221,13 @@ mod tests {
     #[test]
     fn commands_are_formatted_for_a_shell() {
         let mut command = Command::new("/opt/toolchain/bin/cargo");
-        command.args(["doc", "-p", "redlock-core", "it's", ""]).env("RUSTDOCFLAGS", "-D warnings");
-        assert_eq!(show(&command), "RUSTDOCFLAGS='-D warnings' cargo doc -p redlock-core 'it'\\''s' ''");
+        command
+            .args(["doc", "-p", "redlock-core", "it's", ""])
+            .env("RUSTDOCFLAGS", "-D warnings");
+        assert_eq!(
+            show(&command),
+            "RUSTDOCFLAGS='-D warnings' cargo doc -p redlock-core 'it'\\''s' ''"
+        );
     }
 
     #[test]
@@ -184,6 +235,9 @@ mod tests {
         let message = execute(Command::new("sh").args(["-c", "exit 3"])).unwrap_err();
         assert_eq!(message, "`sh -c 'exit 3'`: exit status: 3");
         let message = output(Command::new("sh").args(["-c", "echo why >&2; exit 3"])).unwrap_err();
-        assert_eq!(message, "`sh -c 'echo why >&2; exit 3'`: exit status: 3\nwhy");
+        assert_eq!(
+            message,
+            "`sh -c 'echo why >&2; exit 3'`: exit status: 3\nwhy"
+        );
     }
 }

@@ -47,7 +47,9 @@ pub(crate) fn temporary_folder_in(parent: &Path) -> Result<PathBuf, String> {
     // The name is short, because it is a part of the paths of Unix sockets.
     let folder = parent.join(format!("rl-{}-{count}", process::id()));
     let created = remove_on_exit(&folder).and_then(|()| fs::create_dir_all(&folder));
-    created.map(|()| folder).map_err(|error| format!("no temporary folder: {error}"))
+    created
+        .map(|()| folder)
+        .map_err(|error| format!("no temporary folder: {error}"))
 }
 
 /// Makes the script end a child process when this program ends, until this is dropped.
@@ -75,7 +77,9 @@ fn send(line: std::fmt::Arguments<'_>) -> io::Result<()> {
         *input = start()?.stdin;
     }
     // Written at once and unbuffered, so that no part is lost if this program is killed.
-    input.as_mut().map_or(Ok(()), |input| input.write_all(format!("{line}\n").as_bytes()))
+    input.as_mut().map_or(Ok(()), |input| {
+        input.write_all(format!("{line}\n").as_bytes())
+    })
 }
 
 fn start() -> io::Result<Child> {
@@ -83,7 +87,12 @@ fn start() -> io::Result<Child> {
     script.args(["-c", SCRIPT, "redlock-cleanup"]);
     // In its own process group, so that Ctrl-C does not end it. Without our output, so that a program that reads the
     // output does not wait for the script.
-    script.process_group(0).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
+    script
+        .process_group(0)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn()
 }
 
 #[cfg(test)]
@@ -101,7 +110,8 @@ mod tests {
 
         let mut script = start().unwrap();
         let mut input = script.stdin.take().unwrap();
-        pids.iter().for_each(|pid| writeln!(input, "started {pid}").unwrap());
+        pids.iter()
+            .for_each(|pid| writeln!(input, "started {pid}").unwrap());
         writeln!(input, "ended {}\nfolder {}", pids[1], folder.display()).unwrap();
         drop(input);
         script.wait().unwrap();
@@ -109,7 +119,9 @@ mod tests {
         assert!(!folder.exists());
         assert_eq!(sleepers[1].try_wait().unwrap(), None);
         sleepers[1].kill().unwrap();
-        let signals = sleepers.each_mut().map(|sleeper| sleeper.wait().unwrap().signal());
+        let signals = sleepers
+            .each_mut()
+            .map(|sleeper| sleeper.wait().unwrap().signal());
         assert_eq!(signals, [Some(15), Some(9), Some(15)]);
     }
 }

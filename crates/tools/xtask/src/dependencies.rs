@@ -22,24 +22,36 @@ const CORE_MAY_USE: [&str; 9] = [
 /// Checks the rules. The error has the lines of `cargo tree` that break one.
 pub(crate) fn check() -> Result<(), String> {
     let tree = tree("redlock-core", &["--edges=normal"])?;
-    fail_on("redlock-core must not depend on", not_allowed(&tree, &CORE_MAY_USE))?;
+    fail_on(
+        "redlock-core must not depend on",
+        not_allowed(&tree, &CORE_MAY_USE),
+    )?;
 
     // The `redis` crate compiles `aio` only with a feature that chooses a runtime, and the driver must not choose one.
     // Features that only tests turn on do not reach dependent crates.
     let tree = self::tree("redlock-driver", &[NO_DEV])?;
     let aio = with_feature(&tree, "redis", "aio");
-    fail_on("redlock-driver must leave the choice of a runtime to the adapters", aio)?;
+    fail_on(
+        "redlock-driver must leave the choice of a runtime to the adapters",
+        aio,
+    )?;
 
     // The `redis` crate uses tokio's channels on every runtime, but tokio's runtime must not be compiled.
     for adapter in ["redlock-async-std", "redlock-smol"] {
         let tree = self::tree(adapter, &[NO_DEV])?;
-        fail_on(&format!("{adapter} must not bring a tokio runtime"), with_feature(&tree, "tokio", "rt"))?;
+        fail_on(
+            &format!("{adapter} must not bring a tokio runtime"),
+            with_feature(&tree, "tokio", "rt"),
+        )?;
     }
 
     // docs.rs builds a library with all its features. Builds of the workspace hide a missing feature, because another
     // package turns it on.
     let workspace = Workspace::read()?;
-    let builds = workspace.published_libraries().into_iter().map(|library| (library, "--all-features"));
+    let builds = workspace
+        .published_libraries()
+        .into_iter()
+        .map(|library| (library, "--all-features"));
     for (library, features) in builds.chain([("redlock-driver", "--features=smol-io,rustls")]) {
         let tree = self::tree(library, &[NO_DEV, features])?;
         fail_on(
@@ -55,10 +67,16 @@ pub(crate) fn deny(options: &[String]) -> Result<(), String> {
     let mut command = if output(&mut cargo(&["deny", "--version"])).is_ok() {
         cargo(&["deny"])
     } else {
-        let advice = |reason| format!("{reason}\nOr install it with: cargo install --locked cargo-deny");
+        let advice =
+            |reason| format!("{reason}\nOr install it with: cargo install --locked cargo-deny");
         Command::new(conda_install("cargo-deny", "0.19.0").map_err(advice)?)
     };
-    execute(command.current_dir(workspace_root()).args(["--workspace", "--locked", "check"]).args(options))
+    execute(
+        command
+            .current_dir(workspace_root())
+            .args(["--workspace", "--locked", "check"])
+            .args(options),
+    )
 }
 
 const NO_DEV: &str = "--edges=no-dev";
@@ -66,34 +84,58 @@ const NO_DEV: &str = "--edges=no-dev";
 /// Returns a line for each dependency: `name version (source) [features]`.
 fn tree(package: &str, options: &[&str]) -> Result<String, String> {
     let format = ["--prefix", "none", "--format", "{p} [{f}]"];
-    output(cargo(&["tree", "--locked", "-p", package]).args(options).args(format))
+    output(
+        cargo(&["tree", "--locked", "-p", package])
+            .args(options)
+            .args(format),
+    )
 }
 
 fn fail_on(rule: &str, lines: Vec<&str>) -> Result<(), String> {
-    if lines.is_empty() { Ok(()) } else { Err(format!("{rule}:\n  {}", lines.join("\n  "))) }
+    if lines.is_empty() {
+        Ok(())
+    } else {
+        Err(format!("{rule}:\n  {}", lines.join("\n  ")))
+    }
 }
 
 /// Returns the lines of the packages that are not `allowed`.
 fn not_allowed<'a>(tree: &'a str, allowed: &[&str]) -> Vec<&'a str> {
     let name = |line: &'a str| line.split(' ').next().unwrap_or_default();
-    tree.lines().filter(|line| !line.is_empty() && !allowed.contains(&name(line))).collect()
+    tree.lines()
+        .filter(|line| !line.is_empty() && !allowed.contains(&name(line)))
+        .collect()
 }
 
 /// Returns the lines of a package that has the feature.
 fn with_feature<'a>(tree: &'a str, package: &str, feature: &str) -> Vec<&'a str> {
     let has_feature = |line: &&str| {
-        let features = line.rsplit_once('[').and_then(|(_, rest)| rest.split_once(']'));
+        let features = line
+            .rsplit_once('[')
+            .and_then(|(_, rest)| rest.split_once(']'));
         features.is_some_and(|(features, _)| features.split(',').any(|name| name == feature))
     };
-    tree.lines().filter(|line| line.starts_with(&format!("{package} v"))).filter(has_feature).collect()
+    tree.lines()
+        .filter(|line| line.starts_with(&format!("{package} v")))
+        .filter(has_feature)
+        .collect()
 }
 
 /// Returns the lines of the `redis` crate if it has TLS, and a runtime without TLS. It does not compile then.
 fn partial_tls(tree: &str) -> Vec<&str> {
     let has = |feature| !with_feature(tree, "redis", feature).is_empty();
-    let runtimes = [("smol-comp", "smol-rustls-comp"), ("tokio-comp", "tokio-rustls-comp")];
-    let one_lacks_tls = runtimes.into_iter().any(|(plain, tls)| has(plain) && !has(tls));
-    if one_lacks_tls { with_feature(tree, "redis", "tls-rustls") } else { Vec::new() }
+    let runtimes = [
+        ("smol-comp", "smol-rustls-comp"),
+        ("tokio-comp", "tokio-rustls-comp"),
+    ];
+    let one_lacks_tls = runtimes
+        .into_iter()
+        .any(|(plain, tls)| has(plain) && !has(tls));
+    if one_lacks_tls {
+        with_feature(tree, "redis", "tls-rustls")
+    } else {
+        Vec::new()
+    }
 }
 
 #[cfg(test)]
@@ -104,7 +146,10 @@ mod tests {
     fn packages_that_are_not_allowed_are_found() {
         let tree = "redlock-core v0.1.0 (/a) []\nrand v0.10.4 []\nrand_core v0.10.1 []\nlibc v0.2.1 [std]\n";
         assert_eq!(not_allowed(tree, &CORE_MAY_USE), ["libc v0.2.1 [std]"]);
-        assert_eq!(not_allowed("redlock-core v0.1.0 (/a) []\n\n", &CORE_MAY_USE), [""; 0]);
+        assert_eq!(
+            not_allowed("redlock-core v0.1.0 (/a) []\n\n", &CORE_MAY_USE),
+            [""; 0]
+        );
     }
 
     #[test]
@@ -113,20 +158,29 @@ mod tests {
         let with_aio = |tree| with_feature(tree, "redis", "aio").len();
         let tree = format!("redlock-driver v0.1.0 (/a) [aio]\n{line}\n");
         assert_eq!(with_feature(&tree, "redis", "aio"), [line]);
-        assert_eq!(with_aio("redis v1.8.1 [cache-aio,script]\nredis v1.8.1 [] (*)"), 0);
+        assert_eq!(
+            with_aio("redis v1.8.1 [cache-aio,script]\nredis v1.8.1 [] (*)"),
+            0
+        );
         assert_eq!(with_aio("redis v1.8.1 [script,aio] (*)"), 1);
     }
 
     #[test]
     fn runtime_without_tls_is_found_if_redis_has_tls() {
         assert_eq!(partial_tls("redis v1.8.1 [smol-comp,tls-rustls]").len(), 1);
-        assert_eq!(partial_tls("redis v1.8.1 [smol-comp,smol-rustls-comp,tls-rustls]").len(), 0);
+        assert_eq!(
+            partial_tls("redis v1.8.1 [smol-comp,smol-rustls-comp,tls-rustls]").len(),
+            0
+        );
         assert_eq!(partial_tls("redis v1.8.1 [smol-comp]").len(), 0);
     }
 
     #[test]
     fn error_has_the_lines() {
         assert_eq!(fail_on("rule", vec![]), Ok(()));
-        assert_eq!(fail_on("rule", vec!["a", "b"]), Err("rule:\n  a\n  b".to_owned()));
+        assert_eq!(
+            fail_on("rule", vec!["a", "b"]),
+            Err("rule:\n  a\n  b".to_owned())
+        );
     }
 }

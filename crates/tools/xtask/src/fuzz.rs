@@ -20,7 +20,10 @@ pub(crate) struct Options {
 
 impl Default for Options {
     fn default() -> Self {
-        Self { target: None, seconds: 60 }
+        Self {
+            target: None,
+            seconds: 60,
+        }
     }
 }
 
@@ -34,8 +37,9 @@ impl Options {
                 "--target" => options.target = Some((*value()?).to_owned()),
                 "--seconds" => {
                     let number = value()?;
-                    options.seconds =
-                        number.parse().map_err(|_| format!("not a number of seconds: {number}"))?;
+                    options.seconds = number
+                        .parse()
+                        .map_err(|_| format!("not a number of seconds: {number}"))?;
                 }
                 _ => return Err(format!("fuzz has no option {word}")),
             }
@@ -49,17 +53,23 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     let mut targets = targets()?;
     if let Some(chosen) = &options.target {
         if !targets.contains(chosen) {
-            return Err(format!("no such target: {chosen}; there are {}", targets.join(", ")));
+            return Err(format!(
+                "no such target: {chosen}; there are {}",
+                targets.join(", ")
+            ));
         }
         targets.retain(|target| target == chosen);
     }
     if !has_compiler() {
         return Err(
-            "no C++ compiler to build libFuzzer with; install g++ or clang, or name one in CXX".to_owned()
+            "no C++ compiler to build libFuzzer with; install g++ or clang, or name one in CXX"
+                .to_owned(),
         );
     }
     execute(&mut build(&targets)?)?;
-    targets.iter().try_for_each(|target| fuzz(target, options.seconds))
+    targets
+        .iter()
+        .try_for_each(|target| fuzz(target, options.seconds))
 }
 
 /// Returns the names of the targets, sorted.
@@ -68,7 +78,9 @@ fn targets() -> Result<Vec<String>, String> {
     let files = fs::read_dir(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;
     let names = files.filter_map(|file| {
         let path = file.ok()?.path();
-        path.extension().is_some_and(|extension| extension == "rs").then_some(())?;
+        path.extension()
+            .is_some_and(|extension| extension == "rs")
+            .then_some(())?;
         Some(path.file_stem()?.to_str()?.to_owned())
     });
     let mut names: Vec<String> = names.collect();
@@ -80,7 +92,9 @@ fn build(targets: &[String]) -> Result<Command, String> {
     let mut command = cargo(&["build", "--locked", "--package", "redlock-fuzz"]);
     command.args(PROFILE.iter().flat_map(|setting| ["--config", setting]));
     // With a target triple, cargo does not pass the flags to build scripts and macros.
-    command.args(["--features", "libfuzzer", "--target", &host()?]).env("RUSTFLAGS", COVERAGE);
+    command
+        .args(["--features", "libfuzzer", "--target", &host()?])
+        .env("RUSTFLAGS", COVERAGE);
     command.args(targets.iter().flat_map(|target| ["--bin", target]));
     Ok(command)
 }
@@ -96,7 +110,13 @@ fn fuzz(target: &str, seconds: u32) -> Result<(), String> {
     let mut command = Command::new(target_directory.join(host()?).join("debug").join(target));
     command.current_dir(workspace_root());
     // An input that takes 10 s counts as a failure.
-    command.args(["-verbosity=0", "-print_funcs=0", "-print_final_stats=1", "-timeout=10", "-max_len=512"]);
+    command.args([
+        "-verbosity=0",
+        "-print_funcs=0",
+        "-print_final_stats=1",
+        "-timeout=10",
+        "-max_len=512",
+    ]);
     command.arg(format!("-max_total_time={seconds}"));
     command.arg(format!("-artifact_prefix={}/", artifacts.display()));
     command.arg(&found).arg(format!("fuzz/corpus/{target}"));
@@ -116,7 +136,10 @@ fn run_target(command: &mut Command) -> Result<(), String> {
     let failed = |error: io::Error| format!("`{shown}` cannot be run: {error}");
     let mut child = command.stderr(Stdio::piped()).spawn().map_err(failed)?;
     let output = child.stderr.take().map(BufReader::new);
-    let lines = output.into_iter().flat_map(|output| output.split(b'\n')).map_while(Result::ok);
+    let lines = output
+        .into_iter()
+        .flat_map(|output| output.split(b'\n'))
+        .map_while(Result::ok);
     let lines = lines.map(|line| String::from_utf8_lossy(&line).into_owned());
     without_dictionary(lines, |line| println!("{line}"));
     match child.wait().map_err(failed)? {
@@ -140,13 +163,18 @@ fn without_dictionary(lines: impl Iterator<Item = String>, mut pass_on: impl FnM
 fn host() -> Result<String, String> {
     let version = output(&mut cargo(&["-vV"]))?;
     let host = version.lines().find_map(|line| line.strip_prefix("host: "));
-    host.map(str::to_owned).ok_or_else(|| format!("no host in the output of `cargo -vV`:\n{version}"))
+    host.map(str::to_owned)
+        .ok_or_else(|| format!("no host in the output of `cargo -vV`:\n{version}"))
 }
 
 fn has_compiler() -> bool {
     let compiler = env::var_os("CXX").unwrap_or_else(|| "c++".into());
     let mut version = Command::new(compiler);
-    version.arg("--version").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    version
+        .arg("--version")
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null());
     version.status().is_ok_and(|status| status.success())
 }
 
@@ -165,12 +193,33 @@ mod tests {
 
     #[test]
     fn options_are_parsed() {
-        assert_eq!(Options::parse(&[]), Ok(Options { target: None, seconds: 60 }));
+        assert_eq!(
+            Options::parse(&[]),
+            Ok(Options {
+                target: None,
+                seconds: 60
+            })
+        );
         let options = Options::parse(&["--seconds", "5", "--target", "reply_bytes"]);
-        assert_eq!(options, Ok(Options { target: Some("reply_bytes".to_owned()), seconds: 5 }));
-        assert_eq!(Options::parse(&["--target"]), Err("--target needs a value".to_owned()));
-        assert_eq!(Options::parse(&["--seconds", "-1"]), Err("not a number of seconds: -1".to_owned()));
-        assert_eq!(Options::parse(&["--jobs"]), Err("fuzz has no option --jobs".to_owned()));
+        assert_eq!(
+            options,
+            Ok(Options {
+                target: Some("reply_bytes".to_owned()),
+                seconds: 5
+            })
+        );
+        assert_eq!(
+            Options::parse(&["--target"]),
+            Err("--target needs a value".to_owned())
+        );
+        assert_eq!(
+            Options::parse(&["--seconds", "-1"]),
+            Err("not a number of seconds: -1".to_owned())
+        );
+        assert_eq!(
+            Options::parse(&["--jobs"]),
+            Err("fuzz has no option --jobs".to_owned())
+        );
     }
 
     #[test]
@@ -178,7 +227,10 @@ mod tests {
         let targets = targets().unwrap();
         assert!(targets.contains(&"reply_bytes".to_owned()), "{targets:?}");
         for target in targets {
-            assert!(workspace_root().join("fuzz/corpus").join(&target).is_dir(), "{target}");
+            assert!(
+                workspace_root().join("fuzz/corpus").join(&target).is_dir(),
+                "{target}"
+            );
         }
     }
 
@@ -187,13 +239,22 @@ mod tests {
         let output = "seed\n###### Recommended dictionary. ######\n\"1\" # Uses: 2\n\
                     ###### End of recommended dictionary. ######\nstat";
         let mut shown = Vec::new();
-        without_dictionary(output.lines().map(str::to_owned), |line| shown.push(line.to_owned()));
+        without_dictionary(output.lines().map(str::to_owned), |line| {
+            shown.push(line.to_owned())
+        });
         assert_eq!(shown, ["seed", "stat"]);
     }
 
     #[test]
     fn unknown_target_is_refused_with_the_known_ones() {
-        let message = run(&Options { target: Some("nothing".to_owned()), seconds: 0 }).unwrap_err();
-        assert!(message.starts_with("no such target: nothing; there are lease_events, parsers"), "{message}");
+        let message = run(&Options {
+            target: Some("nothing".to_owned()),
+            seconds: 0,
+        })
+        .unwrap_err();
+        assert!(
+            message.starts_with("no such target: nothing; there are lease_events, parsers"),
+            "{message}"
+        );
     }
 }

@@ -11,8 +11,13 @@ use crate::cargo::workspace_root;
 
 /// Checks the workspace. The error has a line for each broken link.
 pub(crate) fn check() -> Result<(), String> {
-    let broken = broken_links(&workspace_root()).map_err(|error| format!("links cannot be read: {error}"))?;
-    if broken.is_empty() { Ok(()) } else { Err(format!("broken links:\n  {}", broken.join("\n  "))) }
+    let broken = broken_links(&workspace_root())
+        .map_err(|error| format!("links cannot be read: {error}"))?;
+    if broken.is_empty() {
+        Ok(())
+    } else {
+        Err(format!("broken links:\n  {}", broken.join("\n  ")))
+    }
 }
 
 fn broken_links(root: &Path) -> io::Result<Vec<String>> {
@@ -21,7 +26,11 @@ fn broken_links(root: &Path) -> io::Result<Vec<String>> {
         let text = String::from_utf8_lossy(&fs::read(&file)?).into_owned();
         let mut follow = |number: usize, folder: &Path, link: &str| {
             let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
-            let target = if path.is_empty() { file.clone() } else { folder.join(path) };
+            let target = if path.is_empty() {
+                file.clone()
+            } else {
+                folder.join(path)
+            };
             if let Some(fault) = fault(&target, anchor) {
                 let name = file.strip_prefix(root).unwrap_or(&file).display();
                 broken.push(format!("{name}:{number}: {link}: {fault}"));
@@ -32,7 +41,10 @@ fn broken_links(root: &Path) -> io::Result<Vec<String>> {
                 links(line).for_each(|link| follow(number, file.parent().unwrap_or(root), link));
             }
         }
-        for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| line.contains(".md")) {
+        for (number, line) in (1..)
+            .zip(text.lines())
+            .filter(|(_, line)| line.contains(".md"))
+        {
             named_pages(line).for_each(|page| follow(number, root, page));
         }
     }
@@ -48,16 +60,23 @@ fn text_files(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
-        let (path, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
+        let (path, name) = (
+            entry.path(),
+            entry.file_name().to_string_lossy().into_owned(),
+        );
         let is_hidden = name.starts_with('.') && name != ".github";
         let is_built = name == "target" || path.join("CACHEDIR.TAG").exists();
-        let is_released = folder.ends_with("tests/released") && name.chars().all(|c| c.is_ascii_hexdigit());
+        let is_released =
+            folder.ends_with("tests/released") && name.chars().all(|c| c.is_ascii_hexdigit());
         if is_hidden || is_built || is_released {
             continue;
         }
         if entry.file_type()?.is_dir() {
             files.extend(text_files(&path)?);
-        } else if [".lua", ".md", ".rs", ".toml", ".txt", ".yml"].iter().any(|end| name.ends_with(end)) {
+        } else if [".lua", ".md", ".rs", ".toml", ".txt", ".yml"]
+            .iter()
+            .any(|end| name.ends_with(end))
+        {
             files.push(path);
         }
     }
@@ -68,8 +87,8 @@ fn fault(target: &Path, anchor: &str) -> Option<&'static str> {
     if !target.exists() {
         return Some("no such file");
     }
-    let found =
-        anchor.is_empty() || fs::read_to_string(target).is_ok_and(|text| anchors(&text).contains(anchor));
+    let found = anchor.is_empty()
+        || fs::read_to_string(target).is_ok_and(|text| anchors(&text).contains(anchor));
     (!found).then_some("no such heading")
 }
 
@@ -84,9 +103,14 @@ fn prose(markdown: &str) -> impl Iterator<Item = (usize, &str)> {
 
 /// Returns the targets of the links and images in a line of Markdown, except URLs.
 fn links(line: &str) -> impl Iterator<Item = &str> {
-    let inline = ["](", "href=\"", "src=\""].into_iter().flat_map(|start| line.split(start).skip(1));
+    let inline = ["](", "href=\"", "src=\""]
+        .into_iter()
+        .flat_map(|start| line.split(start).skip(1));
     let is_definition = line.starts_with('[') && !line.starts_with("[^");
-    let definition = line.split_once("]: ").filter(|_| is_definition).map(|(_, rest)| rest);
+    let definition = line
+        .split_once("]: ")
+        .filter(|_| is_definition)
+        .map(|(_, rest)| rest);
     inline
         .chain(definition)
         .filter_map(|rest| rest.split([')', ' ', '"']).next())
@@ -104,7 +128,11 @@ fn named_pages(line: &str) -> impl Iterator<Item = &str> {
 fn anchors(markdown: &str) -> BTreeSet<String> {
     let mut anchors = BTreeSet::new();
     for (_, line) in prose(markdown).filter(|(_, line)| line.starts_with('#')) {
-        let mut name = line.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        let mut name = line
+            .trim_start_matches('#')
+            .trim()
+            .to_lowercase()
+            .replace(' ', "-");
         name.retain(|letter| letter.is_alphanumeric() || "-_".contains(letter));
         let (mut anchor, mut repetition) = (name.clone(), 0);
         while !anchors.insert(anchor) {
@@ -129,7 +157,11 @@ mod tests {
             fs::create_dir_all(file.parent().unwrap()).unwrap();
             fs::write(file, text.replace("DOCS", "docs")).unwrap();
         }
-        broken_links(&root).unwrap().iter().map(|line| line.replace("docs", "DOCS")).collect()
+        broken_links(&root)
+            .unwrap()
+            .iter()
+            .map(|line| line.replace("docs", "DOCS"))
+            .collect()
     }
 
     #[test]
@@ -155,7 +187,10 @@ mod tests {
     #[test]
     fn pages_in_sources_must_exist_unless_the_source_is_released() {
         let text = "/// See `DOCS/a.md#once`.\nfail(\"see DOCS/c.md.\")";
-        let lines = ["src/b.rs:1: DOCS/a.md#once: no such heading", "src/b.rs:2: DOCS/c.md: no such file"];
+        let lines = [
+            "src/b.rs:1: DOCS/a.md#once: no such heading",
+            "src/b.rs:2: DOCS/c.md: no such file",
+        ];
         assert_eq!(broken("src/b.rs", text), lines);
         assert_eq!(broken("tests/released/82bc3c5/b.rs", text), [""; 0]);
     }

@@ -157,9 +157,9 @@ impl Task {
             ["deny", ..] => Ok(Self::Deny(arguments[1..].to_vec())),
             ["dist"] => Ok(Self::Dist(None)),
             ["dist", "--target", target] => Ok(Self::Dist(Some((*target).to_owned()))),
-            ["dist", option] if option.starts_with("--target=") => {
-                Ok(Self::Dist(option.strip_prefix("--target=").map(str::to_owned)))
-            }
+            ["dist", option] if option.starts_with("--target=") => Ok(Self::Dist(
+                option.strip_prefix("--target=").map(str::to_owned),
+            )),
             ["dist", ..] => Err("dist takes only --target TARGET".to_owned()),
             ["fuzz", options @ ..] => fuzz::Options::parse(options).map(Self::Fuzz),
             ["links"] => Ok(Self::Links),
@@ -180,30 +180,55 @@ mod tests {
     use super::*;
 
     fn parse(line: &str) -> Result<Task, String> {
-        Task::parse(&line.split_whitespace().map(str::to_owned).collect::<Vec<_>>())
+        Task::parse(
+            &line
+                .split_whitespace()
+                .map(str::to_owned)
+                .collect::<Vec<_>>(),
+        )
     }
 
     #[test]
     fn tasks_are_parsed() {
         assert_eq!(parse("test"), Ok(Task::Test(test::Options::default())));
-        assert!(matches!(parse("test --long"), Ok(Task::Test(test::Options { long: true, .. }))));
-        assert!(matches!(parse("test --servers redis-6.2"), Ok(Task::Test(_))));
+        assert!(matches!(
+            parse("test --long"),
+            Ok(Task::Test(test::Options { long: true, .. }))
+        ));
+        assert!(matches!(
+            parse("test --servers redis-6.2"),
+            Ok(Task::Test(_))
+        ));
         assert_eq!(parse("servers"), parse("servers all"));
-        assert!(matches!(parse("servers valkey-9.1"), Ok(Task::Servers(entries)) if entries.len() == 1));
-        assert_eq!(parse("demo --node a"), Ok(Task::Demo(vec!["--node".to_owned(), "a".to_owned()])));
+        assert!(
+            matches!(parse("servers valkey-9.1"), Ok(Task::Servers(entries)) if entries.len() == 1)
+        );
+        assert_eq!(
+            parse("demo --node a"),
+            Ok(Task::Demo(vec!["--node".to_owned(), "a".to_owned()]))
+        );
         assert_eq!(parse("api"), Ok(Task::Api));
         assert_eq!(parse("api --write"), Ok(Task::WriteApi));
         assert_eq!(parse("deny bans"), Ok(Task::Deny(vec!["bans".to_owned()])));
         assert_eq!(parse("check"), Ok(Task::Check));
         assert_eq!(parse("links"), Ok(Task::Links));
         assert_eq!(parse("dist"), Ok(Task::Dist(None)));
-        assert_eq!(parse("dist --target a-b"), Ok(Task::Dist(Some("a-b".to_owned()))));
+        assert_eq!(
+            parse("dist --target a-b"),
+            Ok(Task::Dist(Some("a-b".to_owned())))
+        );
         assert_eq!(parse("dist --target=a-b"), parse("dist --target a-b"));
         assert!(matches!(parse("fuzz --seconds 5"), Ok(Task::Fuzz(_))));
-        assert_eq!(parse("sim --seed 1"), Ok(Task::Sim(vec!["--seed".to_owned(), "1".to_owned()])));
+        assert_eq!(
+            parse("sim --seed 1"),
+            Ok(Task::Sim(vec!["--seed".to_owned(), "1".to_owned()]))
+        );
         assert_eq!(parse("packages"), Ok(Task::Packages));
         assert_eq!(parse("upgrade"), Ok(Task::Upgrade(String::new())));
-        assert_eq!(parse("upgrade 3fb1bc4"), Ok(Task::Upgrade("3fb1bc4".to_owned())));
+        assert_eq!(
+            parse("upgrade 3fb1bc4"),
+            Ok(Task::Upgrade("3fb1bc4".to_owned()))
+        );
         assert_eq!(parse("help"), Ok(Task::Help));
         assert_eq!(parse("test --help"), Ok(Task::Help));
     }
@@ -212,7 +237,14 @@ mod tests {
     fn unknown_arguments_are_named() {
         assert_eq!(parse(""), Err("which task?".to_owned()));
         assert_eq!(parse("tset"), Err("no such task: tset".to_owned()));
-        assert!(parse("servers valkey-1").unwrap_err().starts_with("no such server: valkey-1;"));
-        assert_eq!(parse("test --lnog"), Err("test has no option --lnog".to_owned()));
+        assert!(
+            parse("servers valkey-1")
+                .unwrap_err()
+                .starts_with("no such server: valkey-1;")
+        );
+        assert_eq!(
+            parse("test --lnog"),
+            Err("test has no option --lnog".to_owned())
+        );
     }
 }

@@ -6,7 +6,15 @@ use crate::cargo::{cargo, show};
 
 /// Builds the program of `package` and replaces this process with it. Returns only if that fails.
 fn exec(package: &str, profile: &str, options: &[String]) -> Result<(), String> {
-    let mut command = cargo(&["run", "--locked", "--profile", profile, "--package", package, "--"]);
+    let mut command = cargo(&[
+        "run",
+        "--locked",
+        "--profile",
+        profile,
+        "--package",
+        package,
+        "--",
+    ]);
     let error = command.args(options).exec();
     Err(format!("`{}` cannot be run: {error}", show(&command)))
 }

@@ -11,7 +11,10 @@ pub(crate) struct Steps {
 
 impl Steps {
     pub(crate) fn new() -> Self {
-        Self { started: now(), done: Vec::new() }
+        Self {
+            started: now(),
+            done: Vec::new(),
+        }
     }
 
     /// Runs a step. The error names the step.
@@ -41,7 +44,9 @@ impl Steps {
     pub(crate) fn summary(&self) -> String {
         let total = [("total".to_owned(), self.started.elapsed())];
         let lines = self.done.iter().chain(&total);
-        lines.map(|(name, taken)| format!("{:>10}  {name}\n", seconds(*taken))).collect()
+        lines
+            .map(|(name, taken)| format!("{:>10}  {name}\n", seconds(*taken)))
+            .collect()
     }
 }
 
@@ -50,7 +55,10 @@ pub(crate) fn seconds(duration: Duration) -> String {
     format!("{:.1} s", duration.as_secs_f64())
 }
 
-#[allow(clippy::disallowed_methods, reason = "the durations of tasks are printed")]
+#[allow(
+    clippy::disallowed_methods,
+    reason = "the durations of tasks are printed"
+)]
 pub(crate) fn now() -> Instant {
     Instant::now()
 }
@@ -65,7 +73,10 @@ mod tests {
         assert_eq!(steps.run("first", || Ok(1)), Ok(1));
         assert_eq!(steps.run("second", || Ok(2)), Ok(2));
         let summary = steps.summary();
-        let names: Vec<&str> = summary.lines().filter_map(|line| line.split_whitespace().last()).collect();
+        let names: Vec<&str> = summary
+            .lines()
+            .filter_map(|line| line.split_whitespace().last())
+            .collect();
         assert_eq!(names, ["first", "second", "total"]);
     }
 

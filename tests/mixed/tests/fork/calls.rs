@@ -20,19 +20,35 @@ const NO_RUNTIME: Option<Error> = Some(Error::NoRuntime);
 /// `start` makes the executor of a child.
 fn calls_fail<R: Runtime, E: Executor>(parent: &E, start: fn() -> E, (manager, relay): Relayed<R>) {
     let leases = [(); 2].map(|()| parent.run(acquire(&manager)));
-    let (manager, leases) = in_silent_child(&relay, (manager, leases), |(manager, [dropped, released])| {
-        assert_eq!(dropped.valid_for(), Duration::ZERO);
-        assert!(!dropped.is_valid() && dropped.check().is_err());
-        start().run(async move {
-            assert_eq!(dropped.lost().await, LossReason::Closed);
-            assert!(dropped.run(async { unreachable!("work without a lease") }).await.is_err());
-            assert_eq!(dropped.extend(TTL).await.err(), NO_RUNTIME);
-            assert_eq!(released.release().await.err(), NO_RUNTIME);
-            assert_eq!(manager.lock(dropped.resource()).acquire_within(TTL).await.err(), NO_RUNTIME);
-            assert_eq!(manager.verify(HANG_LIMIT).await.err(), NO_RUNTIME);
-            manager.close().await;
-        });
-    });
+    let (manager, leases) = in_silent_child(
+        &relay,
+        (manager, leases),
+        |(manager, [dropped, released])| {
+            assert_eq!(dropped.valid_for(), Duration::ZERO);
+            assert!(!dropped.is_valid() && dropped.check().is_err());
+            start().run(async move {
+                assert_eq!(dropped.lost().await, LossReason::Closed);
+                assert!(
+                    dropped
+                        .run(async { unreachable!("work without a lease") })
+                        .await
+                        .is_err()
+                );
+                assert_eq!(dropped.extend(TTL).await.err(), NO_RUNTIME);
+                assert_eq!(released.release().await.err(), NO_RUNTIME);
+                assert_eq!(
+                    manager
+                        .lock(dropped.resource())
+                        .acquire_within(TTL)
+                        .await
+                        .err(),
+                    NO_RUNTIME
+                );
+                assert_eq!(manager.verify(HANG_LIMIT).await.err(), NO_RUNTIME);
+                manager.close().await;
+            });
+        },
+    );
     for lease in leases {
         parent.run(assert_works(&manager, lease));
     }
@@ -55,12 +71,24 @@ fn fail_on_smol() {
 
 #[test]
 fn fail_on_async_std() {
-    alone(|| calls_fail(&AsyncStd::default(), AsyncStd::default, on_redis::<AsyncStd>()));
+    alone(|| {
+        calls_fail(
+            &AsyncStd::default(),
+            AsyncStd::default,
+            on_redis::<AsyncStd>(),
+        )
+    });
 }
 
 #[test]
 fn fail_on_etcd() {
-    alone(|| calls_fail(&multi_thread(), multi_thread, on_etcd(&EtcdCluster::start(1))));
+    alone(|| {
+        calls_fail(
+            &multi_thread(),
+            multi_thread,
+            on_etcd(&EtcdCluster::start(1)),
+        )
+    });
 }
 
 #[test]
@@ -78,8 +106,10 @@ fn fail_in_a_blocking_program() {
         let new_manager = || redlock_blocking::Manager::single(relay.url(), config()).unwrap();
         let manager = new_manager();
         let leases = [(); 2].map(|()| manager.lock(unique("fork")).acquire().unwrap());
-        let (_manager, leases) =
-            in_silent_child(&relay, (manager, leases), |(manager, [dropped, released])| {
+        let (_manager, leases) = in_silent_child(
+            &relay,
+            (manager, leases),
+            |(manager, [dropped, released])| {
                 assert_eq!(dropped.valid_for(), Duration::ZERO);
                 assert!(!dropped.is_valid() && dropped.check().is_err());
                 assert_eq!(dropped.extend(TTL).err(), NO_RUNTIME);
@@ -89,7 +119,8 @@ fn fail_in_a_blocking_program() {
                 assert_eq!(locks.acquire().err().map(Error::from), NO_RUNTIME);
                 assert_eq!(new_manager().lock("free").acquire().err(), NO_RUNTIME);
                 manager.close();
-            });
+            },
+        );
         for lease in leases {
             lease.extend(TTL).unwrap();
             lease.release().unwrap();
@@ -135,11 +166,16 @@ fn fail_on_a_queue() {
 fn acquire_fails_on_a_manager_without_leases() {
     alone(|| {
         let (parent, (manager, relay)) = (multi_thread(), on_redis::<Tokio>());
-        parent.run(async { acquire(&manager).await.release().await }).unwrap();
+        parent
+            .run(async { acquire(&manager).await.release().await })
+            .unwrap();
         let manager = in_silent_child(&relay, manager, |manager| {
             current_thread().run(async move {
                 assert_eq!(manager.lock("free").try_acquire().await.err(), NO_RUNTIME);
-                assert_eq!(manager.lock_all(["a", "b"]).acquire().await.err(), NO_RUNTIME);
+                assert_eq!(
+                    manager.lock_all(["a", "b"]).acquire().await.err(),
+                    NO_RUNTIME
+                );
                 assert!(manager.lock_any(["a", "b"]).acquire().await.is_err());
             });
         });
@@ -152,12 +188,14 @@ fn acquire_fails_on_a_manager_without_leases() {
 fn work_on_a_manager_that_the_parent_has_not_used() {
     alone(|| {
         let (parent, servers) = (current_thread(), EtcdCluster::start(1));
-        for [(used, _first), (unused, _second)] in
-            [[(); 2].map(|()| on_redis()), [(); 2].map(|()| on_etcd(&servers))]
-        {
+        for [(used, _first), (unused, _second)] in [
+            [(); 2].map(|()| on_redis()),
+            [(); 2].map(|()| on_etcd(&servers)),
+        ] {
             let lease = parent.run(acquire(&used));
             in_child(unused, |manager| {
-                current_thread().run(async { assert_works(&manager, acquire(&manager).await).await });
+                current_thread()
+                    .run(async { assert_works(&manager, acquire(&manager).await).await });
             });
             parent.run(assert_works(&used, lease));
         }

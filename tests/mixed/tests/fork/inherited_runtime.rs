@@ -10,7 +10,9 @@ use tokio::runtime::Runtime;
 use tokio::time::sleep;
 
 use crate::process::{PAUSE, alone, in_silent_child};
-use crate::support::{Relayed, acquire, assert_works, current_thread, on_etcd, on_own_connection, on_redis};
+use crate::support::{
+    Relayed, acquire, assert_works, current_thread, on_etcd, on_own_connection, on_redis,
+};
 
 fn run_for(runtime: &Runtime, time: Duration) {
     runtime.block_on(async { sleep(time).await });
@@ -86,11 +88,16 @@ fn connection_of_the_user_gets_no_command() {
     alone(|| {
         let runtime = current_thread();
         let (manager, relay) = runtime.block_on(on_own_connection());
-        let lease = runtime.block_on(manager.lock(unique("fork")).auto_renew(PAUSE).acquire()).unwrap();
+        let lease = runtime
+            .block_on(manager.lock(unique("fork")).auto_renew(PAUSE).acquire())
+            .unwrap();
         in_silent_child(&relay, (), |()| {
             // A renewal is due.
             run_for(&runtime, PAUSE);
-            assert_eq!(runtime.block_on(manager.lock("free").try_acquire()).err(), Some(Error::NoRuntime));
+            assert_eq!(
+                runtime.block_on(manager.lock("free").try_acquire()).err(),
+                Some(Error::NoRuntime)
+            );
             runtime.block_on(manager.close());
             run_for(&runtime, PAUSE);
         });

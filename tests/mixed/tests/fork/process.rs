@@ -15,10 +15,15 @@ pub(crate) fn alone(test: impl FnOnce()) {
         return test();
     }
     let mut command = Command::new(env::current_exe().unwrap());
-    command.args(["--exact", "--nocapture", thread::current().name().unwrap()]).env(ALONE, "1");
+    command
+        .args(["--exact", "--nocapture", thread::current().name().unwrap()])
+        .env(ALONE, "1");
     let output = command.output().unwrap();
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    assert!(output.status.success() && text.contains(" 1 passed"), "{text}");
+    assert!(
+        output.status.success() && text.contains(" 1 passed"),
+        "{text}"
+    );
 }
 
 /// Forks, runs `child` with its copy of `state`, and returns the parent's. Fails if the child panics or hangs.
@@ -30,7 +35,11 @@ pub(crate) fn in_child<T>(state: T, child: impl FnOnce(T)) -> T {
                 eprintln!("the child hangs");
                 process::exit(2);
             });
-            process::exit(catch_unwind(AssertUnwindSafe(|| child(state))).is_err().into());
+            process::exit(
+                catch_unwind(AssertUnwindSafe(|| child(state)))
+                    .is_err()
+                    .into(),
+            );
         }
         Fork::Parent(child) => assert_eq!(waitpid(child).unwrap(), 0, "the child has failed"),
     }

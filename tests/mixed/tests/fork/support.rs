@@ -39,11 +39,19 @@ pub(crate) fn current_thread() -> tokio::runtime::Runtime {
 }
 
 pub(crate) fn multi_thread() -> tokio::runtime::Runtime {
-    Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap()
+    Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()
+        .unwrap()
 }
 
 pub(crate) fn config() -> Config {
-    Config::builder().ttl(TTL).operation_timeout(HANG_LIMIT).build().unwrap()
+    Config::builder()
+        .ttl(TTL)
+        .operation_timeout(HANG_LIMIT)
+        .build()
+        .unwrap()
 }
 
 pub(crate) fn redis_relay() -> Relay {
@@ -60,16 +68,30 @@ pub(crate) fn on_redis<R: Connect + Default>() -> Relayed<R> {
 
 pub(crate) fn on_etcd(servers: &EtcdCluster) -> Relayed<Tokio> {
     let relay = Relay::start(servers.urls()[0].replace("http://", ""));
-    (Manager::single(EtcdNode::new([relay.address()]), config()).unwrap(), relay)
+    (
+        Manager::single(EtcdNode::new([relay.address()]), config()).unwrap(),
+        relay,
+    )
 }
 
 pub(crate) async fn on_own_connection() -> Relayed<Tokio> {
     let relay = redis_relay();
     let client = redis::Client::open(relay.url()).unwrap();
-    let settings =
-        redis::AsyncConnectionConfig::new().set_connection_timeout(None).set_response_timeout(None);
-    let connection = client.get_multiplexed_async_connection_with_config(&settings).await.unwrap();
-    (Manager::single(Node::connection("own", AioConnection::from(connection)), config()).unwrap(), relay)
+    let settings = redis::AsyncConnectionConfig::new()
+        .set_connection_timeout(None)
+        .set_response_timeout(None);
+    let connection = client
+        .get_multiplexed_async_connection_with_config(&settings)
+        .await
+        .unwrap();
+    (
+        Manager::single(
+            Node::connection("own", AioConnection::from(connection)),
+            config(),
+        )
+        .unwrap(),
+        relay,
+    )
 }
 
 /// Acquires a free resource.

@@ -11,17 +11,30 @@ use redlock_tests::harness::{HANG_LIMIT, shared_primaries, unique};
 const TURNS: u64 = 40;
 
 fn manager<R: Connect + Default>(urls: &[String]) -> Manager<R> {
-    let config = Config::builder().ttl(HANG_LIMIT).operation_timeout(HANG_LIMIT);
-    Manager::redlock(urls, config.retry_delay(Duration::from_millis(5)).build().unwrap()).unwrap()
+    let config = Config::builder()
+        .ttl(HANG_LIMIT)
+        .operation_timeout(HANG_LIMIT);
+    Manager::redlock(
+        urls,
+        config
+            .retry_delay(Duration::from_millis(5))
+            .build()
+            .unwrap(),
+    )
+    .unwrap()
 }
 
 /// Increases a counter that only the lease protects.
 async fn take_turns<R: Connect + Default>(urls: Vec<String>, key: String, counter: Arc<AtomicU64>) {
-    let lock = manager::<R>(&urls).lock(key).auto_renew(Renewal::ThirdOfTtl);
+    let lock = manager::<R>(&urls)
+        .lock(key)
+        .auto_renew(Renewal::ThirdOfTtl);
     for _ in 0..TURNS {
         let lease = lock.acquire_within(5 * HANG_LIMIT).await.unwrap();
         let seen = counter.load(Ordering::SeqCst);
-        R::default().sleep_until(R::default().now().saturating_add(Duration::from_millis(2))).await;
+        R::default()
+            .sleep_until(R::default().now().saturating_add(Duration::from_millis(2)))
+            .await;
         counter.store(seen + 1, Ordering::SeqCst);
         lease.release().await.unwrap();
     }
@@ -42,12 +55,16 @@ fn leases_of_three_runtimes_exclude_each_other() {
         {
             let (urls, key, counter) = (urls.clone(), key.clone(), Arc::clone(&counter));
             thread::spawn(move || {
-                async_std::task::block_on(take_turns::<redlock_async_std::AsyncStd>(urls, key, counter));
+                async_std::task::block_on(take_turns::<redlock_async_std::AsyncStd>(
+                    urls, key, counter,
+                ));
             })
         },
         {
             let counter = Arc::clone(&counter);
-            thread::spawn(move || smol::block_on(take_turns::<redlock_smol::Smol>(urls, key, counter)))
+            thread::spawn(move || {
+                smol::block_on(take_turns::<redlock_smol::Smol>(urls, key, counter))
+            })
         },
     ];
     for thread in threads {
@@ -66,9 +83,14 @@ fn leases_of_two_runtimes_can_be_held_by_one_thread() {
     let ttl = Duration::from_millis(2_500);
     let renewal = Duration::from_millis(200);
     let tokio = tokio::runtime::Runtime::new().unwrap();
-    let first = manager::<redlock_tokio::Tokio>(&urls).lock(one.as_str()).ttl(ttl).auto_renew(renewal);
-    let second =
-        manager::<redlock_async_std::AsyncStd>(&urls).lock(other.as_str()).ttl(ttl).auto_renew(renewal);
+    let first = manager::<redlock_tokio::Tokio>(&urls)
+        .lock(one.as_str())
+        .ttl(ttl)
+        .auto_renew(renewal);
+    let second = manager::<redlock_async_std::AsyncStd>(&urls)
+        .lock(other.as_str())
+        .ttl(ttl)
+        .auto_renew(renewal);
     let first_lease = tokio.block_on(first.acquire()).unwrap();
     let second_lease = async_std::task::block_on(second.acquire()).unwrap();
     thread::sleep(ttl + ttl / 2);

@@ -6,7 +6,9 @@ use std::fs;
 use std::path::Path;
 use std::process::ExitCode;
 
-use redlock_tests::harness::{EtcdCluster, HANG_LIMIT, Server, Stopwatch, may_own_servers, wait_until};
+use redlock_tests::harness::{
+    EtcdCluster, HANG_LIMIT, Server, Stopwatch, may_own_servers, wait_until,
+};
 use redlock_tests::manual::code_blocks;
 use redlock_tokio::{Config, Manager};
 
@@ -73,7 +75,9 @@ fn each_example_has_a_test() {
         let (rust, others): (Vec<_>, Vec<_>) =
             code_blocks(&page).partition(|(language, _)| language.starts_with("rust"));
         found.extend((0..rust.len()).map(|number| format!("{name}/{number}")));
-        let commands = others.iter().filter(|(_, code)| code.contains("redlock ") || code.contains("://"));
+        let commands = others
+            .iter()
+            .filter(|(_, code)| code.contains("redlock ") || code.contains("://"));
         found.extend(commands.map(|(language, _)| format!("{name}/{language}")));
     }
     let mut tested = [PROGRAMS, OTHERS].concat();
@@ -86,8 +90,15 @@ fn each_example_has_a_test() {
 #[test]
 fn readmes_of_crates_have_no_relative_links() {
     for (name, page) in readmes().iter().filter(|(name, _)| *name != "root") {
-        for (target, _) in page.split("](").skip(1).filter_map(|rest| rest.split_once(')')) {
-            assert!(target.starts_with("https://") || target.starts_with('#'), "{name}: {target}");
+        for (target, _) in page
+            .split("](")
+            .skip(1)
+            .filter_map(|rest| rest.split_once(')'))
+        {
+            assert!(
+                target.starts_with("https://") || target.starts_with('#'),
+                "{name}: {target}"
+            );
         }
     }
 }
@@ -104,9 +115,14 @@ fn first_program_says_that_the_resource_is_taken() {
     }
     let server = Server::builder().direct().start();
     server.set(RESOURCE, "another client");
-    wait_until("the example says that the resource is taken", HANG_LIMIT, || {
-        run_once(root::MAIN, &[server.url()]) == Err("not acquired: locked by another client".to_owned())
-    });
+    wait_until(
+        "the example says that the resource is taken",
+        HANG_LIMIT,
+        || {
+            run_once(root::MAIN, &[server.url()])
+                == Err("not acquired: locked by another client".to_owned())
+        },
+    );
 }
 
 mod of_driver {
@@ -114,7 +130,9 @@ mod of_driver {
 
     #[test]
     fn goes_on_after_a_restart() {
-        super::with_one_manager(async |manager| unless_taken(&manager.lock(super::RESOURCE), async {}).await);
+        super::with_one_manager(async |manager| {
+            unless_taken(&manager.lock(super::RESOURCE), async {}).await
+        });
     }
 }
 
@@ -137,7 +155,9 @@ fn on_redis(main: Main, count: usize) {
     if !may_own_servers() {
         return;
     }
-    let servers: Vec<_> = (0..count).map(|_| Server::builder().direct().start()).collect();
+    let servers: Vec<_> = (0..count)
+        .map(|_| Server::builder().direct().start())
+        .collect();
     let urls: Vec<_> = servers.iter().map(|server| server.url()).collect();
     run(main, &urls).unwrap();
     servers[..count / 2].iter().for_each(Server::kill);
@@ -166,25 +186,39 @@ fn on_etcd(main: Main, count: usize) {
 /// that find the key of an attempt that was late.
 fn run(main: Main, urls: &[String]) -> Result<(), String> {
     let mut result = Ok(());
-    wait_until("the example has run without a timeout", 2 * HANG_LIMIT, || {
-        let watch = Stopwatch::start();
-        result = run_once(main, urls);
-        assert!(watch.elapsed() < HANG_LIMIT, "{result:?}");
-        let Err(error) = &result else { return true };
-        std::eprintln!("after {:?}: {error}", watch.elapsed());
-        let timed_out = ["no answer", "no reply", "in time"].iter().any(|words| error.contains(words));
-        // etcd has got a late delete twice, and only the second one has replied in time.
-        let was_repeated = error.contains("not known to be released") && error.contains("etcd://");
-        !timed_out && !was_repeated && !error.contains("by another client")
-    });
+    wait_until(
+        "the example has run without a timeout",
+        2 * HANG_LIMIT,
+        || {
+            let watch = Stopwatch::start();
+            result = run_once(main, urls);
+            assert!(watch.elapsed() < HANG_LIMIT, "{result:?}");
+            let Err(error) = &result else { return true };
+            std::eprintln!("after {:?}: {error}", watch.elapsed());
+            let timed_out = ["no answer", "no reply", "in time"]
+                .iter()
+                .any(|words| error.contains(words));
+            // etcd has got a late delete twice, and only the second one has replied in time.
+            let was_repeated =
+                error.contains("not known to be released") && error.contains("etcd://");
+            !timed_out && !was_repeated && !error.contains("by another client")
+        },
+    );
     result
 }
 
 fn run_once(main: Main, urls: &[String]) -> Result<(), String> {
     URLS.set(urls.to_vec());
     let (code, stderr) = (main(), STDERR.take().join("\n"));
-    assert!(!stderr.contains(" { "), "an error is printed with `Debug`: {stderr}");
-    if code == ExitCode::SUCCESS { Ok(()) } else { Err(stderr) }
+    assert!(
+        !stderr.contains(" { "),
+        "an error is printed with `Debug`: {stderr}"
+    );
+    if code == ExitCode::SUCCESS {
+        Ok(())
+    } else {
+        Err(stderr)
+    }
 }
 
 /// Calls a handler, which returns whether it did its work, as a service does.
@@ -193,7 +227,11 @@ fn with_one_manager(handler: impl AsyncFn(Manager) -> Result<bool, redlock_tokio
         return;
     }
     let server = Server::builder().direct().start();
-    let config = Config::builder().ttl(10 * HANG_LIMIT).operation_timeout(HANG_LIMIT).build().unwrap();
+    let config = Config::builder()
+        .ttl(10 * HANG_LIMIT)
+        .operation_timeout(HANG_LIMIT)
+        .build()
+        .unwrap();
     let manager = Manager::single(server.url(), config).unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let call = || runtime.block_on(handler(manager.clone()));
@@ -210,13 +248,18 @@ fn with_one_manager(handler: impl AsyncFn(Manager) -> Result<bool, redlock_tokio
 
 #[track_caller]
 fn assert_names_the_outage(error: &str) {
-    assert!(error.contains("127.0.0.1:") && error.to_lowercase().contains("connection refused"), "{error}");
+    assert!(
+        error.contains("127.0.0.1:") && error.to_lowercase().contains("connection refused"),
+        "{error}"
+    );
 }
 
 /// Returns the text of each README by the name of its crate.
 fn readmes() -> BTreeMap<String, String> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let crates = fs::read_dir(root.join("crates")).unwrap().map(Result::unwrap);
+    let crates = fs::read_dir(root.join("crates"))
+        .unwrap()
+        .map(Result::unwrap);
     crates
         .map(|folder| (folder.file_name().into_string().unwrap(), folder.path()))
         .filter(|(_, folder)| folder.join("Cargo.toml").exists())

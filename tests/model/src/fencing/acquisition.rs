@@ -62,11 +62,17 @@ impl Acquisition {
     /// Takes in the reply of a node, and decides whether there is a token.
     pub(super) fn receive(&mut self, node: usize, weakening: Option<Weakening>) {
         if let Reply::Sent(number) = self.replies[node] {
-            self.replies[node] = if self.ended { Reply::Late(number) } else { Reply::Received(number) };
+            self.replies[node] = if self.ended {
+                Reply::Late(number)
+            } else {
+                Reply::Received(number)
+            };
         }
         match (self.token, self.replies[node]) {
             (None, _) => self.token = self.agreed_number(weakening),
-            (Some(token), Reply::Received(number)) if weakening == Some(Weakening::LateReplyRaisesToken) => {
+            (Some(token), Reply::Received(number))
+                if weakening == Some(Weakening::LateReplyRaisesToken) =>
+            {
                 self.token = Some(token.max(number));
             }
             _ => {}
@@ -85,7 +91,10 @@ impl Acquisition {
             return numbers().max().filter(|_| numbers().count() >= required);
         }
         // Without a weakening there are no such replies.
-        let others = self.replies.iter().filter(|reply| matches!(reply, Reply::Late(_) | Reply::Repaired));
+        let others = self
+            .replies
+            .iter()
+            .filter(|reply| matches!(reply, Reply::Late(_) | Reply::Repaired));
         let required = required - others.count().min(required - 1);
         numbers().find(|number| numbers().filter(|other| other == number).count() >= required)
     }

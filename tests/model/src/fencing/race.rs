@@ -60,10 +60,17 @@ impl Model for Race {
     type Action = Step;
 
     fn init_states(&self) -> Vec<Numbers> {
-        let acquisition = Acquisition { replies: vec![Reply::None; self.nodes], ..Acquisition::default() };
+        let acquisition = Acquisition {
+            replies: vec![Reply::None; self.nodes],
+            ..Acquisition::default()
+        };
         let acquisitions = [acquisition.clone(), acquisition];
         let loss_left = self.loses_counter();
-        vec![Numbers { counters: vec![0; self.nodes], acquisitions, loss_left }]
+        vec![Numbers {
+            counters: vec![0; self.nodes],
+            acquisitions,
+            loss_left,
+        }]
     }
 
     fn actions(&self, state: &Numbers, steps: &mut Vec<Step>) {
@@ -73,7 +80,9 @@ impl Model for Race {
         for (who, acquisition) in state.acquisitions.iter().enumerate() {
             if !acquisition.begun {
                 steps.push(Step::Begin(who));
-            } else if acquisition.token.is_none() || self.weakening == Some(Weakening::LateReplyRaisesToken) {
+            } else if acquisition.token.is_none()
+                || self.weakening == Some(Weakening::LateReplyRaisesToken)
+            {
                 self.steps_of(state, who, steps);
             }
         }
@@ -136,7 +145,10 @@ impl Model for Race {
                 })
             }),
             Property::sometimes("both have a token", |_, state: &Numbers| {
-                state.acquisitions.iter().all(|acquisition| acquisition.token.is_some())
+                state
+                    .acquisitions
+                    .iter()
+                    .all(|acquisition| acquisition.token.is_some())
             }),
         ]
     }
@@ -144,7 +156,10 @@ impl Model for Race {
 
 impl Race {
     const fn loses_counter(&self) -> bool {
-        matches!(self.weakening, Some(Weakening::LostCounter | Weakening::LostCounterWithClocks))
+        matches!(
+            self.weakening,
+            Some(Weakening::LostCounter | Weakening::LostCounterWithClocks)
+        )
     }
 
     fn steps_of(&self, state: &Numbers, who: usize, steps: &mut Vec<Step>) {
@@ -181,8 +196,13 @@ impl Numbers {
 
     fn with_sorted_nodes(&self) -> Self {
         let [a, b] = &self.acquisitions;
-        let mut nodes: Vec<_> =
-            self.counters.iter().zip(&a.replies).zip(&b.replies).map(|((c, a), b)| (*c, *a, *b)).collect();
+        let mut nodes: Vec<_> = self
+            .counters
+            .iter()
+            .zip(&a.replies)
+            .zip(&b.replies)
+            .map(|((c, a), b)| (*c, *a, *b))
+            .collect();
         nodes.sort_unstable();
         let mut sorted = self.clone();
         sorted.counters = nodes.iter().map(|(counter, ..)| *counter).collect();
@@ -193,13 +213,18 @@ impl Numbers {
 
     fn largest(&self) -> u8 {
         let mut copy = self.clone();
-        copy.numbers_mut().map(|number| *number).max().unwrap_or_default()
+        copy.numbers_mut()
+            .map(|number| *number)
+            .max()
+            .unwrap_or_default()
     }
 
     fn numbers_mut(&mut self) -> impl Iterator<Item = &mut u8> {
         let acquisitions = self.acquisitions.iter_mut().flat_map(|acquisition| {
             let replies = acquisition.replies.iter_mut().filter_map(Reply::number_mut);
-            replies.chain(&mut acquisition.token).chain([&mut acquisition.proposal])
+            replies
+                .chain(&mut acquisition.token)
+                .chain([&mut acquisition.proposal])
         });
         self.counters.iter_mut().chain(acquisitions)
     }
@@ -223,8 +248,13 @@ impl Numbers {
     /// Replaces the numbers by 2, 4, 6 and so on, in the same order. An odd number stands for any between two of them.
     /// Zero stays.
     fn keep_order_only(&mut self) {
-        let used: BTreeSet<u8> = self.numbers_mut().map(|number| *number).chain([0]).collect();
+        let used: BTreeSet<u8> = self
+            .numbers_mut()
+            .map(|number| *number)
+            .chain([0])
+            .collect();
         let rank = |number: u8| u8::try_from(2 * used.range(..number).count()).unwrap();
-        self.numbers_mut().for_each(|number| *number = rank(*number));
+        self.numbers_mut()
+            .for_each(|number| *number = rank(*number));
     }
 }

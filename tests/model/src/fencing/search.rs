@@ -13,11 +13,24 @@ use super::race::{Numbers, ORDER, Race, Step, UNIQUE};
 /// If the number of states is not `pinned`, or if no two acquisitions ever succeed.
 #[must_use]
 pub fn violations(race: &Race, pinned: usize) -> BTreeSet<&'static str> {
-    let checker = race.clone().checker().symmetry_fn(Numbers::representative).spawn_dfs().join();
+    let checker = race
+        .clone()
+        .checker()
+        .symmetry_fn(Numbers::representative)
+        .spawn_dfs()
+        .join();
     let mut found: BTreeSet<_> = checker.discoveries().into_keys().collect();
     assert!(found.remove("both have a token"), "too few tokens");
-    println!("{} states, {} steps", checker.unique_state_count(), checker.state_count());
-    assert_eq!(checker.unique_state_count(), pinned, "states, {found:?} broken");
+    println!(
+        "{} states, {} steps",
+        checker.unique_state_count(),
+        checker.state_count()
+    );
+    assert_eq!(
+        checker.unique_state_count(),
+        pinned,
+        "states, {found:?} broken"
+    );
     found
 }
 
@@ -28,8 +41,15 @@ pub fn violations(race: &Race, pinned: usize) -> BTreeSet<&'static str> {
 #[must_use]
 pub fn first_violation(race: &Race) -> (&'static str, String) {
     let finish = HasDiscoveries::AnyOf([UNIQUE, ORDER].into());
-    let checker = race.clone().checker().finish_when(finish).spawn_bfs().join();
-    let found = [UNIQUE, ORDER].into_iter().find_map(|name| Some((name, checker.discovery(name)?)));
+    let checker = race
+        .clone()
+        .checker()
+        .finish_when(finish)
+        .spawn_bfs()
+        .join();
+    let found = [UNIQUE, ORDER]
+        .into_iter()
+        .find_map(|name| Some((name, checker.discovery(name)?)));
     let (name, path) = found.expect("no violation");
     (name, describe(path))
 }
@@ -38,7 +58,9 @@ fn describe(path: Path<Numbers, Step>) -> String {
     let steps = path.into_vec();
     let mut lines = Vec::new();
     for pair in steps.windows(2) {
-        let [(state, Some(step)), (next, _)] = pair else { continue };
+        let [(state, Some(step)), (next, _)] = pair else {
+            continue;
+        };
         let name = |who: usize| ['A', 'B'][who];
         let mut line = match *step {
             Step::Begin(who) => format!("{} begins", name(who)),
@@ -49,7 +71,12 @@ fn describe(path: Path<Numbers, Step>) -> String {
             Step::Repair(who, node) => format!("n{node} is repaired for {}", name(who)),
             Step::Lose(node) => format!("n{node} loses its counter"),
         };
-        for (who, (before, after)) in state.acquisitions.iter().zip(&next.acquisitions).enumerate() {
+        for (who, (before, after)) in state
+            .acquisitions
+            .iter()
+            .zip(&next.acquisitions)
+            .enumerate()
+        {
             if let Some(token) = after.token.filter(|token| Some(*token) != before.token) {
                 write!(line, ", **{} has token {token}**", name(who)).unwrap();
             }

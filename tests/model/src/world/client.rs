@@ -53,10 +53,17 @@ impl Client {
         if matches!(state, LeaseState::Held | LeaseState::Lost(_)) && plan.releases {
             possible_requests.push(Request::Release);
         }
-        if matches!(state, LeaseState::Acquiring | LeaseState::Held | LeaseState::Lost(_)) && plan.abandons {
+        if matches!(
+            state,
+            LeaseState::Acquiring | LeaseState::Held | LeaseState::Lost(_)
+        ) && plan.abandons
+        {
             possible_requests.push(Request::Abandon);
         }
-        if state == LeaseState::Held && plan.hands_over && self.extend_by.is_none() && self.span_end.is_some()
+        if state == LeaseState::Held
+            && plan.hands_over
+            && self.extend_by.is_none()
+            && self.span_end.is_some()
         {
             possible_requests.push(Request::HandOver);
         }
@@ -125,7 +132,10 @@ impl Client {
 
     /// Returns whether a request has missed its deadline.
     pub(crate) fn is_overdue(&self, now: u8) -> bool {
-        [self.acquire_by, self.extend_by, self.release_by].into_iter().flatten().any(|by| by <= now)
+        [self.acquire_by, self.extend_by, self.release_by]
+            .into_iter()
+            .flatten()
+            .any(|by| by <= now)
     }
 }
 

@@ -1,6 +1,8 @@
 //! The commands and replies in flight between one client and one node.
 
-use redlock_core::{Command, CommandExtras, CommandId, DelayedRelease, Fault, FencingToken, Override, Reply};
+use redlock_core::{
+    Command, CommandExtras, CommandId, DelayedRelease, Fault, FencingToken, Override, Reply,
+};
 
 use crate::setup::Order;
 
@@ -29,7 +31,11 @@ pub(crate) struct PendingCommand {
 impl PendingCommand {
     /// Returns the chosen number, if this is a command of a second step.
     pub(crate) const fn raises_to(&self) -> Option<FencingToken> {
-        if let Some(Override::RaiseCounter(number)) = self.overridden { Some(number) } else { None }
+        if let Some(Override::RaiseCounter(number)) = self.overridden {
+            Some(number)
+        } else {
+            None
+        }
     }
 }
 
@@ -37,7 +43,9 @@ impl Connection {
     /// Returns the positions of the commands that the node may execute next.
     pub(crate) fn executable(&self, order: Order) -> impl Iterator<Item = usize> {
         let limit = limit(order);
-        (0..self.in_flight.len()).filter(|at| self.in_flight[*at].reply.is_none()).take(limit)
+        (0..self.in_flight.len())
+            .filter(|at| self.in_flight[*at].reply.is_none())
+            .take(limit)
     }
 
     /// Returns the positions of the replies that may arrive next.
@@ -48,8 +56,13 @@ impl Connection {
 
     /// Returns the commands that were not executed yet.
     pub(crate) fn unexecuted(&self) -> impl Iterator<Item = &Command> {
-        let pending = self.in_flight.iter().filter(|pending| pending.reply.is_none());
-        pending.chain(&self.leftovers).map(|pending| &pending.command)
+        let pending = self
+            .in_flight
+            .iter()
+            .filter(|pending| pending.reply.is_none());
+        pending
+            .chain(&self.leftovers)
+            .map(|pending| &pending.command)
     }
 }
 

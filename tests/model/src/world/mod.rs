@@ -9,8 +9,8 @@ mod tokens;
 use std::sync::Arc;
 
 use redlock_core::{
-    Cause, CauseKind, Command, Event, Fault, Instant, Intent, LeaseState, NodeId, NotAcquiredReason, Output,
-    ReleaseOutcome, Reply, Token, quorum,
+    Cause, CauseKind, Command, Event, Fault, Instant, Intent, LeaseState, NodeId,
+    NotAcquiredReason, Output, ReleaseOutcome, Reply, Token, quorum,
 };
 
 use crate::action::{Action, Request};
@@ -49,9 +49,16 @@ impl World {
         Self {
             now: 0,
             closing: None,
-            connections: clients.clone().flat_map(|_| (0..setup.nodes).map(|_| Arc::default())).collect(),
-            clients: clients.map(|client| Arc::new(Client::new(setup, client))).collect(),
-            servers: (0..setup.servers()).map(|server| Arc::new(Server::new(setup, server))).collect(),
+            connections: clients
+                .clone()
+                .flat_map(|_| (0..setup.nodes).map(|_| Arc::default()))
+                .collect(),
+            clients: clients
+                .map(|client| Arc::new(Client::new(setup, client)))
+                .collect(),
+            servers: (0..setup.servers())
+                .map(|server| Arc::new(Server::new(setup, server)))
+                .collect(),
             fencing_tokens: FencingTokens::default(),
             faults_left: setup.faults,
             hints_left: setup.hints,
@@ -68,43 +75,80 @@ impl World {
 
     /// Returns the world after an action.
     pub(crate) fn after(&self, setup: &Setup, action: Action) -> Self {
-        let mut next = Self { outcome: StepOutcome::default(), ..self.clone() };
+        let mut next = Self {
+            outcome: StepOutcome::default(),
+            ..self.clone()
+        };
         match action {
             Action::Tick => next.tick(setup),
             Action::EndMoment => next.closing = Some(0),
-            Action::ExecuteAndReply { client, node, ahead } => next.exchange(setup, client, node, ahead),
+            Action::ExecuteAndReply {
+                client,
+                node,
+                ahead,
+            } => next.exchange(setup, client, node, ahead),
             Action::Request { client, request } => {
                 let now = next.now;
                 if request == Request::Acquire {
                     next.fencing_tokens.on_acquire(setup, client);
                 }
-                next.change(setup, client, |state| state.request(setup, client, now, request));
+                next.change(setup, client, |state| {
+                    state.request(setup, client, now, request)
+                });
                 next.share_ticket(setup, client, request);
             }
             Action::Hint { client, node } => next.hint(setup, client, node),
             Action::HandleTimer { client } => next.handle_timer(setup, client),
-            Action::Execute { client, node, position } => {
+            Action::Execute {
+                client,
+                node,
+                position,
+            } => {
                 next.execute(setup, client, node, position);
                 if next.closing.is_some() {
                     next.closing = Some(node);
                 }
             }
             Action::TakeNumber { server } => next.take_number(server),
-            Action::Reply { client, node, position } | Action::Exchange { client, node, position } => {
+            Action::Reply {
+                client,
+                node,
+                position,
+            }
+            | Action::Exchange {
+                client,
+                node,
+                position,
+            } => {
                 if matches!(action, Action::Exchange { .. }) {
                     next.execute(setup, client, node, position);
                 }
-                let pending = next.connection_mut(setup, client, node).in_flight.remove(position);
+                let pending = next
+                    .connection_mut(setup, client, node)
+                    .in_flight
+                    .remove(position);
                 next.deliver_reply(setup, client, node, pending);
             }
-            Action::Refuse { client, node, position } => {
+            Action::Refuse {
+                client,
+                node,
+                position,
+            } => {
                 next.faults_left.refusals -= 1;
                 let refused = Fault::NotExecuted(Cause::new(CauseKind::Unreachable));
-                next.connection_mut(setup, client, node).in_flight[position].reply = Some(Err(refused));
+                next.connection_mut(setup, client, node).in_flight[position].reply =
+                    Some(Err(refused));
             }
             Action::BreakConnection { client, node } => next.break_connection(setup, client, node),
-            Action::ExecuteLeftover { client, node, position } => {
-                let pending = next.connection_mut(setup, client, node).leftovers.remove(position);
+            Action::ExecuteLeftover {
+                client,
+                node,
+                position,
+            } => {
+                let pending = next
+                    .connection_mut(setup, client, node)
+                    .leftovers
+                    .remove(position);
                 let _ = next.carry_out(setup, node, &pending);
             }
             Action::ExpireEarly { server } => {
@@ -144,7 +188,11 @@ impl World {
     fn handle_timer(&mut self, setup: &Setup, client: usize) {
         let now = self.instant();
         self.change(setup, client, |state| state.machine.handle_timeout(now));
-        if self.clients[client].machine.next_timeout().is_some_and(|(at, _)| at <= now) {
+        if self.clients[client]
+            .machine
+            .next_timeout()
+            .is_some_and(|(at, _)| at <= now)
+        {
             self.flaw = Some("a timer is due again at once");
         }
     }
@@ -173,7 +221,11 @@ impl World {
 
     fn exchange(&mut self, setup: &Setup, client: usize, node: usize, ahead: usize) {
         for client in std::iter::repeat_n(other(client), ahead).chain([client]) {
-            let position = self.connection(setup, client, node).executable(setup.order).next().unwrap();
+            let position = self
+                .connection(setup, client, node)
+                .executable(setup.order)
+                .next()
+                .unwrap();
             self.execute(setup, client, node, position);
             // The checker never sees this intermediate world, so it must be checked here.
             if setup.clocks != Clocks::Wrong && !self.quorum_holds_token(setup) {
@@ -190,8 +242,19 @@ impl World {
         server.execute(setup, now, pending)
     }
 
-    fn deliver_reply(&mut self, setup: &Setup, client: usize, node: usize, pending: PendingCommand) {
-        let PendingCommand { command, reply, overridden, .. } = pending;
+    fn deliver_reply(
+        &mut self,
+        setup: &Setup,
+        client: usize,
+        node: usize,
+        pending: PendingCommand,
+    ) {
+        let PendingCommand {
+            command,
+            reply,
+            overridden,
+            ..
+        } = pending;
         let Some(reply) = reply else { return };
         let reply = reply.map(|reply| self.alter_number(setup, client, reply));
         self.outcome.answered = overridden;
@@ -202,7 +265,9 @@ impl World {
             _ => command.id,
         };
         let acquired = command.intent.acquires().then_some(command.intent.token());
-        let deletes = self.change(setup, client, |state| state.machine.handle_reply(now, id, reply));
+        let deletes = self.change(setup, client, |state| {
+            state.machine.handle_reply(now, id, reply)
+        });
         self.outcome.deleted_again = acquired.is_some_and(|token| deletes.contains(&token));
     }
 
@@ -213,15 +278,24 @@ impl World {
         for pending in std::mem::take(&mut self.connection_mut(setup, client, node).in_flight) {
             let id = pending.command.id;
             if pending.reply.is_none() {
-                self.connection_mut(setup, client, node).leftovers.push(pending);
+                self.connection_mut(setup, client, node)
+                    .leftovers
+                    .push(pending);
             }
             let broken = Err(Fault::Unknown(Cause::new(CauseKind::Disconnected)));
-            self.change(setup, client, |state| state.machine.handle_reply(now, id, broken));
+            self.change(setup, client, |state| {
+                state.machine.handle_reply(now, id, broken)
+            });
         }
     }
 
     /// Passes an input to a client and carries out the outputs. Returns the tokens of the deletes that it sends.
-    fn change(&mut self, setup: &Setup, client: usize, act: impl FnOnce(&mut Client)) -> Vec<Token> {
+    fn change(
+        &mut self,
+        setup: &Setup,
+        client: usize,
+        act: impl FnOnce(&mut Client),
+    ) -> Vec<Token> {
         let state = Arc::make_mut(&mut self.clients[client]);
         let before = state.machine.valid_until();
         let is_releasing = state.is_releasing();
@@ -229,7 +303,10 @@ impl World {
         let mut deletes = Vec::new();
         let mut granted = false;
         loop {
-            match Arc::make_mut(&mut self.clients[client]).machine.poll_output() {
+            match Arc::make_mut(&mut self.clients[client])
+                .machine
+                .poll_output()
+            {
                 Output::Send(command) => {
                     if let Intent::CompareAndDelete { token } = command.intent {
                         deletes.push(token);
@@ -288,7 +365,11 @@ impl World {
     }
 
     fn on_event(&mut self, setup: &Setup, client: usize, event: Event) {
-        if !Arc::make_mut(&mut self.clients[client]).on_event(&setup.plans[client], self.now, &event) {
+        if !Arc::make_mut(&mut self.clients[client]).on_event(
+            &setup.plans[client],
+            self.now,
+            &event,
+        ) {
             self.flaw = Some("a request has ended twice");
         }
         match &event {
@@ -325,7 +406,9 @@ impl World {
                 .flat_map(|client| self.connection(setup, client, node).unexecuted())
                 .any(|command| command.intent.acquires() && command.intent.token() == token)
         };
-        (0..setup.nodes).filter(|node| !has(*node) && !expects(*node)).count()
+        (0..setup.nodes)
+            .filter(|node| !has(*node) && !expects(*node))
+            .count()
     }
 
     /// Returns the clients that hold the lease.
@@ -340,16 +423,21 @@ impl World {
         self.holders().all(|client| {
             let machine = &self.clients[client].machine;
             let (token, end) = (machine.token(), machine.valid_until());
-            let keeps = |server: &Server| server.holds(now, token) && server.expires_at(setup, now) >= end;
+            let keeps =
+                |server: &Server| server.holds(now, token) && server.expires_at(setup, now) >= end;
             self.servers.iter().filter(|server| keeps(server)).count() >= quorum(self.servers.len())
         })
     }
 
     /// Returns whether a majority of servers keeps the resource locked for each span that a release has promised.
     pub(crate) fn quorum_keeps_span(&self, setup: &Setup) -> bool {
-        let ends = self.clients.iter().filter_map(|client| client.promised_span_end);
+        let ends = self
+            .clients
+            .iter()
+            .filter_map(|client| client.promised_span_end);
         ends.filter(|end| self.now < *end).all(|end| {
-            let keeps = |server: &Server| server.expires_at(setup, self.instant()) >= Some(instant(end));
+            let keeps =
+                |server: &Server| server.expires_at(setup, self.instant()) >= Some(instant(end));
             self.servers.iter().filter(|server| keeps(server)).count() >= quorum(self.servers.len())
         })
     }

@@ -36,8 +36,11 @@ impl World {
             return reply;
         };
         let given: u64 = String::from_utf8_lossy(given).parse().unwrap();
-        let mut sent = (0..setup.nodes).flat_map(|node| &self.connection(setup, client, node).in_flight);
-        let seen = sent.find_map(PendingCommand::raises_to).map_or(given, |chosen| given.min(chosen.get()));
+        let mut sent =
+            (0..setup.nodes).flat_map(|node| &self.connection(setup, client, node).in_flight);
+        let seen = sent
+            .find_map(PendingCommand::raises_to)
+            .map_or(given, |chosen| given.min(chosen.get()));
         Reply::Text(seen.to_string().into_bytes().into())
     }
 }

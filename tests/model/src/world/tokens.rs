@@ -31,10 +31,13 @@ impl FencingTokens {
         if !setup.fenced {
             return None;
         }
-        let Some(token) = token else { return Some("a lease has no fencing token") };
+        let Some(token) = token else {
+            return Some("a lease has no fencing token");
+        };
         if setup.clocks != Clocks::Wrong {
             let last = std::mem::replace(&mut self.returned, vec![token]).pop();
-            return (Some(token) <= last).then_some("a fencing token is not higher than the last one");
+            return (Some(token) <= last)
+                .then_some("a fencing token is not higher than the last one");
         }
         let repeated = self.returned.contains(&token);
         self.returned.push(token);

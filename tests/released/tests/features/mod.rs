@@ -37,9 +37,14 @@ fn sentinel_has_the_released_features() {
         let (sentinel, service) = (deployment.sentinel(), SentinelDeployment::SERVICE);
         // A busy machine must not cause a failover.
         let setting = ("SET", service, "down-after-milliseconds", 600_000);
-        cmd("SENTINEL").arg(setting).exec(&mut sentinel.connection()).unwrap();
+        cmd("SENTINEL")
+            .arg(setting)
+            .exec(&mut sentinel.connection())
+            .unwrap();
         let url = format!("redis+sentinel://{}/{service}", sentinel.address());
-        on_tokio::probes::check("Sentinel", deployment.servers(), &|config| Manager::single(&url, config));
+        on_tokio::probes::check("Sentinel", deployment.servers(), &|config| {
+            Manager::single(&url, config)
+        });
     }
 }
 

@@ -10,7 +10,10 @@ use crate::{clean, programs};
 fn in_both_orders(test: impl Fn(&Shared, &mut [Program; 2])) {
     for first in 0..2 {
         let shared = Shared::new();
-        let new = Program::start(env!("CARGO_BIN_EXE_worker"), &[shared.node.url(), shared.name.clone()]);
+        let new = Program::start(
+            env!("CARGO_BIN_EXE_worker"),
+            &[shared.node.url(), shared.name.clone()],
+        );
         let mut workers = [shared.old_worker(), new];
         workers.swap(0, first);
         test(&shared, &mut workers);
@@ -21,7 +24,10 @@ fn in_both_orders(test: impl Fn(&Shared, &mut [Program; 2])) {
 }
 
 fn add_many(worker: &mut Program, ids: std::ops::Range<u32>) -> String {
-    worker.ask(&format!("add_many {}", Vec::from_iter(ids.map(|id| id.to_string())).join(" ")))
+    worker.ask(&format!(
+        "add_many {}",
+        Vec::from_iter(ids.map(|id| id.to_string())).join(" ")
+    ))
 }
 
 /// The lists are too long for a search, so only the sequence numbers tell which items are lost.
@@ -29,10 +35,16 @@ fn add_many(worker: &mut Program, ids: std::ops::Range<u32>) -> String {
 #[ignore = "needs the released program: cargo xtask upgrade"]
 fn items_of_a_deleted_list_are_added_again() {
     in_both_orders(|shared, [first, second]| {
-        assert_eq!([add_many(first, 0..300), add_many(second, 0..300)], ["300", "0"]);
+        assert_eq!(
+            [add_many(first, 0..300), add_many(second, 0..300)],
+            ["300", "0"]
+        );
         shared.node.del(&format!("{{{}}}:ready", shared.name));
         assert_eq!(add_many(first, 300..600), "300");
-        assert_eq!([add_many(second, 0..600), add_many(first, 0..600)], ["300", "0"]);
+        assert_eq!(
+            [add_many(second, 0..600), add_many(first, 0..600)],
+            ["300", "0"]
+        );
         assert_eq!(first.ask("counts"), "600 0 0 0 0");
     });
 }
@@ -68,8 +80,14 @@ fn reason_that_is_cut_is_marked() {
         first.ask("claim");
         first.ask(&format!("set_aside {}", "x".repeat(513)));
         let item = shared.new_worker().failed(1).unwrap().remove(0);
-        assert_eq!((item.reason, item.is_reason_cut), (Some("x".repeat(512).into()), true));
-        assert_eq!([second.ask("failed"), second.ask("remove 0")], ["0 1", "true"]);
+        assert_eq!(
+            (item.reason, item.is_reason_cut),
+            (Some("x".repeat(512).into()), true)
+        );
+        assert_eq!(
+            [second.ask("failed"), second.ask("remove 0")],
+            ["0 1", "true"]
+        );
         shared.assert_empty();
     });
 }
@@ -81,7 +99,9 @@ fn probe_leaves_the_lease_of_the_other_program_alone() {
     let (mut holder, mut other) = programs(&nodes);
     for token in ["held 1", "held 2"] {
         assert_eq!(holder.ask(&format!("try {resource}")), token);
-        wait_until("the node is usable", HANG_LIMIT, || other.ask(&format!("probe {resource}")) == "true");
+        wait_until("the node is usable", HANG_LIMIT, || {
+            other.ask(&format!("probe {resource}")) == "true"
+        });
         assert_eq!(holder.ask("release"), "released");
         (holder, other) = (other, holder);
     }

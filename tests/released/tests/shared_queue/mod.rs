@@ -19,7 +19,10 @@ pub(crate) struct Shared {
 
 impl Shared {
     pub(crate) fn new() -> Self {
-        Self { node: shared_primaries(1).remove(0), name: unique("shared") }
+        Self {
+            node: shared_primaries(1).remove(0),
+            name: unique("shared"),
+        }
     }
 
     pub(crate) fn old_worker(&self) -> Program {
@@ -29,8 +32,16 @@ impl Shared {
 
     /// Has the settings of the old one.
     pub(crate) fn new_worker(&self) -> Claims {
-        let config = Config::builder().ttl(10 * HANG_LIMIT).operation_timeout(HANG_LIMIT).build().unwrap();
-        let queue = Claims::new(&Manager::single(self.node.url(), config).unwrap(), &*self.name).unwrap();
+        let config = Config::builder()
+            .ttl(10 * HANG_LIMIT)
+            .operation_timeout(HANG_LIMIT)
+            .build()
+            .unwrap();
+        let queue = Claims::new(
+            &Manager::single(self.node.url(), config).unwrap(),
+            &*self.name,
+        )
+        .unwrap();
         queue.configure(|settings| settings.attempts(2)).unwrap()
     }
 
@@ -43,9 +54,13 @@ impl Shared {
         keys.retain(|key| !key.contains("redlock-line"));
         keys.sort();
         assert_eq!(keys, [key("added"), key("items")]);
-        let mut fields: Vec<String> =
-            cmd("HKEYS").arg(key("items")).query(&mut self.node.connection()).unwrap();
-        fields.retain(|field| !["done", "fence", "turn", "suspects", "was_alone"].contains(&&**field));
+        let mut fields: Vec<String> = cmd("HKEYS")
+            .arg(key("items"))
+            .query(&mut self.node.connection())
+            .unwrap();
+        fields.retain(|field| {
+            !["done", "fence", "turn", "suspects", "was_alone"].contains(&&**field)
+        });
         assert_eq!(fields, [""; 0]);
     }
 }
@@ -70,11 +85,20 @@ fn reason_goes(commands: &[(&str, &str)]) {
     let reasons = || Vec::from_iter(new.failed(9).unwrap().into_iter().map(|item| item.reason));
     for end in ["complete", "remove", "fail"] {
         new.add("a", "payload").unwrap();
-        new.try_claim().unwrap().unwrap().set_aside("too large").unwrap();
-        assert_eq!([old.ask("add a other 0"), old.ask("failed")], ["Known", "a 1"]);
+        new.try_claim()
+            .unwrap()
+            .unwrap()
+            .set_aside("too large")
+            .unwrap();
+        assert_eq!(
+            [old.ask("add a other 0"), old.ask("failed")],
+            ["Known", "a 1"]
+        );
         assert_eq!(reasons(), [Some("too large".into())]);
         if end != "remove" {
-            commands.iter().for_each(|(command, reply)| assert_eq!(old.ask(command), *reply));
+            commands
+                .iter()
+                .for_each(|(command, reply)| assert_eq!(old.ask(command), *reply));
             assert!(old.ask("claim").starts_with("a payload 1 "));
         }
         if end == "fail" {
@@ -85,10 +109,15 @@ fn reason_goes(commands: &[(&str, &str)]) {
             while reasons().is_empty() {
                 assert_eq!(old.ask("try"), "none");
             }
-            let own = std::env::var_os("REDLOCK_RELEASED_REASONS").map(|_| "the last attempt failed".into());
+            let own = std::env::var_os("REDLOCK_RELEASED_REASONS")
+                .map(|_| "the last attempt failed".into());
             assert_eq!(reasons(), [own], "the reason is that of an earlier failure");
         }
-        old.ask(if end == "complete" { "complete" } else { "remove a" });
+        old.ask(if end == "complete" {
+            "complete"
+        } else {
+            "remove a"
+        });
         shared.assert_empty();
     }
     old.finish();
@@ -120,9 +149,19 @@ fn old_worker_counts_and_gets_many_suspects_and_items_that_were_added_at_once() 
     let shared = Shared::new();
     let (mut old, new) = (shared.old_worker(), shared.new_worker());
     let items = Vec::from_iter((0..100).map(|id| (id.to_string(), "payload")));
-    assert!(new.add_many(&items).iter().all(|added| *added == Ok(Added::New)));
-    assert_eq!([old.ask("add 7 other 0"), old.ask("add old payload 0")], ["Known", "New"]);
-    assert_eq!(new.add_many(&[("7", ""), ("old", "")]), [Added::Known; 2].map(Ok));
+    assert!(
+        new.add_many(&items)
+            .iter()
+            .all(|added| *added == Ok(Added::New))
+    );
+    assert_eq!(
+        [old.ask("add 7 other 0"), old.ask("add old payload 0")],
+        ["Known", "New"]
+    );
+    assert_eq!(
+        new.add_many(&[("7", ""), ("old", "")]),
+        [Added::Known; 2].map(Ok)
+    );
     assert!(old.ask("claim").starts_with("0 payload 1 "));
     old.ask("complete");
 
@@ -150,37 +189,72 @@ fn old_worker_counts_and_gets_many_suspects_and_items_that_were_added_at_once() 
 #[test]
 #[ignore = "needs the released program: cargo xtask upgrade"]
 fn each_item_is_with_one_worker_at_a_time_and_is_completed_once() {
-    let each = if env::var_os("REDLOCK_LONG").is_some() { 2_500 } else { 200 };
-    let (shared, held, completed) = (Shared::new(), Mutex::new(BTreeSet::new()), Mutex::new(BTreeSet::new()));
+    let each = if env::var_os("REDLOCK_LONG").is_some() {
+        2_500
+    } else {
+        200
+    };
+    let (shared, held, completed) = (
+        Shared::new(),
+        Mutex::new(BTreeSet::new()),
+        Mutex::new(BTreeSet::new()),
+    );
     let hold = |id: &str| {
-        assert!(held.lock().unwrap().insert(id.to_owned()), "two workers have {id}");
-        assert!(!completed.lock().unwrap().contains(id), "{id} was completed");
+        assert!(
+            held.lock().unwrap().insert(id.to_owned()),
+            "two workers have {id}"
+        );
+        assert!(
+            !completed.lock().unwrap().contains(id),
+            "{id} was completed"
+        );
         thread::sleep(Duration::from_millis(1));
         held.lock().unwrap().remove(id);
     };
     let done = |id: &str| assert!(completed.lock().unwrap().insert(id.to_owned()));
     let work = |number: u64| {
-        let (mut old, new) = ((number < 2).then(|| shared.old_worker()), shared.new_worker());
+        let (mut old, new) = (
+            (number < 2).then(|| shared.old_worker()),
+            shared.new_worker(),
+        );
         let (mut random, mut ids, watch) = (Random::new(number), 0..each, Stopwatch::start());
         let mut claims = 0;
         while completed.lock().unwrap().len() < 4 * each {
-            assert!(watch.elapsed() < 5 * HANG_LIMIT, "an item is lost: {:?}", new.counts());
-            let (added, delay) = (ids.next().map(|id| format!("{number}-{id}")), random.below(2) as u64);
+            assert!(
+                watch.elapsed() < 5 * HANG_LIMIT,
+                "an item is lost: {:?}",
+                new.counts()
+            );
+            let (added, delay) = (
+                ids.next().map(|id| format!("{number}-{id}")),
+                random.below(2) as u64,
+            );
             let (failed, end) = (new.failed(1).unwrap().pop(), random.below(20));
             if let Some(old) = &mut old {
                 added.map(|id| old.ask(&format!("add {id} payload {delay}")));
                 failed.map(|item| old.ask(&format!("revive {}", item.id)));
                 let line = old.ask("try");
-                let Some((id, _)) = line.split_once(' ') else { continue };
+                let Some((id, _)) = line.split_once(' ') else {
+                    continue;
+                };
                 hold(id);
-                old.ask(["expire", "retry", "retry", "retry"].get(end).unwrap_or(&"complete"));
+                old.ask(
+                    ["expire", "retry", "retry", "retry"]
+                        .get(end)
+                        .unwrap_or(&"complete"),
+                );
                 if end >= 4 {
                     done(id);
                 }
             } else {
-                added.map(|id| new.add_in(Duration::from_millis(delay), &id, "payload").unwrap());
+                added.map(|id| {
+                    new.add_in(Duration::from_millis(delay), &id, "payload")
+                        .unwrap()
+                });
                 failed.map(|item| new.revive(&item.id).unwrap());
-                let Some(claim) = new.claim_within(Duration::from_millis(5)).unwrap() else { continue };
+                let Some(claim) = new.claim_within(Duration::from_millis(5)).unwrap() else {
+                    continue;
+                };
                 let id = claim.id().to_owned();
                 hold(&id);
                 match end {
@@ -197,10 +271,18 @@ fn each_item_is_with_one_worker_at_a_time_and_is_completed_once() {
         claims
     };
     let claims = thread::scope(|scope| {
-        [0, 1, 2, 3].map(|number| scope.spawn(move || work(number))).map(|worker| worker.join().unwrap())
+        [0, 1, 2, 3]
+            .map(|number| scope.spawn(move || work(number)))
+            .map(|worker| worker.join().unwrap())
     });
-    println!("{} items; claims of two old and two new workers: {claims:?}", 4 * each);
+    println!(
+        "{} items; claims of two old and two new workers: {claims:?}",
+        4 * each
+    );
     assert!(claims.iter().all(|claims| *claims > 0));
-    assert_eq!(shared.new_worker().counts().unwrap().completed, 4 * each as u64);
+    assert_eq!(
+        shared.new_worker().counts().unwrap().completed,
+        4 * each as u64
+    );
     shared.assert_empty();
 }

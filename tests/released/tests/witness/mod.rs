@@ -63,22 +63,39 @@ fn read(lines: &str) -> Report {
     let mut resources: BTreeMap<&str, Resource<'_>> = BTreeMap::new();
     for line in lines.lines() {
         let words: Vec<&str> = line.split(' ').collect();
-        let [name, program, what, token @ ..] = words.as_slice() else { panic!("{line:?}") };
+        let [name, program, what, token @ ..] = words.as_slice() else {
+            panic!("{line:?}")
+        };
         let resource = resources.entry(name).or_default();
         if *what == "ends" {
-            assert_eq!(resource.at_work.take(), Some(*program), "two at once: {line}");
+            assert_eq!(
+                resource.at_work.take(),
+                Some(*program),
+                "two at once: {line}"
+            );
             resource.last = Some(program);
             continue;
         }
-        assert_eq!(resource.at_work.replace(program), None, "two at once: {line}");
+        assert_eq!(
+            resource.at_work.replace(program),
+            None,
+            "two at once: {line}"
+        );
         *report.leases.entry((*program).to_owned()).or_default() += 1;
         if resource.last.is_some_and(|last| last != *program) {
             let program = if *program == "old" { "old" } else { "new" };
-            *report.turns.entry(((*name).to_owned(), program)).or_default() += 1;
+            *report
+                .turns
+                .entry(((*name).to_owned(), program))
+                .or_default() += 1;
         }
         if let [token] = token {
             let token = token.parse().unwrap();
-            assert!(token > resource.token, "{token} after {}: {line}", resource.token);
+            assert!(
+                token > resource.token,
+                "{token} after {}: {line}",
+                resource.token
+            );
             resource.token = token;
             report.fenced = true;
         }
@@ -88,8 +105,9 @@ fn read(lines: &str) -> Report {
 
 #[test]
 fn turns_are_counted() {
-    let report =
-        read("a old begins 1\na old ends\na new begins 2\nb old begins 1\na new ends\na new begins 3\n");
+    let report = read(
+        "a old begins 1\na old ends\na new begins 2\nb old begins 1\na new ends\na new begins 3\n",
+    );
     assert_eq!(report.turns, BTreeMap::from([(("a".to_owned(), "new"), 1)]));
     assert!(report.fenced);
 }

@@ -9,11 +9,13 @@ use crate::world::state::State;
 impl State {
     /// Checks an acquire that has just ended, with this error or with a lease.
     pub(crate) fn check_contention(&mut self, call: &Call, error: Option<&Error>) {
-        let (Some(Error::NotAcquired(failure)), Mode::Acquire | Mode::Run) = (error, call.mode) else {
+        let (Some(Error::NotAcquired(failure)), Mode::Acquire | Mode::Run) = (error, call.mode)
+        else {
             return;
         };
         let client = call.client;
-        let is_disturbed = self.disturbed_nodes(client, call.begun) > 0 || self.closed_at[client].is_some();
+        let is_disturbed =
+            self.disturbed_nodes(client, call.begun) > 0 || self.closed_at[client].is_some();
         // With pauses, `Locks` waits as `acquire_within` does.
         let waits = call.kind == LockKind::Locks && call.config.attempts().get() > 1;
         if is_disturbed || waits || call.ticket.is_some() || !failure.is_taken() {
@@ -23,13 +25,18 @@ impl State {
         // The winner may come between the last attempt and the read.
         let later = self.history.commands.iter().filter(|(_, commands)| {
             commands.iter().any(|it| {
-                it.role == Role::Acquire && it.at >= call.begun && overlap(&it.keys, &call.resources)
+                it.role == Role::Acquire
+                    && it.at >= call.begun
+                    && overlap(&it.keys, &call.resources)
             })
         });
         let has_winner = in_the_way
             .chain(later.map(|(token, _)| token))
-            .any(|token| self.history.grants(self.history.origin(*token)).count() >= self.scenario.quorum());
-        let message = format_args!("no lease has a majority, and client {client} is told: {failure}");
+            .any(|token| {
+                self.history.grants(self.history.origin(*token)).count() >= self.scenario.quorum()
+            });
+        let message =
+            format_args!("no lease has a majority, and client {client} is told: {failure}");
         self.require("split-vote", has_winner, message);
     }
 }

@@ -11,8 +11,17 @@ use crate::world::state::State;
 impl State {
     /// Checks that all commands with one token have the same value.
     pub(crate) fn check_value(&mut self, token: Token, value: &str) {
-        let is_same = self.history.values.entry(token).or_insert_with(|| value.to_owned()) == value;
-        self.require("value", is_same, format_args!("{} has a second value: {value}", Short(token)));
+        let is_same = self
+            .history
+            .values
+            .entry(token)
+            .or_insert_with(|| value.to_owned())
+            == value;
+        self.require(
+            "value",
+            is_same,
+            format_args!("{} has a second value: {value}", Short(token)),
+        );
     }
 
     /// Compares the result of `holder` with what the servers have replied since the call began.
@@ -23,16 +32,25 @@ impl State {
         begun: Millis,
         result: &Result<Option<Holder>, Error>,
     ) {
-        let reads = self.history.reads.iter().filter(|read| read.at >= begun && read.key == key);
+        let reads = self
+            .history
+            .reads
+            .iter()
+            .filter(|read| read.at >= begun && read.key == key);
         let has_majority = |matches: &dyn Fn(Option<&Holder>) -> bool| {
-            let replied = |node| reads.clone().any(|read| read.node == node && matches(read.holder.as_ref()));
+            let replied = |node| {
+                reads
+                    .clone()
+                    .any(|read| read.node == node && matches(read.holder.as_ref()))
+            };
             self.count_nodes(replied) >= self.scenario.quorum()
         };
         let is_true = match result {
             Ok(Some(holder)) => has_majority(&|found| found == Some(holder)),
             Ok(None) => {
                 let mut seen = reads.clone().filter_map(|read| read.holder.as_ref());
-                has_majority(&|_| true) && seen.all(|holder| has_majority(&|found| found != Some(holder)))
+                has_majority(&|_| true)
+                    && seen.all(|holder| has_majority(&|found| found != Some(holder)))
             }
             Err(Error::HolderUnknown(_)) => {
                 self.count_nodes(|node| self.is_disturbed(client, node, begun)) > 0
@@ -42,6 +60,10 @@ impl State {
         if matches!(result, Ok(Some(holder)) if holder.label().is_some()) {
             self.count(Situation::HolderWithLabel.name());
         }
-        self.require("holder", is_true, format_args!("client {client} is told of {key}: {result:?}"));
+        self.require(
+            "holder",
+            is_true,
+            format_args!("client {client} is told of {key}: {result:?}"),
+        );
     }
 }

@@ -8,18 +8,31 @@ use crate::world::history::{Role, Short};
 use crate::world::state::State;
 
 impl State {
-    pub(crate) fn check_duration(&mut self, client: usize, what: &str, begun: Millis, bound: Millis) {
+    pub(crate) fn check_duration(
+        &mut self,
+        client: usize,
+        what: &str,
+        begun: Millis,
+        bound: Millis,
+    ) {
         // A timer fires at the next whole millisecond, and one call waits for several in a row.
         let is_in_time = self.now <= begun.max(self.delayed_until) + bound + 8;
-        let message = format_args!("the {what} of client {client} began at {begun}, and may take {bound} ms");
+        let message =
+            format_args!("the {what} of client {client} began at {begun}, and may take {bound} ms");
         self.require("deadline", is_in_time, message);
     }
 
     /// Checks a `close` that has just ended. It goes on while replies come, which it looks for ten times in a timeout.
     pub(crate) fn check_close_duration(&mut self, client: usize, begun: Millis, timeout: Millis) {
-        let last_reply =
-            self.links.iter().filter(|link| link.client == client).map(|link| link.read_at).max();
-        let since = last_reply.filter(|at| *at >= begun).map_or(0, |at| at - begun + timeout / 10);
+        let last_reply = self
+            .links
+            .iter()
+            .filter(|link| link.client == client)
+            .map(|link| link.read_at)
+            .max();
+        let since = last_reply
+            .filter(|at| *at >= begun)
+            .map_or(0, |at| at - begun + timeout / 10);
         self.check_duration(client, "close", begun, since + timeout);
     }
 
@@ -28,9 +41,10 @@ impl State {
         let attempt = millis(call.config.operation_timeout());
         let more = match (call.kind, call.mode) {
             // Without a time limit, it first asks for one resource after the other.
-            (LockKind::LockAny, Mode::TryAcquire | Mode::Acquire | Mode::Run | Mode::AcquireWithin(0)) => {
-                call.resources.len() as u64 * attempt
-            }
+            (
+                LockKind::LockAny,
+                Mode::TryAcquire | Mode::Acquire | Mode::Run | Mode::AcquireWithin(0),
+            ) => call.resources.len() as u64 * attempt,
             _ => 0,
         };
         let split_votes = match (call.kind, call.mode) {
@@ -40,7 +54,12 @@ impl State {
             _ => 1,
         };
         let more = more + split_votes * 6 * attempt;
-        self.check_duration(call.client, "acquire", call.begun, more + acquire_bound(call, attempt));
+        self.check_duration(
+            call.client,
+            "acquire",
+            call.begun,
+            more + acquire_bound(call, attempt),
+        );
     }
 
     /// Checks that the acquire of a lease has gone to each node that the client can reach. Call it before the release.
@@ -51,12 +70,23 @@ impl State {
         {
             return;
         }
-        let acquires = || self.history.commands_of(token).filter(|command| command.role == Role::Acquire);
-        let sent_at = acquires().map(|command| command.written_at).min().unwrap_or(0);
+        let acquires = || {
+            self.history
+                .commands_of(token)
+                .filter(|command| command.role == Role::Acquire)
+        };
+        let sent_at = acquires()
+            .map(|command| command.written_at)
+            .min()
+            .unwrap_or(0);
         let unused = (0..self.scenario.nodes).find(|node| {
-            !self.is_disturbed(client, *node, sent_at) && acquires().all(|command| command.node != *node)
+            !self.is_disturbed(client, *node, sent_at)
+                && acquires().all(|command| command.node != *node)
         });
-        let message = format_args!("node {unused:?} works, and has not got the acquire of {}", Short(token));
+        let message = format_args!(
+            "node {unused:?} works, and has not got the acquire of {}",
+            Short(token)
+        );
         self.require("unused-node", unused.is_none(), message);
     }
 }

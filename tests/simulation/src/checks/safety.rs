@@ -28,11 +28,23 @@ impl State {
                 self.require("exclusion", false, message);
             }
         }
-        self.require("fencing", fencing.is_some() == call.is_fenced, format_args!("{name} has {fencing:?}"));
+        self.require(
+            "fencing",
+            fencing.is_some() == call.is_fenced,
+            format_args!("{name} has {fencing:?}"),
+        );
         if let Some(number) = fencing.map(FencingToken::get) {
             for resource in resources {
-                let last = self.history.fencing.insert(Arc::clone(resource), number).unwrap_or(0);
-                self.require("fencing", last < number, format_args!("{resource} has {number} after {last}"));
+                let last = self
+                    .history
+                    .fencing
+                    .insert(Arc::clone(resource), number)
+                    .unwrap_or(0);
+                self.require(
+                    "fencing",
+                    last < number,
+                    format_args!("{resource} has {number} after {last}"),
+                );
             }
             let has_counted = |keys: &MemoryNode| {
                 keys.get(self.instant(), COUNTER)
@@ -42,8 +54,16 @@ impl State {
             let message = format_args!("only {nodes} nodes keep a counter of {number}, for {name}");
             self.require("fencing", nodes >= self.scenario.quorum(), message);
         }
-        let granted_at = self.history.grants(token).nth(self.scenario.quorum() - 1).map(|grant| grant.at);
-        self.require("backing", granted_at.is_some(), format_args!("no majority has granted {name}"));
+        let granted_at = self
+            .history
+            .grants(token)
+            .nth(self.scenario.quorum() - 1)
+            .map(|grant| grant.at);
+        self.require(
+            "backing",
+            granted_at.is_some(),
+            format_args!("no majority has granted {name}"),
+        );
         let lease = LeaseRecord {
             client: call.client,
             resources: resources.to_vec(),
@@ -60,7 +80,8 @@ impl State {
 
     /// Whether the caller of a lease counts as its holder. A blocked client has no task that could end the work at the expiry.
     fn is_held(&self, lease: &LeaseRecord) -> bool {
-        lease.ended_at.is_none() && (self.now < lease.valid_until || !self.is_client_blocked(lease.client))
+        lease.ended_at.is_none()
+            && (self.now < lease.valid_until || !self.is_client_blocked(lease.client))
     }
 
     /// Checks that a majority keeps a lease for as long as it says that it is valid.
@@ -95,10 +116,15 @@ impl State {
                     );
                 };
                 // A command may wait for its connection after its ttl was computed.
-                let timeout = millis(self.scenario.clients[command.client].config.operation_timeout());
+                let timeout = millis(
+                    self.scenario.clients[command.client]
+                        .config
+                        .operation_timeout(),
+                );
                 let asked = command.written_at + ttl;
-                let message =
-                    format_args!("node {node} is to keep {name} until {asked}, and its span ends at {end}");
+                let message = format_args!(
+                    "node {node} is to keep {name} until {asked}, and its span ends at {end}"
+                );
                 self.require("span-too-long", asked <= end + 2 * timeout + 1_000, message);
             }
             Role::RaiseCounter | Role::Extend | Role::Delete => {}
@@ -113,7 +139,11 @@ impl State {
                 let (token, _) = self.lock_at(node, resource).unwrap();
                 let may_stay = self.history.replaced.contains_key(&token)
                     || self.end_of_span(token) > Some(self.now)
-                    || self.history.tickets.iter().any(|(_, ticket)| ticket.token() == token)
+                    || self
+                        .history
+                        .tickets
+                        .iter()
+                        .any(|(_, ticket)| ticket.token() == token)
                     || self.was_out_of_reach(node, token);
                 self.require(
                     "leftover",
@@ -131,17 +161,24 @@ impl State {
     }
 
     fn was_out_of_reach(&self, node: usize, token: Token) -> bool {
-        let grant = self.history.grants(token).filter(|grant| grant.node == node).last().unwrap();
+        let grant = self
+            .history
+            .grants(token)
+            .filter(|grant| grant.node == node)
+            .last()
+            .unwrap();
         // `close` waits for a limited time.
-        let gave_up =
-            self.closed_at[grant.client].is_some_and(|at| self.is_disturbed(grant.client, node, at));
+        let gave_up = self.closed_at[grant.client]
+            .is_some_and(|at| self.is_disturbed(grant.client, node, at));
         // The release came first, and none could follow the acquire on its own connection.
         let was_overtaken = self.was_released_at(node, token) && self.links[grant.link].is_silent;
         gave_up || was_overtaken || self.loses_release(node, token)
     }
 
     fn was_released_at(&self, node: usize, token: Token) -> bool {
-        self.history.commands_of(token).any(|command| command.node == node && command.role.releases())
+        self.history
+            .commands_of(token)
+            .any(|command| command.node == node && command.role.releases())
     }
 
     fn check_acquire_command(&mut self, token: Token, command: &Executed) {
@@ -150,8 +187,9 @@ impl State {
         if let (Some(guard), Some(started_at)) =
             (self.scenario.restart_guard, self.servers[server].started_at)
         {
-            let message =
-                format_args!("server {server}, started at {started_at}, is asked to vote for {name}");
+            let message = format_args!(
+                "server {server}, started at {started_at}, is asked to vote for {name}"
+            );
             self.require("guard", self.now >= started_at + guard, message);
         }
         // Without scripts, a delete comes first, to find out whether the lease could be released.
@@ -165,7 +203,11 @@ impl State {
                 is_first,
                 format_args!("node {node} has granted {name}, and is asked again"),
             );
-        } else if self.history.commands_of(token).any(|command| command.role == Role::Extend) {
+        } else if self
+            .history
+            .commands_of(token)
+            .any(|command| command.role == Role::Extend)
+        {
             self.count(Situation::Repair.name());
         }
     }
@@ -175,8 +217,10 @@ impl State {
     fn check_late_acquire(&mut self, token: Token, command: &Executed) {
         self.count(Situation::AcquireBehindItsRelease.name());
         let (name, link) = (Short(token), command.link);
-        let is_behind =
-            self.history.commands_of(token).any(|other| other.link == link && other.role.releases());
+        let is_behind = self
+            .history
+            .commands_of(token)
+            .any(|other| other.link == link && other.role.releases());
         self.require(
             "order",
             !is_behind,
@@ -192,7 +236,12 @@ impl State {
     }
 
     pub(super) fn check_span(&mut self, token: Token) {
-        if let Some(lease) = self.history.leases.get(&token).filter(|lease| self.now < lease.kept_until) {
+        if let Some(lease) = self
+            .history
+            .leases
+            .get(&token)
+            .filter(|lease| self.now < lease.kept_until)
+        {
             self.require_majority("span", token, lease.kept_until);
         }
     }
@@ -208,7 +257,8 @@ impl State {
         };
         let resources = &self.history.leases[&token].resources;
         let nodes = self.count_nodes(|node| {
-            resources.iter().all(|resource| keeps(node, resource)) || self.has_forgotten(node, token)
+            resources.iter().all(|resource| keeps(node, resource))
+                || self.has_forgotten(node, token)
         });
         let message = format_args!("only {nodes} nodes keep {} until {until}", Short(token));
         self.require(check, nodes >= self.scenario.quorum(), message);
@@ -216,6 +266,8 @@ impl State {
 
     pub(super) fn has_forgotten(&self, node: usize, token: Token) -> bool {
         let emptied_at = self.servers[node].emptied_at;
-        self.history.grants(token).any(|grant| grant.node == node && Some(grant.at) <= emptied_at)
+        self.history
+            .grants(token)
+            .any(|grant| grant.node == node && Some(grant.at) <= emptied_at)
     }
 }

@@ -1,8 +1,8 @@
 //! Checks that "taken", "unreachable", "lost" and `Ok` agree with what has happened.
 
 use redlock_core::{
-    CauseKind, Error, LossReason, NotAcquired, NotAcquiredReason, Obstacle, Operation, Outcome, QuorumError,
-    Renewal, Token,
+    CauseKind, Error, LossReason, NotAcquired, NotAcquiredReason, Obstacle, Operation, Outcome,
+    QuorumError, Renewal, Token,
 };
 
 use super::call::{Call, LockKind, overlap};
@@ -15,7 +15,11 @@ use crate::world::state::State;
 impl State {
     pub(crate) fn check_not_acquired(&mut self, call: &Call, error: &Error) {
         match error {
-            Error::Closed | Error::NotAcquired(NotAcquired { reason: NotAcquiredReason::Cancelled, .. }) => {
+            Error::Closed
+            | Error::NotAcquired(NotAcquired {
+                reason: NotAcquiredReason::Cancelled,
+                ..
+            }) => {
                 self.require_closed(call.client, error);
             }
             Error::LockLost(_) if call.ticket.is_some() => self.check_ticket_refused(call),
@@ -24,7 +28,11 @@ impl State {
                 self.check_votes(call, failure);
                 self.check_reason(call, failure);
             }
-            _ => self.require("error", false, format_args!("an acquire fails with: {error}")),
+            _ => self.require(
+                "error",
+                false,
+                format_args!("an acquire fails with: {error}"),
+            ),
         }
     }
 
@@ -33,8 +41,12 @@ impl State {
         if let Some(span) = self.history.leases[&token].config.hold_at_least() {
             return self.promise_span(token, millis(span));
         }
-        let free = self.count_nodes(|node| !self.has_token(node, token) || self.loses_release(node, token));
-        let message = format_args!("{} is released, and only {free} nodes are free of it", Short(token));
+        let free = self
+            .count_nodes(|node| !self.has_token(node, token) || self.loses_release(node, token));
+        let message = format_args!(
+            "{} is released, and only {free} nodes are free of it",
+            Short(token)
+        );
         self.require("released", free >= self.scenario.quorum(), message);
     }
 
@@ -59,14 +71,24 @@ impl State {
             Error::NotHeld(_) => return self.require_closed(call.client, error),
             Error::NotExtended(report) => (Situation::NotExtended, report),
             Error::NotReleased(report) => (Situation::NotReleased, report),
-            _ => return self.require("error", false, format_args!("{} fails with: {error}", Short(token))),
+            _ => {
+                return self.require(
+                    "error",
+                    false,
+                    format_args!("{} fails with: {error}", Short(token)),
+                );
+            }
         };
         self.count(situation.name());
         self.check_faults(call.client, call.begun, report);
         let has_cause = self.disturbed_nodes(call.client, call.begun) > 0
             || self.closed_at[call.client].is_some()
             || self.now >= valid_until;
-        self.require("unreachable", has_cause, format_args!("without a fault, {} is {error}", Short(token)));
+        self.require(
+            "unreachable",
+            has_cause,
+            format_args!("without a fault, {} is {error}", Short(token)),
+        );
     }
 
     fn check_loss(&mut self, call: &Call, token: Token, valid_until: Millis, reason: LossReason) {
@@ -75,37 +97,48 @@ impl State {
         let granted_at = self.history.leases[&token].granted_at;
         let is_true = match reason {
             LossReason::Closed => self.closed_at[call.client].is_some(),
-            LossReason::MaxHold => {
-                call.config.max_hold().is_some_and(|max| self.now >= granted_at + millis(max))
-            }
+            LossReason::MaxHold => call
+                .config
+                .max_hold()
+                .is_some_and(|max| self.now >= granted_at + millis(max)),
             LossReason::Expired => {
                 self.now >= valid_until && (is_disturbed || call.config.renewal() == Renewal::Off)
             }
             LossReason::RenewalFailed => is_disturbed,
             // A majority has the keys of a valid lease, unless nodes have forgotten them.
             LossReason::Refused => {
-                self.now >= valid_until || self.count_nodes(|node| self.has_forgotten(node, token)) > 0
+                self.now >= valid_until
+                    || self.count_nodes(|node| self.has_forgotten(node, token)) > 0
             }
             _ => false,
         };
         self.require(
             "lost",
             is_true,
-            format_args!("{}, valid until {valid_until}, is lost: {reason}", Short(token)),
+            format_args!(
+                "{}, valid until {valid_until}, is lost: {reason}",
+                Short(token)
+            ),
         );
     }
 
     /// Checks that a report blames only nodes that had a fault, and for no fault that these servers cannot have.
     fn check_faults(&mut self, client: usize, since: Millis, report: &QuorumError) {
         for (node, reported) in report.nodes.iter().enumerate() {
-            let Outcome::Fault(fault) = &reported.outcome else { continue };
+            let Outcome::Fault(fault) = &reported.outcome else {
+                continue;
+            };
             let is_true = match fault.cause().kind() {
                 CauseKind::Closed => self.closed_at[client].is_some(),
                 CauseKind::Quarantined => {
                     self.count(Situation::Quarantined.name());
-                    let servers =
-                        if self.scenario.is_cluster { &self.servers[..] } else { &self.servers[node..=node] };
-                    servers.iter().any(|it| it.started_at.is_some()) && self.is_disturbed(client, node, since)
+                    let servers = if self.scenario.is_cluster {
+                        &self.servers[..]
+                    } else {
+                        &self.servers[node..=node]
+                    };
+                    servers.iter().any(|it| it.started_at.is_some())
+                        && self.is_disturbed(client, node, since)
                 }
                 CauseKind::NotReplicated => {
                     self.count(Situation::NotReplicated.name());
@@ -119,12 +152,17 @@ impl State {
                 CauseKind::Server if fault.cause().code() == Some("NOSCRIPT") => {
                     report.operation == Operation::Acquire
                 }
-                CauseKind::Unreachable | CauseKind::Disconnected | CauseKind::Stale | CauseKind::Server => {
-                    self.is_disturbed(client, node, since)
-                }
+                CauseKind::Unreachable
+                | CauseKind::Disconnected
+                | CauseKind::Stale
+                | CauseKind::Server => self.is_disturbed(client, node, since),
                 _ => false,
             };
-            self.require("cause", is_true, format_args!("client {client} is told of node {node}: {fault}"));
+            self.require(
+                "cause",
+                is_true,
+                format_args!("client {client} is told of node {node}: {fault}"),
+            );
         }
     }
 
@@ -138,14 +176,18 @@ impl State {
                 lease.client == call.client
                     && !lease.is_kept
                     && lease.config.hold_at_least().is_none()
-                    && lease.ended_at.is_some_and(|at| at < call.begun + u64::from(is_only_caller))
+                    && lease
+                        .ended_at
+                        .is_some_and(|at| at < call.begun + u64::from(is_only_caller))
             })
         };
         let outcome = |node: usize| &failure.quorum.nodes[node].outcome;
-        let refusals =
-            |node| self.acquires_of(call).filter(move |command| command.node == node && !command.is_done);
-        let invented =
-            self.count_nodes(|node| *outcome(node) == Outcome::No && refusals(node).next().is_none());
+        let refusals = |node| {
+            self.acquires_of(call)
+                .filter(move |command| command.node == node && !command.is_done)
+        };
+        let invented = self
+            .count_nodes(|node| *outcome(node) == Outcome::No && refusals(node).next().is_none());
         let outdated = self.count_nodes(|node| {
             *outcome(node) == Outcome::No
                 && call.ticket.is_none()
@@ -154,11 +196,18 @@ impl State {
                 && refusals(node).all(|command| command.found.iter().all(is_released))
         });
         // An acquire is not sent again behind the release if the other nodes have decided the attempt.
-        let against = self.count_nodes(|node| !matches!(outcome(node), Outcome::Yes | Outcome::NotAwaited));
+        let against =
+            self.count_nodes(|node| !matches!(outcome(node), Outcome::Yes | Outcome::NotAwaited));
         let is_decided = against - outdated > self.scenario.nodes - self.scenario.quorum();
-        let message =
-            format_args!("a node has no other lease, and client {} is told: {failure}", call.client);
-        self.require("taken", invented == 0 && (outdated == 0 || is_decided), message);
+        let message = format_args!(
+            "a node has no other lease, and client {} is told: {failure}",
+            call.client
+        );
+        self.require(
+            "taken",
+            invented == 0 && (outdated == 0 || is_decided),
+            message,
+        );
     }
 
     fn check_reason(&mut self, call: &Call, failure: &NotAcquired) {
@@ -167,7 +216,8 @@ impl State {
         let refusals = self.count_nodes(refuses);
         let is_not_counted = |node: usize| matches!(&failure.quorum.nodes[node].outcome, Outcome::Fault(it) if it.cause().kind() == CauseKind::NotCounted);
         let disturbed = self.count_nodes(|node| {
-            is_not_counted(node) || !refuses(node) && self.is_disturbed(call.client, node, call.begun)
+            is_not_counted(node)
+                || !refuses(node) && self.is_disturbed(call.client, node, call.begun)
         });
         let reason = match failure.reason {
             NotAcquiredReason::WaitedInVain { seen } => Obstacle::into(seen),
@@ -183,20 +233,24 @@ impl State {
                 ("unreachable", refusals == 0 && disturbed > spare)
             }
             NotAcquiredReason::SplitVote => ("split-vote", refusals > 0 && spare > 0),
-            NotAcquiredReason::Mixed => {
-                ("unreachable", (1..=spare).contains(&refusals) && refusals + disturbed > spare)
-            }
+            NotAcquiredReason::Mixed => (
+                "unreachable",
+                (1..=spare).contains(&refusals) && refusals + disturbed > spare,
+            ),
             // A part may reach its `max_hold` while `Locks` waits for the others.
             NotAcquiredReason::ExpiredWhileAcquiring => {
                 ("error", disturbed > 0 || call.kind == LockKind::Locks)
             }
-            NotAcquiredReason::FencingDisagreement => {
-                ("disagreement", call.is_fenced && !call.is_shared && spare > 0)
-            }
+            NotAcquiredReason::FencingDisagreement => (
+                "disagreement",
+                call.is_fenced && !call.is_shared && spare > 0,
+            ),
             _ => ("error", false),
         };
-        let message =
-            format_args!("{disturbed} nodes had a fault, and client {} is told: {failure}", call.client);
+        let message = format_args!(
+            "{disturbed} nodes had a fault, and client {} is told: {failure}",
+            call.client
+        );
         self.require(check, is_true, message);
     }
 
@@ -216,11 +270,15 @@ impl State {
 
     fn has_token(&self, node: usize, token: Token) -> bool {
         let mut resources = self.history.leases[&token].resources.iter();
-        resources.any(|resource| self.lock_at(node, resource).is_some_and(|(value, _)| value == token))
+        resources.any(|resource| {
+            self.lock_at(node, resource)
+                .is_some_and(|(value, _)| value == token)
+        })
     }
 
     fn require_closed(&mut self, client: usize, error: &Error) {
-        let message = format_args!("client {client} has not closed its manager, and is told: {error}");
+        let message =
+            format_args!("client {client} has not closed its manager, and is told: {error}");
         self.require("error", self.closed_at[client].is_some(), message);
     }
 }

@@ -59,8 +59,16 @@ struct Wait {
 
 impl State {
     pub(crate) fn begin_wait(&mut self, call: &Arc<Call>) {
-        let size = if call.kind == LockKind::LockAny { 1 } else { call.resources.len() };
-        for resources in call.resources.chunks(size).filter(|_| call.ticket.is_none()) {
+        let size = if call.kind == LockKind::LockAny {
+            1
+        } else {
+            call.resources.len()
+        };
+        for resources in call
+            .resources
+            .chunks(size)
+            .filter(|_| call.ticket.is_none())
+        {
             self.waits.open.push(Wait {
                 call: Arc::clone(call),
                 resources: resources.to_vec(),
@@ -74,9 +82,16 @@ impl State {
 
     /// Notes that a call has its result, or was dropped.
     pub(crate) fn end_wait(&mut self, call: &Arc<Call>) {
-        if self.waits.open.iter().any(|wait| Arc::ptr_eq(&wait.call, call)) {
+        if self
+            .waits
+            .open
+            .iter()
+            .any(|wait| Arc::ptr_eq(&wait.call, call))
+        {
             self.review(|wait| Arc::ptr_eq(&wait.call, call));
-            self.waits.open.retain(|wait| !Arc::ptr_eq(&wait.call, call));
+            self.waits
+                .open
+                .retain(|wait| !Arc::ptr_eq(&wait.call, call));
             self.waits.ended.push((Arc::clone(call), self.now));
         }
     }
@@ -93,8 +108,15 @@ impl State {
 
     /// Notes that a majority has granted these resources.
     pub(crate) fn on_granted(&mut self, resources: &[Arc<str>]) {
-        let holder = || Holder { granted_at: self.now, reserved_at: BTreeMap::new() };
-        self.waits.holders.extend(resources.iter().map(|resource| (Arc::clone(resource), holder())));
+        let holder = || Holder {
+            granted_at: self.now,
+            reserved_at: BTreeMap::new(),
+        };
+        self.waits.holders.extend(
+            resources
+                .iter()
+                .map(|resource| (Arc::clone(resource), holder())),
+        );
         let is_calm = self.now >= self.waits.troubled_until.max(self.waits.dead_until);
         for place in 0..self.waits.open.len() {
             let wait = &mut self.waits.open[place];
@@ -131,8 +153,13 @@ impl State {
 
     fn free_from(&self, client: usize, resources: &[Arc<str>]) -> Millis {
         let at_node = |node| {
-            let ends = resources.iter().filter_map(|resource| self.expiry(node, resource));
-            ends.fold(self.now.max(self.disturbed_until[client][node]), Millis::max)
+            let ends = resources
+                .iter()
+                .filter_map(|resource| self.expiry(node, resource));
+            ends.fold(
+                self.now.max(self.disturbed_until[client][node]),
+                Millis::max,
+            )
         };
         let mut times: Vec<_> = (0..self.scenario.nodes).map(at_node).collect();
         times.sort_unstable();
@@ -140,7 +167,13 @@ impl State {
     }
 
     fn check_not_blocked(&mut self, place: usize) {
-        let wait @ Wait { call, resources, unused, unused_since, .. } = &self.waits.open[place];
+        let wait @ Wait {
+            call,
+            resources,
+            unused,
+            unused_since,
+            ..
+        } = &self.waits.open[place];
         // Ten round trips are enough to connect, to get through a line, to be woken and to acquire.
         if *unused <= self.scenario.timeout {
             return;
@@ -150,11 +183,20 @@ impl State {
         if *unused <= bound {
             let rivals = self.rivals(call, unused_since.saturating_sub(LONGEST_BACKOFF));
             let excused = rivals.filter(|it| self.reservation(it, wait).is_some());
-            let reserved: Millis = delays.iter().filter(|it| it.0 == "reserved").map(|it| it.1).sum();
+            let reserved: Millis = delays
+                .iter()
+                .filter(|it| it.0 == "reserved")
+                .map(|it| it.1)
+                .sum();
             // A reservation is certain only if nothing else explains the delay, and only one call can have made it.
             let excused: Vec<_> = excused.map(|it| (it.client, it.begun)).collect();
             if let ([key], true) = (&excused[..], *unused > bound - reserved) {
-                for (_, holder) in self.waits.holders.iter_mut().filter(|it| !resources.contains(it.0)) {
+                for (_, holder) in self
+                    .waits
+                    .holders
+                    .iter_mut()
+                    .filter(|it| !resources.contains(it.0))
+                {
                     holder.reserved_at.entry(*key).or_insert(*unused_since);
                 }
             }
@@ -177,19 +219,30 @@ impl State {
         let mut delays = Vec::new();
         // Callers that only poll have no line and no watch, so these cannot delay them.
         let callers = || rivals().chain([&**call]);
-        let (has_watches, has_lines) =
-            (callers().any(|it| self.is_woken(it)), callers().any(|it| self.has_line(it)));
+        let (has_watches, has_lines) = (
+            callers().any(|it| self.is_woken(it)),
+            callers().any(|it| self.has_line(it)),
+        );
         if is_troubled && has_watches {
             delays.push(("line at a failed node", LINE_TIMEOUT));
         }
         // The first in the line needs two attempts to find that it cannot reach a majority.
         let spare = self.scenario.nodes - self.scenario.quorum();
-        let attempt = |call: &Call| millis(call.config.operation_timeout()) + retry_delay(call) * 3 / 2;
-        let cut_off =
-            rivals().filter(|it| self.has_line(it) && self.disturbed_nodes(it.client, since) > spare);
-        delays.extend(cut_off.map(attempt).max().map(|attempt| ("first is cut off", 2 * attempt)));
+        let attempt =
+            |call: &Call| millis(call.config.operation_timeout()) + retry_delay(call) * 3 / 2;
+        let cut_off = rivals()
+            .filter(|it| self.has_line(it) && self.disturbed_nodes(it.client, since) > spare);
+        delays.extend(
+            cut_off
+                .map(attempt)
+                .max()
+                .map(|attempt| ("first is cut off", 2 * attempt)),
+        );
         if call.kind == LockKind::LockAny && self.disturbed_nodes(call.client, since) > 0 {
-            delays.push(("attempt for another resource", millis(call.config.operation_timeout())));
+            delays.push((
+                "attempt for another resource",
+                millis(call.config.operation_timeout()),
+            ));
         }
         if has_watches && self.waits.expired_at >= Some(since) {
             delays.push(("unreported expiry", FIRST_TOUCH));
@@ -201,12 +254,21 @@ impl State {
             delays.push(("polling", retry_delay(call) * 3 / 2));
         }
         let misled = callers().filter(|it| self.has_new_old_key(it, wait));
-        delays.extend(misled.map(retry_delay).max().map(|delay| ("old key", delay * 3 / 2)));
+        delays.extend(
+            misled
+                .map(retry_delay)
+                .max()
+                .map(|delay| ("old key", delay * 3 / 2)),
+        );
         if (is_troubled || !self.has_line(call)) && rivals().next().is_some() {
             delays.push(("lost race", (8 * retry_delay(call)).min(LONGEST_BACKOFF)));
         }
         // Two `lock_all`s in one line reserve the resource one after the other.
-        delays.extend(rivals().filter_map(|it| self.reservation(it, wait)).map(|it| ("reserved", it)));
+        delays.extend(
+            rivals()
+                .filter_map(|it| self.reservation(it, wait))
+                .map(|it| ("reserved", it)),
+        );
         delays
     }
 
@@ -215,19 +277,29 @@ impl State {
     fn reservation(&self, rival: &Call, wait: &Wait) -> Option<Millis> {
         let (ttl, since) = (rival.config.ttl().as_millis(), wait.unused_since);
         let is_used_in_turns = |resource| {
-            self.waits.holders.get(resource).is_some_and(|Holder { granted_at, reserved_at }| {
-                // Several nodes may name different resources as taken, and so send a caller back to an earlier holder.
-                (*granted_at + LINE_MEMORY >= rival.begun || self.scenario.nodes > 1)
-                    && reserved_at.get(&(rival.client, rival.begun)).is_none_or(|at| since <= at + ttl)
-            })
+            self.waits.holders.get(resource).is_some_and(
+                |Holder {
+                     granted_at,
+                     reserved_at,
+                 }| {
+                    // Several nodes may name different resources as taken, and so send a caller back to an earlier holder.
+                    (*granted_at + LINE_MEMORY >= rival.begun || self.scenario.nodes > 1)
+                        && reserved_at
+                            .get(&(rival.client, rival.begun))
+                            .is_none_or(|at| since <= at + ttl)
+                },
+            )
         };
-        let mut others =
-            rival.resources.iter().filter(|it| wait.resources.len() > 1 || wait.resources[0] != **it);
+        let mut others = rival
+            .resources
+            .iter()
+            .filter(|it| wait.resources.len() > 1 || wait.resources[0] != **it);
         // A part of `Locks` may be a `lock_all`.
         let has_several = matches!(rival.kind, LockKind::LockAll)
             || (rival.kind == LockKind::Locks && self.scenario.has(Feature::LockAll));
         // Without notifications it cannot tell whether a holder has stayed.
-        let is_blind = !self.is_woken(rival) || self.waits.troubled_until > since.saturating_sub(ttl);
+        let is_blind =
+            !self.is_woken(rival) || self.waits.troubled_until > since.saturating_sub(ttl);
         (has_several && (is_blind || others.any(is_used_in_turns)))
             .then(|| ttl.min(4 * (self.now - rival.begun)))
     }
@@ -237,12 +309,16 @@ impl State {
     fn has_new_old_key(&self, call: &Call, wait: &Wait) -> bool {
         let is_new = |node, resource: &str| {
             let grant = self.lock_at(node, resource).and_then(|(token, _)| {
-                self.history.grants(self.history.origin(token)).find(|grant| grant.node == node)
+                self.history
+                    .grants(self.history.origin(token))
+                    .find(|grant| grant.node == node)
             });
             // It may have expired since, and so have ended the delay. The node then has the grant of the next holder.
             let server = &self.servers[node];
-            let old =
-                server.old_key_at.get(resource).filter(|_| server.has_old_keys_until > wait.unused_since);
+            let old = server
+                .old_key_at
+                .get(resource)
+                .filter(|_| server.has_old_keys_until > wait.unused_since);
             let mut stored_at = grant.map(|grant| &grant.at).into_iter().chain(old);
             stored_at.any(|at| (call.begun..wait.unused_since).contains(at))
         };
@@ -251,14 +327,18 @@ impl State {
 
     /// Checks that a caller of one resource is served in its turn, if all that ask for it wait in its line.
     fn check_order(&mut self, place: usize) {
-        let Wait { call, overtaken, .. } = &self.waits.open[place];
+        let Wait {
+            call, overtaken, ..
+        } = &self.waits.open[place];
         // Managers take turns, and so do the callers within each.
         let clients = &self.scenario.clients;
         let bound = 2 * clients.len() as u64 * (clients[call.client].callers + 1);
         if call.kind == LockKind::Lock
             && *overtaken > bound
             && self.has_line(call)
-            && self.rivals(call, call.begun).all(|rival| self.has_line(rival))
+            && self
+                .rivals(call, call.begun)
+                .all(|rival| self.has_line(rival))
         {
             let message = format!(
                 "client {} waits for {:?} since {}, and others have got it {overtaken} times",
@@ -270,13 +350,26 @@ impl State {
 
     /// Returns the other calls that have waited for a resource of this one, at some time from `since` on.
     fn rivals<'a>(&'a self, call: &'a Call, since: Millis) -> impl Iterator<Item = &'a Call> {
-        let ended = self.waits.ended.iter().rev().take_while(move |(_, at)| *at >= since);
-        let all = self.waits.open.iter().map(|wait| &*wait.call).chain(ended.map(|(call, _)| &**call));
-        all.filter(move |other| !std::ptr::eq(*other, call) && overlap(&other.resources, &call.resources))
+        let ended = self
+            .waits
+            .ended
+            .iter()
+            .rev()
+            .take_while(move |(_, at)| *at >= since);
+        let all = self
+            .waits
+            .open
+            .iter()
+            .map(|wait| &*wait.call)
+            .chain(ended.map(|(call, _)| &**call));
+        all.filter(move |other| {
+            !std::ptr::eq(*other, call) && overlap(&other.resources, &call.resources)
+        })
     }
 
     fn is_woken(&self, call: &Call) -> bool {
-        call.config.wake_on_release() && self.scenario.clients[call.client].connection != ConnectionKind::Own
+        call.config.wake_on_release()
+            && self.scenario.clients[call.client].connection != ConnectionKind::Own
     }
 
     fn has_line(&self, call: &Call) -> bool {

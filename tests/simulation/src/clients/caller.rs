@@ -39,10 +39,16 @@ macro_rules! configure {
             lock = counted!(world, $type::fencing(lock, COUNTER));
         }
         if choices.one_in(6) {
-            lock = counted!(world, $type::ttl(lock, choices.span(scenario.ttl..=2 * scenario.ttl)));
+            lock = counted!(
+                world,
+                $type::ttl(lock, choices.span(scenario.ttl..=2 * scenario.ttl))
+            );
         }
         if choices.one_in(6) {
-            lock = counted!(world, $type::configure(lock, |settings| settings.attempts(2)));
+            lock = counted!(
+                world,
+                $type::configure(lock, |settings| settings.attempts(2))
+            );
         }
         if scenario.has(Feature::Labels) && !choices.one_in(4) {
             lock = counted!(world, $type::label(lock, choices.one_of(&["", "a label"])));
@@ -51,7 +57,10 @@ macro_rules! configure {
             lock = counted!(world, $type::auto_renew(lock, scenario.renewal(choices)));
         }
         if scenario.has(Feature::HoldAtLeast) && choices.one_in(6) {
-            lock = counted!(world, $type::hold_at_least(lock, duration(scenario.span(choices))));
+            lock = counted!(
+                world,
+                $type::hold_at_least(lock, duration(scenario.span(choices)))
+            );
         }
         lock
     }};
@@ -61,8 +70,16 @@ macro_rules! configure {
 macro_rules! acquire {
     ($world:expr, $type:ident, $lock:expr, $mode:expr, $holder:expr) => {
         match $mode {
-            Mode::TryAcquire => $holder.take(counted!($world, $type::try_acquire($lock)).await).await,
-            Mode::Acquire => $holder.take(counted!($world, $type::acquire($lock)).await).await,
+            Mode::TryAcquire => {
+                $holder
+                    .take(counted!($world, $type::try_acquire($lock)).await)
+                    .await
+            }
+            Mode::Acquire => {
+                $holder
+                    .take(counted!($world, $type::acquire($lock)).await)
+                    .await
+            }
             // Both methods wait alike, so the checks know one mode.
             Mode::AcquireWithin(patience) if patience % 3 == 0 => {
                 let patience = duration(patience);
@@ -74,10 +91,16 @@ macro_rules! acquire {
                 $holder.end_run(result.map_err(Into::into));
             }
             Mode::AcquireWithin(patience) => {
-                $holder.take(counted!($world, $type::acquire_within($lock, duration(patience))).await).await;
+                $holder
+                    .take(counted!($world, $type::acquire_within($lock, duration(patience))).await)
+                    .await;
             }
             Mode::Run => {
-                let result = counted!($world, $type::run($lock, async |held| $holder.work(held).await)).await;
+                let result = counted!(
+                    $world,
+                    $type::run($lock, async |held| $holder.work(held).await)
+                )
+                .await;
                 $holder.end_run(result.map_err(Into::into));
             }
         }
@@ -91,16 +114,25 @@ impl Caller {
             let longest = if self.uses(Feature::LongPauses, 5) {
                 self.choices.one_of(&[3_000, 3_000, 40_000])
             } else {
-                self.choices.one_of(&[0, 0, scenario.timeout / 10, 3 * scenario.timeout])
+                self.choices
+                    .one_of(&[0, 0, scenario.timeout / 10, 3 * scenario.timeout])
             };
             pause(self.choices.within(0..=longest)).await;
             if self.uses(Feature::Labels, 3) {
                 self.observe().await;
             }
             if self.uses(Feature::Cancel, 4) {
-                let longest = self.choices.one_of(&[scenario.timeout / 5, 3 * scenario.timeout]);
-                if timeout(self.choices.span(0..=longest), self.call()).await.is_err() {
-                    self.world.state().note(format_args!("caller {}.{} cancels", self.client, self.number));
+                let longest = self
+                    .choices
+                    .one_of(&[scenario.timeout / 5, 3 * scenario.timeout]);
+                if timeout(self.choices.span(0..=longest), self.call())
+                    .await
+                    .is_err()
+                {
+                    self.world.state().note(format_args!(
+                        "caller {}.{} cancels",
+                        self.client, self.number
+                    ));
                 }
             } else {
                 self.call().await;
@@ -117,11 +149,23 @@ impl Caller {
         let (kind, resources) = self.choose_resources();
         let (target, call) = self.make_call(kind, resources);
         self.acquire(&target, call.clone(), None).await;
-        let cases = if self.world.scenario.focus == Some(Focus::RejectedDeletes) { 1 } else { 10 };
+        let cases = if self.world.scenario.focus == Some(Focus::RejectedDeletes) {
+            1
+        } else {
+            10
+        };
         if self.choices.one_in(cases) {
             // The last release may still be on its way.
-            self.acquire(&target, Call { begun: self.world.now(), mode: Mode::TryAcquire, ..call }, None)
-                .await;
+            self.acquire(
+                &target,
+                Call {
+                    begun: self.world.now(),
+                    mode: Mode::TryAcquire,
+                    ..call
+                },
+                None,
+            )
+            .await;
         }
         if self.world.scenario.has(Feature::HandOver) {
             self.take_over().await;
@@ -130,14 +174,21 @@ impl Caller {
 
     /// Tries the last ticket. Other callers may do the same, or have done so.
     async fn take_over(&mut self) {
-        let Some((resource, ticket)) = self.world.state().history.tickets.last().cloned() else { return };
+        let Some((resource, ticket)) = self.world.state().history.tickets.last().cloned() else {
+            return;
+        };
         let (resources, is_fenced) = (vec![resource], self.uses(Feature::Fencing, 2));
         let lock = configure!(self, Lock, self.lock(&resources), is_fenced, false);
         let config = lock.config().unwrap().clone();
         if config.hold_at_least().is_some() {
             return;
         }
-        let (client, begun, kind, mode) = (self.client, self.world.now(), LockKind::Lock, Mode::TryAcquire);
+        let (client, begun, kind, mode) = (
+            self.client,
+            self.world.now(),
+            LockKind::Lock,
+            Mode::TryAcquire,
+        );
         let call = Call {
             client,
             begun,
@@ -149,8 +200,16 @@ impl Caller {
             is_shared: is_fenced,
             ticket: Some(ticket.token()),
         };
-        let mut holder = Holder::new(self.world.clone(), call, self.number, self.choices.split(), None);
-        holder.take(counted!(self.world, Lock::take_over(&lock, &ticket)).await).await;
+        let mut holder = Holder::new(
+            self.world.clone(),
+            call,
+            self.number,
+            self.choices.split(),
+            None,
+        );
+        holder
+            .take(counted!(self.world, Lock::take_over(&lock, &ticket)).await)
+            .await;
     }
 
     pub(super) async fn acquire(&mut self, target: &Target, call: Call, work: Option<Work>) {
@@ -177,19 +236,33 @@ impl Caller {
                 (Target::Lock(lock.clone().into()), lock.config().cloned())
             }
             LockKind::LockAny => {
-                let lock = counted!(self.world, Manager::lock_any(&self.manager, resources.clone()));
+                let lock = counted!(
+                    self.world,
+                    Manager::lock_any(&self.manager, resources.clone())
+                );
                 let lock = configure!(self, AnyLock, lock, is_fenced, is_shared);
                 (Target::Any(lock.clone()), lock.config().cloned())
             }
             LockKind::Locks => {
                 let size = if self.uses(Feature::LockAll, 2) { 2 } else { 1 };
                 let parts = resources.chunks(size).map(|part| self.lock(part));
-                let parts = parts.map(|lock| if is_fenced { lock.fencing(COUNTER) } else { lock });
-                (Target::Locks(counted!(self.world, Locks::new(parts))), Ok(self.manager.config().clone()))
+                let parts = parts.map(|lock| {
+                    if is_fenced {
+                        lock.fencing(COUNTER)
+                    } else {
+                        lock
+                    }
+                });
+                (
+                    Target::Locks(counted!(self.world, Locks::new(parts))),
+                    Ok(self.manager.config().clone()),
+                )
             }
         };
         let within = Mode::AcquireWithin(self.choices.within(0..=5 * self.world.scenario.timeout));
-        let mode = self.choices.one_of(&[Mode::TryAcquire, Mode::Acquire, Mode::Run, within]);
+        let mode = self
+            .choices
+            .one_of(&[Mode::TryAcquire, Mode::Acquire, Mode::Run, within]);
         let (client, begun) = (self.client, self.world.now());
         (
             target,
@@ -222,14 +295,29 @@ impl Caller {
         if kind != LockKind::Lock && left.len() == LARGE_POOL.len() {
             return (kind, left.into_iter().map(Arc::from).collect());
         }
-        let count = if kind == LockKind::Lock { 1 } else { self.choices.one_of(&[2, 2, 3]).min(left.len()) };
-        (kind, (0..count).map(|_| left.swap_remove(self.choices.below(left.len())).into()).collect())
+        let count = if kind == LockKind::Lock {
+            1
+        } else {
+            self.choices.one_of(&[2, 2, 3]).min(left.len())
+        };
+        (
+            kind,
+            (0..count)
+                .map(|_| left.swap_remove(self.choices.below(left.len())).into())
+                .collect(),
+        )
     }
 
     fn lock(&self, resources: &[Arc<str>]) -> Lock<Simulated> {
         match resources {
-            [resource] => counted!(self.world, Manager::lock(&self.manager, Arc::clone(resource))),
-            _ => counted!(self.world, Manager::lock_all(&self.manager, resources.to_vec())),
+            [resource] => counted!(
+                self.world,
+                Manager::lock(&self.manager, Arc::clone(resource))
+            ),
+            _ => counted!(
+                self.world,
+                Manager::lock_all(&self.manager, resources.to_vec())
+            ),
         }
     }
 }

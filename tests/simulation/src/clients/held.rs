@@ -14,7 +14,11 @@ pub(super) trait Held: Sized + Send + Sync {
         None
     }
     fn lost(&self, world: &World) -> impl Future<Output = Failure> + Send;
-    fn run(&self, world: &World, work: impl Future<Output = ()> + Send) -> impl Future<Output = Done> + Send;
+    fn run(
+        &self,
+        world: &World,
+        work: impl Future<Output = ()> + Send,
+    ) -> impl Future<Output = Done> + Send;
     fn extend(&self, world: &World, ttl: Duration) -> impl Future<Output = Done> + Send;
     fn release(self, world: &World) -> impl Future<Output = Done> + Send;
 }
@@ -37,11 +41,16 @@ impl Held for Lease<Simulated> {
     }
 
     async fn lost(&self, world: &World) -> Failure {
-        Error::from(LockLost { reason: counted!(world, Lease::lost(self)).await }).into()
+        Error::from(LockLost {
+            reason: counted!(world, Lease::lost(self)).await,
+        })
+        .into()
     }
 
     async fn run(&self, world: &World, work: impl Future<Output = ()> + Send) -> Done {
-        Ok(counted!(world, Lease::run(self, work)).await.map_err(Error::from)?)
+        Ok(counted!(world, Lease::run(self, work))
+            .await
+            .map_err(Error::from)?)
     }
 
     async fn extend(&self, world: &World, ttl: Duration) -> Done {

@@ -38,10 +38,29 @@ pub(super) struct Work {
 }
 
 impl Holder {
-    pub(super) fn new(world: World, call: Call, caller: u64, choices: Choices, work: Option<Work>) -> Self {
-        let holder =
-            Self { world, call: Arc::new(call), caller, choices, work, parts: Vec::new(), finished_at: None };
-        let Call { kind, resources, mode, config, .. } = &*holder.call;
+    pub(super) fn new(
+        world: World,
+        call: Call,
+        caller: u64,
+        choices: Choices,
+        work: Option<Work>,
+    ) -> Self {
+        let holder = Self {
+            world,
+            call: Arc::new(call),
+            caller,
+            choices,
+            work,
+            parts: Vec::new(),
+            finished_at: None,
+        };
+        let Call {
+            kind,
+            resources,
+            mode,
+            config,
+            ..
+        } = &*holder.call;
         let (renewal, span) = (config.renewal(), config.hold_at_least());
         holder.note(format_args!(
             "calls {mode:?} on {kind:?} {resources:?}, renewal {renewal:?}, span {span:?}"
@@ -70,8 +89,17 @@ impl Holder {
         if let Err(failure) = worked {
             self.fail(&failure);
         }
-        if let Some(Work { stall: stall @ 1.., .. }) = self.work {
-            world.state().history.leases.get_mut(&self.parts[0].0).unwrap().is_kept = true;
+        if let Some(Work {
+            stall: stall @ 1.., ..
+        }) = self.work
+        {
+            world
+                .state()
+                .history
+                .leases
+                .get_mut(&self.parts[0].0)
+                .unwrap()
+                .is_kept = true;
             pause(stall).await;
         }
         let is_one = matches!(self.call.kind, LockKind::Lock | LockKind::LockAny);
@@ -89,11 +117,15 @@ impl Holder {
         self.note(format_args!("releases"));
         let begun = world.now();
         let released = held.release(&world).await;
-        world.state().check_duration(self.call.client, "release", begun, self.timeout());
+        world
+            .state()
+            .check_duration(self.call.client, "release", begun, self.timeout());
         match released {
             Ok(()) => {
                 self.note(format_args!("has released"));
-                self.parts.iter().for_each(|(token, _)| world.state().check_released(*token));
+                self.parts
+                    .iter()
+                    .for_each(|(token, _)| world.state().check_released(*token));
             }
             Err(failure) => self.fail(&failure),
         }
@@ -110,12 +142,17 @@ impl Holder {
     /// Takes the result of `run`.
     pub(super) fn end_run(&self, result: Done) {
         if let Some(begun) = self.finished_at {
-            self.world.state().check_duration(self.call.client, "release", begun, self.timeout());
+            self.world
+                .state()
+                .check_duration(self.call.client, "release", begun, self.timeout());
         }
         match result {
             Ok(()) => self.expect_release(),
             // The manager was closed between the acquire and the work.
-            Err(Failure { error: Error::LockLost(_), .. }) if self.parts.is_empty() => {
+            Err(Failure {
+                error: Error::LockLost(_),
+                ..
+            }) if self.parts.is_empty() => {
                 self.fail(&Error::Closed.into());
             }
             Err(failure) => self.fail(&failure),
@@ -126,20 +163,40 @@ impl Holder {
         let call = Arc::clone(&self.call);
         self.world.state().end_wait(&call);
         for lease in held.parts() {
-            let (token, resources, fencing) = (lease.token(), lease.resources(), lease.fencing_token());
-            self.note(format_args!("HOLDS {resources:?} as {} for {:?}", Short(token), lease.valid_for()));
-            self.world.state().check_new_holder(&call, token, resources, fencing);
+            let (token, resources, fencing) =
+                (lease.token(), lease.resources(), lease.fencing_token());
+            self.note(format_args!(
+                "HOLDS {resources:?} as {} for {:?}",
+                Short(token),
+                lease.valid_for()
+            ));
+            self.world
+                .state()
+                .check_new_holder(&call, token, resources, fencing);
             if let Some(ticket) = call.ticket {
                 self.world.state().check_taken_over(ticket, token);
             }
             self.parts.push((token, 0));
         }
         self.read_validity(held);
-        let got: Vec<_> = held.parts().iter().flat_map(|lease| lease.resources()).collect();
-        let wanted = if call.kind == LockKind::LockAny { 1 } else { call.resources.len() };
-        let is_wanted = got.len() == wanted && got.iter().all(|resource| call.resources.contains(resource));
+        let got: Vec<_> = held
+            .parts()
+            .iter()
+            .flat_map(|lease| lease.resources())
+            .collect();
+        let wanted = if call.kind == LockKind::LockAny {
+            1
+        } else {
+            call.resources.len()
+        };
+        let is_wanted =
+            got.len() == wanted && got.iter().all(|resource| call.resources.contains(resource));
         let mut state = self.world.state();
-        state.require("backing", is_wanted, format_args!("a lease on {:?} has {got:?}", call.resources));
+        state.require(
+            "backing",
+            is_wanted,
+            format_args!("a lease on {:?} has {got:?}", call.resources),
+        );
         state.check_acquire_duration(&call);
         state.check_contention(&call, None);
         if state.scenario.clients[call.client].connection == ConnectionKind::Own {
@@ -153,30 +210,47 @@ impl Holder {
 
     async fn steps(&mut self, held: &impl Held) {
         let timeout = self.world.scenario.timeout;
-        for _ in 0..if self.work.is_some() { 1 } else { self.choices.within(0..=2) } {
+        for _ in 0..if self.work.is_some() {
+            1
+        } else {
+            self.choices.within(0..=2)
+        } {
             if let Some(work) = self.work {
                 pause(work.span).await;
             } else if self.world.scenario.has(Feature::Extend) && self.choices.one_in(2) {
                 self.extend(held).await;
             } else {
-                let longest = self.choices.one_of(&[timeout / 5, timeout, 3 * timeout, 10 * timeout]);
+                let longest =
+                    self.choices
+                        .one_of(&[timeout / 5, timeout, 3 * timeout, 10 * timeout]);
                 pause(self.choices.within(0..=longest)).await;
             }
             self.read_validity(held);
         }
         let now = self.world.now();
-        self.finished_at = self.parts.iter().all(|(_, valid_until)| now < *valid_until).then_some(now);
+        self.finished_at = self
+            .parts
+            .iter()
+            .all(|(_, valid_until)| now < *valid_until)
+            .then_some(now);
     }
 
     async fn extend(&mut self, held: &impl Held) {
         let world = self.world.clone();
-        self.with_new_ttl(|ttl| held.extend(&world, duration(ttl))).await;
+        self.with_new_ttl(|ttl| held.extend(&world, duration(ttl)))
+            .await;
     }
 
     async fn hand_over(&mut self, lease: Lease<Simulated>) {
         let (world, begun) = (self.world.clone(), self.world.now());
         self.note(format_args!("hands over"));
-        world.state().history.leases.get_mut(&lease.token()).unwrap().is_kept = true;
+        world
+            .state()
+            .history
+            .leases
+            .get_mut(&lease.token())
+            .unwrap()
+            .is_kept = true;
         self.with_new_ttl(|span| async move {
             let ticket = counted!(world, Lease::hand_over(lease, duration(span))).await?;
             world.state().check_handed_over(ticket, begun + span);
@@ -191,10 +265,14 @@ impl Holder {
         self.note(format_args!("extends to {ttl} ms"));
         // A shorter ttl counts from the moment at which it is sent. The drift is at most a tenth and 3 ms.
         let least = begun + shortest * 9 / 10 - 3;
-        self.parts.iter_mut().for_each(|(_, valid_until)| *valid_until = least.min(*valid_until));
+        self.parts
+            .iter_mut()
+            .for_each(|(_, valid_until)| *valid_until = least.min(*valid_until));
         let extended = extend(ttl).await;
         // It may wait for a renewal first.
-        self.world.state().check_duration(self.call.client, "extension", begun, 2 * self.timeout());
+        self.world
+            .state()
+            .check_duration(self.call.client, "extension", begun, 2 * self.timeout());
         if let Err(failure) = extended {
             self.fail(&failure);
         }
@@ -224,10 +302,16 @@ impl Holder {
 
     /// Checks a release whose result the caller does not get, when it has had its time.
     fn expect_release(&self) {
-        let Some(finished_at) = self.finished_at else { return };
+        let Some(finished_at) = self.finished_at else {
+            return;
+        };
         let timeout = self.world.scenario.timeout;
         // A key that is about to expire may do so before the release arrives.
-        for &(token, _) in self.parts.iter().filter(|(_, valid_until)| finished_at + timeout < *valid_until) {
+        for &(token, _) in self
+            .parts
+            .iter()
+            .filter(|(_, valid_until)| finished_at + timeout < *valid_until)
+        {
             let (world, call) = (self.world.clone(), Arc::clone(&self.call));
             self.world.spawn(async move {
                 pause(timeout).await;
@@ -255,7 +339,10 @@ impl Holder {
     }
 
     fn note(&self, line: fmt::Arguments<'_>) {
-        self.world.state().note(format_args!("caller {}.{} {line}", self.call.client, self.caller));
+        self.world.state().note(format_args!(
+            "caller {}.{} {line}",
+            self.call.client, self.caller
+        ));
     }
 }
 

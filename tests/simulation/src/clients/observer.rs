@@ -19,7 +19,9 @@ impl Caller {
                 begun,
                 millis(manager.config().operation_timeout()),
             );
-            return world.state().check_reported_holder(client, key, begun, &result);
+            return world
+                .state()
+                .check_reported_holder(client, key, begun, &result);
         }
         let watching = async {
             let mut watch = counted!(world, Manager::watch_holder(manager, key));

@@ -13,8 +13,14 @@ use crate::world::runtime::Simulated;
 use crate::world::state::RECOVERY;
 
 /// Checks that a client acquires a free resource, that all nodes grant it, and that it reports them as connected.
-pub(crate) async fn acquire_free_resource(world: &World, client: usize, manager: &Manager<Simulated>) {
-    world.state().note(format_args!("client {client} acquires a free resource"));
+pub(crate) async fn acquire_free_resource(
+    world: &World,
+    client: usize,
+    manager: &Manager<Simulated>,
+) {
+    world
+        .state()
+        .note(format_args!("client {client} acquires a free resource"));
     let lock = plain_lock(world, manager);
     let mut outcome = Ok(0);
     // A client may need one attempt to learn that its connection is silent, or to begin to connect.
@@ -32,10 +38,18 @@ pub(crate) async fn acquire_free_resource(world: &World, client: usize, manager:
                 pause(world.scenario.timeout).await;
             }
             let health = counted!(world, Manager::health(manager));
-            let probed = counted!(world, Manager::probe(manager, world.scenario.resources[0])).await;
+            let probed =
+                counted!(world, Manager::probe(manager, world.scenario.resources[0])).await;
             let is_usable = probed.as_ref().is_ok_and(Health::is_usable);
-            world.state().require("recovery", is_usable, format_args!("client {client} probes {probed:?}"));
-            let is_connected = health.nodes().iter().all(|node| *node.state() == NodeState::Connected);
+            world.state().require(
+                "recovery",
+                is_usable,
+                format_args!("client {client} probes {probed:?}"),
+            );
+            let is_connected = health
+                .nodes()
+                .iter()
+                .all(|node| *node.state() == NodeState::Connected);
             return world.state().require(
                 "recovery",
                 is_connected,
@@ -44,12 +58,23 @@ pub(crate) async fn acquire_free_resource(world: &World, client: usize, manager:
         }
         pause(RECOVERY).await;
     }
-    let outcome = outcome.map_or_else(|error| error.to_string(), |nodes| format!("granted by {nodes} nodes"));
-    world.state().require("recovery", false, format_args!("a free resource of client {client} is {outcome}"));
+    let outcome = outcome.map_or_else(
+        |error| error.to_string(),
+        |nodes| format!("granted by {nodes} nodes"),
+    );
+    world.state().require(
+        "recovery",
+        false,
+        format_args!("a free resource of client {client} is {outcome}"),
+    );
 }
 
 /// Checks that a client leaves connections that stay open and are of no use, while new ones work.
-pub(crate) async fn leave_useless_connections(world: &World, client: usize, manager: &Manager<Simulated>) {
+pub(crate) async fn leave_useless_connections(
+    world: &World,
+    client: usize,
+    manager: &Manager<Simulated>,
+) {
     /// A connection is tested if it was not used for a second.
     const IDLE: Millis = 1_100;
     let scenario = &world.scenario;
@@ -72,7 +97,11 @@ pub(crate) async fn leave_useless_connections(world: &World, client: usize, mana
         lease.release().await
     };
     let result = calls.await;
-    world.state().require("idle", result.is_ok(), format_args!("client {client} is told: {result:?}"));
+    world.state().require(
+        "idle",
+        result.is_ok(),
+        format_args!("client {client} is told: {result:?}"),
+    );
     // A cluster redirects instead.
     if !scenario.is_cluster {
         pause(RECOVERY).await;
@@ -87,7 +116,10 @@ pub(crate) async fn report_frozen_node(world: &World, client: usize, manager: &M
     let span = 3 * timeout + 2 * millis(manager.config().operation_timeout());
     {
         let mut state = world.state();
-        let server = state.clusters.first().map_or(0, |cluster| cluster.owners[0]);
+        let server = state
+            .clusters
+            .first()
+            .map_or(0, |cluster| cluster.owners[0]);
         state.disturb_node(0, world.now() + span);
         state.freeze(server, span);
     }
@@ -111,14 +143,19 @@ pub(crate) async fn hand_over(
     client: usize,
     to: &Manager<Simulated>,
 ) {
-    if world.scenario.clients[client].connection == ConnectionKind::Own || !to.config().wake_on_release() {
+    if world.scenario.clients[client].connection == ConnectionKind::Own
+        || !to.config().wake_on_release()
+    {
         return;
     }
     let timeout = world.scenario.timeout;
-    let lock = plain_lock(world, to).configure(|settings| settings.retry_delay(duration(6 * timeout)));
+    let lock =
+        plain_lock(world, to).configure(|settings| settings.retry_delay(duration(6 * timeout)));
     // When a connection is replaced because of its age, the watches of its node end. That can spoil one wait.
     for _ in 0..2 {
-        world.state().note(format_args!("client {client} waits for a release"));
+        world
+            .state()
+            .note(format_args!("client {client} waits for a release"));
         let begun = world.now();
         let lease = plain_lock(world, from).try_acquire().await;
         let release = async {
@@ -131,24 +168,42 @@ pub(crate) async fn hand_over(
         })
         .await;
         let result = acquired.map(drop).and(released);
-        world.state().require("recovery", result.is_ok(), format_args!("a hand-over ends with {result:?}"));
+        world.state().require(
+            "recovery",
+            result.is_ok(),
+            format_args!("a hand-over ends with {result:?}"),
+        );
         if world.now() <= begun + 4 * timeout {
             return world.count(Situation::WokenByRelease.name());
         }
         pause(timeout).await;
     }
-    world.state().require("wake", false, format_args!("no release wakes client {client}"));
+    world.state().require(
+        "wake",
+        false,
+        format_args!("no release wakes client {client}"),
+    );
 }
 
 /// Checks that clients are served in the order in which they came, also behind dead waiters and one that gives up.
-pub(crate) async fn wait_in_line(world: &World, open: &[(usize, Manager<Simulated>)], choices: &mut Choices) {
+pub(crate) async fn wait_in_line(
+    world: &World,
+    open: &[(usize, Manager<Simulated>)],
+    choices: &mut Choices,
+) {
     let (scenario, timeout) = (&world.scenario, world.scenario.timeout);
-    let can_join = |(client, _): &&(usize, _)| scenario.clients[*client].connection != ConnectionKind::Own;
+    let can_join =
+        |(client, _): &&(usize, _)| scenario.clients[*client].connection != ConnectionKind::Own;
     let lock = |(_, manager): &(_, _)| plain_lock(world, manager).auto_renew(Renewal::ThirdOfTtl);
     let locks: Vec<_> = open.iter().take(4).filter(can_join).map(lock).collect();
-    let ([holder, waiters @ ..], 3.., true) = (&locks[..], locks.len(), scenario.has_scripts) else { return };
+    let ([holder, waiters @ ..], 3.., true) = (&locks[..], locks.len(), scenario.has_scripts)
+    else {
+        return;
+    };
     let (dead, gives_up) = (choices.one_of(&[0, 1, 20]), choices.within(0..=5));
-    world.state().note(format_args!("clients wait in a line, {dead} dead ones among them"));
+    world.state().note(format_args!(
+        "clients wait in a line, {dead} dead ones among them"
+    ));
     // A manager avoids a node for this long after a refusal.
     pause(10_000).await;
     let lease = holder.acquire().await;
@@ -160,17 +215,27 @@ pub(crate) async fn wait_in_line(world: &World, open: &[(usize, Manager<Simulate
     let wait = async |(place, lock): (u64, &Lock<Simulated>)| {
         pause((place + 1) * timeout).await;
         (0..dead).for_each(|_| world.state().add_dead_waiter());
-        let patience = if place == gives_up { (3 - place) * timeout - timeout / 4 } else { 60_000 };
-        let lease = tokio::time::timeout(duration(patience), lock.acquire_within(Duration::MAX)).await;
+        let patience = if place == gives_up {
+            (3 - place) * timeout - timeout / 4
+        } else {
+            60_000
+        };
+        let lease =
+            tokio::time::timeout(duration(patience), lock.acquire_within(Duration::MAX)).await;
         let served = lease.is_ok().then(|| world.now());
         pause(1).await;
         served
     };
     let (released, served) = join(release, join_all((0..).zip(waiters).map(wait))).await;
-    let times: Vec<_> = [released].into_iter().chain(served.into_iter().flatten()).collect();
+    let times: Vec<_> = [released]
+        .into_iter()
+        .chain(served.into_iter().flatten())
+        .collect();
     let idle = if dead > 0 { 1_700 } else { 0 } + 2 * timeout;
     let is_right = times.len() == locks.len() - usize::from(gives_up < waiters.len() as u64)
-        && times.windows(2).all(|pair| (pair[0]..=pair[0] + idle).contains(&pair[1]));
+        && times
+            .windows(2)
+            .all(|pair| (pair[0]..=pair[0] + idle).contains(&pair[1]));
     world.state().require(
         "line",
         is_right,
@@ -179,8 +244,16 @@ pub(crate) async fn wait_in_line(world: &World, open: &[(usize, Manager<Simulate
     world.count(Situation::ServedInOrder.name());
     pause(timeout).await;
     let mut state = world.state();
-    let left: usize = state.servers.iter().map(|server| server.lines.keys(state.instant()).count()).sum();
-    state.require("line", left == 0 || dead > 0, format_args!("{left} keys of the line are left"));
+    let left: usize = state
+        .servers
+        .iter()
+        .map(|server| server.lines.keys(state.instant()).count())
+        .sum();
+    state.require(
+        "line",
+        left == 0 || dead > 0,
+        format_args!("{left} keys of the line are left"),
+    );
 }
 
 /// Makes a lock whose leases neither end early nor stay after their release.
@@ -190,8 +263,10 @@ fn plain_lock(world: &World, manager: &Manager<Simulated>) -> Lock<Simulated> {
         .replicas(scenario.replicas())
         .ttl(duration(scenario.ttl))
         .operation_timeout(duration(scenario.timeout));
-    manager.lock(scenario.resources[0]).configure(|_| match scenario.restart_guard {
-        Some(guard) => settings.restart_guard(duration(guard)),
-        None => settings,
-    })
+    manager
+        .lock(scenario.resources[0])
+        .configure(|_| match scenario.restart_guard {
+            Some(guard) => settings.restart_guard(duration(guard)),
+            None => settings,
+        })
 }

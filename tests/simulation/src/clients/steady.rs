@@ -30,9 +30,13 @@ impl Caller {
         while self.world.now() < length {
             let (mut target, mut call) = self.make_call(habit.kind, habit.resources.clone());
             let gives_up = self.choices.one_in(12);
-            call.mode =
-                Mode::AcquireWithin(self.choices.within(0..=habit.pause) + if gives_up { 0 } else { length });
-            let mut work = Work { span: self.choices.within(habit.work.clone()), stall: 0 };
+            call.mode = Mode::AcquireWithin(
+                self.choices.within(0..=habit.pause) + if gives_up { 0 } else { length },
+            );
+            let mut work = Work {
+                span: self.choices.within(habit.work.clone()),
+                stall: 0,
+            };
             if let (Target::Lock(lock), true) = (&mut target, self.choices.one_in(40)) {
                 // For the others, this holder has crashed.
                 **lock = (**lock).clone().auto_renew(Renewal::Off);

@@ -19,7 +19,9 @@ use crate::world::runtime::{Simulated, manager};
 use crate::world::state::Report;
 
 /// They have the slot of the fencing counter, so each kind of lock can have any of them.
-const RESOURCES: &[&str] = &["{a}1", "{a}2", "{a}3", "{a}4", "{a}5", "{a}6", "{a}7", "{a}8", "{a}9"];
+const RESOURCES: &[&str] = &[
+    "{a}1", "{a}2", "{a}3", "{a}4", "{a}5", "{a}6", "{a}7", "{a}8", "{a}9",
+];
 
 #[test]
 fn random_calls_pass_all_checks() {
@@ -30,7 +32,15 @@ fn random_calls_pass_all_checks() {
     };
     let waking = [Situation::WokenByRelease, Situation::ServedInOrder].map(Situation::name);
     let events = ClusterEvent::ALL.iter().map(|event| event.name());
-    run_seeds(run, 60, Redirect::ALL.iter().map(|redirect| redirect.name()).chain(events).chain(waking));
+    run_seeds(
+        run,
+        60,
+        Redirect::ALL
+            .iter()
+            .map(|redirect| redirect.name())
+            .chain(events)
+            .chain(waking),
+    );
 }
 
 #[test]
@@ -47,7 +57,8 @@ fn steady_users_are_served() {
 /// client is blocked when the redirect arrives.
 #[test]
 fn call_that_a_planned_failover_has_paused_follows_its_redirect() {
-    let cases = [false, true].map(|is_blocked| (0..1_200).step_by(10).map(move |after| (is_blocked, after)));
+    let cases = [false, true]
+        .map(|is_blocked| (0..1_200).step_by(10).map(move |after| (is_blocked, after)));
     for (seed, (is_blocked, promoted_after)) in (0..).zip(cases.into_iter().flatten()) {
         play(seed, &[5_000], async move |world| {
             let lease = manager(&world, 0).lock("{a}1").acquire().await.unwrap();
@@ -77,14 +88,20 @@ fn slow_primary_that_gets_another_name_is_not_left() {
     play(0, &[5_000], async |world| {
         let lease = manager(&world, 0).lock("{a}1").acquire().await.unwrap();
         world.state().clusters[0].has_other_names = true;
-        world.state().fail_member(0, ClusterEvent::Frozen, world.now() + 2_000);
+        world
+            .state()
+            .fail_member(0, ClusterEvent::Frozen, world.now() + 2_000);
         lease.release().await.unwrap();
     });
 }
 
 #[test]
 fn idle_client_repeats_a_release_that_a_failover_has_undone() {
-    for event in [ClusterEvent::Killed, ClusterEvent::Frozen, ClusterEvent::Gone] {
+    for event in [
+        ClusterEvent::Killed,
+        ClusterEvent::Frozen,
+        ClusterEvent::Gone,
+    ] {
         play(1, &[500], async move |world| {
             let lock = manager(&world, 0).lock("{a}1");
             cycle(&lock).await.unwrap();
@@ -101,7 +118,9 @@ fn waiters_are_woken_after_their_slot_has_moved() {
     play(0, &[500; 8], async |world| {
         let lease = manager(&world, 0).lock("{a}1").acquire().await.unwrap();
         let wait = async |client| {
-            let lock = manager(&world, client).lock("{a}1").configure(|it| it.retry_delay(duration(5_000)));
+            let lock = manager(&world, client)
+                .lock("{a}1")
+                .configure(|it| it.retry_delay(duration(5_000)));
             drop(lock.acquire_within(duration(HOUR)).await.unwrap());
         };
         let release = async {
@@ -113,7 +132,10 @@ fn waiters_are_woken_after_their_slot_has_moved() {
         };
         let (released_at, _) = join(release, join_all((1..8).map(wait))).await;
         let took = world.now() - released_at;
-        assert!(took < 7 * 120, "7 waiters, each at most 15 ms away, were served in {took} ms");
+        assert!(
+            took < 7 * 120,
+            "7 waiters, each at most 15 ms away, were served in {took} ms"
+        );
     });
 }
 
@@ -124,7 +146,9 @@ fn frozen_shard_does_not_use_up_the_limits_of_others() {
         cycle(&manager.lock("{a}")).await.unwrap();
         world.state().fail_member(0, ClusterEvent::Frozen, HOUR);
         let locks = (0..5_000).map(|number| manager.lock(format!("{{a}}{number}")));
-        let mut calls: Vec<_> = locks.map(|lock| tokio::spawn(async move { cycle(&lock).await })).collect();
+        let mut calls: Vec<_> = locks
+            .map(|lock| tokio::spawn(async move { cycle(&lock).await }))
+            .collect();
         pause(1_000).await;
         cycle(&manager.lock("{b}")).await.unwrap();
         let refused = calls.pop().unwrap().await.unwrap().unwrap_err().to_string();
@@ -136,8 +160,14 @@ fn frozen_shard_does_not_use_up_the_limits_of_others() {
 fn dropped_manager_stops_asking_about_a_dead_shard() {
     play(0, &[500], async |world| {
         world.state().fail_member(0, ClusterEvent::Killed, HOUR);
-        let refused = cycle(&manager(&world, 0).lock("{a}")).await.unwrap_err().to_string();
-        assert!(refused.contains("shard member:1: connection refused"), "{refused}");
+        let refused = cycle(&manager(&world, 0).lock("{a}"))
+            .await
+            .unwrap_err()
+            .to_string();
+        assert!(
+            refused.contains("shard member:1: connection refused"),
+            "{refused}"
+        );
         pause(200_000).await;
         assert_eq!(world.state().tasks, 0);
     });
@@ -159,8 +189,17 @@ const HOUR: Millis = 3_600_000;
 /// Puts the clients of a scenario on a cluster.
 pub(crate) fn on_cluster(mut scenario: Scenario, choices: &mut Choices) -> Scenario {
     (scenario.is_cluster, scenario.nodes, scenario.has_scripts) = (true, 1, true);
-    for resource in scenario.habits.iter_mut().flat_map(|(_, habit)| &mut habit.resources) {
-        *resource = RESOURCES[scenario.resources.iter().position(|it| *it == &**resource).unwrap()].into();
+    for resource in scenario
+        .habits
+        .iter_mut()
+        .flat_map(|(_, habit)| &mut habit.resources)
+    {
+        *resource = RESOURCES[scenario
+            .resources
+            .iter()
+            .position(|it| *it == &**resource)
+            .unwrap()]
+        .into();
     }
     scenario.resources = &RESOURCES[..scenario.resources.len()];
     scenario.faulty_nodes = vec![0];
@@ -168,7 +207,9 @@ pub(crate) fn on_cluster(mut scenario: Scenario, choices: &mut Choices) -> Scena
     // An operation may need a map and a redirect, each with a new connection.
     let farthest = (scenario.timeout / 40).max(2) - 1;
     for client in &mut scenario.clients {
-        client.distances = (0..2 * MEMBERS).map(|_| choices.within(1..=farthest)).collect();
+        client.distances = (0..2 * MEMBERS)
+            .map(|_| choices.within(1..=farthest))
+            .collect();
         if client.connection == ConnectionKind::Own {
             client.connection = ConnectionKind::Stream;
         }
@@ -181,9 +222,14 @@ fn calm_cluster(seed: u64, timeouts: &[Millis], choices: &mut Choices) -> Scenar
     let has_replicas = seed % 2 == 1;
     let client = |timeout: &Millis| {
         // No key expires within a run, so each one that is left behind is found.
-        let settings = Config::builder().ttl(duration(120_000)).operation_timeout(duration(*timeout));
+        let settings = Config::builder()
+            .ttl(duration(120_000))
+            .operation_timeout(duration(*timeout));
         let config = settings.replicas(has_replicas.into()).build().unwrap();
-        Client { config, ..Scenario::choose(seed, choices).clients.remove(0) }
+        Client {
+            config,
+            ..Scenario::choose(seed, choices).clients.remove(0)
+        }
     };
     let scenario = Scenario {
         clients: timeouts.iter().map(client).collect(),

@@ -18,7 +18,12 @@ use crate::world::runtime::{Simulated, manager};
 fn leases_follow_failovers_and_reshardings() {
     let run = |seed, traces| {
         let mut choices = Choices::new(seed);
-        simulate(calm_cluster(seed, &[500, 20_000, 2_000], &mut choices), choices, traces, phases)
+        simulate(
+            calm_cluster(seed, &[500, 20_000, 2_000], &mut choices),
+            choices,
+            traces,
+            phases,
+        )
     };
     run_seeds(run, 6, ClusterEvent::ALL.iter().map(|event| event.name()));
 }
@@ -31,13 +36,25 @@ struct Run {
 }
 
 async fn phases(world: World, mut choices: Choices) {
-    let run = Run { world: world.clone(), is_out: Default::default(), is_over: AtomicBool::new(false) };
+    let run = Run {
+        world: world.clone(),
+        is_out: Default::default(),
+        is_over: AtomicBool::new(false),
+    };
     let managers = [0, 1, 2].map(|client| manager(&world, client));
     let mut held = Vec::new();
     for (tag, _) in TAGS {
-        held.push(managers[0].lock(format!("{tag}held")).auto_renew(duration(700)).acquire().await.unwrap());
+        held.push(
+            managers[0]
+                .lock(format!("{tag}held"))
+                .auto_renew(duration(700))
+                .acquire()
+                .await
+                .unwrap(),
+        );
     }
-    let probes = join_all((0..8).map(|id| run.probe(&managers[id / 4], id, id % 4, choices.split())));
+    let probes =
+        join_all((0..8).map(|id| run.probe(&managers[id / 4], id, id % 4, choices.split())));
     join(probes, run.events(&managers[2], choices)).await;
     for lease in held {
         lease.extend(duration(120_000)).await.unwrap();
@@ -47,18 +64,30 @@ async fn phases(world: World, mut choices: Choices) {
     pause(5_000).await;
     world.state().check_no_key_is_left();
     let tasks = world.state().tasks;
-    world.state().require("leak", tasks == 0, format_args!("{tasks} tasks run after `close`"));
+    world.state().require(
+        "leak",
+        tasks == 0,
+        format_args!("{tasks} tasks run after `close`"),
+    );
     check_no_leak(&world).await;
 }
 
 impl Run {
     /// Uses a key of its own. Outside of an outage of its shard, each single attempt must succeed.
-    async fn probe(&self, manager: &Manager<Simulated>, id: usize, tag: usize, mut choices: Choices) {
+    async fn probe(
+        &self,
+        manager: &Manager<Simulated>,
+        id: usize,
+        tag: usize,
+        mut choices: Choices,
+    ) {
         let lock = manager.lock(format!("{}probe{id}", TAGS[tag].0));
         while !self.is_over.load(Ordering::Relaxed) {
             if let Err(error) = cycle(&lock).await {
                 let is_out = self.is_out[tag].load(Ordering::Relaxed);
-                self.world.state().require("shard", is_out, format_args!("tag {tag}: {error}"));
+                self.world
+                    .state()
+                    .require("shard", is_out, format_args!("tag {tag}: {error}"));
             }
             pause(choices.within(1..=1_200)).await;
         }
@@ -77,8 +106,14 @@ impl Run {
                 is_out.store(has_outage && owner == owners[tag], Ordering::Relaxed);
             }
             let span = choices.within(1..=5_000);
-            join(play(world, event, tag, span, &mut choices), pause(span + 2_000)).await;
-            self.is_out.iter().for_each(|is_out| is_out.store(false, Ordering::Relaxed));
+            join(
+                play(world, event, tag, span, &mut choices),
+                pause(span + 2_000),
+            )
+            .await;
+            self.is_out
+                .iter()
+                .for_each(|is_out| is_out.store(false, Ordering::Relaxed));
             // One has an outdated map, and one has none and may find a member of its URL down.
             cycle(&occasional.lock(key("outdated"))).await.unwrap();
             cycle(&manager(world, 0).lock(key("new"))).await.unwrap();

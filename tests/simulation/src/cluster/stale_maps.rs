@@ -19,7 +19,10 @@ const FAILURES: [Option<ClusterEvent>; 4] = [None, Some(Killed), Some(Frozen), S
 
 async fn holder(world: &World) -> (Manager<Simulated>, Lease<Simulated>) {
     let manager = manager_at(world, 0, URL);
-    let lock = manager.lock("{a}").ttl(duration(3 * RENEWAL)).auto_renew(duration(RENEWAL));
+    let lock = manager
+        .lock("{a}")
+        .ttl(duration(3 * RENEWAL))
+        .auto_renew(duration(RENEWAL));
     (manager, lock.acquire().await.unwrap())
 }
 
@@ -52,7 +55,9 @@ fn cluster_that_works_is_kept_whatever_else_the_hosts_of_the_url_do() {
             let (manager, lease) = holder(&world).await;
             match failure {
                 Some(failure) => {
-                    [1, 3].into_iter().for_each(|it| world.state().fail_member(it, failure, HOUR));
+                    [1, 3]
+                        .into_iter()
+                        .for_each(|it| world.state().fail_member(it, failure, HOUR));
                 }
                 // One host is given to another cluster, and the other one has an outdated map.
                 None => world.state().clusters[0].moved_ports = vec![2],
@@ -63,7 +68,15 @@ fn cluster_that_works_is_kept_whatever_else_the_hosts_of_the_url_do() {
                 pause(500).await;
             }
             lease.release().await.unwrap();
-            assert!(world.state().history.commands.values().flatten().all(|command| command.node == 0));
+            assert!(
+                world
+                    .state()
+                    .history
+                    .commands
+                    .values()
+                    .flatten()
+                    .all(|command| command.node == 0)
+            );
             drop(manager);
             pause(10_000).await;
             assert_eq!(world.state().tasks, 0, "{failure:?}");
@@ -91,7 +104,11 @@ fn lease_goes_on_at_the_successor_of_a_primary_that_allows_only_reads() {
 fn call_goes_on_at_the_successor_of_a_primary_that_knows_none() {
     for seed in 0..8 {
         play(seed, &[5_000], async |world| {
-            let lease = manager_at(&world, 0, URL).lock("{a}").acquire().await.unwrap();
+            let lease = manager_at(&world, 0, URL)
+                .lock("{a}")
+                .acquire()
+                .await
+                .unwrap();
             {
                 let cluster = &mut world.state().clusters[0];
                 (cluster.unaware, cluster.owners) = (vec![0], [1, 2, 4, 1]);

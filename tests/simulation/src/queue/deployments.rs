@@ -30,14 +30,20 @@ fn queue_passes_all_checks_behind_sentinels() {
 
 #[test]
 fn queue_passes_all_checks_on_a_cluster() {
-    let run = |seed, traces| run(seed, traces, |_, scenario, choices| on_cluster(scenario, choices));
+    let run = |seed, traces| {
+        run(seed, traces, |_, scenario, choices| {
+            on_cluster(scenario, choices)
+        })
+    };
     run_seeds(run, 20, ["Complete", Redirect::Moved.name()].into_iter());
 }
 
 fn run(seed: u64, traces: bool, deploy: fn(u64, Scenario, &mut Choices) -> Scenario) -> Report {
     let mut choices = Choices::new(seed);
     // A run waits for two ttls, in which sentinels are asked and shards are probed.
-    let scenario = repeat_with(|| scenario(seed, &mut choices)).find(|it| it.ttl < 10_000).unwrap();
+    let scenario = repeat_with(|| scenario(seed, &mut choices))
+        .find(|it| it.ttl < 10_000)
+        .unwrap();
     let scenario = deploy(seed, scenario, &mut choices);
     simulate(scenario, choices, traces, async |world, choices| {
         phases(world.clone(), choices).await;
@@ -57,6 +63,10 @@ async fn wait_for_item_that_is_due_later(world: &World) {
     };
     let (claim, due_at) = join(queue.claim_within(duration(60_000)), add).await;
     let late_by = world.now().saturating_sub(due_at);
-    world.state().require("due", late_by <= 2 * timeout, format_args!("an item is {late_by} ms late"));
+    world.state().require(
+        "due",
+        late_by <= 2 * timeout,
+        format_args!("an item is {late_by} ms late"),
+    );
     claim.unwrap().expect("an item").complete().await.unwrap();
 }

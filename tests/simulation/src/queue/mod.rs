@@ -23,7 +23,11 @@ use crate::world::state::Report;
 #[test]
 fn queue_passes_all_checks() {
     let scripts = SCRIPTS.iter().map(|script| &*script.name).chain(JOINED);
-    run_seeds(run, 100, scripts.chain(CommandFault::ALL.iter().map(|fault| fault.name())));
+    run_seeds(
+        run,
+        100,
+        scripts.chain(CommandFault::ALL.iter().map(|fault| fault.name())),
+    );
 }
 
 /// How often an item is handed out.
@@ -37,9 +41,16 @@ fn run(seed: u64, traces: bool) -> Report {
 fn scenario(seed: u64, choices: &mut Choices) -> Scenario {
     let mut scenario = Scenario::choose(seed, choices);
     // A queue has one server with scripts, which keeps its data.
-    (scenario.nodes, scenario.has_scripts, scenario.restart_guard, scenario.focus) = (1, true, None, None);
+    (
+        scenario.nodes,
+        scenario.has_scripts,
+        scenario.restart_guard,
+        scenario.focus,
+    ) = (1, true, None, None);
     scenario.faulty_nodes.retain(|node| *node == 0);
-    scenario.node_faults.retain(|fault| *fault != NodeFault::RestartEmpty);
+    scenario
+        .node_faults
+        .retain(|fault| *fault != NodeFault::RestartEmpty);
     for client in &mut scenario.clients {
         let settings = Config::builder()
             .ttl(duration(scenario.ttl))
@@ -53,23 +64,45 @@ fn scenario(seed: u64, choices: &mut Choices) -> Scenario {
 }
 
 async fn phases(world: World, mut choices: Choices) {
-    let (scenario, ledger) = (&world.scenario, Arc::new(Mutex::new(Ledger::new(choices.one_in(5)))));
+    let (scenario, ledger) = (
+        &world.scenario,
+        Arc::new(Mutex::new(Ledger::new(choices.one_in(5)))),
+    );
     world.spawn(disturb_nodes(world.clone(), choices.split()));
-    let clients =
-        (0..scenario.clients.len()).map(|client| run_client(&world, client, &ledger, choices.split()));
+    let clients = (0..scenario.clients.len())
+        .map(|client| run_client(&world, client, &ledger, choices.split()));
     let mut open: Vec<_> = join_all(clients).await.into_iter().flatten().collect();
     end_faults(&world).await;
     let counts = open[0].queue.counts().await.unwrap();
-    let has_had_faults = (0..scenario.clients.len()).any(|client| world.state().is_disturbed(client, 0, 0));
-    world.state().require("leftover", has_had_faults || counts.claimed == 0, format_args!("{counts:?}"));
+    let has_had_faults =
+        (0..scenario.clients.len()).any(|client| world.state().is_disturbed(client, 0, 0));
+    world.state().require(
+        "leftover",
+        has_had_faults || counts.claimed == 0,
+        format_args!("{counts:?}"),
+    );
 
     pause(2 * scenario.ttl).await;
     open[0].drain().await;
-    let counts @ Counts { ready, later, claimed, failed, .. } = open[0].queue.counts().await.unwrap();
-    world.state().require("drained", ready + later + claimed + failed == 0, format_args!("{counts:?}"));
+    let counts @ Counts {
+        ready,
+        later,
+        claimed,
+        failed,
+        ..
+    } = open[0].queue.counts().await.unwrap();
+    world.state().require(
+        "drained",
+        ready + later + claimed + failed == 0,
+        format_args!("{counts:?}"),
+    );
     let mut lost = ledger.lock().unwrap().lost();
     lost.retain(|(id, _)| !world.state().servers[0].queue.deletable.contains(id));
-    world.state().require("loss", lost.is_empty(), format_args!("no worker has completed {lost:?}"));
+    world.state().require(
+        "loss",
+        lost.is_empty(),
+        format_args!("no worker has completed {lost:?}"),
+    );
 
     open.truncate(8);
     wake(&world, &open).await;
@@ -87,14 +120,24 @@ async fn run_client(
     let (scenario, manager) = (&world.scenario, manager(world, client));
     let queue = Claims::new(&manager, NAME).unwrap();
     let [renewed, unrenewed] = [Renewal::ThirdOfTtl, Renewal::Off].map(|renewal| {
-        queue.clone().configure(|settings| settings.attempts(ATTEMPTS).auto_renew(renewal)).unwrap()
+        queue
+            .clone()
+            .configure(|settings| settings.attempts(ATTEMPTS).auto_renew(renewal))
+            .unwrap()
     });
     let worker = |mut choices: Choices| {
         let queue = choices.one_of(&[&renewed, &renewed, &unrenewed]).clone();
-        Worker { world: world.clone(), client, queue, ledger: Arc::clone(ledger), choices }
+        Worker {
+            world: world.clone(),
+            client,
+            queue,
+            ledger: Arc::clone(ledger),
+            choices,
+        }
     };
-    let callers =
-        join_all((0..scenario.clients[client].callers).map(|_| world.spawn(worker(choices.split()).run())));
+    let callers = join_all(
+        (0..scenario.clients[client].callers).map(|_| world.spawn(worker(choices.split()).run())),
+    );
     let closes = client > 0 && scenario.has(Feature::Close) && choices.one_in(2);
     if closes {
         pause(choices.within(0..=8 * scenario.timeout)).await;
@@ -106,7 +149,9 @@ async fn run_client(
         } else {
             queue.close().await;
         }
-        world.state().check_close_duration(client, begun, scenario.timeout);
+        world
+            .state()
+            .check_close_duration(client, begun, scenario.timeout);
     }
     callers.await;
     (!closes).then(|| worker(choices))
@@ -116,13 +161,24 @@ async fn run_client(
 async fn wake(world: &World, workers: &[Worker]) {
     let timeout = world.scenario.timeout;
     let wait = workers.iter().map(|worker| async {
-        let claim = worker.queue.claim_within(duration(60_000)).await.unwrap().expect("an item");
+        let claim = worker
+            .queue
+            .claim_within(duration(60_000))
+            .await
+            .unwrap()
+            .expect("an item");
         claim.complete().await.unwrap();
     });
     let add = async {
         pause(2 * timeout).await;
-        let ids: Vec<_> = (0..workers.len()).map(|number| format!("wake{number}")).collect();
-        join_all(ids.iter().map(|id| async { workers[0].queue.add(id, "").await.unwrap() })).await;
+        let ids: Vec<_> = (0..workers.len())
+            .map(|number| format!("wake{number}"))
+            .collect();
+        join_all(
+            ids.iter()
+                .map(|id| async { workers[0].queue.add(id, "").await.unwrap() }),
+        )
+        .await;
         world.now()
     };
     let (_, added_at) = futures_util::future::join(join_all(wait), add).await;

@@ -32,7 +32,10 @@ pub(super) struct Ledger {
 
 impl Ledger {
     pub(super) fn new(clears: bool) -> Self {
-        Self { clears, ..Self::default() }
+        Self {
+            clears,
+            ..Self::default()
+        }
     }
 
     /// Returns the versions that were stored, and neither completed, replaced by a completed one, nor removed.
@@ -42,7 +45,11 @@ impl Ledger {
                 || self.removed.contains(id)
                 || (*payload..=1).any(|newer| self.completed.contains_key(&(id.clone(), newer)))
         };
-        self.stored.iter().filter(|version| !is_done(version)).cloned().collect()
+        self.stored
+            .iter()
+            .filter(|version| !is_done(version))
+            .cloned()
+            .collect()
     }
 }
 
@@ -66,10 +73,15 @@ impl Worker {
                     self.add_in(delay).await;
                 }
                 6..8 => self.update(recent).await,
-                8 => _ = self.call("revive", timeout, self.queue.revive(&recent)).await,
+                8 => {
+                    _ = self
+                        .call("revive", timeout, self.queue.revive(&recent))
+                        .await
+                }
                 9 => {
                     self.ledger().removed.insert(recent.clone());
-                    self.call("remove", timeout, self.queue.remove(&recent)).await;
+                    self.call("remove", timeout, self.queue.remove(&recent))
+                        .await;
                 }
                 10..13 if self.world.scenario.has(Feature::Cancel) => {
                     let longest = self.choices.one_of(&[timeout / 10, 2 * timeout]);
@@ -78,13 +90,19 @@ impl Worker {
                 20 => self.inspect().await,
                 21 => self.add_many().await,
                 // It counts, and takes a step. A second one follows if another caller has revived an item meanwhile.
-                22 => _ = self.call("revive_all", 3 * timeout, self.queue.revive_all(&mut 0)).await,
+                22 => {
+                    _ = self
+                        .call("revive_all", 3 * timeout, self.queue.revive_all(&mut 0))
+                        .await
+                }
                 23 if self.ledger().clears => {
-                    self.call("clear", 5 * timeout, self.queue.clear(&mut 0)).await;
+                    self.call("clear", 5 * timeout, self.queue.clear(&mut 0))
+                        .await;
                 }
                 24 => {
                     let age = duration(self.choices.one_of(&[0, timeout, 20 * timeout]));
-                    self.call("clear_failed", timeout, self.queue.clear_failed(age)).await;
+                    self.call("clear_failed", timeout, self.queue.clear_failed(age))
+                        .await;
                 }
                 25 => self.burst().await,
                 _ => self.work().await,
@@ -99,7 +117,10 @@ impl Worker {
     pub(super) async fn drain(&self) {
         for _ in 0..2 {
             for item in self.queue.failed(u32::MAX).await.unwrap() {
-                assert!(item.reason.is_some() && item.failed_at.is_some(), "{item:?}");
+                assert!(
+                    item.reason.is_some() && item.failed_at.is_some(),
+                    "{item:?}"
+                );
                 assert_eq!(self.queue.revive(&item.id).await, Ok(true));
             }
             while let Some(claim) = self.queue.try_claim().await.unwrap() {
@@ -112,7 +133,11 @@ impl Worker {
     async fn add_in(&self, delay: Millis) {
         self.ledger().ids += 1;
         let (id, timeout) = (self.ledger().ids.to_string(), self.world.scenario.timeout);
-        if self.call("add", timeout, self.queue.add_in(duration(delay), &id, [0])).await.is_some() {
+        if self
+            .call("add", timeout, self.queue.add_in(duration(delay), &id, [0]))
+            .await
+            .is_some()
+        {
             self.ledger().stored.insert((id, 0));
         }
     }
@@ -121,7 +146,13 @@ impl Worker {
         self.ledger().ids += 3;
         let (last, timeout) = (self.ledger().ids, self.world.scenario.timeout);
         let items = [2, 1, 0].map(|back| ((last - back).to_string(), [0]));
-        let add = async { self.queue.add_many(&items).await.into_iter().collect::<Result<Vec<_>, _>>() };
+        let add = async {
+            self.queue
+                .add_many(&items)
+                .await
+                .into_iter()
+                .collect::<Result<Vec<_>, _>>()
+        };
         if self.call("add_many", timeout, add).await.is_some() {
             self.ledger().stored.extend(items.map(|(id, _)| (id, 0)));
         }
@@ -131,8 +162,9 @@ impl Worker {
     async fn burst(&self) {
         let one = |_| async {
             self.add_in(0).await;
-            if let Some(Some(claim)) =
-                self.call("claim", self.world.scenario.timeout, self.queue.try_claim()).await
+            if let Some(Some(claim)) = self
+                .call("claim", self.world.scenario.timeout, self.queue.try_claim())
+                .await
             {
                 self.check_new(&claim);
                 self.complete(claim).await;
@@ -142,8 +174,16 @@ impl Worker {
     }
 
     async fn update(&self, id: String) {
-        let (is_first, timeout) = (self.ledger().updated.insert(id.clone()), self.world.scenario.timeout);
-        if is_first && self.call("update", timeout, self.queue.add_or_update(&id, [1])).await.is_some() {
+        let (is_first, timeout) = (
+            self.ledger().updated.insert(id.clone()),
+            self.world.scenario.timeout,
+        );
+        if is_first
+            && self
+                .call("update", timeout, self.queue.add_or_update(&id, [1]))
+                .await
+                .is_some()
+        {
             self.ledger().stored.insert((id, 1));
         }
     }
@@ -158,9 +198,16 @@ impl Worker {
     async fn work(&mut self) {
         let (timeout, ttl) = (self.world.scenario.timeout, self.world.scenario.ttl);
         let patience = self.choices.one_of(&[0, timeout / 2, 6 * timeout]);
-        let claimed =
-            self.call("claim", patience + timeout, self.queue.claim_within(duration(patience))).await;
-        let Some(claim) = claimed.flatten() else { return };
+        let claimed = self
+            .call(
+                "claim",
+                patience + timeout,
+                self.queue.claim_within(duration(patience)),
+            )
+            .await;
+        let Some(claim) = claimed.flatten() else {
+            return;
+        };
         self.check_new(&claim);
         if self.world.scenario.has(Feature::Extend) && self.choices.one_in(3) {
             _ = claim.extend(self.choices.span(ttl / 2..=ttl)).await;
@@ -171,7 +218,11 @@ impl Worker {
         match self.choices.below(9) {
             0 => drop(claim),
             1 => _ = claim.release().await,
-            2 | 3 => _ = claim.retry_in(duration(self.choices.one_of(&[0, timeout]))).await,
+            2 | 3 => {
+                _ = claim
+                    .retry_in(duration(self.choices.one_of(&[0, timeout])))
+                    .await
+            }
             4 => _ = claim.set_aside("refused").await,
             _ => self.complete(claim).await,
         }
@@ -181,12 +232,24 @@ impl Worker {
         let (version, begun) = (version(&claim), self.world.now());
         self.ledger().completed.entry(version.clone()).or_default();
         let completed = claim.complete().await;
-        let is_second =
-            completed.is_ok() && self.ledger().completed.insert(version.clone(), true) == Some(true);
+        let is_second = completed.is_ok()
+            && self.ledger().completed.insert(version.clone(), true) == Some(true);
         let mut state = self.world.state();
-        state.note(format_args!("client {}: complete of {version:?} = {completed:?}", self.client));
-        state.require("once", !is_second, format_args!("{version:?} is completed twice"));
-        state.check_duration(self.client, "complete", begun, 2 * self.world.scenario.timeout);
+        state.note(format_args!(
+            "client {}: complete of {version:?} = {completed:?}",
+            self.client
+        ));
+        state.require(
+            "once",
+            !is_second,
+            format_args!("{version:?} is completed twice"),
+        );
+        state.check_duration(
+            self.client,
+            "complete",
+            begun,
+            2 * self.world.scenario.timeout,
+        );
     }
 
     /// Makes a call that may take `bound`, and that fails only for a reason.
@@ -218,10 +281,22 @@ impl Worker {
         }
         let (mut ledger, mut state) = (self.ledger(), self.world.state());
         let before = ledger.fencing.insert(claim.id().to_owned(), fence);
-        state.require("fencing", before < Some(fence), format_args!("{version:?}: {fence} after {before:?}"));
+        state.require(
+            "fencing",
+            before < Some(fence),
+            format_args!("{version:?}: {fence} after {before:?}"),
+        );
         let is_done = ledger.completed.get(&version) == Some(&true);
-        state.require("once", !is_done, format_args!("{version:?} was completed, and is handed out again"));
-        state.require("attempts", (1..=ATTEMPTS).contains(&claim.attempt()), format_args!("{version:?}"));
+        state.require(
+            "once",
+            !is_done,
+            format_args!("{version:?} was completed, and is handed out again"),
+        );
+        state.require(
+            "attempts",
+            (1..=ATTEMPTS).contains(&claim.attempt()),
+            format_args!("{version:?}"),
+        );
     }
 
     fn check_exclusion(&self, claim: &Claim<Simulated>) {

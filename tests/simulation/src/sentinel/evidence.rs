@@ -12,7 +12,11 @@ const FOR_EVER: Millis = 1_000_000;
 
 #[test]
 fn new_process_gets_no_lease_from_the_old_primary_at_any_distance_of_the_leader() {
-    for access in SentinelAccess::ALL.iter().copied().filter(|it| *it != SentinelAccess::LoadBalancer) {
+    for access in SentinelAccess::ALL
+        .iter()
+        .copied()
+        .filter(|it| *it != SentinelAccess::LoadBalancer)
+    {
         for distance in [1, 30, 50, 100, 400] {
             play_at(access, [1, 1, 1, distance, 1], async move |world| {
                 promote_unnoticed(&world);
@@ -30,8 +34,16 @@ fn call_without_evidence_names_the_sentinel_and_the_replica() {
         world.state().partition(0, vec![LEADER], FOR_EVER);
         promote_unnoticed(&world);
         pause(100).await;
-        let error = manager.lock("a").try_acquire().await.unwrap_err().to_string();
-        assert!(error.contains("sentinel node3:26379") && error.contains("replica primary1:6379"), "{error}");
+        let error = manager
+            .lock("a")
+            .try_acquire()
+            .await
+            .unwrap_err()
+            .to_string();
+        assert!(
+            error.contains("sentinel node3:26379") && error.contains("replica primary1:6379"),
+            "{error}"
+        );
         assert!(!error.contains("spare"), "{error}");
     });
 }
@@ -40,15 +52,20 @@ fn call_without_evidence_names_the_sentinel_and_the_replica() {
 fn holder_loses_its_lease_in_a_zone_that_is_cut_off_with_one_sentinel() {
     for access in SentinelAccess::ALL.iter().copied() {
         play(access, 1, async |world| {
-            let lock = connected(&world, 0).await.lock("a").auto_renew(Renewal::ThirdOfTtl);
+            let lock = connected(&world, 0)
+                .await
+                .lock("a")
+                .auto_renew(Renewal::ThirdOfTtl);
             let lease = lock.acquire().await.unwrap();
             pause(9_000).await;
             {
                 let mut state = world.state();
                 state.partition(0, vec![LEADER, LEADER + 1], FOR_EVER);
                 state.replace_primary(None);
-                (state.replicas.unreachable_at[0], state.replicas.is_former_alone) =
-                    ([Some(state.now); 2], true);
+                (
+                    state.replicas.unreachable_at[0],
+                    state.replicas.is_former_alone,
+                ) = ([Some(state.now); 2], true);
             }
             pause(21_000).await;
             assert!(!lease.is_valid());
@@ -64,7 +81,9 @@ fn sentinel_with_two_names_is_no_majority() {
         world.state().replicas.forbidden = &["MYID"];
         let manager = connected(&world, 0).await;
         pause(1_000).await;
-        world.state().partition(0, vec![LEADER, LEADER + 1], FOR_EVER);
+        world
+            .state()
+            .partition(0, vec![LEADER, LEADER + 1], FOR_EVER);
         world.state().replicas.unreachable_at[0] = [Some(0); 2];
         promote_unnoticed(&world);
         pause(10_000).await;
@@ -93,22 +112,40 @@ fn leases_go_on_without_a_sentinel_a_replica_both_or_all_sentinels() {
         for distance in [1, 15] {
             play(SentinelAccess::Login, distance, async move |world| {
                 let manager = connected(&world, 0).await;
-                let held = manager.lock("held").auto_renew(Renewal::ThirdOfTtl).acquire().await.unwrap();
+                let held = manager
+                    .lock("held")
+                    .auto_renew(Renewal::ThirdOfTtl)
+                    .acquire()
+                    .await
+                    .unwrap();
                 pause(9_900).await;
-                SENTINELS.take(sentinels).for_each(|node| world.state().freeze(node, FOR_EVER));
+                SENTINELS
+                    .take(sentinels)
+                    .for_each(|node| world.state().freeze(node, FOR_EVER));
                 if sentinels == SENTINELS.len() {
                     // Without a sentinel, the connection to the primary is not replaced.
                     world.state().disturb_node(0, FOR_EVER);
                 }
                 let now = world.now();
                 world.state().replicas.spare_frozen_at = (!has_spare).then_some(now);
-                manager.lock("first").acquire().await.unwrap().release().await.unwrap();
+                manager
+                    .lock("first")
+                    .acquire()
+                    .await
+                    .unwrap()
+                    .release()
+                    .await
+                    .unwrap();
                 // Connections are replaced meanwhile.
                 for _ in 0..50 {
                     pause(1_400).await;
                     let begun = world.now();
                     cycle(&manager).await;
-                    assert!(world.now() - begun <= 8 * (distance + 1), "{} ms", world.now() - begun);
+                    assert!(
+                        world.now() - begun <= 8 * (distance + 1),
+                        "{} ms",
+                        world.now() - begun
+                    );
                 }
                 assert!(held.is_valid());
             });
@@ -120,7 +157,12 @@ fn leases_go_on_without_a_sentinel_a_replica_both_or_all_sentinels() {
 fn held_lease_is_renewed_and_new_ones_wait_until_the_old_primary_is_a_replica() {
     play(SentinelAccess::AllSentinels, 1, async |world| {
         let manager = connected(&world, 0).await;
-        let held = manager.lock("held").auto_renew(Renewal::ThirdOfTtl).acquire().await.unwrap();
+        let held = manager
+            .lock("held")
+            .auto_renew(Renewal::ThirdOfTtl)
+            .acquire()
+            .await
+            .unwrap();
         world.state().freeze(LEADER, FOR_EVER);
         world.state().replace_primary(None);
         for node in SENTINELS {
@@ -146,7 +188,10 @@ fn user_who_may_not_ask_for_replicas_gets_leases_beside_a_silent_sentinel() {
             world.state().freeze(LEADER, FOR_EVER);
             let manager = manager(&world, 0);
             cycle(&manager).await;
-            let missing = manager.health().nodes()[0].missing_sentinels().unwrap().to_string();
+            let missing = manager.health().nodes()[0]
+                .missing_sentinels()
+                .unwrap()
+                .to_string();
             assert!(missing.contains("NOPERM"), "{missing}");
         });
     }
@@ -173,5 +218,12 @@ fn promote_unnoticed(world: &World) {
 }
 
 async fn cycle(manager: &Manager<Simulated>) {
-    manager.lock("a").try_acquire().await.unwrap().release().await.unwrap();
+    manager
+        .lock("a")
+        .try_acquire()
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
 }

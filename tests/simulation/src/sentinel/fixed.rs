@@ -19,16 +19,34 @@ pub(super) const LEADER: usize = SENTINELS.start + 1;
 
 #[test]
 fn idle_manager_and_its_queues_ask_each_sentinel_once_a_second_on_one_connection() {
-    for access in [SentinelAccess::AllSentinels, SentinelAccess::OneSentinel, SentinelAccess::OtherNames] {
+    for access in [
+        SentinelAccess::AllSentinels,
+        SentinelAccess::OneSentinel,
+        SentinelAccess::OtherNames,
+    ] {
         play(access, 1, async |world| {
             let manager = connected(&world, 0).await;
-            let queues: Vec<_> = (0..40).map(|_| Claims::new(&manager, NAME).unwrap()).collect();
-            join_all(queues.iter().map(async |queue| queue.counts().await.unwrap())).await;
+            let queues: Vec<_> = (0..40)
+                .map(|_| Claims::new(&manager, NAME).unwrap())
+                .collect();
+            join_all(
+                queues
+                    .iter()
+                    .map(async |queue| queue.counts().await.unwrap()),
+            )
+            .await;
             let before = commands(&world);
             pause(10_500).await;
             assert_eq!(commands(&world) - before, 30);
             let state = world.state();
-            assert_eq!(state.links.iter().filter(|link| SENTINELS.contains(&link.server)).count(), 3);
+            assert_eq!(
+                state
+                    .links
+                    .iter()
+                    .filter(|link| SENTINELS.contains(&link.server))
+                    .count(),
+                3
+            );
         });
     }
 }
@@ -46,7 +64,11 @@ fn busy_callers_share_queries_and_do_not_wait_for_them() {
             }
         };
         join_all((0..8).map(call)).await;
-        assert!(commands(&world) - before <= 3 * 101, "{} commands", commands(&world) - before);
+        assert!(
+            commands(&world) - before <= 3 * 101,
+            "{} commands",
+            commands(&world) - before
+        );
     });
 }
 
@@ -55,7 +77,12 @@ fn queries_do_not_pile_up_at_a_sentinel_that_stalls() {
     play(SentinelAccess::AllSentinels, 1, async |world| {
         let manager = connected(&world, 0).await;
         pause(1_500).await;
-        let link = world.state().links.iter().position(|link| link.server == LEADER).unwrap();
+        let link = world
+            .state()
+            .links
+            .iter()
+            .position(|link| link.server == LEADER)
+            .unwrap();
         let before = world.state().links[link].executed;
         world.state().freeze(LEADER, 3_000);
         for _ in 0..50 {
@@ -80,30 +107,53 @@ fn rare_call_takes_at_most_one_more_round_trip() {
                 let begun = world.now();
                 manager.holder(format!("{number}")).await.unwrap();
                 let (took, round_trip) = (world.now() - begun, 2 * (distance + 1));
-                assert!(took <= round_trip + round_trip.saturating_sub(20), "{took} ms at {distance} ms");
+                assert!(
+                    took <= round_trip + round_trip.saturating_sub(20),
+                    "{took} ms at {distance} ms"
+                );
             }
             let state = world.state();
-            let is_replaced = state.links[links..].iter().any(|link| SENTINELS.contains(&link.server));
-            assert!(!is_replaced, "a connection that works is replaced at {distance} ms");
+            let is_replaced = state.links[links..]
+                .iter()
+                .any(|link| SENTINELS.contains(&link.server));
+            assert!(
+                !is_replaced,
+                "a connection that works is replaced at {distance} ms"
+            );
         });
     }
 }
 
 #[test]
 fn silent_sentinel_delays_one_call_and_is_reported_until_it_is_back() {
-    for access in [SentinelAccess::AllSentinels, SentinelAccess::OneSentinel, SentinelAccess::OtherNames] {
+    for access in [
+        SentinelAccess::AllSentinels,
+        SentinelAccess::OneSentinel,
+        SentinelAccess::OtherNames,
+    ] {
         play(access, 1, async |world| {
             let manager = connected(&world, 0).await;
-            let missing = || manager.health().nodes()[0].missing_sentinels().map(ToString::to_string);
+            let missing = || {
+                manager.health().nodes()[0]
+                    .missing_sentinels()
+                    .map(ToString::to_string)
+            };
             assert_eq!(missing(), None);
             world.state().freeze(SENTINELS.start, 30_000);
             for number in 0..40 {
                 pause(500).await;
                 let begun = world.now();
                 manager.holder("a").await.unwrap();
-                assert!(world.now() - begun <= if number == 0 { 40 } else { 10 }, "call {number}");
+                assert!(
+                    world.now() - begun <= if number == 0 { 40 } else { 10 },
+                    "call {number}"
+                );
             }
-            assert!(missing().unwrap().contains("2:26379: no answer in time"), "{:?}", missing());
+            assert!(
+                missing().unwrap().contains("2:26379: no answer in time"),
+                "{:?}",
+                missing()
+            );
             pause(11_000).await;
             assert_eq!(missing(), None);
         });
@@ -112,10 +162,21 @@ fn silent_sentinel_delays_one_call_and_is_reported_until_it_is_back() {
 
 #[test]
 fn first_attempt_succeeds_beside_a_silent_sentinel() {
-    for access in [SentinelAccess::AllSentinels, SentinelAccess::OneSentinel, SentinelAccess::OtherNames] {
+    for access in [
+        SentinelAccess::AllSentinels,
+        SentinelAccess::OneSentinel,
+        SentinelAccess::OtherNames,
+    ] {
         play(access, 15, async |world| {
             world.state().freeze(LEADER, 30_000);
-            manager(&world, 0).lock("a").try_acquire().await.unwrap().release().await.unwrap();
+            manager(&world, 0)
+                .lock("a")
+                .try_acquire()
+                .await
+                .unwrap()
+                .release()
+                .await
+                .unwrap();
         });
     }
 }
@@ -129,8 +190,9 @@ fn reply_does_not_count_after_failovers_that_the_client_has_missed() {
         world.state().replace_primary(None);
         world.state().failovers = 0;
         SENTINELS.for_each(|node| world.state().sentinel(node).epoch = 2);
-        let lock =
-            manager.lock("a").configure(|it| it.operation_timeout(duration(40_000)).ttl(duration(90_000)));
+        let lock = manager
+            .lock("a")
+            .configure(|it| it.operation_timeout(duration(40_000)).ttl(duration(90_000)));
         let error = lock.try_acquire().await.unwrap_err().to_string();
         assert!(error.contains("a failover is under way"), "{error}");
     });
@@ -139,15 +201,24 @@ fn reply_does_not_count_after_failovers_that_the_client_has_missed() {
 #[test]
 fn reply_of_a_primary_that_stalls_across_its_failover_does_not_count() {
     play(SentinelAccess::AllSentinels, 1, async |world| {
-        let lock = connected(&world, 0).await.lock("a").configure(|it| it.operation_timeout(duration(3_000)));
+        let lock = connected(&world, 0)
+            .await
+            .lock("a")
+            .configure(|it| it.operation_timeout(duration(3_000)));
         world.state().freeze(0, 2_000);
         let fail_over = async {
             pause(100).await;
             let mut state = world.state();
             state.replace_primary(None);
-            SENTINELS.for_each(|node| (state.sentinel(node).epoch, state.sentinel(node).primary) = (1, 1));
+            SENTINELS.for_each(|node| {
+                (state.sentinel(node).epoch, state.sentinel(node).primary) = (1, 1)
+            });
         };
-        let error = join(lock.try_acquire(), fail_over).await.0.unwrap_err().to_string();
+        let error = join(lock.try_acquire(), fail_over)
+            .await
+            .0
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("a failover is under way"), "{error}");
     });
 }
@@ -180,7 +251,12 @@ async fn expect_two_holders(world: &World, first: &Manager<Simulated>, informed:
     world.state().replace_primary(None);
     informed.iter().copied().for_each(switch);
     let acquire = async |manager: &Manager<Simulated>| {
-        manager.lock("a").fencing(Arc::from("counter")).try_acquire().await.unwrap()
+        manager
+            .lock("a")
+            .fencing(Arc::from("counter"))
+            .try_acquire()
+            .await
+            .unwrap()
     };
     let one = acquire(first).await;
     SENTINELS.for_each(switch);
@@ -191,12 +267,21 @@ async fn expect_two_holders(world: &World, first: &Manager<Simulated>, informed:
 
 pub(super) async fn connected(world: &World, client: usize) -> Manager<Simulated> {
     let manager = manager(world, client);
-    manager.lock("first").acquire_within(duration(10_000)).await.unwrap().release().await.unwrap();
+    manager
+        .lock("first")
+        .acquire_within(duration(10_000))
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
     manager
 }
 
 fn commands(world: &World) -> u64 {
-    SENTINELS.map(|node| world.state().sentinel(node).commands).sum()
+    SENTINELS
+        .map(|node| world.state().sentinel(node).commands)
+        .sum()
 }
 
 /// Runs a test with two clients that have the default settings, at this distance from all servers, without faults.
@@ -224,7 +309,11 @@ pub(super) fn play_at<F: Future<Output = ()> + Send + 'static>(
     };
     scenario.clients = vec![client(), client()];
     (scenario.sentinels, scenario.timeout, scenario.has_scripts) = (Some(access), 500, true);
-    (scenario.has_replicas, scenario.restart_guard, scenario.splits_bytes) = (false, None, false);
+    (
+        scenario.has_replicas,
+        scenario.restart_guard,
+        scenario.splits_bytes,
+    ) = (false, None, false);
     scenario.faulty_nodes.clear();
     let violation = simulate(scenario, choices, false, |world, _| test(world)).violation;
     assert_eq!(violation, None, "{access:?}");

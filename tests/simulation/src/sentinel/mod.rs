@@ -22,7 +22,9 @@ fn random_calls_pass_all_checks() {
         let mut choices = Choices::new(seed);
         // Here a promoted replica has the id of its primary, so a restart guard would see no failover.
         let mut scenarios = repeat_with(|| Scenario::choose(seed, &mut choices));
-        let scenario = scenarios.find(|scenario| scenario.restart_guard.is_none()).unwrap();
+        let scenario = scenarios
+            .find(|scenario| scenario.restart_guard.is_none())
+            .unwrap();
         let scenario = behind_sentinels(seed, scenario, &mut choices);
         simulate(scenario, choices, traces, run::phases)
     };
@@ -34,18 +36,26 @@ fn random_calls_pass_all_checks() {
 }
 
 /// Puts the clients of a scenario behind sentinels.
-pub(crate) fn behind_sentinels(seed: u64, mut scenario: Scenario, choices: &mut Choices) -> Scenario {
+pub(crate) fn behind_sentinels(
+    seed: u64,
+    mut scenario: Scenario,
+    choices: &mut Choices,
+) -> Scenario {
     scenario.sentinels = Some(SentinelAccess::ALL[seed as usize % SentinelAccess::ALL.len()]);
     scenario.nodes = 1;
     scenario.faulty_nodes.retain(|node| *node == 0);
     // A replica would copy the empty primary.
-    scenario.node_faults.retain(|fault| *fault != NodeFault::RestartEmpty);
+    scenario
+        .node_faults
+        .retain(|fault| *fault != NodeFault::RestartEmpty);
     // Idle clients ask each sentinel once a second, which makes a run with many of them expensive.
     scenario.clients.truncate(4);
     // An operation may need connections to a sentinel, to those that it names, and to the primary.
     let farthest = (scenario.timeout / 40).max(2) - 1;
     for client in &mut scenario.clients {
-        client.distances = (0..SENTINELS.end).map(|_| choices.within(1..=farthest)).collect();
+        client.distances = (0..SENTINELS.end)
+            .map(|_| choices.within(1..=farthest))
+            .collect();
         if client.connection == ConnectionKind::Own {
             client.connection = ConnectionKind::Stream;
         }
@@ -56,14 +66,20 @@ pub(crate) fn behind_sentinels(seed: u64, mut scenario: Scenario, choices: &mut 
 /// Plays random operations, beside the other faults, for as long as faults begin.
 pub(crate) async fn operate(world: World, mut choices: Choices) {
     let mut deployment = Deployment::new(&world, 0);
-    world.scenario.sentinels.iter().for_each(|access| world.count(access.name()));
+    world
+        .scenario
+        .sentinels
+        .iter()
+        .for_each(|access| world.count(access.name()));
     pause(choices.within(0..=4 * world.scenario.timeout)).await;
     for _ in 0..2 {
         if !world.state().has_faults {
             return;
         }
         world.state().is_operating = true;
-        deployment.play(choices.one_of(Operation::ALL), &mut choices).await;
+        deployment
+            .play(choices.one_of(Operation::ALL), &mut choices)
+            .await;
         deployment.tidy_up().await;
         world.state().is_operating = false;
     }

@@ -54,15 +54,22 @@ pub(super) struct Deployment {
 
 impl Deployment {
     pub(super) fn new(world: &World, first_blocked: usize) -> Self {
-        Self { world: world.clone(), epoch: 0, first_blocked }
+        Self {
+            world: world.clone(),
+            epoch: 0,
+            first_blocked,
+        }
     }
 
     /// Returns when the clients are to go on.
     pub(super) async fn play(&mut self, operation: Operation, choices: &mut Choices) {
         let (world, first) = (self.world.clone(), choices.below(3));
-        let [leader, other, third] = [first, first + 1, first + 2].map(|number| SENTINELS.start + number % 3);
+        let [leader, other, third] =
+            [first, first + 1, first + 2].map(|number| SENTINELS.start + number % 3);
         world.count(operation.name());
-        world.state().note(format_args!("{operation:?} at sentinel {leader}"));
+        world
+            .state()
+            .note(format_args!("{operation:?} at sentinel {leader}"));
         match operation {
             Operation::Aborted => {
                 self.stand(leader, true);
@@ -96,7 +103,10 @@ impl Deployment {
                 pause(1_000).await;
                 self.switch(leader, &[other, third]).await;
             }
-            _ => self.fail_over(operation, [leader, other, third], choices).await,
+            _ => {
+                self.fail_over(operation, [leader, other, third], choices)
+                    .await
+            }
         }
     }
 
@@ -111,7 +121,12 @@ impl Deployment {
         self.world.state().demote_former_primary();
     }
 
-    async fn fail_over(&mut self, operation: Operation, sentinels: [usize; 3], choices: &mut Choices) {
+    async fn fail_over(
+        &mut self,
+        operation: Operation,
+        sentinels: [usize; 3],
+        choices: &mut Choices,
+    ) {
         let (world, [leader, other, third]) = (self.world.clone(), sentinels);
         match operation {
             Operation::PlannedWithSilentSentinel => {
@@ -133,7 +148,9 @@ impl Deployment {
             Operation::PlannedWithUnreachableLeader => {
                 let before = choices.within(0..=2_000);
                 for client in 0..world.scenario.clients.len() {
-                    world.state().partition(client, vec![leader], before + 1_000);
+                    world
+                        .state()
+                        .partition(client, vec![leader], before + 1_000);
                 }
                 world.state().expect_failover(world.now() + before);
                 pause(before).await;
@@ -149,7 +166,11 @@ impl Deployment {
             _ => choices.within(0..=100),
         };
         pause(until_elected).await;
-        let until_named = if operation == Operation::SlowPromotion { 6_000 } else { 1_100 };
+        let until_named = if operation == Operation::SlowPromotion {
+            6_000
+        } else {
+            1_100
+        };
         self.elect(leader, until_named + 300);
         if operation == Operation::PlannedWithSlowDisk {
             world.state().freeze(leader, choices.within(200..=900));
@@ -176,7 +197,10 @@ impl Deployment {
 
     fn stand(&self, leader: usize, is_forced: bool) {
         let mut state = self.world.state();
-        (state.sentinel(leader).failover, state.sentinel(leader).is_forced) = (Some("wait_start"), is_forced);
+        (
+            state.sentinel(leader).failover,
+            state.sentinel(leader).is_forced,
+        ) = (Some("wait_start"), is_forced);
         state.publish(leader, "+try-failover");
     }
 

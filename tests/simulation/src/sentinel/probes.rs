@@ -19,7 +19,11 @@ use crate::world::state::Report;
 
 #[test]
 fn failovers_cost_no_exclusion_and_no_held_lease() {
-    run_seeds(run, 17, Operation::ALL.iter().map(|operation| operation.name()));
+    run_seeds(
+        run,
+        17,
+        Operation::ALL.iter().map(|operation| operation.name()),
+    );
 }
 
 /// Far longer than a failover, so a key that is left behind stops the clients.
@@ -45,7 +49,9 @@ struct Shared {
 fn run(seed: u64, traces: bool) -> Report {
     let mut choices = Choices::new(seed);
     let mut scenario = Scenario::choose(seed, &mut choices);
-    scenario.clients = (0..4).map(|_| scenario.client(&mut choices, 1, false)).collect();
+    scenario.clients = (0..4)
+        .map(|_| scenario.client(&mut choices, 1, false))
+        .collect();
     let mut scenario = behind_sentinels(seed, scenario, &mut choices);
     (scenario.has_scripts, scenario.restart_guard, scenario.focus) = (true, None, None);
     (scenario.has_replicas, scenario.ttl) = (choices.one_in(2), TTL);
@@ -59,28 +65,48 @@ fn run(seed: u64, traces: bool) -> Report {
     for client in &mut scenario.clients {
         let settings = Config::builder().ttl(duration(TTL)).replicas(replicas);
         // With the longer timeout, a call outlasts the stall of a primary.
-        client.config = settings.operation_timeout(duration(choices.one_of(&[500, 3_000]))).build().unwrap();
-        client.distances = (0..SENTINELS.end).map(|_| choices.within(1..=farthest)).collect();
+        client.config = settings
+            .operation_timeout(duration(choices.one_of(&[500, 3_000])))
+            .build()
+            .unwrap();
+        client.distances = (0..SENTINELS.end)
+            .map(|_| choices.within(1..=farthest))
+            .collect();
         if has_distant {
             client.distances[SENTINELS.start + 1 + choices.below(2)] = choices.within(30..=300);
         }
     }
-    simulate(scenario, choices, traces, |world, choices| phases(world, choices, seed, has_distant))
+    simulate(scenario, choices, traces, |world, choices| {
+        phases(world, choices, seed, has_distant)
+    })
 }
 
 async fn phases(world: World, mut choices: Choices, seed: u64, has_distant: bool) {
-    let (mut deployment, shared) =
-        (Deployment::new(&world, FIRST_CONTENDER), Arc::<Mutex<Shared>>::default());
+    let (mut deployment, shared) = (
+        Deployment::new(&world, FIRST_CONTENDER),
+        Arc::<Mutex<Shared>>::default(),
+    );
     let holder = manager(&world, 0);
-    let lock = holder.lock("held").ttl(duration(15_000)).auto_renew(Renewal::ThirdOfTtl);
+    let lock = holder
+        .lock("held")
+        .ttl(duration(15_000))
+        .auto_renew(Renewal::ThirdOfTtl);
     let held = lock.acquire_within(duration(5_000)).await.unwrap();
     let other = manager(&world, 1);
-    let standby = other.lock("held").configure(|settings| settings.retry_delay(duration(STANDBY_DELAY)));
-    let standby = world.spawn(async move { drop(standby.acquire_within(duration(10 * TTL)).await.unwrap()) });
-    let contenders = (FIRST_CONTENDER..world.scenario.clients.len())
-        .map(|it| world.spawn(world.unless_blocked(it, contend(world.clone(), it, Arc::clone(&shared)))));
+    let standby = other
+        .lock("held")
+        .configure(|settings| settings.retry_delay(duration(STANDBY_DELAY)));
+    let standby =
+        world.spawn(async move { drop(standby.acquire_within(duration(10 * TTL)).await.unwrap()) });
+    let contenders = (FIRST_CONTENDER..world.scenario.clients.len()).map(|it| {
+        world.spawn(world.unless_blocked(it, contend(world.clone(), it, Arc::clone(&shared))))
+    });
     let mut tasks: Vec<_> = contenders.collect();
-    tasks.push(world.spawn(run_short_processes(world.clone(), Arc::clone(&shared), choices.split())));
+    tasks.push(world.spawn(run_short_processes(
+        world.clone(),
+        Arc::clone(&shared),
+        choices.split(),
+    )));
 
     for round in 0..3 {
         pause(choices.within(1_000..=4_000)).await;
@@ -106,8 +132,11 @@ async fn phases(world: World, mut choices: Choices, seed: u64, has_distant: bool
             || (has_distant && operation == Operation::PlannedWithStalledPrimary);
         deployment.play(operation, &mut choices).await;
         // Without the reports of all sentinels, new leases need the old primary as a replica.
-        let awaits_replica =
-            has_distant || matches!(operation, Operation::PlannedWithSilentSentinel | Operation::LeaderDies);
+        let awaits_replica = has_distant
+            || matches!(
+                operation,
+                Operation::PlannedWithSilentSentinel | Operation::LeaderDies
+            );
         if awaits_replica {
             deployment.tidy_up().await;
         }
@@ -115,14 +144,22 @@ async fn phases(world: World, mut choices: Choices, seed: u64, has_distant: bool
         let before = shared.lock().unwrap().leases;
         pause(1_500).await;
         let has_gone_on = shared.lock().unwrap().leases > before;
-        world.state().require("recovery", has_gone_on, format_args!("no lease after {operation:?}"));
+        world.state().require(
+            "recovery",
+            has_gone_on,
+            format_args!("no lease after {operation:?}"),
+        );
         if !awaits_replica {
             deployment.tidy_up().await;
         }
         hand_over(&world, &holder, 1, &other).await;
     }
 
-    world.state().require("lost", held.is_valid(), format_args!("the renewing holder has lost its lease"));
+    world.state().require(
+        "lost",
+        held.is_valid(),
+        format_args!("the renewing holder has lost its lease"),
+    );
     shared.lock().unwrap().is_over = true;
     join_all(tasks).await;
     // After an attempt that has failed in the outage, the standby watches the key only from its next attempt on.
@@ -131,7 +168,11 @@ async fn phases(world: World, mut choices: Choices, seed: u64, has_distant: bool
     let released_at = world.now();
     standby.await.unwrap();
     let took = world.now() - released_at;
-    world.state().require("wake", took <= world.scenario.timeout, format_args!("the standby took {took} ms"));
+    world.state().require(
+        "wake",
+        took <= world.scenario.timeout,
+        format_args!("the standby took {took} ms"),
+    );
     for manager in [holder, other] {
         manager.close().await;
     }
@@ -139,7 +180,11 @@ async fn phases(world: World, mut choices: Choices, seed: u64, has_distant: bool
     let job = (!shared.lock().unwrap().has_outage).then_some("job");
     for resource in ["held", "contended"].into_iter().chain(job) {
         let key = world.state().lock_at(0, resource);
-        world.state().require("leftover", key.is_none(), format_args!("the primary has {resource}"));
+        world.state().require(
+            "leftover",
+            key.is_none(),
+            format_args!("the primary has {resource}"),
+        );
     }
     check_no_leak(&world).await;
 }
@@ -149,18 +194,32 @@ async fn contend(world: World, client: usize, shared: Arc<Mutex<Shared>>) {
     let manager = manager(&world, client);
     let lock = manager.lock("contended").fencing("counter");
     while !shared.lock().unwrap().is_over {
-        let Ok(lease) = lock.acquire_within(duration(2_000)).await else { continue };
+        let Ok(lease) = lock.acquire_within(duration(2_000)).await else {
+            continue;
+        };
         {
-            let (shared, token) = (&mut *shared.lock().unwrap(), lease.fencing_token().unwrap().get());
-            let (other, last) =
-                (shared.holder.replace(client), std::mem::replace(&mut shared.fencing, token));
+            let (shared, token) = (
+                &mut *shared.lock().unwrap(),
+                lease.fencing_token().unwrap().get(),
+            );
+            let (other, last) = (
+                shared.holder.replace(client),
+                std::mem::replace(&mut shared.fencing, token),
+            );
             world.state().require(
                 "exclusion",
                 other.is_none(),
                 format_args!("clients {client} and {other:?}"),
             );
-            world.state().require("fencing", last < token, format_args!("{token} after {last}"));
-            let is_stored = world.state().lock_at(0, "contended").is_some_and(|it| it.0 == lease.token());
+            world.state().require(
+                "fencing",
+                last < token,
+                format_args!("{token} after {last}"),
+            );
+            let is_stored = world
+                .state()
+                .lock_at(0, "contended")
+                .is_some_and(|it| it.0 == lease.token());
             world.state().require(
                 "backing",
                 is_stored,
@@ -179,9 +238,18 @@ async fn contend(world: World, client: usize, shared: Arc<Mutex<Shared>>) {
 /// Acts as `redlock run` without `--wait`: each job has a new manager, one attempt, and a resource that is free.
 async fn run_short_processes(world: World, shared: Arc<Mutex<Shared>>, mut choices: Choices) {
     let mut fencing = 0;
-    while !matches!(*shared.lock().unwrap(), Shared { is_over: true, .. } | Shared { has_outage: true, .. }) {
+    while !matches!(
+        *shared.lock().unwrap(),
+        Shared { is_over: true, .. }
+            | Shared {
+                has_outage: true,
+                ..
+            }
+    ) {
         let manager = manager(&world, 1);
-        let settings = manager.lock("job").configure(|it| it.attempts(1).operation_timeout(duration(1_000)));
+        let settings = manager
+            .lock("job")
+            .configure(|it| it.attempts(1).operation_timeout(duration(1_000)));
         match settings.fencing("job:counter").acquire().await {
             Ok(lease) => {
                 let token = lease.fencing_token().unwrap().get();
@@ -195,7 +263,9 @@ async fn run_short_processes(world: World, shared: Arc<Mutex<Shared>>, mut choic
             }
             Err(error) => {
                 let has_outage = shared.lock().unwrap().has_outage;
-                world.state().require("job", has_outage, format_args!("{error}"));
+                world
+                    .state()
+                    .require("job", has_outage, format_args!("{error}"));
             }
         }
         manager.close().await;

@@ -8,7 +8,9 @@ use crate::world::handle::pause;
 
 #[test]
 fn free_resource_is_acquired_at_once() {
-    for (nodes, holder, [taken, free]) in [(1, 0, ["b", "a"]), (1, 1, ["b", "a"]), (3, 1, ["a", "b"])] {
+    for (nodes, holder, [taken, free]) in
+        [(1, 0, ["b", "a"]), (1, 1, ["b", "a"]), (3, 1, ["a", "b"])]
+    {
         simulate(nodes, 2, 1, async |world, managers| {
             let lease = managers[holder].lock(taken).acquire().await.unwrap();
             let waiting = [(); 3].map(|()| {
@@ -34,7 +36,11 @@ fn caller_keeps_its_place_whatever_the_names() {
         simulate(1, 1, 1, async |world, managers| {
             (0..5).for_each(|_| keep_busy(world, managers[0].lock("m"), 100));
             pause(50).await;
-            let _lease = managers[0].lock_all(names).acquire_within(duration(6_000)).await.unwrap();
+            let _lease = managers[0]
+                .lock_all(names)
+                .acquire_within(duration(6_000))
+                .await
+                .unwrap();
             assert_eq!(managers[0].stats().acquired, 6);
         });
     }
@@ -52,7 +58,9 @@ fn caller_is_not_starved_by_callers_of_single_resources() {
                 }
                 let both = managers[0].lock_all(["a", "b"]);
                 let (took, lease) = timed(world, both.acquire_within(duration(100 * span))).await;
-                println!("others at {others:?}, {nodes} nodes, leases of {span} ms: after {took} ms");
+                println!(
+                    "others at {others:?}, {nodes} nodes, leases of {span} ms: after {took} ms"
+                );
                 assert!(lease.is_ok() && took < 25 * span, "{lease:?}");
             });
         }
@@ -73,7 +81,10 @@ fn holder_gets_a_reserved_resource_when_the_reservation_ends() {
         pause(50).await;
         drop(second);
         let (took, inner) = timed(world, a.acquire_within(HOUR)).await;
-        assert!((200..230).contains(&took), "four times the wait of 50 ms, and not {took} ms");
+        assert!(
+            (200..230).contains(&took),
+            "four times the wait of 50 ms, and not {took} ms"
+        );
         drop((inner.unwrap(), outer));
         assert!(timed(world, waiting).await.0 < 15);
     });
@@ -84,20 +95,26 @@ fn holder_gets_a_reserved_resource_when_the_reservation_ends() {
 fn transfers_never_stand_still() {
     for nodes in [1, 3] {
         simulate(nodes, 4, 1, async |world, managers| {
-            let times = join_all(managers.iter().cycle().zip(0..16).map(async |(manager, seed)| {
-                let (mut choices, mut longest) = (Choices::new(seed), 0);
-                for _ in 0..15 {
-                    let pair = manager.lock_all([(); 2].map(|()| choices.below(20).to_string()));
-                    let (took, lease) = timed(world, pair.acquire_within(HOUR)).await;
-                    longest = took.max(longest);
-                    pause(2).await;
-                    lease.unwrap().release().await.unwrap();
-                }
-                longest
-            }));
+            let times = join_all(managers.iter().cycle().zip(0..16).map(
+                async |(manager, seed)| {
+                    let (mut choices, mut longest) = (Choices::new(seed), 0);
+                    for _ in 0..15 {
+                        let pair =
+                            manager.lock_all([(); 2].map(|()| choices.below(20).to_string()));
+                        let (took, lease) = timed(world, pair.acquire_within(HOUR)).await;
+                        longest = took.max(longest);
+                        pause(2).await;
+                        lease.unwrap().release().await.unwrap();
+                    }
+                    longest
+                },
+            ));
             let (took, longest) = timed(world, times).await;
             println!("{nodes} nodes: 240 transfers in {took} ms, longest waits {longest:?}");
-            assert!(longest.iter().all(|wait| *wait < 200), "no wait lasts a retry_delay");
+            assert!(
+                longest.iter().all(|wait| *wait < 200),
+                "no wait lasts a retry_delay"
+            );
         });
     }
 }

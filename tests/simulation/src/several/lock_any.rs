@@ -8,7 +8,12 @@ use crate::world::handle::pause;
 
 #[test]
 fn deadline_is_kept() {
-    for (size, distance, longest) in [(1_000, 1, 110), (100, 10, 130), (8, 10, 130), (1_000, 50, 605)] {
+    for (size, distance, longest) in [
+        (1_000, 1, 110),
+        (100, 10, 130),
+        (8, 10, 130),
+        (1_000, 50, 605),
+    ] {
         simulate(1, 2, distance, async |world, managers| {
             let _held = hold(&managers[1], &names(size)).await;
             let any = managers[0].lock_any(names(size));
@@ -26,7 +31,12 @@ fn only_free_resource_is_found_however_short_the_wait() {
         simulate(1, 2, 30, async |_, managers| {
             let _held = hold(&managers[1], &names(size)[1..]).await;
             let any = managers[0].lock_any(names(size));
-            any.acquire_within(duration(patience)).await.unwrap().release().await.unwrap();
+            any.acquire_within(duration(patience))
+                .await
+                .unwrap()
+                .release()
+                .await
+                .unwrap();
             assert_eq!(any.acquire().await.unwrap().resource(), "slot:0");
         });
     }
@@ -37,10 +47,14 @@ fn hundred_callers_cost_about_what_one_does() {
     for wakes in [true, false] {
         let [one, hundred] = [1, 100].map(|callers| {
             simulate(1, 2, 1, async |world, managers| {
-                let (_held, renewed) =
-                    (hold(&managers[1], &names(100)).await, hold_renewed(&managers[0]).await);
+                let (_held, renewed) = (
+                    hold(&managers[1], &names(100)).await,
+                    hold_renewed(&managers[0]).await,
+                );
                 let wait = async |_| {
-                    let any = managers[0].lock_any(names(100)).configure(|it| it.wake_on_release(wakes));
+                    let any = managers[0]
+                        .lock_any(names(100))
+                        .configure(|it| it.wake_on_release(wakes));
                     assert_taken(&any.acquire_within(duration(2_000)).await);
                 };
                 let before = attempts(world);
@@ -64,7 +78,10 @@ fn each_release_wakes_the_earliest_caller() {
                 pause(50 * number).await;
                 let lease = any.acquire_within(HOUR).await.unwrap();
                 let at = world.now() - begun;
-                assert!((500 * number..500 * number + 25).contains(&at), "caller {number} at {at} ms");
+                assert!(
+                    (500 * number..500 * number + 25).contains(&at),
+                    "caller {number} at {at} ms"
+                );
                 lease
             }));
             join(callers, async {
@@ -88,14 +105,23 @@ fn busy_pool_is_used_well() {
         (3, 16, 1, 3, true),
     ] {
         simulate(nodes, clients, 1, async |world, managers| {
-            let all = managers.iter().cycle().take(clients * callers).map(async |manager| {
-                let any = manager.lock_any(names(size)).configure(|it| it.wake_on_release(wakes));
-                let lease = any.acquire_within(HOUR).await.unwrap();
-                pause(200).await;
-                lease.release().await.unwrap();
-            });
+            let all = managers
+                .iter()
+                .cycle()
+                .take(clients * callers)
+                .map(async |manager| {
+                    let any = manager
+                        .lock_any(names(size))
+                        .configure(|it| it.wake_on_release(wakes));
+                    let lease = any.acquire_within(HOUR).await.unwrap();
+                    pause(200).await;
+                    lease.release().await.unwrap();
+                });
             let (took, leases) = timed(world, join_all(all)).await;
-            let (least, cost) = (200 * leases.len().div_ceil(size) as u64, attempts(world) / leases.len());
+            let (least, cost) = (
+                200 * leases.len().div_ceil(size) as u64,
+                attempts(world) / leases.len(),
+            );
             println!(
                 "{clients} x {callers} callers, {size} resources: {took} of {least} ms, {cost} attempts each"
             );
@@ -107,11 +133,20 @@ fn busy_pool_is_used_well() {
 #[test]
 fn thousand_callers_of_a_small_pool_start_few_acquires() {
     simulate(1, 2, 1, async |world, managers| {
-        let (_held, any) = (hold(&managers[1], &names(8)).await, managers[0].lock_any(names(8)));
-        let (took, results) =
-            timed(world, join_all((0..1_000).map(|_| any.acquire_within(duration(1_000))))).await;
+        let (_held, any) = (
+            hold(&managers[1], &names(8)).await,
+            managers[0].lock_any(names(8)),
+        );
+        let (took, results) = timed(
+            world,
+            join_all((0..1_000).map(|_| any.acquire_within(duration(1_000)))),
+        )
+        .await;
         results.iter().for_each(assert_taken);
         let acquires = managers[0].stats().not_acquired;
-        assert!(took <= 1_010 && acquires < 500, "{acquires} acquires in {took} ms");
+        assert!(
+            took <= 1_010 && acquires < 500,
+            "{acquires} acquires in {took} ms"
+        );
     });
 }

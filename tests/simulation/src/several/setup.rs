@@ -49,8 +49,11 @@ pub(crate) fn simulate_with<T>(
         ..chosen()
     };
     change(&mut fixed);
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .start_paused(true)
+        .build()
+        .unwrap();
     runtime.block_on(async {
         let world = World::start(fixed, Choices::new(1), false);
         world.state().has_faults = false;
@@ -69,7 +72,8 @@ pub(crate) fn names(count: usize) -> Vec<String> {
 pub(crate) async fn hold(manager: &Manager<Simulated>, names: &[String]) -> Vec<Lease<Simulated>> {
     let mut leases = Vec::new();
     for names in names.chunks(1_000) {
-        let acquire = async |name: &String| manager.lock(&**name).ttl(HOUR).try_acquire().await.unwrap();
+        let acquire =
+            async |name: &String| manager.lock(&**name).ttl(HOUR).try_acquire().await.unwrap();
         leases.extend(join_all(names.iter().map(acquire)).await);
     }
     leases
@@ -77,8 +81,14 @@ pub(crate) async fn hold(manager: &Manager<Simulated>, names: &[String]) -> Vec<
 
 /// Acquires a lease that is renewed all the time, and is lost if one renewal fails.
 pub(crate) async fn hold_renewed(manager: &Manager<Simulated>) -> Lease<Simulated> {
-    let lock = manager.lock("renewed").ttl(duration(2_000)).auto_renew(Renewal::from(duration(1)));
-    lock.configure(|settings| settings.renew_attempts(1)).acquire().await.unwrap()
+    let lock = manager
+        .lock("renewed")
+        .ttl(duration(2_000))
+        .auto_renew(Renewal::from(duration(1)));
+    lock.configure(|settings| settings.renew_attempts(1))
+        .acquire()
+        .await
+        .unwrap()
 }
 
 /// Starts a caller that holds a lock for this long, again and again.
@@ -102,10 +112,19 @@ pub(crate) async fn timed<T>(world: &World, call: impl Future<Output = T>) -> (M
 /// Returns how many acquires the first node has executed.
 pub(crate) fn attempts(world: &World) -> usize {
     let state = world.state();
-    state.history.commands.values().flatten().filter(|it| it.node == 0 && it.role == Role::Acquire).count()
+    state
+        .history
+        .commands
+        .values()
+        .flatten()
+        .filter(|it| it.node == 0 && it.role == Role::Acquire)
+        .count()
 }
 
 #[track_caller]
 pub(crate) fn assert_taken(result: &Result<Lease<Simulated>, Error>) {
-    assert!(matches!(result, Err(Error::NotAcquired(failure)) if failure.is_taken()), "{result:?}");
+    assert!(
+        matches!(result, Err(Error::NotAcquired(failure)) if failure.is_taken()),
+        "{result:?}"
+    );
 }

@@ -12,24 +12,45 @@ use crate::world::handle::pause;
 fn wait_together(resources: usize) -> (usize, usize) {
     simulate(1, 2, 5, async |world, managers| {
         let names = names(resources);
-        let (_held, renewed) = (hold(&managers[1], &names).await, hold_renewed(&managers[0]).await);
+        let (_held, renewed) = (
+            hold(&managers[1], &names).await,
+            hold_renewed(&managers[0]).await,
+        );
         let (before, end) = (attempts(world), world.now() + 2_600);
         let failures = join_all(names.iter().cycle().zip(0..5_000).map(|(name, number)| {
-            let lock = managers[0].lock(&**name).configure(|settings| settings.retry_delay(duration(10_000)));
+            let lock = managers[0]
+                .lock(&**name)
+                .configure(|settings| settings.retry_delay(duration(10_000)));
             let clock = world.clone();
             tokio::spawn(async move {
                 pause(number / 10).await;
-                let failure = lock.acquire_within(duration(end - clock.now())).await.unwrap_err();
+                let failure = lock
+                    .acquire_within(duration(end - clock.now()))
+                    .await
+                    .unwrap_err();
                 assert!(clock.now() <= end + 10);
-                let is_taken = matches!(&failure, Error::NotAcquired(failure) if failure.is_taken());
-                assert!(is_taken || failure.to_string().contains("too many unanswered"), "{failure}");
+                let is_taken =
+                    matches!(&failure, Error::NotAcquired(failure) if failure.is_taken());
+                assert!(
+                    is_taken || failure.to_string().contains("too many unanswered"),
+                    "{failure}"
+                );
                 usize::from(!is_taken)
             })
         }))
         .await;
         assert!(renewed.is_valid());
-        assert_eq!((managers[0].stats().not_acquired, managers[0].stats().waited.count()), (5_000, 5_001));
-        (attempts(world) - before, failures.into_iter().map(Result::unwrap).sum())
+        assert_eq!(
+            (
+                managers[0].stats().not_acquired,
+                managers[0].stats().waited.count()
+            ),
+            (5_000, 5_001)
+        );
+        (
+            attempts(world) - before,
+            failures.into_iter().map(Result::unwrap).sum(),
+        )
     })
 }
 
@@ -44,15 +65,24 @@ fn callers_of_few_resources_share_their_last_attempt() {
 
 #[test]
 fn callers_of_as_many_resources_leave_room_for_renewals() {
-    assert!(wait_together(5_000).1 > 0, "their last attempts fill the connection");
+    assert!(
+        wait_together(5_000).1 > 0,
+        "their last attempts fill the connection"
+    );
 }
 
 #[test]
 fn callers_whose_attempts_end_together_are_told_taken_by_three_nodes() {
     simulate(3, 2, 5, async |_, managers| {
-        let (_held, renewed) = (hold(&managers[1], &names(1)).await, hold_renewed(&managers[0]).await);
+        let (_held, renewed) = (
+            hold(&managers[1], &names(1)).await,
+            hold_renewed(&managers[0]).await,
+        );
         let lock = managers[0].lock("slot:0");
-        join_all((0..2_500).map(|_| lock.acquire())).await.iter().for_each(assert_taken);
+        join_all((0..2_500).map(|_| lock.acquire()))
+            .await
+            .iter()
+            .for_each(assert_taken);
         assert!(renewed.is_valid());
     });
 }
@@ -69,7 +99,11 @@ fn thousands_of_callers_ask_less_often_and_are_still_woken() {
             pause(500).await;
             let before = attempts(world);
             pause(1_000).await;
-            assert!(attempts(world) - before < 3_000, "{} attempts in a second", attempts(world) - before);
+            assert!(
+                attempts(world) - before < 3_000,
+                "{} attempts in a second",
+                attempts(world) - before
+            );
             held.truncate(1_900);
             pause(if wakes { 15 } else { 1_300 }).await;
             assert_eq!(managers[0].stats().acquired, 100);

@@ -19,7 +19,10 @@ fn close_deletes_more_keys_than_a_connection_takes_at_once() {
         let (took, ()) = timed(world, managers[0].close()).await;
         let state = world.state();
         assert_eq!(state.servers[0].memory.keys(state.instant()).count(), 0);
-        assert!(took > 1_000, "the test is to take several timeouts, and took {took} ms");
+        assert!(
+            took > 1_000,
+            "the test is to take several timeouts, and took {took} ms"
+        );
         assert_eq!(managers[0].stats().not_released, 0);
     });
 }

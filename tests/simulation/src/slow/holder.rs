@@ -23,13 +23,22 @@ impl Holder {
         patience: Millis,
     ) -> Self {
         let (alive, dropped) = oneshot::channel();
-        let lock = manager.lock(resource).ttl(duration(ttl)).auto_renew(Renewal::ThirdOfTtl);
+        let lock = manager
+            .lock(resource)
+            .ttl(duration(ttl))
+            .auto_renew(Renewal::ThirdOfTtl);
         match lock.acquire_within(duration(patience)).await {
             Ok(lease) => {
                 let checks = Box::pin(check(world.clone(), client, lease));
-                world.spawn(world.unless_blocked(client, async { _ = select(dropped, checks).await }));
+                world.spawn(
+                    world.unless_blocked(client, async { _ = select(dropped, checks).await }),
+                );
             }
-            Err(error) => world.state().require("patient", false, format_args!("client {client}: {error}")),
+            Err(error) => {
+                world
+                    .state()
+                    .require("patient", false, format_args!("client {client}: {error}"))
+            }
         }
         Self { _alive: alive }
     }
@@ -42,11 +51,21 @@ async fn check(world: World, client: usize, lease: Lease<Simulated>) {
             let mut state = world.state();
             let is_backed = |node| {
                 let lock = state.lock_at(node, lease.resource());
-                lock.is_some_and(|(token, expiry)| token == lease.token() && expiry >= state.now + left)
+                lock.is_some_and(|(token, expiry)| {
+                    token == lease.token() && expiry >= state.now + left
+                })
             };
             let is_backed = state.count_nodes(is_backed) >= world.scenario.quorum();
-            state.require("patient", left > 0, format_args!("client {client} has lost its lease"));
-            state.require("backing", is_backed, format_args!("client {client} counts on {left} ms"));
+            state.require(
+                "patient",
+                left > 0,
+                format_args!("client {client} has lost its lease"),
+            );
+            state.require(
+                "backing",
+                is_backed,
+                format_args!("client {client} counts on {left} ms"),
+            );
         }
         pause(500).await;
     }

@@ -44,8 +44,13 @@ listed! {
 impl Incident {
     pub(super) async fn play(self, world: World, mut choices: Choices) {
         world.count(self.name());
-        let managers: Vec<_> = (0..world.scenario.clients.len()).map(|it| manager(&world, it)).collect();
-        let stage = Stage { world: &world, managers: &managers };
+        let managers: Vec<_> = (0..world.scenario.clients.len())
+            .map(|it| manager(&world, it))
+            .collect();
+        let stage = Stage {
+            world: &world,
+            managers: &managers,
+        };
         match self {
             Self::SlowResolver => stage.slow_resolver().await,
             Self::ResolverAway => stage.resolver_away(&mut choices).await,
@@ -53,7 +58,9 @@ impl Incident {
             Self::NamesMoved => stage.names_moved(&mut choices).await,
             Self::Shortage => stage.shortage(&mut choices).await,
             Self::RestartUnderHolders => stage.restart_under_holders(&mut choices).await,
-            Self::StallBeforeTakeover | Self::DeadTracking => stage.takeover(self, &mut choices).await,
+            Self::StallBeforeTakeover | Self::DeadTracking => {
+                stage.takeover(self, &mut choices).await
+            }
             Self::BlockedHolder => stage.blocked_holder(&mut choices).await,
             Self::Import => stage.import().await,
         }
@@ -71,8 +78,14 @@ struct Stage<'a> {
 impl Stage<'_> {
     async fn slow_resolver(&self) {
         let look_up = self.world.scenario.slowness.look_up.unwrap();
-        let _holder =
-            Holder::start(self.world, (0, &self.managers[0]), "a", 15_000, look_up + RECOVERY).await;
+        let _holder = Holder::start(
+            self.world,
+            (0, &self.managers[0]),
+            "a",
+            15_000,
+            look_up + RECOVERY,
+        )
+        .await;
         self.disturb(NodeFault::Restart, 2_000);
         self.expect_lease_after(2_000).await;
         // The connection is replaced twice because of its age.
@@ -89,7 +102,10 @@ impl Stage<'_> {
         // A connection that was opened before the outage takes new leases.
         self.expect_lease_after(0).await;
         let span = choices.within(2_500..=7_000);
-        self.disturb(choices.one_of(&[NodeFault::Freeze, NodeFault::Restart]), span);
+        self.disturb(
+            choices.one_of(&[NodeFault::Freeze, NodeFault::Restart]),
+            span,
+        );
         pause(120_000).await;
         self.expect_lease_after_outage().await;
     }
@@ -100,8 +116,15 @@ impl Stage<'_> {
         self.world.state().backlog.are_names_gone = true;
         self.disturb(NodeFault::KillClients, 0);
         for _ in 0..2 {
-            let lease = self.managers[0].lock("b").acquire_within(duration(40_000)).await;
-            self.world.state().require("gone", lease.is_err(), format_args!("an old address grants a lease"));
+            let lease = self.managers[0]
+                .lock("b")
+                .acquire_within(duration(40_000))
+                .await;
+            self.world.state().require(
+                "gone",
+                lease.is_err(),
+                format_args!("an old address grants a lease"),
+            );
             self.world.state().backlog.resolver_away_until = Millis::MAX;
         }
         self.expect_lease_after_outage().await;
@@ -110,15 +133,26 @@ impl Stage<'_> {
     async fn names_moved(&self, choices: &mut Choices) {
         let (world, ttl) = (self.world, choices.one_of(&[1_500, 10_000, 30_000]));
         world.state().backlog.rotates_addresses = choices.one_in(2);
-        let lock = self.managers[0].lock("a").ttl(duration(ttl)).auto_renew(Renewal::ThirdOfTtl);
+        let lock = self.managers[0]
+            .lock("a")
+            .ttl(duration(ttl))
+            .auto_renew(Renewal::ThirdOfTtl);
         let lease = lock.acquire().await.unwrap();
         pause(choices.within(0..=100_000)).await;
-        world.state().require("patient", lease.is_valid(), format_args!("the lease is lost before the move"));
+        world.state().require(
+            "patient",
+            lease.is_valid(),
+            format_args!("the lease is lost before the move"),
+        );
         world.state().backlog.moved_to = Some(choices.one_of(&[REFUSING, SILENT]));
         // The bound of docs/guarantees.md.
         pause(35_000 + 2 * ttl).await;
         let is_over = !lease.is_valid() && self.managers[0].lock("b").acquire().await.is_err();
-        world.state().require("moved", is_over, format_args!("the old servers are still in use"));
+        world.state().require(
+            "moved",
+            is_over,
+            format_args!("the old servers are still in use"),
+        );
         world.state().backlog.moved_to = None;
         // The next attempt of a dial that hangs begins within a second.
         self.expect_lease_after(1_000).await;
@@ -155,12 +189,18 @@ impl Stage<'_> {
     async fn takeover(&self, incident: Incident, choices: &mut Choices) {
         let (world, holder) = (self.world, self.hold(0, "a", 30_000).await);
         let standby = async {
-            let _lease = self.managers[1].lock("a").acquire_within(duration(120_000)).await.unwrap();
+            let _lease = self.managers[1]
+                .lock("a")
+                .acquire_within(duration(120_000))
+                .await
+                .unwrap();
             world.now()
         };
         let leader = async {
             pause(choices.within(2_000..=12_000)).await;
-            let (token, _) = (0..world.scenario.nodes).find_map(|it| world.state().lock_at(it, "a")).unwrap();
+            let (token, _) = (0..world.scenario.nodes)
+                .find_map(|it| world.state().lock_at(it, "a"))
+                .unwrap();
             if incident == Incident::DeadTracking {
                 world.state().forget_tracking_links(1);
             } else {
@@ -170,7 +210,12 @@ impl Stage<'_> {
             }
             pause(choices.within(0..=600)).await;
             drop(holder);
-            let has_key = |node| world.state().lock_at(node, "a").is_some_and(|(held, _)| held == token);
+            let has_key = |node| {
+                world
+                    .state()
+                    .lock_at(node, "a")
+                    .is_some_and(|(held, _)| held == token)
+            };
             while (0..world.scenario.nodes).any(has_key) {
                 pause(5).await;
             }
@@ -179,8 +224,13 @@ impl Stage<'_> {
         let (acquired_at, free_at) = join(standby, leader).await;
         // The standby learns of the release from one reply, and needs another for its attempt.
         let round_trips = 3 * (world.scenario.clients[1].distances.iter().max().unwrap() + 1);
-        let message = format_args!("the resource is free at {free_at}, and acquired at {acquired_at}");
-        world.state().require("takeover", acquired_at <= free_at + RECOVERY + round_trips, message);
+        let message =
+            format_args!("the resource is free at {free_at}, and acquired at {acquired_at}");
+        world.state().require(
+            "takeover",
+            acquired_at <= free_at + RECOVERY + round_trips,
+            message,
+        );
     }
 
     async fn blocked_holder(&self, choices: &mut Choices) {
@@ -198,32 +248,56 @@ impl Stage<'_> {
         let (world, manager) = (self.world, &self.managers[0]);
         let _holder = self.hold(0, "a", 3_000).await;
         let queue = Claims::new(manager, NAME).unwrap();
-        let queue = queue.configure(|settings| settings.ttl(duration(3_000))).unwrap();
+        let queue = queue
+            .configure(|settings| settings.ttl(duration(3_000)))
+            .unwrap();
         queue.add("claimed", "").await.unwrap();
         let claim = queue.try_claim().await.unwrap().unwrap();
-        let (ids, payload): (Vec<_>, _) = ((0..200).map(|id| id.to_string()).collect(), "x".repeat(20_000));
+        let (ids, payload): (Vec<_>, _) = (
+            (0..200).map(|id| id.to_string()).collect(),
+            "x".repeat(20_000),
+        );
         let errors = join_all(ids.iter().map(|id| queue.add(id, &payload))).await;
-        let error = errors.into_iter().find_map(Result::err).or(claim.complete().await.err().map(Into::into));
+        let error = errors.into_iter().find_map(Result::err).or(claim
+            .complete()
+            .await
+            .err()
+            .map(Into::into));
         let stats = manager.stats();
         let mut state = world.state();
         state.require("import", error.is_none(), format_args!("{error:?}"));
         let failed = stats.renewals_failed + stats.queue_errors;
-        state.require("import", failed == 0, format_args!("{failed} renewals have failed"));
+        state.require(
+            "import",
+            failed == 0,
+            format_args!("{failed} renewals have failed"),
+        );
     }
 
     async fn hold(&self, client: usize, resource: &str, ttl: Millis) -> Holder {
-        Holder::start(self.world, (client, &self.managers[client]), resource, ttl, RECOVERY).await
+        Holder::start(
+            self.world,
+            (client, &self.managers[client]),
+            resource,
+            ttl,
+            RECOVERY,
+        )
+        .await
     }
 
     /// Begins a fault at all nodes.
     fn disturb(&self, fault: NodeFault, span: Millis) {
-        (0..self.world.scenario.nodes).for_each(|node| self.world.state().begin_fault(fault, node, span));
+        (0..self.world.scenario.nodes)
+            .for_each(|node| self.world.state().begin_fault(fault, node, span));
     }
 
     /// Waits for a free resource during a fault, which ends after `span`.
     async fn expect_lease_after(&self, span: Millis) {
         let end = self.world.now() + span + RECOVERY;
-        let lease = self.managers[0].lock("b").acquire_within(duration(span + 10_000)).await;
+        let lease = self.managers[0]
+            .lock("b")
+            .acquire_within(duration(span + 10_000))
+            .await;
         let mut state = self.world.state();
         let is_in_time = lease.is_ok() && state.now <= end;
         state.require(

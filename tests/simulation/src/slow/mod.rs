@@ -17,19 +17,33 @@ use crate::world::state::Report;
 
 #[test]
 fn slow_incidents_cause_no_outage() {
-    run_seeds(run, 8 * Incident::ALL.len() as u64, Incident::ALL.iter().map(|incident| incident.name()));
+    run_seeds(
+        run,
+        8 * Incident::ALL.len() as u64,
+        Incident::ALL.iter().map(|incident| incident.name()),
+    );
 }
 
 fn run(seed: u64, traces: bool) -> Report {
     let mut choices = Choices::new(seed);
     let incident = Incident::ALL[seed as usize % Incident::ALL.len()];
     let scenario = scenario(seed, incident, &mut choices);
-    simulate(scenario, choices, traces, move |world, choices| incident.play(world, choices))
+    simulate(scenario, choices, traces, move |world, choices| {
+        incident.play(world, choices)
+    })
 }
 
 fn scenario(seed: u64, incident: Incident, choices: &mut Choices) -> Scenario {
-    let nodes = if incident == Incident::Import { 1 } else { choices.one_of(&[1, 1, 3]) };
-    let clients = if incident == Incident::RestartUnderHolders { choices.one_of(&[15, 40, 80]) } else { 2 };
+    let nodes = if incident == Incident::Import {
+        1
+    } else {
+        choices.one_of(&[1, 1, 3])
+    };
+    let clients = if incident == Incident::RestartUnderHolders {
+        choices.one_of(&[15, 40, 80])
+    } else {
+        2
+    };
     let farthest = choices.one_of(&[1, 15]);
     let slowness = Slowness {
         look_up: Some(match incident {
@@ -43,7 +57,9 @@ fn scenario(seed: u64, incident: Incident, choices: &mut Choices) -> Scenario {
         rate: (incident == Incident::Import).then(|| choices.one_of(&[500, 1_250])),
         timer_delay: choices.one_of(&[0, 15]),
         // The default `drift_factor` allows for 1 %.
-        drifts: (0..clients).map(|_| choices.within(0..=19_000) as i64 - 9_500).collect(),
+        drifts: (0..clients)
+            .map(|_| choices.within(0..=19_000) as i64 - 9_500)
+            .collect(),
     };
     let client = |_| Client {
         config: Config::default(),

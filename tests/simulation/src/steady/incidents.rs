@@ -26,13 +26,21 @@ listed! {
 /// Causes up to five incidents, and returns before the `length` of the scenario is over.
 pub(super) async fn cause_incidents(world: &World, choices: &mut Choices) {
     let scenario = &world.scenario;
-    let (count, timeout) =
-        (choices.one_of(if scenario.is_cluster { &[1, 1, 3, 5] } else { &[0, 2, 3, 5] }), scenario.timeout);
+    let (count, timeout) = (
+        choices.one_of(if scenario.is_cluster {
+            &[1, 1, 3, 5]
+        } else {
+            &[0, 2, 3, 5]
+        }),
+        scenario.timeout,
+    );
     for number in 0..count {
         let at = (2 * number + 1) * scenario.length / (2 * count + 1) + choices.within(0..=1_000);
         pause(at.saturating_sub(world.now())).await;
         // The pauses between dials have grown to their limit only after a long outage.
-        let longest = choices.one_of(&[timeout, 10 * timeout, scenario.length / 10]).min(60_000);
+        let longest = choices
+            .one_of(&[timeout, 10 * timeout, scenario.length / 10])
+            .min(60_000);
         let (span, node) = (choices.within(1..=longest), choices.below(scenario.nodes));
         let incident = match choices.one_of(Incident::ALL) {
             _ if number == 0 && scenario.is_cluster => Incident::FastMove,
@@ -42,7 +50,9 @@ pub(super) async fn cause_incidents(world: &World, choices: &mut Choices) {
             incident => incident,
         };
         world.count(incident.name());
-        world.state().note(format_args!("{incident:?} for {span} ms"));
+        world
+            .state()
+            .note(format_args!("{incident:?} for {span} ms"));
         match incident {
             Incident::NodeFault => {
                 world.state().has_faults = true;
@@ -54,7 +64,11 @@ pub(super) async fn cause_incidents(world: &World, choices: &mut Choices) {
             }
             Incident::Partition => {
                 let nodes = (0..scenario.quorum()).map(|next| (node + next) % scenario.nodes);
-                world.state().partition(choices.below(scenario.clients.len()), nodes.collect(), span);
+                world.state().partition(
+                    choices.below(scenario.clients.len()),
+                    nodes.collect(),
+                    span,
+                );
             }
             Incident::OldKeys => keep_old_keys(world, scenario.length / 5).await,
             Incident::FastMove => play(world, ClusterEvent::SlotMoves, 0, 0, choices).await,

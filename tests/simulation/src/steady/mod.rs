@@ -21,13 +21,25 @@ use crate::world::state::Report;
 
 const HOUR: Millis = 3_600_000;
 
-const SEVERAL: [LockKind; 4] = [LockKind::LockAll, LockKind::Locks, LockKind::LockAny, LockKind::LockAll];
+const SEVERAL: [LockKind; 4] = [
+    LockKind::LockAll,
+    LockKind::Locks,
+    LockKind::LockAny,
+    LockKind::LockAll,
+];
 
 #[test]
 fn steady_users_are_served_for_minutes() {
     let used = ["Manager::lock_all", "Manager::lock_any", "Locks::new"];
-    let incidents = Incident::ALL.iter().filter(|it| **it != Incident::FastMove).map(|it| it.name());
-    run_seeds(|seed, traces| run(seed, traces, 90_000), 20, incidents.chain(used));
+    let incidents = Incident::ALL
+        .iter()
+        .filter(|it| **it != Incident::FastMove)
+        .map(|it| it.name());
+    run_seeds(
+        |seed, traces| run(seed, traces, 90_000),
+        20,
+        incidents.chain(used),
+    );
 }
 
 #[test]
@@ -42,7 +54,12 @@ fn steady_users_are_served_for_hours() {
 
 fn run(seed: u64, traces: bool, length: Millis) -> Report {
     let mut choices = Choices::new(seed);
-    simulate(scenario(seed, length, &mut choices), choices, traces, phases)
+    simulate(
+        scenario(seed, length, &mut choices),
+        choices,
+        traces,
+        phases,
+    )
 }
 
 /// The longest work and pause of a steady user. So each gets some dozen leases, however long the run is.
@@ -57,7 +74,9 @@ pub(crate) fn scenario(seed: u64, length: Millis, choices: &mut Choices) -> Scen
     scenario.timeout = choices.one_of(&[40, 40, 60, 120, 120, 620]);
     scenario.ttl = (5 * scenario.timeout).max(3 * pace(length));
     scenario.restart_guard = scenario.restart_guard.map(|_| 3 * scenario.ttl);
-    scenario.features.retain(|it| matches!(it, Feature::Fencing | Feature::Drop | Feature::Labels));
+    scenario
+        .features
+        .retain(|it| matches!(it, Feature::Fencing | Feature::Drop | Feature::Labels));
     scenario.splits_bytes = false;
     let is_long = length >= HOUR;
     scenario.nodes = scenario.nodes.min(if is_long && seed % 4 < 3 {
@@ -70,13 +89,19 @@ pub(crate) fn scenario(seed: u64, length: Millis, choices: &mut Choices) -> Scen
     scenario.faulty_nodes = (0..scenario.nodes).collect();
     let farthest = scenario.timeout / 20 - 1;
     let clients = choices.one_of(&[2, 4, 8, 8]);
-    scenario.clients = (0..clients).map(|_| scenario.client(choices, farthest, false)).collect();
+    scenario.clients = (0..clients)
+        .map(|_| scenario.client(choices, farthest, false))
+        .collect();
     // Polling for hours is expensive, and its bounds are checked by the short runs.
     scenario.has_scripts |= is_long;
     let all_are_woken = is_long || !choices.one_in(4);
     for client in &mut scenario.clients {
         // With a `retry_delay` of many round trips, a caller that is not woken stands out.
-        let retry_delay = if is_long { 3_000 } else { choices.one_of(&[200, 1_000, 1_000, 3_000]) };
+        let retry_delay = if is_long {
+            3_000
+        } else {
+            choices.one_of(&[200, 1_000, 1_000, 3_000])
+        };
         let mut settings = Config::builder()
             .ttl(choices.span(scenario.ttl..=2 * scenario.ttl))
             .operation_timeout(duration(scenario.timeout))
@@ -95,7 +120,11 @@ pub(crate) fn scenario(seed: u64, length: Millis, choices: &mut Choices) -> Scen
     }
     scenario.habits = habits(seed, &scenario, choices);
     for (number, client) in scenario.clients.iter_mut().enumerate() {
-        client.callers = scenario.habits.iter().filter(|(client, _)| *client == number).count() as u64;
+        client.callers = scenario
+            .habits
+            .iter()
+            .filter(|(client, _)| *client == number)
+            .count() as u64;
     }
     scenario
 }
@@ -106,11 +135,24 @@ fn habits(seed: u64, scenario: &Scenario, choices: &mut Choices) -> Vec<(usize, 
     // The order of the names decides in which order a caller of several resources asks for them.
     let [busy, held, spare] = if seed % 3 == 2 { [2, 1, 0] } else { [0, 1, 2] };
     let habit = |kind, resources: &[usize], work, pause| {
-        let resources = resources.iter().map(|place| Arc::from(scenario.resources[*place])).collect();
-        Habit { kind, resources, work, pause }
+        let resources = resources
+            .iter()
+            .map(|place| Arc::from(scenario.resources[*place]))
+            .collect();
+        Habit {
+            kind,
+            resources,
+            work,
+            pause,
+        }
     };
     let is_long = length >= HOUR;
-    let mut habits = vec![habit(LockKind::Lock, &[held], length / 3..=length * 2 / 3, pace)];
+    let mut habits = vec![habit(
+        LockKind::Lock,
+        &[held],
+        length / 3..=length * 2 / 3,
+        pace,
+    )];
     let users = if is_long { 2 } else { choices.within(2..=4) };
     habits.extend((0..users).map(|_| habit(LockKind::Lock, &[busy], 0..=pace / 2, pace)));
     if !is_long {
@@ -120,28 +162,55 @@ fn habits(seed: u64, scenario: &Scenario, choices: &mut Choices) -> Vec<(usize, 
         );
     }
     // A caller of several resources may keep free ones for a while, so some runs have none, and tighter bounds.
-    for number in 0..if is_long { 1 } else { [1, 0, 1, 2, 0][seed as usize % 5] } {
+    for number in 0..if is_long {
+        1
+    } else {
+        [1, 0, 1, 2, 0][seed as usize % 5]
+    } {
         let kind = SEVERAL[(seed + number) as usize % SEVERAL.len()];
-        let kind = if kind == LockKind::LockAll && !scenario.has_scripts { LockKind::Locks } else { kind };
-        let other = if is_long { held } else { [spare, held, spare][(seed + number) as usize / 2 % 3] };
+        let kind = if kind == LockKind::LockAll && !scenario.has_scripts {
+            LockKind::Locks
+        } else {
+            kind
+        };
+        let other = if is_long {
+            held
+        } else {
+            [spare, held, spare][(seed + number) as usize / 2 % 3]
+        };
         habits.push(habit(kind, &[busy, other], 0..=pace / 2, pace));
         if other == spare {
             // A `lock_all` reserves the busy resource while this one changes its holder, who may then stay for long.
-            habits.extend([pace, length / 4].map(|work| habit(LockKind::Lock, &[spare], 0..=work, pace)));
+            habits.extend(
+                [pace, length / 4].map(|work| habit(LockKind::Lock, &[spare], 0..=work, pace)),
+            );
         }
     }
     let first = choices.below(scenario.clients.len());
-    (first..).zip(habits).map(|(number, habit)| (number % scenario.clients.len(), habit)).collect()
+    (first..)
+        .zip(habits)
+        .map(|(number, habit)| (number % scenario.clients.len(), habit))
+        .collect()
 }
 
 pub(crate) async fn phases(world: World, mut choices: Choices) {
     world.state().has_faults = false;
-    let managers: Vec<_> = (0..world.scenario.clients.len()).map(|it| (it, manager(&world, it))).collect();
-    let users = (0..).zip(&world.scenario.habits).map(|(number, (client, habit))| {
-        let (client, manager) = managers[*client].clone();
-        let caller = Caller { world: world.clone(), manager, client, number, choices: choices.split() };
-        world.spawn(caller.follow(habit.clone()))
-    });
+    let managers: Vec<_> = (0..world.scenario.clients.len())
+        .map(|it| (it, manager(&world, it)))
+        .collect();
+    let users = (0..)
+        .zip(&world.scenario.habits)
+        .map(|(number, (client, habit))| {
+            let (client, manager) = managers[*client].clone();
+            let caller = Caller {
+                world: world.clone(),
+                manager,
+                client,
+                number,
+                choices: choices.split(),
+            };
+            world.spawn(caller.follow(habit.clone()))
+        });
     let users = join_all(users);
     cause_incidents(&world, &mut choices).await;
     users.await;

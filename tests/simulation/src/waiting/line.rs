@@ -42,24 +42,45 @@ fn old_key_costs_the_same_at_each_node() {
     for users in [2, 8] {
         let leases = [0, 1, 2].map(|old| leases_beside_old_key(users, old));
         println!("leases of {users} managers with an old key at each node: {leases:?}");
-        assert!(leases.iter().all(|one| leases.iter().all(|other| 10 * one >= 8 * other)), "{leases:?}");
+        assert!(
+            leases
+                .iter()
+                .all(|one| leases.iter().all(|other| 10 * one >= 8 * other)),
+            "{leases:?}"
+        );
     }
 }
 
 /// Lets the managers after the first come one after the other, and returns the order in which they are served.
-async fn order(world: &World, managers: &[Manager<Simulated>], apart: Millis, stall: Millis) -> Vec<u64> {
+async fn order(
+    world: &World,
+    managers: &[Manager<Simulated>],
+    apart: Millis,
+    stall: Millis,
+) -> Vec<u64> {
     let lock = |manager: &Manager<Simulated>| {
         // On a slow link the resource is free for seconds at each release, and the rare attempts of those behind would win.
-        let lock = manager.lock("a").ttl(HOUR).configure(|settings| settings.retry_delay(HOUR / 4));
+        let lock = manager
+            .lock("a")
+            .ttl(HOUR)
+            .configure(|settings| settings.retry_delay(HOUR / 4));
         lock.configure(|settings| settings.operation_timeout(duration(5_000)))
     };
-    let (lease, served) = (lock(&managers[0]).acquire().await.unwrap(), RefCell::new(Vec::new()));
-    let waiters = join_all(managers[1..].iter().zip(0..).map(async |(manager, number)| {
-        pause(number * apart).await;
-        let lease = lock(manager).acquire_within(HOUR).await.unwrap();
-        served.borrow_mut().push(number);
-        lease.release().await.unwrap();
-    }));
+    let (lease, served) = (
+        lock(&managers[0]).acquire().await.unwrap(),
+        RefCell::new(Vec::new()),
+    );
+    let waiters = join_all(
+        managers[1..]
+            .iter()
+            .zip(0..)
+            .map(async |(manager, number)| {
+                pause(number * apart).await;
+                let lease = lock(manager).acquire_within(HOUR).await.unwrap();
+                served.borrow_mut().push(number);
+                lease.release().await.unwrap();
+            }),
+    );
     let holder = async {
         pause(managers.len() as u64 * apart + 1_000).await;
         world.state().has_faults = true;
@@ -68,9 +89,16 @@ async fn order(world: &World, managers: &[Manager<Simulated>], apart: Millis, st
         pause(stall + 4_000).await;
         let line = {
             let state = world.state();
-            state.servers[0].lines.get(state.instant(), "a:redlock-line:{a}").map(str::to_owned)
+            state.servers[0]
+                .lines
+                .get(state.instant(), "a:redlock-line:{a}")
+                .map(str::to_owned)
         };
-        assert_eq!(line.as_deref(), Some("1 6"), "each waiter has the place that it got first");
+        assert_eq!(
+            line.as_deref(),
+            Some("1 6"),
+            "each waiter has the place that it got first"
+        );
         lease.release().await.unwrap();
     };
     join(waiters, holder).await;
@@ -79,13 +107,17 @@ async fn order(world: &World, managers: &[Manager<Simulated>], apart: Millis, st
 
 #[test]
 fn order_outlasts_a_stall_within_the_operation_timeout() {
-    let served = simulate(1, 7, 1, async |world, managers| order(world, managers, 130, 3_000).await);
+    let served = simulate(1, 7, 1, async |world, managers| {
+        order(world, managers, 130, 3_000).await
+    });
     assert_eq!(served, [0, 1, 2, 3, 4, 5]);
 }
 
 #[test]
 fn slow_link_has_a_line() {
-    let served = simulate(1, 7, 400, async |world, managers| order(world, managers, 3_000, 1).await);
+    let served = simulate(1, 7, 400, async |world, managers| {
+        order(world, managers, 3_000, 1).await
+    });
     assert_eq!(served, [0, 1, 2, 3, 4, 5]);
 }
 
@@ -93,11 +125,14 @@ fn slow_link_has_a_line() {
 fn places_whose_renewal_has_failed_hold_up_no_waiter() {
     simulate(1, 4, 1, async |world, managers| {
         let lock = |client: usize| {
-            managers[client].lock("a").configure(|settings| settings.operation_timeout(duration(10_000)))
+            managers[client]
+                .lock("a")
+                .configure(|settings| settings.operation_timeout(duration(10_000)))
         };
         let lease = lock(0).ttl(HOUR).acquire().await.unwrap();
-        let waiters =
-            [1, 2, 3].map(lock).map(|it| world.spawn(async move { drop(it.acquire_within(HOUR).await) }));
+        let waiters = [1, 2, 3]
+            .map(lock)
+            .map(|it| world.spawn(async move { drop(it.acquire_within(HOUR).await) }));
         pause(2_000).await;
         // The server keeps its keys, and refuses writes as a primary does that is being replaced.
         world.state().has_faults = true;
@@ -126,11 +161,18 @@ fn first_in_line_without_a_majority_lets_the_next_one_pass() {
                 });
                 let (first, second) = (world.spawn(first), world.spawn(second));
                 pause(cut_at).await;
-                world.state().partition(1, (0..nodes).filter(|node| *node != reached).collect(), 12_000);
+                world.state().partition(
+                    1,
+                    (0..nodes).filter(|node| *node != reached).collect(),
+                    12_000,
+                );
                 pause(2_000).await;
                 drop(held);
                 let (took, _) = timed(world, second).await;
-                assert!(took < 1_000, "{took} ms behind a waiter that reaches node {reached} of {nodes}");
+                assert!(
+                    took < 1_000,
+                    "{took} ms behind a waiter that reaches node {reached} of {nodes}"
+                );
                 first.await.unwrap();
             });
         }
@@ -143,9 +185,15 @@ fn shared_last_attempt_ends_although_its_caller_is_not_polled() {
     simulate(1, 1, 1, async |world, managers| {
         let _held = hold(&managers[0], &names(1)).await;
         let lock = managers[0].lock("slot:0");
-        let mut callers: Vec<_> = (0..66).map(|_| Box::pin(lock.acquire_within(duration(1_000)))).collect();
+        let mut callers: Vec<_> = (0..66)
+            .map(|_| Box::pin(lock.acquire_within(duration(1_000))))
+            .collect();
         for wait in [800, 0] {
-            assert!(callers.iter_mut().all(|caller| caller.now_or_never().is_none()));
+            assert!(
+                callers
+                    .iter_mut()
+                    .all(|caller| caller.now_or_never().is_none())
+            );
             pause(wait).await;
         }
         let (took, last) = timed(world, &mut callers[65]).await;

@@ -24,6 +24,9 @@ fn managers_get_equal_shares() {
         });
         let wins: Vec<u32> = wins.iter().map(Cell::get).collect();
         println!("{nodes} nodes at {distance} ms: {wins:?}");
-        assert!(wins.iter().all(|wins| *wins >= 27), "{nodes} nodes at {distance} ms: {wins:?}");
+        assert!(
+            wins.iter().all(|wins| *wins >= 27),
+            "{nodes} nodes at {distance} ms: {wins:?}"
+        );
     }
 }

@@ -13,7 +13,12 @@ use crate::world::history::Role;
 fn commands(world: &World, client: usize) -> u64 {
     let state = world.state();
     let at = |node| {
-        state.links.iter().filter(|it| (it.client, it.node) == (client, node)).map(|it| it.executed).sum()
+        state
+            .links
+            .iter()
+            .filter(|it| (it.client, it.node) == (client, node))
+            .map(|it| it.executed)
+            .sum()
     };
     (0..world.scenario.nodes).map(at).max().unwrap()
 }
@@ -22,7 +27,12 @@ fn commands(world: &World, client: usize) -> u64 {
 fn standby_is_quiet_and_takes_over_after_a_release_or_an_expiry() {
     for (nodes, is_released) in [(1, true), (1, false), (3, true), (3, false)] {
         simulate(nodes, 2, 1, async |world, managers| {
-            let lease = managers[0].lock("leader").ttl(duration(300_000)).acquire().await.unwrap();
+            let lease = managers[0]
+                .lock("leader")
+                .ttl(duration(300_000))
+                .acquire()
+                .await
+                .unwrap();
             let holder = async {
                 pause(240_000).await;
                 let sent = commands(world, 1);
@@ -34,7 +44,11 @@ fn standby_is_quiet_and_takes_over_after_a_release_or_an_expiry() {
                 (sent, world.now())
             };
             let standby = async {
-                let _lease = managers[1].lock("leader").acquire_within(HOUR).await.unwrap();
+                let _lease = managers[1]
+                    .lock("leader")
+                    .acquire_within(HOUR)
+                    .await
+                    .unwrap();
                 world.now()
             };
             let ((sent, freed_at), acquired_at) = join(holder, standby).await;
@@ -52,7 +66,10 @@ fn standby_without_a_line_is_not_held_back_by_renewals() {
     for held_for in (60_000..62_000).step_by(130) {
         simulate_with(without_scripts, 1, 2, 1, async |world, managers| {
             let lock = |client: usize| {
-                managers[client].lock("leader").ttl(duration(6_000)).auto_renew(Renewal::ThirdOfTtl)
+                managers[client]
+                    .lock("leader")
+                    .ttl(duration(6_000))
+                    .auto_renew(Renewal::ThirdOfTtl)
             };
             let mut lease = lock(0).acquire().await.unwrap();
             let holder = async {
@@ -68,7 +85,10 @@ fn standby_without_a_line_is_not_held_back_by_renewals() {
             };
             let (released_at, acquired) = join(holder, lock(1).acquire_within(HOUR)).await;
             let late = world.now() - released_at;
-            assert!(acquired.is_ok() && late <= 10, "{late} ms after a lease of {held_for} ms: {acquired:?}");
+            assert!(
+                acquired.is_ok() && late <= 10,
+                "{late} ms after a lease of {held_for} ms: {acquired:?}"
+            );
         });
     }
 }
@@ -85,8 +105,18 @@ fn caller_of_several_resources_is_quiet_beside_an_old_key() {
                 let now = state.instant();
                 state.servers[node].memory.remove(now, "a");
             }
-            assert!(managers[1].lock_all(["a", "b"]).acquire_within(duration(10_000)).await.is_err());
-            assert!(attempts(world) < 15, "{} attempts with an old key at node {old}", attempts(world));
+            assert!(
+                managers[1]
+                    .lock_all(["a", "b"])
+                    .acquire_within(duration(10_000))
+                    .await
+                    .is_err()
+            );
+            assert!(
+                attempts(world) < 15,
+                "{} attempts with an old key at node {old}",
+                attempts(world)
+            );
         });
     }
 }
@@ -112,7 +142,8 @@ fn caller_of_several_resources_is_quiet_if_a_release_leaves_an_old_key() {
 #[test]
 fn renewal_of_a_place_that_is_executed_after_a_stall_delays_no_standby() {
     // Without TLS, a new connection would take the call that leaves the line during the stall.
-    let with_tls = |it: &mut Scenario| (it.slowness.look_up, it.slowness.handshake) = (Some(0), Some(2));
+    let with_tls =
+        |it: &mut Scenario| (it.slowness.look_up, it.slowness.handshake) = (Some(0), Some(2));
     simulate_with(with_tls, 1, 3, 1, async |world, managers| {
         let held = hold(&managers[0], &["a".to_owned()]).await;
         let impatient = managers[1].lock("a");
@@ -139,7 +170,11 @@ fn search_among_many_resources_is_quiet() {
         let any = managers[1].lock_any(names(10));
         let waiting = world.spawn(async move { drop(any.acquire_within(HOUR).await.unwrap()) });
         pause(60_000).await;
-        assert!(commands(world, 1) < 180, "{} commands in a minute", commands(world, 1));
+        assert!(
+            commands(world, 1) < 180,
+            "{} commands in a minute",
+            commands(world, 1)
+        );
         held.pop();
         assert!(timed(world, waiting).await.0 < 15);
     });
@@ -150,11 +185,24 @@ fn refusal_is_followed_by_no_delete() {
     simulate(1, 2, 1, async |world, managers| {
         let _held = hold(&managers[0], &["a".to_owned()]).await;
         let waiter = &managers[1];
-        for lock in [waiter.lock("a"), waiter.lock("a").fencing("counter"), waiter.lock_all(["a", "b"])] {
-            assert!(matches!(lock.acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken()));
+        for lock in [
+            waiter.lock("a"),
+            waiter.lock("a").fencing("counter"),
+            waiter.lock_all(["a", "b"]),
+        ] {
+            assert!(
+                matches!(lock.acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken())
+            );
         }
         waiter.close().await;
         let state = world.state();
-        assert!(state.history.commands.values().flatten().all(|it| it.role == Role::Acquire));
+        assert!(
+            state
+                .history
+                .commands
+                .values()
+                .flatten()
+                .all(|it| it.role == Role::Acquire)
+        );
     });
 }

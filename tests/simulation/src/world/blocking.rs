@@ -52,7 +52,9 @@ impl State {
     /// Lets no task of a client run for this long.
     pub(crate) fn block(&mut self, client: usize, span: Millis) {
         let until = self.now + span;
-        self.note(format_args!("FAULT client {client} is blocked until {until}"));
+        self.note(format_args!(
+            "FAULT client {client} is blocked until {until}"
+        ));
         self.blocked_until[client] = until;
         self.faults_end_at = self.faults_end_at.max(until + LONGEST_LAG);
         self.delayed_until = self.delayed_until.max(until + LONGEST_LAG);

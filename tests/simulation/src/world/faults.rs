@@ -27,13 +27,19 @@ pub(crate) async fn begin_any_fault(world: &World, span: Millis, choices: &mut C
     let scenario = &world.scenario;
     if scenario.is_cluster && world.state().has_faults {
         // The resources have the first tag.
-        let (event, tag) = (choices.one_of(ClusterEvent::ALL), choices.one_of(&[0, 0, 0, 0, 1, 2]));
+        let (event, tag) = (
+            choices.one_of(ClusterEvent::ALL),
+            choices.one_of(&[0, 0, 0, 0, 1, 2]),
+        );
         play(world, event, tag, span, choices).await;
         if !matches!(event, ClusterEvent::Planned | ClusterEvent::SlotMoves) {
             pause(DOWN_AFTER_PROMOTION).await;
         }
     } else if !scenario.faulty_nodes.is_empty() && !scenario.node_faults.is_empty() {
-        let (fault, node) = (choices.one_of(&scenario.node_faults), choices.one_of(&scenario.faulty_nodes));
+        let (fault, node) = (
+            choices.one_of(&scenario.node_faults),
+            choices.one_of(&scenario.faulty_nodes),
+        );
         world.state().begin_fault(fault, node, span);
     }
 }
@@ -43,7 +49,12 @@ impl State {
         if !self.has_faults {
             return;
         }
-        let end = self.now + if fault == NodeFault::KillClients { 0 } else { span };
+        let end = self.now
+            + if fault == NodeFault::KillClients {
+                0
+            } else {
+                span
+            };
         self.count(fault.name());
         self.note(format_args!("FAULT {fault:?} of node {node} until {end}"));
         self.faults_end_at = self.faults_end_at.max(end);
@@ -88,18 +99,26 @@ impl State {
         for node in 0..self.scenario.nodes {
             // Clients propose the microseconds of their clocks, which are less.
             let counter = 1_900_000_000_000_000 + 100 * node;
-            self.servers[node].memory.set(now, COUNTER, &counter.to_string(), None);
+            self.servers[node]
+                .memory
+                .set(now, COUNTER, &counter.to_string(), None);
             self.synchronize(node);
         }
     }
 
     /// Puts a key that no client holds in the place of one that was just deleted, if the node is to have old keys.
     pub(super) fn leave_old_key(&mut self, node: usize, resource: &str) {
-        let left = self.servers[node].has_old_keys_until.saturating_sub(self.now);
+        let left = self.servers[node]
+            .has_old_keys_until
+            .saturating_sub(self.now);
         if left > 0 && self.expiry(node, resource).is_none() {
             let (now, value) = (self.instant(), Token::from_bytes([1; Token::LEN]).to_hex());
-            self.servers[node].memory.set(now, resource, value.as_str(), Some(duration(left)));
-            self.servers[node].old_key_at.insert(resource.to_owned(), self.now);
+            self.servers[node]
+                .memory
+                .set(now, resource, value.as_str(), Some(duration(left)));
+            self.servers[node]
+                .old_key_at
+                .insert(resource.to_owned(), self.now);
         }
     }
 
@@ -126,7 +145,10 @@ impl State {
         (server.down_until, server.started_at) = (at, Some(at));
         self.cut_all(node);
         // A server tells its uptime in whole seconds.
-        self.disturb_node(node, at + self.scenario.restart_guard.map_or(0, |guard| guard + 1_000));
+        self.disturb_node(
+            node,
+            at + self.scenario.restart_guard.map_or(0, |guard| guard + 1_000),
+        );
     }
 
     pub(super) fn cut_all(&mut self, server: usize) {

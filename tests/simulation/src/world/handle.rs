@@ -24,8 +24,16 @@ impl World {
     /// Starts the network and the servers on the current runtime, whose time must be paused.
     pub(crate) fn start(scenario: Scenario, choices: Choices, traces: bool) -> Self {
         let scenario = Arc::new(scenario);
-        let state = Arc::new(Mutex::new(State::new(Arc::clone(&scenario), choices, traces)));
-        let world = Self { scenario, epoch: Instant::now(), state };
+        let state = Arc::new(Mutex::new(State::new(
+            Arc::clone(&scenario),
+            choices,
+            traces,
+        )));
+        let world = Self {
+            scenario,
+            epoch: Instant::now(),
+            state,
+        };
         world.spawn(world.clone().run_events());
         world
     }
@@ -56,14 +64,21 @@ impl World {
                 return Poll::Pending;
             }
             polls += 1;
-            if polls.is_multiple_of(10_000) && checked_at.replace(world.now()) == Some(world.now()) {
-                world.state().require("busy", false, format_args!("a task is polled without end"));
+            if polls.is_multiple_of(10_000) && checked_at.replace(world.now()) == Some(world.now())
+            {
+                world
+                    .state()
+                    .require("busy", false, format_args!("a task is polled without end"));
                 return Poll::Ready(());
             }
             catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(cx))).unwrap_or_else(|panic| {
                 let text = panic.downcast_ref::<String>().map(String::as_str);
-                let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or_default();
-                world.state().require("panic", false, format_args!("{text}"));
+                let text = text
+                    .or_else(|| panic.downcast_ref::<&str>().copied())
+                    .unwrap_or_default();
+                world
+                    .state()
+                    .require("panic", false, format_args!("{text}"));
                 Poll::Ready(())
             })
         }))
@@ -80,7 +95,9 @@ impl World {
                 let next = state.events.first_key_value().map(|((at, _), _)| *at);
                 drop(state);
                 readers.into_iter().for_each(Waker::wake);
-                let Some(next) = next else { return Poll::Pending };
+                let Some(next) = next else {
+                    return Poll::Pending;
+                };
                 timer.as_mut().reset(self.epoch + duration(next));
                 ready!(timer.as_mut().poll(cx));
             }

@@ -91,7 +91,8 @@ impl History {
 
     /// Returns the acquires that have stored this token.
     pub(crate) fn grants(&self, token: Token) -> impl Iterator<Item = &Executed> + Clone {
-        self.commands_of(token).filter(|command| command.role == Role::Acquire && command.is_done)
+        self.commands_of(token)
+            .filter(|command| command.role == Role::Acquire && command.is_done)
     }
 
     /// Returns the token of the lease that has stored this value.
@@ -106,7 +107,9 @@ pub(crate) struct Short(pub(crate) Token);
 impl fmt::Display for Short {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [lease @ .., _, _, _, attempt] = self.0.as_bytes();
-        let sum = lease.iter().fold(0_u16, |sum, byte| sum.wrapping_mul(251).wrapping_add(u16::from(*byte)));
+        let sum = lease.iter().fold(0_u16, |sum, byte| {
+            sum.wrapping_mul(251).wrapping_add(u16::from(*byte))
+        });
         write!(f, "{sum:04x}.{attempt:02x}")
     }
 }

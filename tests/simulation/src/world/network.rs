@@ -13,17 +13,35 @@ use crate::scenario::{CommandFault, Focus};
 
 impl State {
     /// Opens a connection and returns its number.
-    pub(super) fn open(&mut self, client: usize, server: usize, kind: LinkKind) -> io::Result<usize> {
+    pub(super) fn open(
+        &mut self,
+        client: usize,
+        server: usize,
+        kind: LinkKind,
+    ) -> io::Result<usize> {
         let node = self.node_of(server);
-        if self.now < self.servers[server].down_until.max(self.partitioned_until[client][node]) {
-            self.note(format_args!("    client {client} node {server}: connection refused"));
+        if self.now
+            < self.servers[server]
+                .down_until
+                .max(self.partitioned_until[client][node])
+        {
+            self.note(format_args!(
+                "    client {client} node {server}: connection refused"
+            ));
             if kind != LinkKind::Own {
                 self.check_pause_between_dials(client, server);
             }
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
         let link = self.links.len();
-        self.links.push(Link { client, node, server, kind, opened_at: self.now, ..Link::default() });
+        self.links.push(Link {
+            client,
+            node,
+            server,
+            kind,
+            opened_at: self.now,
+            ..Link::default()
+        });
         self.note_link(link, format_args!("connected"));
         Ok(link)
     }
@@ -35,7 +53,13 @@ impl State {
         let (mut rest, mut used) = (&written[..], 0);
         while let Some(words) = read_request(&mut rest) {
             used = written.len() - rest.len();
-            self.send(link, words.into_iter().map(|word| String::from_utf8(word).unwrap()).collect());
+            self.send(
+                link,
+                words
+                    .into_iter()
+                    .map(|word| String::from_utf8(word).unwrap())
+                    .collect(),
+            );
         }
         written.drain(..used);
         self.links[link].written = written;
@@ -58,7 +82,11 @@ impl State {
     /// Returns the wakers of the clients that have something to read.
     pub(super) fn run_due_events(&mut self) -> Vec<Waker> {
         let mut readers = Vec::new();
-        while let Some(due) = self.events.first_entry().filter(|event| event.key().0 <= self.now) {
+        while let Some(due) = self
+            .events
+            .first_entry()
+            .filter(|event| event.key().0 <= self.now)
+        {
             match due.remove() {
                 Event::Serve(link) => self.serve(link),
                 Event::Failover(node) => self.fail_over(node),
@@ -71,7 +99,9 @@ impl State {
                     self.links[link].is_reset = true;
                     readers.extend(self.links[link].reader.take());
                 }
-                Event::Expire(node, key) if self.lock_at(node, &key).is_none() => self.expire(node, &key),
+                Event::Expire(node, key) if self.lock_at(node, &key).is_none() => {
+                    self.expire(node, &key)
+                }
                 Event::Expire(..) => {}
             }
         }
@@ -84,22 +114,40 @@ impl State {
         let fault = self.choose_fault(link, &words);
         if let Some(fault) = fault {
             self.count(fault.name());
-            self.note_link(link, format_args!("FAULT {fault:?} at {}", Readable(&words)));
+            self.note_link(
+                link,
+                format_args!("FAULT {fault:?} at {}", Readable(&words)),
+            );
         }
         self.links[link].is_silent |= fault == Some(CommandFault::Silence);
         if self.links[link].is_silent {
             self.note_link(link, format_args!("{} is lost", Readable(&words)));
             // A handshake that hangs ends as late as a dial that hangs, and the pause before the next dial follows.
-            return self.disturb_link(link, self.now + if self.links[link].executed == 0 { 500 } else { 0 });
+            return self.disturb_link(
+                link,
+                self.now
+                    + if self.links[link].executed == 0 {
+                        500
+                    } else {
+                        0
+                    },
+            );
         }
         let delay = match fault {
             Some(CommandFault::LateCommand | CommandFault::CutThenLate) => self.delay(link),
             _ => 0,
         };
         let arrives_at = self.now + self.distance(link) + delay;
-        let arrives_at = self.behind_backlog(link, &words, arrives_at).max(self.links[link].last_command_at);
+        let arrives_at = self
+            .behind_backlog(link, &words, arrives_at)
+            .max(self.links[link].last_command_at);
         self.links[link].last_command_at = arrives_at;
-        self.links[link].commands.push_back(SentCommand { words, written_at: self.now, arrives_at, fault });
+        self.links[link].commands.push_back(SentCommand {
+            words,
+            written_at: self.now,
+            arrives_at,
+            fault,
+        });
         self.schedule(arrives_at, Event::Serve(link));
         if fault == Some(CommandFault::CutThenLate) {
             self.reset(link);
@@ -107,17 +155,25 @@ impl State {
     }
 
     fn choose_fault(&mut self, link: usize, words: &[String]) -> Option<CommandFault> {
-        let (scenario, is_faulty, link) = (&self.scenario, self.may_have_faults(link), &self.links[link]);
+        let (scenario, is_faulty, link) = (
+            &self.scenario,
+            self.may_have_faults(link),
+            &self.links[link],
+        );
         if !self.has_faults || link.is_silent || !is_faulty {
             return None;
         }
-        let focused: &[_] = match scenario.focus.and_then(|focus| Some((focus, Script::of(words)?))) {
+        let focused: &[_] = match scenario
+            .focus
+            .and_then(|focus| Some((focus, Script::of(words)?)))
+        {
             Some((Focus::LateExtensions, Script::Extend | Script::ExtendAll)) => {
                 &[CommandFault::LateCommand, CommandFault::CutThenLate]
             }
-            Some((Focus::RejectedDeletes, Script::Delete | Script::DeleteAll | Script::JoinedDeletes)) => {
-                &[CommandFault::ScriptFlush]
-            }
+            Some((
+                Focus::RejectedDeletes,
+                Script::Delete | Script::DeleteAll | Script::JoinedDeletes,
+            )) => &[CommandFault::ScriptFlush],
             _ => &[],
         };
         if !focused.is_empty() && self.choices.one_in(2) {
@@ -136,7 +192,11 @@ impl State {
             let at = frozen_until + self.choices.within(0..=3);
             return self.schedule(at, Event::Serve(link));
         }
-        while self.links[link].commands.front().is_some_and(|command| command.arrives_at <= self.now) {
+        while self.links[link]
+            .commands
+            .front()
+            .is_some_and(|command| command.arrives_at <= self.now)
+        {
             if self.is_blocked(link) {
                 return;
             }
@@ -154,8 +214,15 @@ impl State {
             if std::mem::take(&mut self.links[link].has_written) && self.scenario.has_replicas {
                 self.on_write(link, &command);
             }
-            let (words, sent, text) = (Readable(&command.words), command.written_at, reply.trim_end());
-            self.note_link(link, format_args!("{words} (sent at {sent}) = {}", text.escape_debug()));
+            let (words, sent, text) = (
+                Readable(&command.words),
+                command.written_at,
+                reply.trim_end(),
+            );
+            self.note_link(
+                link,
+                format_args!("{words} (sent at {sent}) = {}", text.escape_debug()),
+            );
             let mut reply = reply.into_bytes();
             if command.fault == Some(CommandFault::CutAfter) {
                 if self.links[link].kind.is_read_by_driver() {
@@ -171,7 +238,9 @@ impl State {
     /// Tells the client that the connection is broken, behind the replies that are on their way.
     fn reset(&mut self, link: usize) {
         self.links[link].is_silent = true;
-        if !std::mem::replace(&mut self.links[link].is_cut, true) && !self.links[link].closed_by_client {
+        if !std::mem::replace(&mut self.links[link].is_cut, true)
+            && !self.links[link].closed_by_client
+        {
             let at = self.next_reply_at(link);
             self.disturb_link(link, at);
             self.schedule(at, Event::Reset(link));
@@ -180,7 +249,9 @@ impl State {
 
     fn next_reply_at(&mut self, link: usize) -> Millis {
         // A frozen server sends its invalidations when it goes on.
-        let sent_at = self.now.max(self.servers[self.links[link].server].frozen_until);
+        let sent_at = self
+            .now
+            .max(self.servers[self.links[link].server].frozen_until);
         let at = (sent_at + self.distance(link)).max(self.links[link].last_reply_at);
         self.links[link].last_reply_at = at;
         at

@@ -62,7 +62,10 @@ impl Script {
         if super::queue::find_script(text).is_some() {
             return Self::Queue;
         }
-        assert!(text.contains("'MGET'"), "the simulated server does not know this script: {text}");
+        assert!(
+            text.contains("'MGET'"),
+            "the simulated server does not know this script: {text}"
+        );
         Self::JoinedDeletes
     }
 
@@ -70,7 +73,8 @@ impl Script {
         static DIGESTS: LazyLock<Vec<String>> =
             LazyLock::new(|| PUBLIC.iter().map(|(_, text)| digest(text)).collect());
         let place = DIGESTS.iter().position(|digest| digest == wanted);
-        let other = || super::queue::find_script(wanted).map_or(Self::JoinedDeletes, |_| Self::Queue);
+        let other =
+            || super::queue::find_script(wanted).map_or(Self::JoinedDeletes, |_| Self::Queue);
         place.map_or_else(other, |place| PUBLIC[place].0)
     }
 }
@@ -80,11 +84,17 @@ const PUBLIC: &[(Script, &str)] = &[
     (Script::Line, super::line::SCRIPT),
     (Script::Nothing, "return 0"),
     // It leaves no key of its own, and changes no other.
-    (Script::Nothing, include_str!("../../../../crates/redlock-driver/src/request/trial.lua")),
+    (
+        Script::Nothing,
+        include_str!("../../../../crates/redlock-driver/src/request/trial.lua"),
+    ),
     (Script::Set, script::SET_NX_PX),
     (Script::SetAll, script::SET_ALL_NX_PX),
     (Script::Fenced, script::FENCED_ACQUIRE),
-    (Script::FencedWithProposal, script::FENCED_ACQUIRE_WITH_PROPOSAL),
+    (
+        Script::FencedWithProposal,
+        script::FENCED_ACQUIRE_WITH_PROPOSAL,
+    ),
     (Script::FencedAll, script::FENCED_ACQUIRE_ALL),
     (Script::RaiseCounter, script::RAISE_COUNTER),
     (Script::TakeOver, script::TAKE_OVER),
@@ -101,7 +111,11 @@ pub(super) fn digest(text: &str) -> String {
 }
 
 pub(super) fn parse_token(text: &str) -> Option<Token> {
-    let (first, last) = text.split(' ').next()?.split_at_checked(32).filter(|(_, last)| last.len() == 8)?;
+    let (first, last) = text
+        .split(' ')
+        .next()?
+        .split_at_checked(32)
+        .filter(|(_, last)| last.len() == 8)?;
     let mut bytes = [0; Token::LEN];
     bytes[..16].copy_from_slice(&u128::from_str_radix(first, 16).ok()?.to_be_bytes());
     bytes[16..].copy_from_slice(&u32::from_str_radix(last, 16).ok()?.to_be_bytes());
@@ -114,7 +128,11 @@ pub(super) fn encode(reply: &Reply) -> String {
         Reply::Ok => "+OK\r\n".to_owned(),
         Reply::Int(number) => format!(":{number}\r\n"),
         Reply::Text(text) => bulk(&String::from_utf8_lossy(text)),
-        Reply::Array(all) => format!("*{}\r\n{}", all.len(), all.iter().map(encode).collect::<String>()),
+        Reply::Array(all) => format!(
+            "*{}\r\n{}",
+            all.len(),
+            all.iter().map(encode).collect::<String>()
+        ),
         Reply::Error(error) => format!("-{} {}\r\n", error.code(), error.message()),
         other => panic!("no command of a lease has this reply: {other:?}"),
     }

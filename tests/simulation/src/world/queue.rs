@@ -36,24 +36,42 @@ pub(crate) struct KnownScript {
 }
 
 pub(crate) static SCRIPTS: LazyLock<Vec<KnownScript>> = LazyLock::new(|| {
-    let wake = include_str!("../../../../crates/redlock-driver/src/wait/between_processes/line/wake.lua");
-    let all =
-        redlock_claims::SCRIPTS.iter().map(|script| (script.text(), Some(*script))).chain([(wake, None)]);
+    let wake =
+        include_str!("../../../../crates/redlock-driver/src/wait/between_processes/line/wake.lua");
+    let all = redlock_claims::SCRIPTS
+        .iter()
+        .map(|script| (script.text(), Some(*script)))
+        .chain([(wake, None)]);
     let name = |model: Option<&LuaScript>| {
-        model.map_or_else(|| "WakeLine".to_owned(), |model| format!("{:?}", model.kind()))
+        model.map_or_else(
+            || "WakeLine".to_owned(),
+            |model| format!("{:?}", model.kind()),
+        )
     };
-    all.map(|(text, model)| KnownScript { name: name(model), text, digest: digest(text), model }).collect()
+    all.map(|(text, model)| KnownScript {
+        name: name(model),
+        text,
+        digest: digest(text),
+        model,
+    })
+    .collect()
 });
 
 /// Finds a script by its text or its digest.
 pub(super) fn find_script(word: &str) -> Option<&'static KnownScript> {
-    SCRIPTS.iter().find(|script| script.digest == word || script.text == word)
+    SCRIPTS
+        .iter()
+        .find(|script| script.digest == word || script.text == word)
 }
 
 impl State {
     /// Executes an `EVAL` or `EVALSHA`, and returns the bytes of its reply.
     pub(super) fn run_queue_script(&mut self, link: usize, words: &[&str]) -> String {
-        let (script, node, now) = (find_script(words[1]).unwrap(), self.links[link].node, self.instant());
+        let (script, node, now) = (
+            find_script(words[1]).unwrap(),
+            self.links[link].node,
+            self.instant(),
+        );
         let server = &mut self.servers[node];
         // Faults clear the list of all scripts.
         if !server.scripts.contains(&Script::Queue) {
@@ -66,38 +84,58 @@ impl State {
         server.queue.loaded.insert(&script.name);
         self.report.coverage.count(&script.name);
         let (keys, arguments) = words[3..].split_at(words[2].parse().unwrap());
-        let Some(script) = script.model else { return self.wake_line(node, keys[0], arguments) };
+        let Some(script) = script.model else {
+            return self.wake_line(node, keys[0], arguments);
+        };
 
         let before = server.memory.get(now, ADDED).map(str::to_owned);
-        let arguments: Vec<_> = arguments.iter().map(|argument| argument.as_bytes()).collect();
+        let arguments: Vec<_> = arguments
+            .iter()
+            .map(|argument| argument.as_bytes())
+            .collect();
         if script.kind() == QueueScript::Clear && arguments[0] == b"dead" {
-            let list = redlock_claims::SCRIPTS.iter().find(|it| it.kind() == QueueScript::List).unwrap();
-            if let Reply::Array(dead) = list.execute(&mut server.memory, now, keys[0], &[b"failed", b"256"]) {
-                server.queue.deletable.extend(dead.iter().filter_map(number_and_id).map(|(_, id)| id));
+            let list = redlock_claims::SCRIPTS
+                .iter()
+                .find(|it| it.kind() == QueueScript::List)
+                .unwrap();
+            if let Reply::Array(dead) =
+                list.execute(&mut server.memory, now, keys[0], &[b"failed", b"256"])
+            {
+                server
+                    .queue
+                    .deletable
+                    .extend(dead.iter().filter_map(number_and_id).map(|(_, id)| id));
             }
         }
         let reply = script.execute(&mut server.memory, now, keys[0], &arguments);
         let replies = match (script.kind(), arguments.len(), &reply) {
             (QueueScript::Claim, 5.., Reply::Array(replies))
             | (QueueScript::Complete, 2.., Reply::Array(replies)) => {
-                self.report.coverage.count(JOINED[usize::from(script.kind() == QueueScript::Complete)]);
+                self.report
+                    .coverage
+                    .count(JOINED[usize::from(script.kind() == QueueScript::Complete)]);
                 replies
             }
             _ => std::slice::from_ref(&reply),
         };
         let has_written = match (script.kind(), &reply) {
-            (_, Reply::Error(_)) | (QueueScript::Backlog | QueueScript::Counts | QueueScript::List, _) => {
-                false
-            }
+            (_, Reply::Error(_))
+            | (QueueScript::Backlog | QueueScript::Counts | QueueScript::List, _) => false,
             (QueueScript::Claim, _) => {
                 let granted = Vec::from_iter(replies.iter().filter_map(number_and_id));
-                server.queue.granted.extend(granted.iter().cloned().map(|(fence, id)| (id, fence)));
+                server
+                    .queue
+                    .granted
+                    .extend(granted.iter().cloned().map(|(fence, id)| (id, fence)));
                 !granted.is_empty()
             }
             (QueueScript::Prolong | QueueScript::Complete | QueueScript::GiveBack, _) => {
                 replies.contains(&Reply::Int(1))
             }
-            (QueueScript::Add | QueueScript::Update | QueueScript::Revive | QueueScript::Remove, _) => true,
+            (
+                QueueScript::Add | QueueScript::Update | QueueScript::Revive | QueueScript::Remove,
+                _,
+            ) => true,
             (QueueScript::ReviveOldest, reply) => *reply != Reply::Int(0),
             (QueueScript::Clear, reply) => {
                 !matches!(reply, Reply::Array(fields) if fields[0] == Reply::Int(0))
@@ -114,10 +152,18 @@ impl State {
 
     fn wake_line(&mut self, node: usize, line: &str, arguments: &[&str]) -> String {
         let (now, number) = (self.instant(), |text: &str| text.parse::<u64>().unwrap());
-        let (first, last) = self.servers[node].lines.get(now, line).unwrap_or("1 0").split_once(' ').unwrap();
+        let (first, last) = self.servers[node]
+            .lines
+            .get(now, line)
+            .unwrap_or("1 0")
+            .split_once(' ')
+            .unwrap();
         let (first, last) = (number(first), number(last));
         for ticket in (first + 1..=last.min(first + number(arguments[1]))).rev() {
-            let (keys, woken) = (&mut self.servers[node].lines, format!("{line}:{ticket}:first"));
+            let (keys, woken) = (
+                &mut self.servers[node].lines,
+                format!("{line}:{ticket}:first"),
+            );
             if keys.get(now, &format!("{line}:{ticket}")).is_none() {
                 continue;
             }
@@ -133,8 +179,12 @@ impl State {
 
 /// Reads the fencing token and the id of a claim, or the time and the id of a dead letter.
 fn number_and_id(reply: &Reply) -> Option<(u64, String)> {
-    let Reply::Array(fields) = reply else { return None };
-    let [Reply::Text(number), Reply::Text(id), ..] = &fields[..] else { panic!("{fields:?}") };
+    let Reply::Array(fields) = reply else {
+        return None;
+    };
+    let [Reply::Text(number), Reply::Text(id), ..] = &fields[..] else {
+        panic!("{fields:?}")
+    };
     let [number, id] = [number, id].map(|text| str::from_utf8(text).unwrap());
     Some((number.parse().unwrap(), id.to_owned()))
 }

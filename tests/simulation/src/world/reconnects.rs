@@ -13,7 +13,11 @@ impl State {
     /// Checks a dial that a server has just refused.
     pub(super) fn check_pause_between_dials(&mut self, client: usize, server: usize) {
         let (second, count) = self.refused.entry((client, server)).or_default();
-        *count = if std::mem::replace(second, self.now / 1_000) == self.now / 1_000 { *count + 1 } else { 1 };
+        *count = if std::mem::replace(second, self.now / 1_000) == self.now / 1_000 {
+            *count + 1
+        } else {
+            1
+        };
         let has_paused = *count <= MOST_REFUSED_IN_A_SECOND;
         self.require(
             "dials",
@@ -24,16 +28,27 @@ impl State {
 
     /// Drops the idle connections of a client without telling it, as a firewall does.
     pub(crate) fn forget_idle_links(&mut self, client: usize, idle: Millis) {
-        self.note(format_args!("FAULT the idle connections of client {client} are forgotten"));
-        for link in self.links.iter_mut().filter(|link| link.client == client && link.kind.has_timeout()) {
+        self.note(format_args!(
+            "FAULT the idle connections of client {client} are forgotten"
+        ));
+        for link in self
+            .links
+            .iter_mut()
+            .filter(|link| link.client == client && link.kind.has_timeout())
+        {
             link.is_silent |= link.opened_at.max(link.last_reply_at) + idle <= self.now;
         }
     }
 
     /// Lets the connections of a client lead to replicas, as after a failover that has moved the names of the nodes.
     pub(crate) fn demote_links(&mut self, client: usize) {
-        self.note(format_args!("FAULT the connections of client {client} lead to replicas"));
-        self.links.iter_mut().filter(|link| link.client == client).for_each(|link| link.is_demoted = true);
+        self.note(format_args!(
+            "FAULT the connections of client {client} lead to replicas"
+        ));
+        self.links
+            .iter_mut()
+            .filter(|link| link.client == client)
+            .for_each(|link| link.is_demoted = true);
     }
 
     /// Checks a connection to which a client has just written a command.
@@ -54,11 +69,18 @@ impl State {
             link.too_old_at = None;
             return;
         }
-        let (client, node, since) = (link.client, link.node, *link.too_old_at.get_or_insert(self.now));
+        let (client, node, since) = (
+            link.client,
+            link.node,
+            *link.too_old_at.get_or_insert(self.now),
+        );
         let since = since + self.scenario.slowness.look_up.unwrap_or(0);
         // A client cannot leave before the server has done its next handshake. That counts if it has begun in time.
-        let own =
-            self.backlog.last_handshake.get(&(client, link.server)).filter(|(at, _)| *at <= since + RECOVERY);
+        let own = self
+            .backlog
+            .last_handshake
+            .get(&(client, link.server))
+            .filter(|(at, _)| *at <= since + RECOVERY);
         let ready_at = own.map_or(since, |(_, done_at)| since.max(*done_at));
         let may_be_used = self.now <= ready_at + RECOVERY + self.scenario.timeout
             || self.is_disturbed(client, node, since.saturating_sub(LIFETIME));

@@ -66,19 +66,28 @@ impl State {
     pub(super) fn on_write(&mut self, number: usize, command: &SentCommand) {
         self.links[number].last_write = Some(self.snapshot(self.links[number].server));
         let (link, words) = (&self.links[number], &command.words);
-        if link.is_silent || link.closed_by_client || link.commands.iter().any(|next| next.words[0] == "WAIT")
+        if link.is_silent
+            || link.closed_by_client
+            || link.commands.iter().any(|next| next.words[0] == "WAIT")
         {
             return;
         }
         let is_release = match Script::of(words) {
             Some(Script::Delete | Script::DeleteAll | Script::JoinedDeletes) => return,
-            Some(Script::Queue) => matches!(&*find_script(&words[1]).unwrap().name, "Complete" | "GiveBack"),
+            Some(Script::Queue) => matches!(
+                &*find_script(&words[1]).unwrap().name,
+                "Complete" | "GiveBack"
+            ),
             Some(script) => script == Script::DelayedRelease,
             None if words[0] == "DELIFEQ" => return,
             // Without scripts, a delayed release is a `SET` of another value with `IFEQ`.
             None => words[3] == "IFEQ" && words[2] != words[4],
         };
-        self.require("unconfirmed", is_release, format_args!("no WAIT follows {}", Readable(words)));
+        self.require(
+            "unconfirmed",
+            is_release,
+            format_args!("no WAIT follows {}", Readable(words)),
+        );
         self.may_promote(number, 0, 2);
     }
 
@@ -93,7 +102,10 @@ impl State {
         let (node, shard) = (self.node_of(server), self.shard_of(server));
         let confirmed = Arc::clone(&self.servers[shard].replica.confirmed);
         self.servers[shard].replica.is_promoted = false;
-        self.servers[node].replica.lost.push(confirmed.at..=self.now);
+        self.servers[node]
+            .replica
+            .lost
+            .push(confirmed.at..=self.now);
         confirmed.keys.clone()
     }
 
@@ -116,7 +128,11 @@ impl State {
     pub(super) fn never_confirm(&mut self, server: usize) {
         for link in 0..self.links.len() {
             if self.links[link].server == server && self.confirms_at(link) > 0 {
-                let lost = Snapshot { writes: u64::MAX, at: Millis::MAX - 1, keys: MemoryNode::new() };
+                let lost = Snapshot {
+                    writes: u64::MAX,
+                    at: Millis::MAX - 1,
+                    keys: MemoryNode::new(),
+                };
                 self.links[link].last_write = Some(Arc::new(lost));
             }
         }
@@ -129,14 +145,19 @@ impl State {
         if words[0] != "WAIT" || self.replicas.forbidden.contains(&"WAIT") {
             return false;
         }
-        let (wanted, limit): (usize, Millis) = (words[1].parse().unwrap(), words[2].parse().unwrap());
+        let (wanted, limit): (usize, Millis) =
+            (words[1].parse().unwrap(), words[2].parse().unwrap());
         assert!(limit > 0, "a WAIT without a limit");
         if self.links[number].waits_until.is_none() && self.confirms_at(number) > 0 {
             self.may_promote(number, limit, 6);
         }
         let confirms_at = if self.is_check(number, 1) {
-            let mut times: Vec<_> =
-                self.connected_replicas(number).into_iter().map(|it| it.1).chain([0]).collect();
+            let mut times: Vec<_> = self
+                .connected_replicas(number)
+                .into_iter()
+                .map(|it| it.1)
+                .chain([0])
+                .collect();
             times.sort_unstable();
             times.get(wanted).copied().unwrap_or(Millis::MAX)
         } else {
@@ -155,7 +176,11 @@ impl State {
     pub(super) fn end_wait_for_replicas(&mut self, link: usize, wanted: u32) -> String {
         if self.is_check(link, 0) {
             self.confirm(link);
-            let count = self.connected_replicas(link).iter().filter(|it| it.1 <= self.now).count();
+            let count = self
+                .connected_replicas(link)
+                .iter()
+                .filter(|it| it.1 <= self.now)
+                .count();
             // A primary that was made a replica lists no replicas.
             if count < 2 || self.now < self.servers[self.links[link].server].read_only_until {
                 // Without a sentinel and a replica, `acquire` waits as in a failover.
@@ -194,20 +219,37 @@ impl State {
 
     /// Whether a failover has undone a release of this token. Replicas do not confirm deletes.
     pub(crate) fn loses_release(&self, node: usize, token: Token) -> bool {
-        let is_lost = |at| self.servers[node].replica.lost.iter().any(|lost| lost.contains(&at));
-        self.history.commands_of(token).any(|it| it.node == node && it.role.releases() && is_lost(it.at))
+        let is_lost = |at| {
+            self.servers[node]
+                .replica
+                .lost
+                .iter()
+                .any(|lost| lost.contains(&at))
+        };
+        self.history
+            .commands_of(token)
+            .any(|it| it.node == node && it.role.releases() && is_lost(it.at))
     }
 
     pub(super) fn confirms_at(&self, link: usize) -> Millis {
         let link = &self.links[link];
-        self.servers[self.shard_of(link.server)].replica.confirms_at(link.last_write.as_deref())
+        self.servers[self.shard_of(link.server)]
+            .replica
+            .confirms_at(link.last_write.as_deref())
     }
 
     fn snapshot(&mut self, server: usize) -> Arc<Snapshot> {
-        let (keys, shard) = (self.servers[self.node_of(server)].memory.clone(), self.shard_of(server));
+        let (keys, shard) = (
+            self.servers[self.node_of(server)].memory.clone(),
+            self.shard_of(server),
+        );
         let replica = &mut self.servers[shard].replica;
         replica.writes += 1;
-        Arc::new(Snapshot { writes: replica.writes, at: self.now, keys })
+        Arc::new(Snapshot {
+            writes: replica.writes,
+            at: self.now,
+            keys,
+        })
     }
 
     /// In one of so many `cases`, promotes the replica when a reply has arrived that is sent after `delay`.

@@ -7,8 +7,8 @@ use futures_util::TryFutureExt as _;
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, Client, Cmd, ConnectionAddr, RedisResult, Value};
 use redlock_driver::{
-    AdapterConnection, Connect, ConnectStep, Connection, Error, Instant, IntoNode as _, LookUp, Manager,
-    Node, NotRunning, PushSender, Route, Runtime, StreamConnection, dial_settings,
+    AdapterConnection, Connect, ConnectStep, Connection, Error, Instant, IntoNode as _, LookUp,
+    Manager, Node, NotRunning, PushSender, Route, Runtime, StreamConnection, dial_settings,
 };
 
 use super::handle::{World, pause};
@@ -35,14 +35,21 @@ pub(crate) fn manager(world: &World, client: usize) -> Manager<Simulated> {
     if let Some(access) = world.scenario.sentinels {
         return manager_at(world, client, &access.url());
     }
-    let runtime = Simulated { world: world.clone(), client };
+    let runtime = Simulated {
+        world: world.clone(),
+        client,
+    };
     let config = runtime.plan().config.clone();
     let manager = if world.scenario.nodes == 1 {
         world.count("Manager::single_on");
         Manager::single_on(runtime.clone(), runtime.node(0), config)
     } else {
         world.count("Manager::redlock_on");
-        Manager::redlock_on(runtime.clone(), (0..world.scenario.nodes).map(|node| runtime.node(node)), config)
+        Manager::redlock_on(
+            runtime.clone(),
+            (0..world.scenario.nodes).map(|node| runtime.node(node)),
+            config,
+        )
     };
     let manager = manager.expect("the nodes of a scenario are valid");
     // With a listener, a lease gives up its lock for each event. So only some clients have one.
@@ -60,13 +67,21 @@ pub(crate) fn manager(world: &World, client: usize) -> Manager<Simulated> {
 /// Makes the manager of a client whose node has this URL. Its hosts are `node0`, `node1` and so on, or those of a
 /// cluster.
 pub(crate) fn manager_at(world: &World, client: usize, url: &str) -> Manager<Simulated> {
-    let runtime = Simulated { world: world.clone(), client };
+    let runtime = Simulated {
+        world: world.clone(),
+        client,
+    };
     Manager::single_on(runtime.clone(), url, runtime.plan().config.clone()).unwrap()
 }
 
 impl Runtime for Simulated {
     fn now(&self) -> Instant {
-        Instant::from_epoch(self.world.scenario.slowness.on_clock(self.client, self.world.epoch.elapsed()))
+        Instant::from_epoch(
+            self.world
+                .scenario
+                .slowness
+                .on_clock(self.client, self.world.epoch.elapsed()),
+        )
     }
 
     fn sleep_until(&self, deadline: Instant) -> impl Future<Output = ()> + Send + 'static {
@@ -116,7 +131,8 @@ impl Connect for Simulated {
         &self,
         client: &Client,
     ) -> impl Future<Output = RedisResult<AdapterConnection>> + Send + 'static {
-        self.clone().open(client.clone(), Route::new(Vec::new(), None))
+        self.clone()
+            .open(client.clone(), Route::new(Vec::new(), None))
     }
 
     fn connect_listening(
@@ -124,7 +140,9 @@ impl Connect for Simulated {
         client: &Client,
         pushes: PushSender,
     ) -> impl Future<Output = RedisResult<Option<AdapterConnection>>> + Send + 'static {
-        self.clone().open(client.clone(), Route::new(Vec::new(), Some(pushes))).map_ok(Some)
+        self.clone()
+            .open(client.clone(), Route::new(Vec::new(), Some(pushes)))
+            .map_ok(Some)
     }
 
     fn look_up_host(&self, _: &str) -> Option<LookUp> {
@@ -148,7 +166,11 @@ impl Simulated {
 
     fn node(&self, node: usize) -> Node {
         if self.plan().connection == ConnectionKind::Own {
-            let connection = OwnConnection { runtime: self.clone(), node, current: Arc::default() };
+            let connection = OwnConnection {
+                runtime: self.clone(),
+                node,
+                current: Arc::default(),
+            };
             return Node::connection(format!("node{node}"), connection);
         }
         // `dial` reads the number from the name.
@@ -156,7 +178,12 @@ impl Simulated {
         if self.world.scenario.slowness.handshake.is_none() {
             return format!("redis://{host}").into_node(self).unwrap();
         }
-        let address = ConnectionAddr::TcpTls { host, port: 6379, insecure: false, tls_params: None };
+        let address = ConnectionAddr::TcpTls {
+            host,
+            port: 6379,
+            insecure: false,
+            tls_params: None,
+        };
         Client::open(address).unwrap().into_node(self).unwrap()
     }
 
@@ -199,9 +226,15 @@ impl Simulated {
         socket: Socket,
         config: AsyncConnectionConfig,
     ) -> RedisResult<AdapterConnection> {
-        let settings = client.get_connection_info().redis_settings().clone().set_skip_set_lib_name();
-        let (connection, task) = MultiplexedConnection::new_with_config(&settings, socket, config).await?;
-        self.world.spawn(self.world.unless_blocked(self.client, task));
+        let settings = client
+            .get_connection_info()
+            .redis_settings()
+            .clone()
+            .set_skip_set_lib_name();
+        let (connection, task) =
+            MultiplexedConnection::new_with_config(&settings, socket, config).await?;
+        self.world
+            .spawn(self.world.unless_blocked(self.client, task));
         Ok(connection.into())
     }
 }
@@ -220,7 +253,12 @@ impl OwnConnection {
         if let Some((_, connection)) = current.as_ref().filter(|(socket, _)| !socket.is_reset()) {
             return Ok(connection.clone());
         }
-        let socket = Socket::open(&self.runtime.world, self.runtime.client, self.node, LinkKind::Own)?;
+        let socket = Socket::open(
+            &self.runtime.world,
+            self.runtime.client,
+            self.node,
+            LinkKind::Own,
+        )?;
         let connection = StreamConnection::new(socket.clone(), socket.clone());
         *current = Some((socket, connection.clone()));
         Ok(connection)

@@ -25,11 +25,18 @@ struct Source {
 impl State {
     /// Executes a command and returns the bytes of its reply.
     pub(super) fn execute(&mut self, link: usize, command: &SentCommand) -> String {
-        let (node, source) = (self.links[link].node, Source { link, written_at: command.written_at });
+        let (node, source) = (
+            self.links[link].node,
+            Source {
+                link,
+                written_at: command.written_at,
+            },
+        );
         let words: Vec<_> = command.words.iter().map(String::as_str).collect();
         self.links[link].executed += 1;
-        if let Some(reply) =
-            self.execute_at_sentinel(link, &words).or_else(|| self.execute_at_member(link, &words))
+        if let Some(reply) = self
+            .execute_at_sentinel(link, &words)
+            .or_else(|| self.execute_at_member(link, &words))
         {
             return reply;
         }
@@ -40,14 +47,18 @@ impl State {
         }
         let number = self.links[link].server;
         let server = &mut self.servers[number];
-        server.memory.set_read_only(self.now < server.read_only_until || self.links[link].is_demoted);
+        server
+            .memory
+            .set_read_only(self.now < server.read_only_until || self.links[link].is_demoted);
         let has_scripts = self.scenario.has_scripts;
         match words[..] {
             ["AUTH", ..] => encode(&Reply::Ok),
             ["HELLO", "3", ..] => "%1\r\n+proto\r\n:3\r\n".to_owned(),
             ["INFO", "server"] => {
                 // Redis subtracts two readings of a clock of whole seconds.
-                let uptime = server.started_at.map_or(1_000_000, |at| self.now / 1_000 - at / 1_000);
+                let uptime = server
+                    .started_at
+                    .map_or(1_000_000, |at| self.now / 1_000 - at / 1_000);
                 bulk(&format!(
                     "run_id:{number}-{}\r\nuptime_in_seconds:{uptime}\r\n",
                     server.memory.restarts()
@@ -80,21 +91,31 @@ impl State {
             ["GET", key] => self.get(link, key),
             ["PTTL", key] => {
                 let server = &self.servers[node];
-                let keys = if is_line_key(key) { &server.lines } else { &server.memory };
+                let keys = if is_line_key(key) {
+                    &server.lines
+                } else {
+                    &server.memory
+                };
                 encode(&Reply::Int(keys.pttl(self.instant(), key).as_redis()))
             }
             ["SET", key, token, "NX", "PX", ttl] => {
                 encode(&self.apply(source, Script::Set, &[key], &[token, ttl]))
             }
             ["SET", key, value, "IFEQ", token, "PX", ttl] if !has_scripts => {
-                let script = if value == token { Script::Extend } else { Script::DelayedRelease };
+                let script = if value == token {
+                    Script::Extend
+                } else {
+                    Script::DelayedRelease
+                };
                 // Unlike the script, this command says no to a key that has the new value already.
                 let is_equal = self.lock_at(node, key).map(|(held, _)| held) == parse_token(token);
-                encode(&match self.apply(source, script, &[key], &[token, ttl, value]) {
-                    Reply::Int(_) if is_equal => Reply::Ok,
-                    Reply::Int(_) => Reply::Nil,
-                    error => error,
-                })
+                encode(
+                    &match self.apply(source, script, &[key], &[token, ttl, value]) {
+                        Reply::Int(_) if is_equal => Reply::Ok,
+                        Reply::Int(_) => Reply::Nil,
+                        error => error,
+                    },
+                )
             }
             ["DELIFEQ", key, token] => {
                 self.count(Situation::DeleteWithoutScript.name());
@@ -130,10 +151,16 @@ impl State {
         for place in 0..self.servers[node].tracking.len() {
             let link = self.servers[node].tracking[place];
             if self.shard_of(self.links[link].server) == self.shard_with(node, key)
-                && self.links[link].tracked.as_mut().is_some_and(|keys| keys.remove(key))
+                && self.links[link]
+                    .tracked
+                    .as_mut()
+                    .is_some_and(|keys| keys.remove(key))
             {
                 self.note_link(link, format_args!("invalidate {key}"));
-                self.reply(link, format!(">2\r\n{}*1\r\n{}", bulk("invalidate"), bulk(key)).into_bytes());
+                self.reply(
+                    link,
+                    format!(">2\r\n{}*1\r\n{}", bulk("invalidate"), bulk(key)).into_bytes(),
+                );
             }
         }
     }
@@ -148,7 +175,10 @@ impl State {
     }
 
     fn has_unreported_expiry(&self, node: usize, key: &str) -> bool {
-        self.servers[node].expiring.get(key).is_some_and(|at| *at <= self.now)
+        self.servers[node]
+            .expiring
+            .get(key)
+            .is_some_and(|at| *at <= self.now)
     }
 
     fn get(&mut self, link: usize, key: &str) -> String {
@@ -162,22 +192,40 @@ impl State {
                 .get(self.instant(), key)
                 .map_or_else(|| encode(&Reply::Nil), bulk);
         }
-        let value = self.servers[node].memory.get(self.instant(), key).map(str::to_owned);
+        let value = self.servers[node]
+            .memory
+            .get(self.instant(), key)
+            .map(str::to_owned);
         if key == super::queue::ADDED {
             return value.as_deref().map_or_else(|| encode(&Reply::Nil), bulk);
         }
-        let holder = value.as_ref().map(|value| Holder::from_value(value.as_bytes()));
-        self.history.reads.push(Read { at: self.now, node, key: key.to_owned(), holder });
+        let holder = value
+            .as_ref()
+            .map(|value| Holder::from_value(value.as_bytes()));
+        self.history.reads.push(Read {
+            at: self.now,
+            node,
+            key: key.to_owned(),
+            holder,
+        });
         let Some((value, (_, expires_at))) = value.zip(self.lock_at(node, key)) else {
             return encode(&Reply::Nil);
         };
-        self.servers[node].expiring.insert(key.to_owned(), expires_at);
+        self.servers[node]
+            .expiring
+            .insert(key.to_owned(), expires_at);
         self.schedule(expires_at, Event::Expire(node, key.to_owned()));
         bulk(&value)
     }
 
     /// Does what the script does, and records that.
-    fn apply(&mut self, source: Source, script: Script, mut keys: &[&str], arguments: &[&str]) -> Reply {
+    fn apply(
+        &mut self,
+        source: Source,
+        script: Script,
+        mut keys: &[&str],
+        arguments: &[&str],
+    ) -> Reply {
         let token = parse_token(arguments[0]).unwrap();
         let ttl = || Ttl::from_millis(arguments[1].parse().unwrap()).expect("a ttl is not zero");
         let mut extras = CommandExtras::default();
@@ -195,16 +243,31 @@ impl State {
             | Script::RaiseCounter => {
                 let fence = (*keys.split_off_last().unwrap()).into();
                 extras.proposal = (script != Script::Fenced).then(|| arguments[2].parse().unwrap());
-                let role = if script == Script::RaiseCounter { Role::RaiseCounter } else { Role::Acquire };
-                (role, Intent::FencedAcquire { fence, token, ttl: ttl() })
+                let role = if script == Script::RaiseCounter {
+                    Role::RaiseCounter
+                } else {
+                    Role::Acquire
+                };
+                (
+                    role,
+                    Intent::FencedAcquire {
+                        fence,
+                        token,
+                        ttl: ttl(),
+                    },
+                )
             }
-            Script::Extend | Script::ExtendAll => {
-                (Role::Extend, Intent::CompareAndPexpire { token, ttl: ttl() })
+            Script::Extend | Script::ExtendAll => (
+                Role::Extend,
+                Intent::CompareAndPexpire { token, ttl: ttl() },
+            ),
+            Script::Delete | Script::DeleteAll => {
+                (Role::Delete, Intent::CompareAndDelete { token })
             }
-            Script::Delete | Script::DeleteAll => (Role::Delete, Intent::CompareAndDelete { token }),
-            Script::DelayedRelease => {
-                (Role::DelayedRelease(ttl().as_millis()), Intent::CompareAndPexpire { token, ttl: ttl() })
-            }
+            Script::DelayedRelease => (
+                Role::DelayedRelease(ttl().as_millis()),
+                Intent::CompareAndPexpire { token, ttl: ttl() },
+            ),
         };
         let keys: Arc<[Arc<str>]> = keys.iter().copied().map(Arc::from).collect();
         extras.resources = (keys.len() > 1).then(|| Arc::clone(&keys));
@@ -225,12 +288,14 @@ impl State {
             self.history.leases.get_mut(&ticket).unwrap().kept_until = 0;
         }
         let memory = &mut self.servers[node].memory;
-        let reply = memory.execute_script(now, &keys[0], &intent, &extras, &in_memory, holder.as_ref());
+        let reply =
+            memory.execute_script(now, &keys[0], &intent, &extras, &in_memory, holder.as_ref());
         if matches!(reply, Reply::Error(_)) {
             return reply;
         }
         let is_done = matches!(reply, Reply::Ok | Reply::Int(1) | Reply::Text(_));
-        self.links[source.link].has_written |= is_done && matches!(role, Role::Extend | Role::RaiseCounter);
+        self.links[source.link].has_written |=
+            is_done && matches!(role, Role::Extend | Role::RaiseCounter);
         for (key, before) in keys.iter().zip(&before) {
             if self.lock_at(node, key) != *before {
                 self.links[source.link].has_written = true;
@@ -253,18 +318,30 @@ impl State {
             keys,
             role,
             is_done,
-            found: before.into_iter().flatten().map(|(token, _)| token).collect(),
+            found: before
+                .into_iter()
+                .flatten()
+                .map(|(token, _)| token)
+                .collect(),
             link: source.link,
         };
         self.check_command(token, &executed);
-        self.history.commands.entry(token).or_default().push(executed);
+        self.history
+            .commands
+            .entry(token)
+            .or_default()
+            .push(executed);
         reply
     }
 
     fn delete_each(&mut self, source: Source, keys: &[&str], tokens: &[&str]) -> Reply {
-        let delete = |(key, token): (&&str, &&str)| self.apply(source, Script::Delete, &[key], &[token]);
+        let delete =
+            |(key, token): (&&str, &&str)| self.apply(source, Script::Delete, &[key], &[token]);
         let replies: Vec<_> = keys.iter().zip(tokens).map(delete).collect();
-        match replies.iter().find(|reply| matches!(reply, Reply::Error(_))) {
+        match replies
+            .iter()
+            .find(|reply| matches!(reply, Reply::Error(_)))
+        {
             Some(error) => error.clone(),
             None if replies.contains(&Reply::Int(0)) => Reply::Array(replies),
             None => Reply::Int(replies.len() as i64),

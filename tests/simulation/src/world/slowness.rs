@@ -53,21 +53,31 @@ pub(crate) struct Backlog {
 impl Slowness {
     /// Returns how long a span of the servers' clocks is on the clock of a client.
     pub(crate) fn on_clock(&self, client: usize, span: Duration) -> Duration {
-        self.drifts.get(client).map_or(span, |drift| span.mul_f64(1.0 + *drift as f64 / 1e6))
+        self.drifts
+            .get(client)
+            .map_or(span, |drift| span.mul_f64(1.0 + *drift as f64 / 1e6))
     }
 
     /// The reverse of [`on_clock`](Self::on_clock).
     pub(crate) fn really(&self, client: usize, span: Duration) -> Duration {
-        self.drifts.get(client).map_or(span, |drift| span.div_f64(1.0 + *drift as f64 / 1e6))
+        self.drifts
+            .get(client)
+            .map_or(span, |drift| span.div_f64(1.0 + *drift as f64 / 1e6))
     }
 }
 
 impl World {
     /// Takes as long as a look-up, and fails as `getaddrinfo` of glibc does.
     pub(super) async fn ask_resolver(&self, span: Millis) -> io::Result<Vec<SocketAddr>> {
-        let failed = |text| Err(io::Error::other(format!("failed to lookup address information: {text}")));
+        let failed = |text| {
+            Err(io::Error::other(format!(
+                "failed to lookup address information: {text}"
+            )))
+        };
         if self.now() < self.state().backlog.shortage_until {
-            return Err(redlock_driver::io_error_with(redlock_core::Problem::NoThread.cause()));
+            return Err(redlock_driver::io_error_with(
+                redlock_core::Problem::NoThread.cause(),
+            ));
         }
         if self.now() < self.state().backlog.resolver_away_until {
             self.state().backlog.unanswered_until = self.now() + RESOLVER_TIMEOUT;
@@ -85,7 +95,11 @@ impl World {
             backlog.unanswered_until = *now;
             return failed(UNKNOWN);
         }
-        let usual = Ipv4Addr::from_bits(if backlog.rotates_addresses { *now as u32 } else { 0 });
+        let usual = Ipv4Addr::from_bits(if backlog.rotates_addresses {
+            *now as u32
+        } else {
+            0
+        });
         Ok(vec![(backlog.moved_to.unwrap_or(usual), 0).into()])
     }
 
@@ -103,7 +117,9 @@ impl World {
 
     /// Takes as long as a TLS handshake. The server does its part also if the client has given up by then.
     pub(super) async fn shake_hands(&self, client: usize, server: usize) {
-        let Some(cost) = self.scenario.slowness.handshake else { return };
+        let Some(cost) = self.scenario.slowness.handshake else {
+            return;
+        };
         let distance = self.scenario.clients[client].distances[server];
         pause(distance).await;
         let done_at = self.state().queue_handshake(client, server, cost);
@@ -113,7 +129,12 @@ impl World {
 
 impl State {
     /// Returns when the server begins with a command that would arrive at `at` on a link without a rate.
-    pub(super) fn behind_backlog(&mut self, link: usize, words: &[String], mut at: Millis) -> Millis {
+    pub(super) fn behind_backlog(
+        &mut self,
+        link: usize,
+        words: &[String],
+        mut at: Millis,
+    ) -> Millis {
         let (client, server) = (self.links[link].client, self.links[link].server);
         if let Some(rate) = self.scenario.slowness.rate {
             let bytes: usize = words.iter().map(String::len).sum();
@@ -126,8 +147,14 @@ impl State {
 
     /// Drops the tracking connections of a client without telling it, as a firewall does with idle ones.
     pub(crate) fn forget_tracking_links(&mut self, client: usize) {
-        self.note(format_args!("FAULT the tracking connections of client {client} are forgotten"));
-        for link in self.links.iter_mut().filter(|it| it.client == client && it.kind == LinkKind::Tracking) {
+        self.note(format_args!(
+            "FAULT the tracking connections of client {client} are forgotten"
+        ));
+        for link in self
+            .links
+            .iter_mut()
+            .filter(|it| it.client == client && it.kind == LinkKind::Tracking)
+        {
             (link.is_silent, link.is_cut) = (true, true);
         }
     }
@@ -137,14 +164,26 @@ impl State {
         let free_at = self.backlog.busy_until.get(&server).copied().unwrap_or(0);
         let begin = free_at.max(self.servers[server].frozen_until);
         if begin <= self.now {
-            self.backlog.handshakes.retain(|(_, other), _| *other != server);
+            self.backlog
+                .handshakes
+                .retain(|(_, other), _| *other != server);
         }
         let done_at = begin.max(self.now) + cost;
         self.backlog.busy_until.insert(server, done_at);
-        self.backlog.last_handshake.insert((client, server), (self.now, done_at));
-        let count = *self.backlog.handshakes.entry((client, server)).and_modify(|it| *it += 1).or_insert(1);
-        self.note(format_args!("    client {client} node {server}: handshake until {done_at}"));
-        let message = format_args!("client {client} begins handshake {count} while node {server} is behind");
+        self.backlog
+            .last_handshake
+            .insert((client, server), (self.now, done_at));
+        let count = *self
+            .backlog
+            .handshakes
+            .entry((client, server))
+            .and_modify(|it| *it += 1)
+            .or_insert(1);
+        self.note(format_args!(
+            "    client {client} node {server}: handshake until {done_at}"
+        ));
+        let message =
+            format_args!("client {client} begins handshake {count} while node {server} is behind");
         self.require("overrun", count <= MOST_HANDSHAKES, message);
         done_at
     }

@@ -20,9 +20,17 @@ struct Open {
 }
 
 impl Socket {
-    pub(super) fn open(world: &World, client: usize, server: usize, kind: LinkKind) -> io::Result<Self> {
+    pub(super) fn open(
+        world: &World,
+        client: usize,
+        server: usize,
+        kind: LinkKind,
+    ) -> io::Result<Self> {
         let link = world.state().open(client, server, kind)?;
-        Ok(Self(Arc::new(Open { world: world.clone(), link })))
+        Ok(Self(Arc::new(Open {
+            world: world.clone(),
+            link,
+        })))
     }
 
     pub(super) fn is_reset(&self) -> bool {
@@ -31,7 +39,11 @@ impl Socket {
 }
 
 impl AsyncRead for Socket {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, room: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        room: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let state = &mut *self.0.world.state();
         let link = &mut state.links[self.0.link];
         let mut count = link.unread.len().min(room.remaining());
@@ -54,7 +66,11 @@ impl AsyncRead for Socket {
 }
 
 impl AsyncWrite for Socket {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         let mut state = self.0.world.state();
         if state.links[self.0.link].is_reset {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));

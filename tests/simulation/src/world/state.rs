@@ -117,8 +117,14 @@ impl State {
             None => (0, scenario.nodes),
         };
         let server = |number| match scenario.sentinels {
-            Some(_) if number == FORMER => Server { read_only_until: Millis::MAX, ..Server::default() },
-            Some(_) if number > FORMER => Server { sentinel: Some(Sentinel::default()), ..Server::default() },
+            Some(_) if number == FORMER => Server {
+                read_only_until: Millis::MAX,
+                ..Server::default()
+            },
+            Some(_) if number > FORMER => Server {
+                sentinel: Some(Sentinel::default()),
+                ..Server::default()
+            },
             _ => Server::default(),
         };
         Self {
@@ -135,7 +141,10 @@ impl State {
             partitioned_until: vec![vec![0; servers]; scenario.clients.len()],
             links: Vec::new(),
             history: History::default(),
-            report: Report { trace: traces.then(|| scenario.to_string()), ..Report::default() },
+            report: Report {
+                trace: traces.then(|| scenario.to_string()),
+                ..Report::default()
+            },
             closed_at: vec![None; scenario.clients.len()],
             tasks: 0,
             has_faults: true,
@@ -158,14 +167,21 @@ impl State {
 
     /// Adds a line to the trace.
     pub(crate) fn note(&mut self, line: fmt::Arguments<'_>) {
-        if let Some(trace) = self.report.trace.as_mut().filter(|_| self.now <= self.traces_until) {
+        if let Some(trace) = self
+            .report
+            .trace
+            .as_mut()
+            .filter(|_| self.now <= self.traces_until)
+        {
             writeln!(trace, "{:>7} ms  {line}", self.now).unwrap();
         }
     }
 
     pub(super) fn note_link(&mut self, link: usize, line: fmt::Arguments<'_>) {
         let Link { client, server, .. } = self.links[link];
-        self.note(format_args!("    client {client} node {server} #{link}: {line}"));
+        self.note(format_args!(
+            "    client {client} node {server} #{link}: {line}"
+        ));
     }
 
     pub(crate) fn count(&mut self, name: &'static str) {
@@ -173,7 +189,12 @@ impl State {
     }
 
     /// Fails the run unless the condition `holds`.
-    pub(crate) fn require(&mut self, check: &'static str, holds: bool, otherwise: fmt::Arguments<'_>) {
+    pub(crate) fn require(
+        &mut self,
+        check: &'static str,
+        holds: bool,
+        otherwise: fmt::Arguments<'_>,
+    ) {
         if !holds && self.report.violation.is_none() {
             self.note(format_args!("VIOLATION of {check}: {otherwise}"));
             // A command is checked before it gets its line.
@@ -197,14 +218,19 @@ impl State {
 
     /// Returns where a node has this key: in its primary, and with `replicas` in the replica of that.
     pub(crate) fn copies(&self, node: usize, key: &str) -> impl Iterator<Item = &MemoryNode> {
-        let replica =
-            self.scenario.has_replicas.then(|| self.servers[self.shard_with(node, key)].replica.keys());
+        let replica = self
+            .scenario
+            .has_replicas
+            .then(|| self.servers[self.shard_with(node, key)].replica.keys());
         [&self.servers[node].memory].into_iter().chain(replica)
     }
 
     pub(crate) fn lock_in(&self, memory: &MemoryNode, resource: &str) -> Option<(Token, Millis)> {
-        let token = parse_token(memory.get(self.instant(), resource)?).expect("a lock holds a token");
-        let Pttl::Expires(left) = memory.pttl(self.instant(), resource) else { panic!("a lock expires") };
+        let token =
+            parse_token(memory.get(self.instant(), resource)?).expect("a lock holds a token");
+        let Pttl::Expires(left) = memory.pttl(self.instant(), resource) else {
+            panic!("a lock expires")
+        };
         Some((token, self.now + millis(left)))
     }
 
@@ -219,12 +245,18 @@ impl State {
     }
 
     pub(crate) fn count_nodes(&self, counts: impl Fn(usize) -> bool) -> usize {
-        (0..self.scenario.nodes).filter(|node| counts(*node)).count()
+        (0..self.scenario.nodes)
+            .filter(|node| counts(*node))
+            .count()
     }
 
     pub(super) fn disturb(&mut self, client: usize, node: usize, until: Millis) {
         // The fault of a sentinel delays the calls to its primary.
-        let node = if self.servers[node].sentinel.is_some() { 0 } else { node };
+        let node = if self.servers[node].sentinel.is_some() {
+            0
+        } else {
+            node
+        };
         let known = &mut self.disturbed_until[client][node];
         *known = (until + RECOVERY + self.scenario.timeout).max(*known);
         self.trouble(until + BACKGROUND_PAUSE);
@@ -237,7 +269,10 @@ impl State {
     }
 
     pub(super) fn schedule(&mut self, at: Millis, event: Event) {
-        if self.events.first_key_value().is_none_or(|((first, _), _)| at < *first)
+        if self
+            .events
+            .first_key_value()
+            .is_none_or(|((first, _), _)| at < *first)
             && let Some(network) = self.network.take()
         {
             network.wake();

@@ -33,24 +33,40 @@ impl Cluster {
         for (shard, replica) in this.shards().iter().zip(this.replicas()) {
             replica.ask::<()>(cmd("CLUSTER").arg("REPLICATE").arg(id(shard)));
         }
-        this.replicas().iter().for_each(|replica| this.wait_for_replica(replica));
+        this.replicas()
+            .iter()
+            .for_each(|replica| this.wait_for_replica(replica));
         this
     }
 
     #[track_caller]
-    #[allow(clippy::needless_collect, reason = "all of them are started before the first one is waited for")]
+    #[allow(
+        clippy::needless_collect,
+        reason = "all of them are started before the first one is waited for"
+    )]
     fn launch(count: usize, configure: impl Fn(ServerBuilder) -> ServerBuilder + Sync) -> Self {
         let servers: Vec<Server> = thread::scope(|scope| {
-            let started: Vec<_> = (0..count).map(|_| scope.spawn(|| configure(member()).start())).collect();
-            started.into_iter().map(|server| server.join().expect("the server has started")).collect()
+            let started: Vec<_> = (0..count)
+                .map(|_| scope.spawn(|| configure(member()).start()))
+                .collect();
+            started
+                .into_iter()
+                .map(|server| server.join().expect("the server has started"))
+                .collect()
         });
         for (number, server) in servers.iter().enumerate() {
             // With different epochs, the shards need not resolve a conflict first.
             server.ask::<()>(cmd("CLUSTER").arg("SET-CONFIG-EPOCH").arg(number + 1));
             if let Some(slots) = SLOTS.get(number) {
-                server.ask::<()>(cmd("CLUSTER").arg("ADDSLOTS").arg(slots.clone().collect::<Vec<_>>()));
+                server.ask::<()>(
+                    cmd("CLUSTER")
+                        .arg("ADDSLOTS")
+                        .arg(slots.clone().collect::<Vec<_>>()),
+                );
             }
-            servers[..number].iter().for_each(|other| meet(server, other));
+            servers[..number]
+                .iter()
+                .for_each(|other| meet(server, other));
         }
         let this = Self { servers };
         this.wait_until_ready();
@@ -71,7 +87,9 @@ impl Cluster {
         wait_until("all servers know the replica", HANG_LIMIT, || {
             self.servers.iter().all(|server| {
                 let nodes: String = server.ask(cmd("CLUSTER").arg("NODES"));
-                nodes.lines().any(|line| line.starts_with(&id) && line.contains("slave "))
+                nodes
+                    .lines()
+                    .any(|line| line.starts_with(&id) && line.contains("slave "))
             })
         });
         self.wait_until_ready();
@@ -93,7 +111,11 @@ impl Cluster {
         self.servers.push(server);
         self.wait_until_ready();
         if let (Some(shard), Some(server)) = (shard, self.servers.last()) {
-            server.ask::<()>(cmd("CLUSTER").arg("REPLICATE").arg(id(&self.servers[shard])));
+            server.ask::<()>(
+                cmd("CLUSTER")
+                    .arg("REPLICATE")
+                    .arg(id(&self.servers[shard])),
+            );
             self.wait_for_replica(server);
         }
     }
@@ -103,7 +125,10 @@ impl Cluster {
         let server = self.servers.remove(server);
         for other in &self.servers {
             // From Redis 7.2 on, a server may have learned it from another, and then refuses the command.
-            let _ = cmd("CLUSTER").arg("FORGET").arg(id(&server)).exec(&mut other.connection());
+            let _ = cmd("CLUSTER")
+                .arg("FORGET")
+                .arg(id(&server))
+                .exec(&mut other.connection());
         }
         server.shut_down();
         self.wait_until_ready();
@@ -126,10 +151,27 @@ impl Cluster {
     }
 
     /// Begins to move the slot of `key` from one primary to another.
-    pub fn begin_migration<'a>(&self, key: &str, from: &'a Server, to: &'a Server) -> Migration<'a> {
+    pub fn begin_migration<'a>(
+        &self,
+        key: &str,
+        from: &'a Server,
+        to: &'a Server,
+    ) -> Migration<'a> {
         let slot = self.slot_of(key);
-        to.ask::<()>(cmd("CLUSTER").arg("SETSLOT").arg(slot).arg("IMPORTING").arg(id(from)));
-        from.ask::<()>(cmd("CLUSTER").arg("SETSLOT").arg(slot).arg("MIGRATING").arg(id(to)));
+        to.ask::<()>(
+            cmd("CLUSTER")
+                .arg("SETSLOT")
+                .arg(slot)
+                .arg("IMPORTING")
+                .arg(id(from)),
+        );
+        from.ask::<()>(
+            cmd("CLUSTER")
+                .arg("SETSLOT")
+                .arg(slot)
+                .arg("MIGRATING")
+                .arg(id(to)),
+        );
         Migration { slot, from, to }
     }
 
@@ -146,7 +188,10 @@ impl Cluster {
     /// The number of the shard that serves `key`, if no slot was moved.
     pub fn shard_of(&self, key: &str) -> usize {
         let slot = self.slot_of(key);
-        SLOTS.iter().position(|slots| slots.contains(&slot)).expect("every slot has a shard")
+        SLOTS
+            .iter()
+            .position(|slots| slots.contains(&slot))
+            .expect("every slot has a shard")
     }
 
     /// Moves the slot of `key`, which must be empty, to another shard, and tells all shards.
@@ -155,7 +200,13 @@ impl Cluster {
         let new_owner = id(&self.shards()[to]);
         // The new owner first, so that the slot always has one.
         for shard in std::iter::once(&self.shards()[to]).chain(self.shards()) {
-            shard.ask::<()>(cmd("CLUSTER").arg("SETSLOT").arg(slot).arg("NODE").arg(&new_owner));
+            shard.ask::<()>(
+                cmd("CLUSTER")
+                    .arg("SETSLOT")
+                    .arg(slot)
+                    .arg("NODE")
+                    .arg(&new_owner),
+            );
         }
     }
 
@@ -168,7 +219,10 @@ impl Cluster {
             let info: String = shard.ask(cmd("CLUSTER").arg("INFO"));
             let has = |line: &str| info.lines().any(|other| other.trim_end() == line);
             let nodes: String = shard.ask(cmd("CLUSTER").arg("NODES"));
-            let known = nodes.lines().filter(|line| !line.contains("handshake")).count();
+            let known = nodes
+                .lines()
+                .filter(|line| !line.contains("handshake"))
+                .count();
             has("cluster_state:ok") && has("cluster_slots_ok:16384") && known == self.servers.len()
         })
     }
@@ -187,11 +241,15 @@ impl Migration<'_> {
     pub fn move_keys(&self) {
         let password = self.to.config_get("requirepass");
         let login = (!password.is_empty()).then(|| vec!["AUTH", &password]);
-        while let Some(key) =
-            self.from.ask::<Vec<String>>(cmd("CLUSTER").arg("GETKEYSINSLOT").arg(self.slot).arg(1)).pop()
+        while let Some(key) = self
+            .from
+            .ask::<Vec<String>>(cmd("CLUSTER").arg("GETKEYSINSLOT").arg(self.slot).arg(1))
+            .pop()
         {
             self.from.ask::<()>(
-                cmd("MIGRATE").arg(("127.0.0.1", self.to.public_port(), key, 0, 60_000)).arg(&login),
+                cmd("MIGRATE")
+                    .arg(("127.0.0.1", self.to.public_port(), key, 0, 60_000))
+                    .arg(&login),
             );
             thread::sleep(Duration::from_millis(20));
         }
@@ -200,7 +258,11 @@ impl Migration<'_> {
     /// Gives the slot to the new primary, once it has all keys.
     pub fn finish(self) {
         let mut assign = cmd("CLUSTER");
-        assign.arg("SETSLOT").arg(self.slot).arg("NODE").arg(id(self.to));
+        assign
+            .arg("SETSLOT")
+            .arg(self.slot)
+            .arg("NODE")
+            .arg(id(self.to));
         self.to.ask::<()>(&assign);
         // A primary that learns of the loss of its last slot becomes a replica, and refuses the command.
         if let Err(error) = assign.exec(&mut self.from.connection()) {
@@ -214,7 +276,12 @@ fn id(server: &Server) -> String {
 }
 
 fn meet(server: &Server, other: &Server) {
-    server.ask::<()>(cmd("CLUSTER").arg("MEET").arg("127.0.0.1").arg(other.public_port()));
+    server.ask::<()>(
+        cmd("CLUSTER")
+            .arg("MEET")
+            .arg("127.0.0.1")
+            .arg(other.public_port()),
+    );
 }
 
 /// Shards talk to each other on a port that is 10000 higher. Before Redis 7 this cannot be changed.
@@ -246,7 +313,10 @@ mod tests {
         assert!(cluster.shards()[old].del("key"));
         cluster.move_slot_of("key", new);
         cluster.shards()[new].set("key", "value");
-        let moved = cmd("GET").arg("key").exec(&mut cluster.shards()[old].connection()).unwrap_err();
+        let moved = cmd("GET")
+            .arg("key")
+            .exec(&mut cluster.shards()[old].connection())
+            .unwrap_err();
         assert_eq!(moved.code(), Some("MOVED"));
     }
 }

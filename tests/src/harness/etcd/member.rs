@@ -20,7 +20,13 @@ pub(super) struct Member {
 
 impl Member {
     /// Creates the directory and the supervisor. `all` names all members, as `--initial-cluster` does.
-    pub(super) fn prepare(name: &str, port: u16, peer_url: &str, all: &str, options: &EtcdBuilder) -> Self {
+    pub(super) fn prepare(
+        name: &str,
+        port: u16,
+        peer_url: &str,
+        all: &str,
+        options: &EtcdBuilder,
+    ) -> Self {
         let dir = server_folder();
         let path = |name: &str| dir.join(name).display().to_string();
         let url = options.url(port);
@@ -41,7 +47,11 @@ impl Member {
         .collect();
         if options.tls.is_some() {
             arguments.push("--client-cert-auth".to_owned());
-            for (name, file) in [("--trusted-ca-file", CA), ("--cert-file", CERT), ("--key-file", KEY)] {
+            for (name, file) in [
+                ("--trusted-ca-file", CA),
+                ("--cert-file", CERT),
+                ("--key-file", KEY),
+            ] {
                 arguments.extend([name.to_owned(), path(file)]);
             }
         }
@@ -52,18 +62,29 @@ impl Member {
         for (file, content) in [CA, CERT, KEY].iter().zip(options.tls.iter().flatten()) {
             fs::write(dir.join(file), content).expect("the directory can be written");
         }
-        Self { port, peer_url: peer_url.to_owned(), dir, supervisor: Mutex::new(supervisor) }
+        Self {
+            port,
+            peer_url: peer_url.to_owned(),
+            dir,
+            supervisor: Mutex::new(supervisor),
+        }
     }
 
     pub(super) fn metric(&self, name: &str) -> u64 {
         let mut member = TcpStream::connect(("127.0.0.1", self.port)).expect("the member runs");
-        member.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").expect("the member reads");
+        member
+            .write_all(b"GET /metrics HTTP/1.0\r\n\r\n")
+            .expect("the member reads");
         let metrics = io::read_to_string(member).expect("the member replies");
-        let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
+        let value = metrics
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
         value.unwrap_or_else(|| panic!("etcd has no metric {name}"))
     }
 
     pub(super) fn supervisor(&self) -> MutexGuard<'_, Supervisor> {
-        self.supervisor.lock().unwrap_or_else(PoisonError::into_inner)
+        self.supervisor
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -88,13 +88,28 @@ impl EtcdCluster {
 
     fn prepare(count: usize, options: EtcdBuilder) -> Self {
         let ports: Vec<_> = (0..count).map(|_| [free_port(), free_port()]).collect();
-        let peers: Vec<_> = ports.iter().map(|[_, peer]| format!("http://127.0.0.1:{peer}")).collect();
-        let all = peers.iter().enumerate().map(|(number, url)| format!("m{number}={url}"));
+        let peers: Vec<_> = ports
+            .iter()
+            .map(|[_, peer]| format!("http://127.0.0.1:{peer}"))
+            .collect();
+        let all = peers
+            .iter()
+            .enumerate()
+            .map(|(number, url)| format!("m{number}={url}"));
         let all = all.collect::<Vec<_>>().join(",");
-        let members = ports.iter().zip(&peers).enumerate().map(|(number, ([port, _], peer_url))| {
-            Member::prepare(&format!("m{number}"), *port, peer_url, &all, &options)
-        });
-        Self { members: members.collect(), options, root: OnceLock::new() }
+        let members =
+            ports
+                .iter()
+                .zip(&peers)
+                .enumerate()
+                .map(|(number, ([port, _], peer_url))| {
+                    Member::prepare(&format!("m{number}"), *port, peer_url, &all, &options)
+                });
+        Self {
+            members: members.collect(),
+            options,
+            root: OnceLock::new(),
+        }
     }
 
     /// The program `etcdctl`.
@@ -104,16 +119,25 @@ impl EtcdCluster {
 
     /// The URLs of all members.
     pub fn urls(&self) -> Vec<String> {
-        self.members.iter().map(|member| self.options.url(member.port)).collect()
+        self.members
+            .iter()
+            .map(|member| self.options.url(member.port))
+            .collect()
     }
 
     /// The number of the member that leads, if the members that run agree on one.
     pub fn leader(&self) -> Option<usize> {
         // The fifth field says whether the member leads. A member that was deposed while it was frozen may still say so.
-        let leads =
-            |url: &String| self.ctl_at(url, &["endpoint", "status"]).split(", ").nth(4) == Some("true");
-        let leaders: Vec<_> =
-            self.urls().iter().enumerate().filter(|(_, url)| leads(url)).map(|(i, _)| i).collect();
+        let leads = |url: &String| {
+            self.ctl_at(url, &["endpoint", "status"]).split(", ").nth(4) == Some("true")
+        };
+        let leaders: Vec<_> = self
+            .urls()
+            .iter()
+            .enumerate()
+            .filter(|(_, url)| leads(url))
+            .map(|(i, _)| i)
+            .collect();
         <[usize; 1]>::try_from(leaders).ok().map(|[leader]| leader)
     }
 
@@ -153,15 +177,26 @@ impl EtcdCluster {
         // etcd refuses until all members have been connected for 5 s.
         wait_until("the member is accepted", HANG_LIMIT, || {
             let output = self.ctl(&["member", "add", &name, "--peer-urls", &peer_url]);
-            let value = output.lines().find_map(|line| line.strip_prefix("ETCD_INITIAL_CLUSTER="));
+            let value = output
+                .lines()
+                .find_map(|line| line.strip_prefix("ETCD_INITIAL_CLUSTER="));
             all = value.map(|value| value.trim_matches('"').to_owned());
             if all.is_none() {
                 thread::sleep(Duration::from_millis(500));
             }
             all.is_some()
         });
-        let options = self.options.clone().arg("--initial-cluster-state", "existing");
-        self.members.push(Member::prepare(&name, port, &peer_url, &all.unwrap_or_default(), &options));
+        let options = self
+            .options
+            .clone()
+            .arg("--initial-cluster-state", "existing");
+        self.members.push(Member::prepare(
+            &name,
+            port,
+            &peer_url,
+            &all.unwrap_or_default(),
+            &options,
+        ));
         self.restart(self.members.len() - 1);
         self.wait_until_ready();
     }
@@ -170,7 +205,9 @@ impl EtcdCluster {
     pub fn remove_member(&mut self, member: usize) {
         let (id, member) = (self.id(member), self.members.remove(member));
         wait_until("the member is removed", HANG_LIMIT, || {
-            let is_removed = self.ctl(&["member", "remove", &id]).contains("removed from cluster");
+            let is_removed = self
+                .ctl(&["member", "remove", &id])
+                .contains("removed from cluster");
             if !is_removed {
                 thread::sleep(Duration::from_millis(500));
             }
@@ -183,13 +220,17 @@ impl EtcdCluster {
     /// Replaces the files of [`EtcdBuilder::tls`] of a member.
     pub fn write_certificates(&self, member: usize, authority: &str, certificate: &str, key: &str) {
         for (file, content) in [(CA, authority), (CERT, certificate), (KEY, key)] {
-            fs::write(self.members[member].dir.join(file), content).expect("the directory can be written");
+            fs::write(self.members[member].dir.join(file), content)
+                .expect("the directory can be written");
         }
     }
 
     /// Stops a member (`SIGSTOP`). The system still accepts connections for it.
     pub fn freeze(&self, member: usize) {
-        assert!(self.members[member].supervisor().freeze(), "member {member} does not run");
+        assert!(
+            self.members[member].supervisor().freeze(),
+            "member {member} does not run"
+        );
     }
 
     /// Continues a frozen member (`SIGCONT`).
@@ -244,14 +285,29 @@ impl EtcdCluster {
     /// # Panics
     /// If the backup cannot be read.
     pub fn restore(&self, backup: &Path) {
-        let [member] = &self.members[..] else { panic!("only a cluster with one member can be restored") };
+        let [member] = &self.members[..] else {
+            panic!("only a cluster with one member can be restored")
+        };
         self.kill(0);
         let data = member.dir.join("data");
         fs::remove_dir_all(&data).expect("the data can be deleted");
         let all = format!("m0={}", member.peer_url);
         let [backup, dir] = [backup, &data].map(|path| path.display().to_string());
-        let restore = ["snapshot", "restore", &backup, "--data-dir", &dir, "--name", "m0"];
-        let cluster = ["--initial-cluster", &all, "--initial-advertise-peer-urls", &member.peer_url];
+        let restore = [
+            "snapshot",
+            "restore",
+            &backup,
+            "--data-dir",
+            &dir,
+            "--name",
+            "m0",
+        ];
+        let cluster = [
+            "--initial-cluster",
+            &all,
+            "--initial-advertise-peer-urls",
+            &member.peer_url,
+        ];
         let output = self.ctl(&[&restore[..], &cluster].concat());
         assert!(data.exists(), "the backup was not restored: {output}");
         self.restart(0);
@@ -265,7 +321,11 @@ impl EtcdCluster {
 
     fn id(&self, member: usize) -> String {
         let status = self.ctl_at(&self.urls()[member], &["endpoint", "status"]);
-        status.split(", ").nth(1).unwrap_or_else(|| panic!("no id in {status:?}")).to_owned()
+        status
+            .split(", ")
+            .nth(1)
+            .unwrap_or_else(|| panic!("no id in {status:?}"))
+            .to_owned()
     }
 
     fn ctl_at(&self, urls: &str, arguments: &[&str]) -> String {
@@ -280,21 +340,33 @@ impl EtcdCluster {
                 command.arg(name).arg(self.members[0].dir.join(file));
             }
         }
-        let output = command.args(arguments).output().expect("`etcdctl` can be run");
-        [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat()
+        let output = command
+            .args(arguments)
+            .output()
+            .expect("`etcdctl` can be run");
+        [output.stdout, output.stderr]
+            .map(|text| String::from_utf8_lossy(&text).into_owned())
+            .concat()
     }
 
     /// Waits until all members reply. Returns the end of a log if that fails.
     fn wait(&self) -> Result<(), String> {
         let watch = Stopwatch::start();
         loop {
-            let healthy = self.ctl(&["endpoint", "health"]).matches("is healthy").count();
+            let healthy = self
+                .ctl(&["endpoint", "health"])
+                .matches("is healthy")
+                .count();
             if healthy == self.members.len() {
                 return Ok(());
             }
-            let ended = self.members.iter().find(|member| !member.supervisor().is_alive());
+            let ended = self
+                .members
+                .iter()
+                .find(|member| !member.supervisor().is_alive());
             if ended.is_some() || watch.elapsed() > HANG_LIMIT {
-                let log = fs::read(ended.unwrap_or(&self.members[0]).dir.join("log")).unwrap_or_default();
+                let log =
+                    fs::read(ended.unwrap_or(&self.members[0]).dir.join("log")).unwrap_or_default();
                 return Err(tail(&String::from_utf8_lossy(&log)));
             }
             thread::sleep(Duration::from_millis(50));
@@ -304,7 +376,10 @@ impl EtcdCluster {
 
 impl EtcdBuilder {
     fn url(&self, port: u16) -> String {
-        format!("{}://127.0.0.1:{port}", if self.tls.is_some() { "https" } else { "http" })
+        format!(
+            "{}://127.0.0.1:{port}",
+            if self.tls.is_some() { "https" } else { "http" }
+        )
     }
 }
 

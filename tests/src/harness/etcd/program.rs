@@ -9,13 +9,18 @@ use crate::harness::server::on_the_path_or_fetched;
 
 /// The server that the environment names, the one on the `PATH`, or the one that `cargo xtask check` has fetched.
 pub(super) fn server() -> OsString {
-    env::var_os(VARIABLE).unwrap_or_else(|| on_the_path_or_fetched("etcd", "debian-etcd/usr/bin/etcd"))
+    env::var_os(VARIABLE)
+        .unwrap_or_else(|| on_the_path_or_fetched("etcd", "debian-etcd/usr/bin/etcd"))
 }
 
 /// The `etcdctl` beside the server, or the one on the `PATH`.
 pub(super) fn client() -> OsString {
     let beside = PathBuf::from(server()).with_file_name("etcdctl");
-    if beside.exists() { beside.into_os_string() } else { "etcdctl".into() }
+    if beside.exists() {
+        beside.into_os_string()
+    } else {
+        "etcdctl".into()
+    }
 }
 
 /// # Panics

@@ -39,14 +39,23 @@ impl EtcdProxy {
             let mut supervisor = Supervisor::new(&dir, &program::server(), &arguments);
             supervisor.start();
             wait_until("the proxy replies or ends", HANG_LIMIT, || {
-                !supervisor.is_alive() || cluster.ctl_at(&address, &["lease", "list"]).starts_with("found")
+                !supervisor.is_alive()
+                    || cluster
+                        .ctl_at(&address, &["lease", "list"])
+                        .starts_with("found")
             });
             if supervisor.is_alive() {
-                return Self { address, _supervisor: supervisor };
+                return Self {
+                    address,
+                    _supervisor: supervisor,
+                };
             }
             log = fs::read_to_string(dir.join("log")).unwrap_or_default();
         }
-        panic!("the proxy did not start; the end of its log:\n{}", tail(&log));
+        panic!(
+            "the proxy did not start; the end of its log:\n{}",
+            tail(&log)
+        );
     }
 
     /// Returns its host and port.

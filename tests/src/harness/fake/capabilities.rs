@@ -22,17 +22,34 @@ pub struct Capabilities {
 
 impl Capabilities {
     /// Servers that compare in scripts only.
-    pub const OLD: Self = Self { set_ifeq: false, delifeq: false, delex: false, scripts: true };
+    pub const OLD: Self = Self {
+        set_ifeq: false,
+        delifeq: false,
+        delex: false,
+        scripts: true,
+    };
     /// Valkey 8.1.
-    pub const VALKEY_8_1: Self = Self { set_ifeq: true, ..Self::OLD };
+    pub const VALKEY_8_1: Self = Self {
+        set_ifeq: true,
+        ..Self::OLD
+    };
     /// Valkey from 9.0 on.
-    pub const VALKEY_9: Self = Self { delifeq: true, ..Self::VALKEY_8_1 };
+    pub const VALKEY_9: Self = Self {
+        delifeq: true,
+        ..Self::VALKEY_8_1
+    };
     /// Redis from 8.4 on.
-    pub const REDIS_8_4: Self = Self { delex: true, ..Self::VALKEY_8_1 };
+    pub const REDIS_8_4: Self = Self {
+        delex: true,
+        ..Self::VALKEY_8_1
+    };
 
     /// The same without the right to use scripts.
     pub const fn without_scripts(self) -> Self {
-        Self { scripts: false, ..self }
+        Self {
+            scripts: false,
+            ..self
+        }
     }
 
     /// Whether leases can be released without scripts.
@@ -51,7 +68,10 @@ impl Capabilities {
         let key = unique("capabilities");
         let mut connection = primary.connection();
         let mut supports = |name: &str, arguments: &[&str]| {
-            let tried = cmd(name).arg(&key).arg(arguments).query::<Option<i64>>(&mut connection);
+            let tried = cmd(name)
+                .arg(&key)
+                .arg(arguments)
+                .query::<Option<i64>>(&mut connection);
             match tried {
                 Ok(reply) => {
                     assert!(matches!(reply, None | Some(0)), "{name}: {reply:?}");
@@ -60,7 +80,10 @@ impl Capabilities {
                 Err(error) => {
                     let expected = ["unknown command", "syntax error"];
                     let text = error.to_string();
-                    assert!(expected.iter().any(|expected| text.contains(expected)), "{name}: {text}");
+                    assert!(
+                        expected.iter().any(|expected| text.contains(expected)),
+                        "{name}: {text}"
+                    );
                     false
                 }
             }
@@ -82,8 +105,10 @@ impl fmt::Display for Capabilities {
             (self.delex, "DELEX"),
             (self.scripts, "scripts"),
         ];
-        let supported: Vec<_> =
-            all.into_iter().filter_map(|(supported, name)| supported.then_some(name)).collect();
+        let supported: Vec<_> = all
+            .into_iter()
+            .filter_map(|(supported, name)| supported.then_some(name))
+            .collect();
         f.write_str(&supported.join(", "))
     }
 }
@@ -95,10 +120,15 @@ mod tests {
 
     #[test]
     fn detection_leaves_no_key() {
-        let [primary] = &shared_primaries(1)[..] else { panic!("one node") };
+        let [primary] = &shared_primaries(1)[..] else {
+            panic!("one node")
+        };
         let capabilities = Capabilities::detect(primary);
         println!("the server under test has {capabilities}");
-        assert!(!capabilities.delifeq && !capabilities.delex || capabilities.set_ifeq, "{capabilities}");
+        assert!(
+            !capabilities.delifeq && !capabilities.delex || capabilities.set_ifeq,
+            "{capabilities}"
+        );
         assert!(primary.keys_matching("capabilities*").is_empty());
     }
 }

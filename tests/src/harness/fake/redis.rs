@@ -32,8 +32,13 @@ impl FakeRedis {
 
     /// The same, with another way to refuse unsupported commands. `None` is the way of Redis.
     pub fn refusing(capabilities: Capabilities, refusal: Option<Refusal>) -> Self {
-        let state =
-            State { capabilities, refusal, keys: BTreeMap::new(), calls: Vec::new(), closed_up_to: 0 };
+        let state = State {
+            capabilities,
+            refusal,
+            keys: BTreeMap::new(),
+            calls: Vec::new(),
+            closed_up_to: 0,
+        };
         let state = Arc::new(Mutex::new(state));
         let shared = Arc::clone(&state);
         let server = FakeServer::with_handler_for_all(move |connection, words| {
@@ -41,7 +46,10 @@ impl FakeRedis {
             if connection <= state.closed_up_to {
                 return FakeReply::BytesThenClose(Vec::new());
             }
-            let words: Vec<_> = words.iter().map(|word| String::from_utf8_lossy(word)).collect();
+            let words: Vec<_> = words
+                .iter()
+                .map(|word| String::from_utf8_lossy(word))
+                .collect();
             let words: Vec<&str> = words.iter().map(AsRef::as_ref).collect();
             state.calls.push(words[0].to_owned());
             let reply = state.reply(&words);
@@ -81,12 +89,19 @@ impl FakeRedis {
 }
 
 fn is_refusal(reply: &str) -> bool {
-    ["-ERR unknown command", "-ERR syntax error", "-NOPERM"].iter().any(|refusal| reply.starts_with(refusal))
+    ["-ERR unknown command", "-ERR syntax error", "-NOPERM"]
+        .iter()
+        .any(|refusal| reply.starts_with(refusal))
 }
 
 impl State {
     fn reply(&mut self, words: &[&str]) -> String {
-        let Capabilities { set_ifeq, delifeq, delex, scripts } = self.capabilities;
+        let Capabilities {
+            set_ifeq,
+            delifeq,
+            delex,
+            scripts,
+        } = self.capabilities;
         match *words {
             ["SET", key, token, "NX", "PX", _] => {
                 if self.keys.contains_key(key) {
@@ -97,10 +112,17 @@ impl State {
             }
             ["SET", key, token, "IFEQ", held, "PX", _] if set_ifeq => {
                 assert_eq!(token, held, "an extension keeps the token");
-                if self.holds(key, held) { "+OK\r\n" } else { "$-1\r\n" }.to_owned()
+                if self.holds(key, held) {
+                    "+OK\r\n"
+                } else {
+                    "$-1\r\n"
+                }
+                .to_owned()
             }
             ["SET", ..] => "-ERR syntax error\r\n".to_owned(),
-            ["DELIFEQ"] if delifeq => "-ERR wrong number of arguments for 'delifeq' command\r\n".to_owned(),
+            ["DELIFEQ"] if delifeq => {
+                "-ERR wrong number of arguments for 'delifeq' command\r\n".to_owned()
+            }
             ["DELIFEQ", key, token] if delifeq => self.delete(key, token),
             ["DELEX", key, "IFEQ", token] if delex => self.delete(key, token),
             ["EVALSHA" | "EVAL", ..] if !scripts => {
@@ -114,7 +136,9 @@ impl State {
                 format!(":{}\r\n", u8::from(self.holds(key, token)))
             }
             [name, ref arguments @ ..] => {
-                format!("-ERR unknown command '{name}', with args beginning with: {arguments:?}\r\n")
+                format!(
+                    "-ERR unknown command '{name}', with args beginning with: {arguments:?}\r\n"
+                )
             }
             [] => "-ERR empty command\r\n".to_owned(),
         }
@@ -143,23 +167,53 @@ mod tests {
     fn server_supports_what_its_capabilities_say() {
         let server = FakeRedis::start(Capabilities::VALKEY_9);
         // Without the `CLIENT` commands with which the `redis` crate introduces itself.
-        let calls = || server.calls().into_iter().filter(|name| name != "CLIENT").count();
+        let calls = || {
+            server
+                .calls()
+                .into_iter()
+                .filter(|name| name != "CLIENT")
+                .count()
+        };
         let ask = |words: &[&str]| {
-            let mut connection = Client::open(server.url()).unwrap().get_connection().unwrap();
-            cmd(words[0]).arg(&words[1..]).query::<Value>(&mut connection)
+            let mut connection = Client::open(server.url())
+                .unwrap()
+                .get_connection()
+                .unwrap();
+            cmd(words[0])
+                .arg(&words[1..])
+                .query::<Value>(&mut connection)
         };
         let set = ["SET", "k", "t", "NX", "PX", "1"];
         assert_eq!(ask(&set), Ok(Value::Okay));
         assert_eq!(ask(&set), Ok(Value::Nil));
-        assert_eq!(ask(&["SET", "k", "t", "IFEQ", "t", "PX", "1"]), Ok(Value::Okay));
-        assert_eq!(ask(&["SET", "other", "t", "IFEQ", "t", "PX", "1"]), Ok(Value::Nil));
-        assert!(ask(&["DELEX", "k", "IFEQ", "t"]).unwrap_err().to_string().contains("unknown command"));
+        assert_eq!(
+            ask(&["SET", "k", "t", "IFEQ", "t", "PX", "1"]),
+            Ok(Value::Okay)
+        );
+        assert_eq!(
+            ask(&["SET", "other", "t", "IFEQ", "t", "PX", "1"]),
+            Ok(Value::Nil)
+        );
+        assert!(
+            ask(&["DELEX", "k", "IFEQ", "t"])
+                .unwrap_err()
+                .to_string()
+                .contains("unknown command")
+        );
         assert_eq!(server.keys(), ["k"]);
         assert_eq!(ask(&["DELIFEQ", "k", "other"]), Ok(Value::Int(0)));
 
         server.fail_over_to(Capabilities::OLD.without_scripts());
-        assert!(ask(&["DELIFEQ", "k", "t"]).unwrap_err().to_string().contains("unknown command"));
-        assert_eq!(ask(&["EVALSHA", "x", "1", "k", "t"]).unwrap_err().code(), Some("NOPERM"));
+        assert!(
+            ask(&["DELIFEQ", "k", "t"])
+                .unwrap_err()
+                .to_string()
+                .contains("unknown command")
+        );
+        assert_eq!(
+            ask(&["EVALSHA", "x", "1", "k", "t"]).unwrap_err().code(),
+            Some("NOPERM")
+        );
         assert_eq!(server.keys(), ["k"]);
         assert_eq!(calls(), 8);
     }

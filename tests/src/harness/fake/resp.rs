@@ -24,11 +24,17 @@ pub(super) fn encode_resp2(value: &Value) -> Vec<u8> {
         Value::BulkString(bytes) => bulk_bytes(bytes),
         Value::Array(values) => {
             let header = format!("*{}\r\n", values.len()).into_bytes();
-            header.into_iter().chain(values.iter().flat_map(encode_resp2)).collect()
+            header
+                .into_iter()
+                .chain(values.iter().flat_map(encode_resp2))
+                .collect()
         }
-        Value::ServerError(error) => {
-            format!("-{} {}\r\n", error.code(), error.details().unwrap_or_default()).into_bytes()
-        }
+        Value::ServerError(error) => format!(
+            "-{} {}\r\n",
+            error.code(),
+            error.details().unwrap_or_default()
+        )
+        .into_bytes(),
         other => panic!("no reply of RESP2: {other:?}"),
     }
 }
@@ -64,8 +70,13 @@ pub(super) fn read_reply(source: &mut impl BufRead) -> Option<Vec<u8>> {
         let line = reply[start..].strip_suffix(b"\r\n")?;
         let (&kind, rest) = line.split_first()?;
         // A length of -1 means nil.
-        let length =
-            || std::str::from_utf8(rest).ok()?.parse::<i64>().ok().map(|length| length.max(0) as usize);
+        let length = || {
+            std::str::from_utf8(rest)
+                .ok()?
+                .parse::<i64>()
+                .ok()
+                .map(|length| length.max(0) as usize)
+        };
         missing -= 1;
         match kind {
             b'$' | b'!' | b'=' if rest != b"-1" => {
@@ -87,7 +98,10 @@ pub(super) fn read_reply(source: &mut impl BufRead) -> Option<Vec<u8>> {
 /// Decodes a reply that is a text, in RESP2 or RESP3.
 pub(super) fn text_of(reply: &[u8]) -> String {
     let text = String::from_utf8_lossy(reply);
-    let body = text.split_once("\r\n").map_or("", |(_, body)| body).trim_end_matches("\r\n");
+    let body = text
+        .split_once("\r\n")
+        .map_or("", |(_, body)| body)
+        .trim_end_matches("\r\n");
     // RESP3 puts the format in front.
     body.strip_prefix("txt:").unwrap_or(body).to_owned()
 }
@@ -112,7 +126,11 @@ mod tests {
         let stream = replies.concat();
         let mut source = stream.as_bytes();
         for reply in replies {
-            assert_eq!(read_reply(&mut source).as_deref(), Some(reply.as_bytes()), "{reply:?}");
+            assert_eq!(
+                read_reply(&mut source).as_deref(),
+                Some(reply.as_bytes()),
+                "{reply:?}"
+            );
         }
         assert_eq!(read_reply(&mut source), None);
         assert_eq!(read_reply(&mut &b"$4\r\nab"[..]), None);

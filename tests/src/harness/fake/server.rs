@@ -48,10 +48,16 @@ impl FakeServer {
 
     /// Replies to `INFO` and `TIME` only, like a persistent server that has been up for long and whose clock is ahead
     /// by this much.
-    #[expect(clippy::disallowed_methods, reason = "the clock of a server is a wall clock")]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the clock of a server is a wall clock"
+    )]
     pub fn with_clock_ahead(by: Duration) -> Self {
         Self::with_handler(move |_, words| {
-            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default() + by;
+            let now = SystemTime::now()
+                .duration_since(UNIX_EPOCH)
+                .unwrap_or_default()
+                + by;
             let (seconds, micros) = (now.as_secs().to_string(), now.subsec_micros().to_string());
             let name = words.first().map(|name| name.to_ascii_uppercase());
             let reply = match name.as_deref() {
@@ -72,14 +78,20 @@ impl FakeServer {
     ) -> Self {
         let (address, mut connections) = (primary.url(), BTreeMap::new());
         Self::with_handler(move |number, words| {
-            let texts: Vec<_> = words.iter().map(|word| String::from_utf8_lossy(word)).collect();
+            let texts: Vec<_> = words
+                .iter()
+                .map(|word| String::from_utf8_lossy(word))
+                .collect();
             let texts: Vec<&str> = texts.iter().map(AsRef::as_ref).collect();
             if let Some(reply) = handler(&texts) {
                 return FakeReply::Bytes(reply.into_bytes());
             }
-            let connection = connections
-                .entry(number)
-                .or_insert_with(|| redis::Client::open(&*address).unwrap().get_connection().unwrap());
+            let connection = connections.entry(number).or_insert_with(|| {
+                redis::Client::open(&*address)
+                    .unwrap()
+                    .get_connection()
+                    .unwrap()
+            });
             let mut command = redis::Cmd::new();
             for word in words {
                 command.arg(word);
@@ -94,11 +106,15 @@ impl FakeServer {
 
     /// Replies with what `handler` returns. Its arguments are the number of the connection, from 1, and the words of
     /// the command. Only one connection calls it at a time.
-    pub fn with_handler(mut handler: impl FnMut(usize, &[Vec<u8>]) -> FakeReply + Send + 'static) -> Self {
+    pub fn with_handler(
+        mut handler: impl FnMut(usize, &[Vec<u8>]) -> FakeReply + Send + 'static,
+    ) -> Self {
         Self::with_handler_for_all(move |connection, words| {
             let name = words.first().map(|name| name.to_ascii_uppercase());
             match name.as_deref() {
-                Some(b"CLIENT" | b"HELLO") => FakeReply::Bytes(b"-ERR unknown command\r\n".to_vec()),
+                Some(b"CLIENT" | b"HELLO") => {
+                    FakeReply::Bytes(b"-ERR unknown command\r\n".to_vec())
+                }
                 _ => handler(connection, words),
             }
         })
@@ -116,10 +132,16 @@ impl FakeServer {
             for client in listener.incoming().flatten() {
                 let number = accepted.fetch_add(1, Ordering::Relaxed) + 1;
                 let handler = Arc::clone(&handler);
-                thread::spawn(move || serve(&client, |words| handler.lock().unwrap()(number, words)));
+                thread::spawn(move || {
+                    serve(&client, |words| handler.lock().unwrap()(number, words))
+                });
             }
         });
-        Self { address: format!("127.0.0.1:{port}"), error: Arc::default(), connections }
+        Self {
+            address: format!("127.0.0.1:{port}"),
+            error: Arc::default(),
+            connections,
+        }
     }
 
     /// The URL for clients.
@@ -165,25 +187,47 @@ mod tests {
     #[test]
     fn every_command_gets_the_error() {
         let server = FakeServer::with_error("OOM first");
-        let mut connection = redis::Client::open(server.url()).unwrap().get_connection().unwrap();
+        let mut connection = redis::Client::open(server.url())
+            .unwrap()
+            .get_connection()
+            .unwrap();
         for error in ["OOM first", "LOADING second"] {
             server.set_error(error);
-            let reply = redis::cmd("SET").arg("key").arg("value").exec(&mut connection).unwrap_err();
+            let reply = redis::cmd("SET")
+                .arg("key")
+                .arg("value")
+                .exec(&mut connection)
+                .unwrap_err();
             assert_eq!(reply.code(), error.split(' ').next());
         }
     }
 
     #[test]
     fn commands_without_a_fake_reply_reach_the_primary() {
-        let [primary] = &shared_primaries(1)[..] else { panic!("one node") };
-        let server = FakeServer::in_front_of(primary, |words| (words[0] == "INFO").then(|| bulk("role:x")));
-        let mut connection = redis::Client::open(server.url()).unwrap().get_connection().unwrap();
-        let mut ask = |words: &[&str]| redis::cmd(words[0]).arg(&words[1..]).query::<Value>(&mut connection);
+        let [primary] = &shared_primaries(1)[..] else {
+            panic!("one node")
+        };
+        let server = FakeServer::in_front_of(primary, |words| {
+            (words[0] == "INFO").then(|| bulk("role:x"))
+        });
+        let mut connection = redis::Client::open(server.url())
+            .unwrap()
+            .get_connection()
+            .unwrap();
+        let mut ask = |words: &[&str]| {
+            redis::cmd(words[0])
+                .arg(&words[1..])
+                .query::<Value>(&mut connection)
+        };
         assert_eq!(ask(&["INFO"]), Ok(Value::BulkString(b"role:x".to_vec())));
         assert_eq!(ask(&["ECHO", "a"]), Ok(Value::BulkString(b"a".to_vec())));
         assert_eq!(
             ask(&["EVAL", "return {1, false, 'b'}", "0"]),
-            Ok(Value::Array(vec![Value::Int(1), Value::Nil, Value::BulkString(b"b".to_vec())]))
+            Ok(Value::Array(vec![
+                Value::Int(1),
+                Value::Nil,
+                Value::BulkString(b"b".to_vec())
+            ]))
         );
         assert_eq!(ask(&["NONE"]).unwrap_err().code(), Some("ERR"));
     }
@@ -194,7 +238,10 @@ mod tests {
             b"last" => FakeReply::BytesThenClose(b"+bye\r\n".to_vec()),
             key => FakeReply::Bytes([b"$3\r\n", &key[..3], b"\r\n"].concat()),
         });
-        let mut connection = redis::Client::open(server.url()).unwrap().get_connection().unwrap();
+        let mut connection = redis::Client::open(server.url())
+            .unwrap()
+            .get_connection()
+            .unwrap();
         let mut get = |key: &str| redis::cmd("GET").arg(key).query::<String>(&mut connection);
         assert_eq!(get("key").unwrap(), "key");
         assert_eq!(get("last").unwrap(), "bye");

@@ -106,14 +106,21 @@ impl ByteQueue {
             return Step::Wait;
         }
         // The end has its own time of arrival, and is delayed from then.
-        let Some(arrived) = self.queue.front().map(|(arrived, _)| *arrived).or(self.ended) else {
+        let Some(arrived) = self
+            .queue
+            .front()
+            .map(|(arrived, _)| *arrived)
+            .or(self.ended)
+        else {
             return Step::Wait;
         };
         let due = arrived + rules.delay;
         if due > now {
             return Step::WaitUntil(due);
         }
-        let Some((arrived, mut bytes)) = self.queue.pop_front() else { return Step::End };
+        let Some((arrived, mut bytes)) = self.queue.pop_front() else {
+            return Step::End;
+        };
         self.queued_bytes -= bytes.len();
         match &mut self.limit {
             Some((0, Cut::Reset)) => return Step::Reset,
@@ -157,9 +164,18 @@ mod tests {
     use super::*;
     use crate::harness::util::clock::now;
 
-    const OPEN: Rules = Rules { hold: false, delay: Duration::ZERO };
-    const HELD: Rules = Rules { hold: true, delay: Duration::ZERO };
-    const SLOW: Rules = Rules { hold: false, delay: Duration::from_secs(9) };
+    const OPEN: Rules = Rules {
+        hold: false,
+        delay: Duration::ZERO,
+    };
+    const HELD: Rules = Rules {
+        hold: true,
+        delay: Duration::ZERO,
+    };
+    const SLOW: Rules = Rules {
+        hold: false,
+        delay: Duration::from_secs(9),
+    };
 
     fn deliver(bytes: &[u8]) -> Step {
         Step::Deliver(bytes.to_vec())
@@ -237,7 +253,11 @@ mod tests {
             queue.limit(3, cut);
             queue.push(t, b"ab");
             assert_eq!(queue.next(t, OPEN), deliver(b"ab"));
-            assert_eq!(queue.next(t, OPEN), Step::Wait, "the cut comes at the next byte");
+            assert_eq!(
+                queue.next(t, OPEN),
+                Step::Wait,
+                "the cut comes at the next byte"
+            );
             queue.push(t, b"cde");
             assert_eq!(queue.next(t, HELD), Step::Wait);
             assert_eq!(queue.next(t, OPEN), deliver(b"c"));

@@ -47,7 +47,12 @@ impl Relay {
             let shared = Arc::clone(&shared);
             move || accept(&listener, &shared)
         });
-        Self { port, address: format!("127.0.0.1:{port}"), shared, accepting: Some(accepting) }
+        Self {
+            port,
+            address: format!("127.0.0.1:{port}"),
+            shared,
+            accepting: Some(accepting),
+        }
     }
 
     /// The address for clients: `127.0.0.1:port`.
@@ -92,17 +97,23 @@ impl Relay {
     ///
     /// A port that arrives in two pieces is not replaced. A sentinel writes each of its short replies at once.
     pub fn replace_port(&self, old: u16, new: u16) {
-        self.shared.change(|state| state.ports.push([old, new].map(|port| port.to_string().into_bytes())));
+        self.shared.change(|state| {
+            state
+                .ports
+                .push([old, new].map(|port| port.to_string().into_bytes()))
+        });
     }
 
     /// Holds requests back. Switched off, it delivers them in order.
     pub fn hold_requests(&self, on: bool) {
-        self.shared.change(|state| state.rules_mut(Direction::Requests).hold = on);
+        self.shared
+            .change(|state| state.rules_mut(Direction::Requests).hold = on);
     }
 
     /// Holds replies back. Switched off, it delivers them in order.
     pub fn hold_replies(&self, on: bool) {
-        self.shared.change(|state| state.rules_mut(Direction::Replies).hold = on);
+        self.shared
+            .change(|state| state.rules_mut(Direction::Replies).hold = on);
     }
 
     /// Discards replies, including those that the relay holds.
@@ -115,12 +126,14 @@ impl Relay {
 
     /// Delays requests. Zero switches it off and delivers waiting requests at once.
     pub fn delay_requests(&self, delay: Duration) {
-        self.shared.change(|state| state.rules_mut(Direction::Requests).delay = delay);
+        self.shared
+            .change(|state| state.rules_mut(Direction::Requests).delay = delay);
     }
 
     /// Delays replies. Zero switches it off and delivers waiting replies at once.
     pub fn delay_replies(&self, delay: Duration) {
-        self.shared.change(|state| state.rules_mut(Direction::Replies).delay = delay);
+        self.shared
+            .change(|state| state.rules_mut(Direction::Replies).delay = delay);
     }
 
     /// Closes new connections at once.
@@ -143,12 +156,14 @@ impl Relay {
 
     /// Delivers this many more bytes of requests on each open connection, and cuts it at the next byte.
     pub fn cut_requests_after(&self, bytes: usize, cut: Cut) {
-        self.shared.change(|state| state.limit_all(Direction::Requests, bytes, cut));
+        self.shared
+            .change(|state| state.limit_all(Direction::Requests, bytes, cut));
     }
 
     /// The same for replies.
     pub fn cut_replies_after(&self, bytes: usize, cut: Cut) {
-        self.shared.change(|state| state.limit_all(Direction::Replies, bytes, cut));
+        self.shared
+            .change(|state| state.limit_all(Direction::Replies, bytes, cut));
     }
 
     /// Closes all connections on both sides at once, and discards the bytes that are held or delayed.
@@ -179,7 +194,9 @@ fn accept(listener: &TcpListener, shared: &Arc<Shared>) {
         serving.retain(|thread| !thread.is_finished());
         if let Some(id) = shared.accepted(&client) {
             let shared = Arc::clone(shared);
-            serving.push(threads::spawn("relay-serve", move || threads::serve(&shared, id, &client)));
+            serving.push(threads::spawn("relay-serve", move || {
+                threads::serve(&shared, id, &client)
+            }));
         }
     }
     for thread in serving {

@@ -33,8 +33,8 @@ impl NarrowLink {
         thread::spawn(move || {
             let mut free_at = Duration::ZERO;
             for (server, bytes, arrived) in buffer {
-                free_at =
-                    free_at.max(arrived) + Duration::from_secs(bytes.len() as u64) / *rate.lock().unwrap();
+                free_at = free_at.max(arrived)
+                    + Duration::from_secs(bytes.len() as u64) / *rate.lock().unwrap();
                 thread::sleep(free_at.saturating_sub(watch.elapsed()));
                 // The server may have closed the connection.
                 let _ = if bytes.is_empty() {
@@ -81,7 +81,13 @@ fn serve(
     let mut bytes = [0; PACKET];
     loop {
         let length = client.read(&mut bytes).unwrap_or(0);
-        if buffer.send((Arc::clone(&server), bytes[..length].to_vec(), watch.elapsed())).is_err()
+        if buffer
+            .send((
+                Arc::clone(&server),
+                bytes[..length].to_vec(),
+                watch.elapsed(),
+            ))
+            .is_err()
             || length == 0
         {
             return Ok(());

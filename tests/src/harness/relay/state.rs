@@ -65,8 +65,14 @@ pub(super) enum WriterStep {
 
 impl Shared {
     pub(super) fn new(target: String) -> Self {
-        let state = Mutex::new(State { target, ..State::default() });
-        Self { state, changed: [const { Condvar::new() }; MAX_OPEN] }
+        let state = Mutex::new(State {
+            target,
+            ..State::default()
+        });
+        Self {
+            state,
+            changed: [const { Condvar::new() }; MAX_OPEN],
+        }
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
@@ -106,13 +112,21 @@ impl Shared {
 
     /// Whether a connection only reads and discards requests, without a server.
     pub(super) fn is_black_hole(&self, id: usize) -> bool {
-        self.lock().open.get(&id).is_some_and(|connection| connection.black_hole)
+        self.lock()
+            .open
+            .get(&id)
+            .is_some_and(|connection| connection.black_hole)
     }
 
     /// Registers the server's side of a connection. `false` if it was closed meanwhile.
     pub(super) fn connected(&self, id: usize, server: &TcpStream) -> io::Result<bool> {
         let server = server.try_clone()?;
-        Ok(self.lock().open.get_mut(&id).map(|connection| connection.server = Some(server)).is_some())
+        Ok(self
+            .lock()
+            .open
+            .get_mut(&id)
+            .map(|connection| connection.server = Some(server))
+            .is_some())
     }
 
     /// Waits for room and adds bytes that were read. `false` if the connection was closed.
@@ -129,7 +143,9 @@ impl Shared {
                 state.exchanges += 1;
             }
             let drops = state.drop_replies && direction == Direction::Replies;
-            let Some(queue) = state.queue(id, direction) else { return false };
+            let Some(queue) = state.queue(id, direction) else {
+                return false;
+            };
             if drops {
                 queue.discard();
             }
@@ -138,7 +154,10 @@ impl Shared {
                 self.changed(id).notify_all();
                 return true;
             }
-            state = self.changed(id).wait(state).unwrap_or_else(PoisonError::into_inner);
+            state = self
+                .changed(id)
+                .wait(state)
+                .unwrap_or_else(PoisonError::into_inner);
         }
     }
 
@@ -157,7 +176,9 @@ impl Shared {
         let mut state = self.lock();
         loop {
             let (now, rules) = (now(), *state.rules_mut(direction));
-            let Some(queue) = state.queue(id, direction) else { return WriterStep::Closed };
+            let Some(queue) = state.queue(id, direction) else {
+                return WriterStep::Closed;
+            };
             state = match queue.next(now, rules) {
                 Step::Deliver(bytes) => {
                     if direction == Direction::Replies
@@ -171,9 +192,14 @@ impl Shared {
                 }
                 Step::End => return WriterStep::End,
                 Step::Reset => return WriterStep::Reset,
-                Step::Wait => self.changed(id).wait(state).unwrap_or_else(PoisonError::into_inner),
+                Step::Wait => self
+                    .changed(id)
+                    .wait(state)
+                    .unwrap_or_else(PoisonError::into_inner),
                 Step::WaitUntil(due) => {
-                    let waited = self.changed(id).wait_timeout(state, due.saturating_duration_since(now));
+                    let waited = self
+                        .changed(id)
+                        .wait_timeout(state, due.saturating_duration_since(now));
                     waited.unwrap_or_else(PoisonError::into_inner).0
                 }
             };
@@ -182,12 +208,16 @@ impl Shared {
 
     /// Closes a connection on both sides.
     pub(super) fn close(&self, id: usize) {
-        self.change_one(id, |state| state.open.remove(&id).as_ref().map(Connection::shut_down));
+        self.change_one(id, |state| {
+            state.open.remove(&id).as_ref().map(Connection::shut_down)
+        });
     }
 
     /// Resets a connection on both sides.
     pub(super) fn reset(&self, id: usize) {
-        self.change_one(id, |state| state.open.remove(&id).as_ref().map(Connection::reset));
+        self.change_one(id, |state| {
+            state.open.remove(&id).as_ref().map(Connection::reset)
+        });
     }
 
     fn change_queue(&self, id: usize, direction: Direction, change: impl FnOnce(&mut ByteQueue)) {
@@ -216,8 +246,13 @@ impl State {
 
     pub(super) fn drop_replies(&mut self, on: bool) {
         self.drop_replies = on;
-        let queues = self.open.values_mut().map(|connection| &mut connection.replies);
-        queues.filter(|queue| on && !queue.is_empty()).for_each(ByteQueue::discard);
+        let queues = self
+            .open
+            .values_mut()
+            .map(|connection| &mut connection.replies);
+        queues
+            .filter(|queue| on && !queue.is_empty())
+            .for_each(ByteQueue::discard);
     }
 
     pub(super) fn limit_all(&mut self, direction: Direction, bytes: usize, cut: Cut) {
@@ -236,7 +271,9 @@ impl State {
     }
 
     pub(super) fn is_holding(&self) -> bool {
-        self.open.values().any(|connection| !connection.requests.is_empty() || !connection.replies.is_empty())
+        self.open
+            .values()
+            .any(|connection| !connection.requests.is_empty() || !connection.replies.is_empty())
     }
 
     #[cfg(test)]
@@ -247,7 +284,9 @@ impl State {
     fn replace_ports(&self, bytes: &mut [u8]) {
         for [old, new] in &self.ports {
             let words = bytes.split_mut(u8::is_ascii_whitespace);
-            words.filter(|word| word == old).for_each(|word| word.copy_from_slice(new));
+            words
+                .filter(|word| word == old)
+                .for_each(|word| word.copy_from_slice(new));
         }
     }
 
@@ -287,7 +326,9 @@ impl Connection {
     }
 
     fn sides(&self) -> impl Iterator<Item = &TcpStream> {
-        [Some(&self.client), self.server.as_ref()].into_iter().flatten()
+        [Some(&self.client), self.server.as_ref()]
+            .into_iter()
+            .flatten()
     }
 }
 

@@ -29,13 +29,19 @@ pub(super) fn serve(shared: &Shared, id: usize, client: &TcpStream) {
 
 /// Starts a thread.
 pub(super) fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> JoinHandle<()> {
-    thread::Builder::new().name(name.to_owned()).spawn(work).expect("a thread can be started")
+    thread::Builder::new()
+        .name(name.to_owned())
+        .spawn(work)
+        .expect("a thread can be started")
 }
 
 /// Connects to the server. `None` if the connection was closed meanwhile.
 fn connect(shared: &Shared, id: usize, client: &TcpStream) -> io::Result<Option<TcpStream>> {
     let target = shared.lock().target.clone();
-    let address = target.to_socket_addrs()?.next().ok_or(ErrorKind::AddrNotAvailable)?;
+    let address = target
+        .to_socket_addrs()?
+        .next()
+        .ok_or(ErrorKind::AddrNotAvailable)?;
     let server = TcpStream::connect_timeout(&address, CONNECT_LIMIT)?;
     // Without this, small packets would be delayed.
     client.set_nodelay(true)?;

@@ -105,15 +105,25 @@ impl ServerBuilder {
 
     /// The files of the server's directory: names and contents.
     pub(super) fn files(&self) -> impl Iterator<Item = (&str, &str)> {
-        let config = self.config.iter().map(|lines| (CONFIG_FILE, lines.as_str()));
-        config.chain(self.files.iter().map(|(name, content)| (name.as_str(), content.as_str())))
+        let config = self
+            .config
+            .iter()
+            .map(|lines| (CONFIG_FILE, lines.as_str()));
+        config.chain(
+            self.files
+                .iter()
+                .map(|(name, content)| (name.as_str(), content.as_str())),
+        )
     }
 
     /// The arguments of the server program.
     pub(super) fn command_line(&self, program: &Path, port: u16, dir: &Path) -> Vec<String> {
         let (port, config, socket) = (port.to_string(), dir.join(CONFIG_FILE), dir.join(SOCKET));
-        let (config, socket, dir) =
-            (config.to_string_lossy(), socket.to_string_lossy(), dir.to_string_lossy());
+        let (config, socket, dir) = (
+            config.to_string_lossy(),
+            socket.to_string_lossy(),
+            dir.to_string_lossy(),
+        );
         let log = if self.appendonly { "yes" } else { "no" };
         let mut line = Vec::new();
         if self.config.is_some() {
@@ -125,7 +135,14 @@ impl ServerBuilder {
         line.extend(["--port", &port, "--bind", "127.0.0.1", "--dir", &dir]);
         if program.ends_with("kvrocks") {
             // It always keeps its data, and reserves the size of a write buffer on disk.
-            line.extend(["--unixsocket", &socket, "--log-dir", "stdout", "--rocksdb.write_buffer_size", "4"]);
+            line.extend([
+                "--unixsocket",
+                &socket,
+                "--log-dir",
+                "stdout",
+                "--rocksdb.write_buffer_size",
+                "4",
+            ]);
         } else if !self.sentinel {
             line.extend(["--unixsocket", &socket]);
             // With `always` a write is on disk before its reply is sent.
@@ -138,7 +155,10 @@ impl ServerBuilder {
         if let Some(password) = &self.password {
             line.extend(["--requirepass", password]);
         }
-        line.into_iter().map(str::to_owned).chain(self.arguments.iter().cloned()).collect()
+        line.into_iter()
+            .map(str::to_owned)
+            .chain(self.arguments.iter().cloned())
+            .collect()
     }
 }
 

@@ -40,7 +40,9 @@ impl ClockShift {
     /// Valkey 9.1 reads it about once per millisecond.
     pub(super) fn set(&self, millis: i64) {
         let nanos = millis.checked_mul(1_000_000).expect("less than 292 years");
-        self.file.write_all_at(&nanos.to_ne_bytes(), 0).expect("the clock's file can be written");
+        self.file
+            .write_all_at(&nanos.to_ne_bytes(), 0)
+            .expect("the clock's file can be written");
     }
 
     /// The words before the server's command line.
@@ -90,11 +92,15 @@ fn compile(compiler: &str) -> Result<PathBuf, String> {
     let directory = env::temp_dir();
     let path = directory.join("redlock-clock-shift.so");
     // Compiled under another name and then renamed, so that no other process loads an incomplete file.
-    let (source, unfinished) =
-        (directory.join(unique("redlock-clock-shift.c")), directory.join(unique("redlock-so")));
+    let (source, unfinished) = (
+        directory.join(unique("redlock-clock-shift.c")),
+        directory.join(unique("redlock-so")),
+    );
     fs::write(&source, include_str!("clock_shift.c")).map_err(|error| error.to_string())?;
     let output = Command::new(compiler)
-        .args(["-x", "c", "-shared", "-fPIC", "-O1", "-Wall", "-Werror", "-o"])
+        .args([
+            "-x", "c", "-shared", "-fPIC", "-O1", "-Wall", "-Werror", "-o",
+        ])
         .args([&unfinished, &source])
         .output();
     // A source file that is left over does no harm.

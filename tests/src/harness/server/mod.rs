@@ -63,17 +63,27 @@ impl ServerBuilder {
                 Err(Failure::Other(reason)) => panic!("redis-server did not start: {reason}"),
             }
         }
-        panic!("redis-server did not start: {ATTEMPTS} ports, and each was taken by another process");
+        panic!(
+            "redis-server did not start: {ATTEMPTS} ports, and each was taken by another process"
+        );
     }
 
     /// Creates the server's directory, supervisor and proxy, and does not start the server yet.
     fn prepare(&self, port: u16) -> Server {
         let dir = server_folder();
-        let program = if self.of_the_system { system_program() } else { program::program() };
+        let program = if self.of_the_system {
+            system_program()
+        } else {
+            program::program()
+        };
         let clock = self.clock.then(ClockShift::new);
         let mut command_line = self.command_line(program.as_ref(), port, &dir);
         let tls_port = self.tls.then(free_port);
-        command_line.extend(tls_port.iter().flat_map(|port| ["--tls-port".to_owned(), port.to_string()]));
+        command_line.extend(
+            tls_port
+                .iter()
+                .flat_map(|port| ["--tls-port".to_owned(), port.to_string()]),
+        );
         let mut supervisor = match &clock {
             None => Supervisor::new(&dir, program, &command_line),
             Some(clock) => {
@@ -91,11 +101,23 @@ impl ServerBuilder {
             fs::write(&path, content).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         }
         let mut primary = Primary::new(format!("127.0.0.1:{port}"), self.password.clone());
-        let proxy = if self.direct || self.sentinel { None } else { Proxy::of_the_environment(port) };
+        let proxy = if self.direct || self.sentinel {
+            None
+        } else {
+            Proxy::of_the_environment(port)
+        };
         if let Some(proxy) = &proxy {
             primary = primary.behind(proxy.address());
         }
-        Server { primary, port, tls_port, dir, supervisor: Mutex::new(supervisor), clock, _proxy: proxy }
+        Server {
+            primary,
+            port,
+            tls_port,
+            dir,
+            supervisor: Mutex::new(supervisor),
+            clock,
+            _proxy: proxy,
+        }
     }
 }
 
@@ -128,7 +150,11 @@ impl Server {
 
     /// `rediss` with TLS, otherwise `redis`.
     pub fn scheme(&self) -> &'static str {
-        if self.tls_port.is_some() { "rediss" } else { "redis" }
+        if self.tls_port.is_some() {
+            "rediss"
+        } else {
+            "redis"
+        }
     }
 
     /// Replaces a file in its directory.
@@ -208,7 +234,10 @@ impl Server {
                 Err(Failure::Other(reason)) => panic!("redis-server did not start again: {reason}"),
             }
         }
-        panic!("redis-server did not start again: its port {} was taken by another process", self.port);
+        panic!(
+            "redis-server did not start again: its port {} was taken by another process",
+            self.port
+        );
     }
 
     /// Whether its process exists, frozen or not.
@@ -234,8 +263,13 @@ impl Server {
     /// If the server was built without [`ServerBuilder::clock`], or does not reply.
     #[track_caller]
     pub fn shift_clock(&self, millis: i64) {
-        self.clock.as_ref().expect("a server built with `clock`").set(millis);
-        wait_until("the server sees its new time", HANG_LIMIT, || clock_shift::is_ahead_by(self, millis));
+        self.clock
+            .as_ref()
+            .expect("a server built with `clock`")
+            .set(millis);
+        wait_until("the server sees its new time", HANG_LIMIT, || {
+            clock_shift::is_ahead_by(self, millis)
+        });
     }
 
     /// Changes a setting of the running server, until its [`restart`](Self::restart).
@@ -251,7 +285,9 @@ impl Server {
 
     fn supervisor(&self) -> MutexGuard<'_, Supervisor> {
         // The lock is poisoned if a test failed while it held it. The server can still be stopped.
-        self.supervisor.lock().unwrap_or_else(PoisonError::into_inner)
+        self.supervisor
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Starts the process and waits until it replies.
@@ -275,8 +311,15 @@ impl Server {
             if ended && log.contains("Address already in use") {
                 return Err(Failure::PortTaken);
             }
-            let how = if ended { "it ended" } else { "it did not reply in time" };
-            return Err(Failure::Other(format!("{how} ({seen}); the end of its log:\n{}", tail(&log))));
+            let how = if ended {
+                "it ended"
+            } else {
+                "it did not reply in time"
+            };
+            return Err(Failure::Other(format!(
+                "{how} ({seen}); the end of its log:\n{}",
+                tail(&log)
+            )));
         }
     }
 

@@ -14,7 +14,9 @@ use std::sync::OnceLock;
 pub(super) fn program() -> &'static OsString {
     static PROGRAM: OnceLock<Program> = OnceLock::new();
     let name = || env::var_os("REDLOCK_REDIS_SERVER").unwrap_or_else(name_of_the_system);
-    PROGRAM.get_or_init(|| Program::try_version(name())).usable()
+    PROGRAM
+        .get_or_init(|| Program::try_version(name()))
+        .usable()
 }
 
 /// The server program of the system, whatever the environment names.
@@ -24,7 +26,9 @@ pub(super) fn program() -> &'static OsString {
 #[track_caller]
 pub fn system_program() -> &'static OsString {
     static PROGRAM: OnceLock<Program> = OnceLock::new();
-    PROGRAM.get_or_init(|| Program::try_version(name_of_the_system())).usable()
+    PROGRAM
+        .get_or_init(|| Program::try_version(name_of_the_system()))
+        .usable()
 }
 
 /// The program that sets up and starts PostgreSQL: the one on the `PATH`, or the one that `cargo xtask` has fetched.
@@ -50,7 +54,11 @@ fn name_of_the_system() -> OsString {
 /// The program `name` on the `PATH`. If there is none, the one that `cargo xtask` has put at `fetched` in its folder of
 /// servers, if that exists.
 pub(crate) fn on_the_path_or_fetched(name: &str, fetched: &str) -> OsString {
-    let folder = |variable| env::var_os(variable).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let folder = |variable| {
+        env::var_os(variable)
+            .filter(|value| !value.is_empty())
+            .map(PathBuf::from)
+    };
     let servers = folder("REDLOCK_SERVERS_DIR")
         .or_else(|| folder("XDG_CACHE_HOME").map(|cache| cache.join("redlock/servers")))
         .or_else(|| folder("HOME").map(|home| home.join(".cache/redlock/servers")));
@@ -104,7 +112,10 @@ mod tests {
     #[test]
     fn error_names_the_package_to_install() {
         let message = missing("redis-server", "No such file or directory");
-        assert!(message.contains("apt-get install redis-server"), "{message}");
+        assert!(
+            message.contains("apt-get install redis-server"),
+            "{message}"
+        );
         assert!(message.contains("REDLOCK_REDIS_SERVER"), "{message}");
     }
 }

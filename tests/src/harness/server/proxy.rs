@@ -40,7 +40,10 @@ impl Proxy {
                 Ok(proxy) => return Some(proxy),
                 // Another process has taken the port. Try the next one.
                 Err(log) if log.to_lowercase().contains("address already in use") => {}
-                Err(log) => panic!("REDLOCK_REDIS_PROXY {}: {log}", Path::new(&program).display()),
+                Err(log) => panic!(
+                    "REDLOCK_REDIS_PROXY {}: {log}",
+                    Path::new(&program).display()
+                ),
             }
         }
         panic!("{ATTEMPTS} ports, and each was taken by another process");
@@ -65,11 +68,17 @@ impl Proxy {
         loop {
             let ended = !supervisor.is_alive();
             if !ended && TcpStream::connect(&address).is_ok() {
-                return Ok(Self { address, _supervisor: supervisor });
+                return Ok(Self {
+                    address,
+                    _supervisor: supervisor,
+                });
             }
             if ended || watch.elapsed() > HANG_LIMIT {
                 let log = fs::read(dir.join("log")).unwrap_or_default();
-                return Err(format!("it has not started: {}", tail(&String::from_utf8_lossy(&log))));
+                return Err(format!(
+                    "it has not started: {}",
+                    tail(&String::from_utf8_lossy(&log))
+                ));
             }
             thread::sleep(Duration::from_millis(10));
         }
@@ -88,19 +97,39 @@ impl Kind {
 
     fn arguments(self, config: &Path, dir: &Path) -> Vec<OsString> {
         let words: &[&OsStr] = match self {
-            Self::Envoy => &["--concurrency", "1", "--disable-hot-restart", "--log-level", "warning", "-c"]
-                .map(OsStr::new),
+            Self::Envoy => &[
+                "--concurrency",
+                "1",
+                "--disable-hot-restart",
+                "--log-level",
+                "warning",
+                "-c",
+            ]
+            .map(OsStr::new),
             Self::HaProxy => &["-db", "-f"].map(OsStr::new),
             // By default it offers statistics on a fixed port, and writes to the system's directories.
             Self::Twemproxy => {
                 let pid = dir.join("pid");
                 let statistics = free_port().to_string();
-                let options =
-                    ["-a", "127.0.0.1", "-s", &statistics, "-o", "/dev/stderr", "-p"].map(OsString::from);
+                let options = [
+                    "-a",
+                    "127.0.0.1",
+                    "-s",
+                    &statistics,
+                    "-o",
+                    "/dev/stderr",
+                    "-p",
+                ]
+                .map(OsString::from);
                 return [&options[..], &[pid.into(), "-c".into(), config.into()]].concat();
             }
         };
-        words.iter().copied().chain([config.as_os_str()]).map(OsStr::to_owned).collect()
+        words
+            .iter()
+            .copied()
+            .chain([config.as_os_str()])
+            .map(OsStr::to_owned)
+            .collect()
     }
 
     fn configuration(self, port: u16, target: u16) -> String {
@@ -109,7 +138,8 @@ impl Kind {
             Self::HaProxy => HAPROXY,
             Self::Twemproxy => TWEMPROXY,
         };
-        text.replace("PORT", &port.to_string()).replace("TARGET", &target.to_string())
+        text.replace("PORT", &port.to_string())
+            .replace("TARGET", &target.to_string())
     }
 }
 

@@ -84,13 +84,20 @@ impl Supervisor {
             .expect("`sh` can be run");
         let commands = process.stdin.take();
         let replies = BufReader::new(process.stdout.take().expect("the output is piped"));
-        Self { process, commands, replies, server: None }
+        Self {
+            process,
+            commands,
+            replies,
+            server: None,
+        }
     }
 
     /// Starts the server and returns its process id. A server that is still running must be killed first.
     pub(crate) fn start(&mut self) -> u32 {
         let reply = self.ask("start");
-        let pid = reply.parse().unwrap_or_else(|_| panic!("not a process id: {reply:?}"));
+        let pid = reply
+            .parse()
+            .unwrap_or_else(|_| panic!("not a process id: {reply:?}"));
         self.server = Some(pid);
         pid
     }
@@ -130,7 +137,9 @@ impl Supervisor {
     fn ask(&mut self, word: &str) -> String {
         let mut reply = String::new();
         let read = match &mut self.commands {
-            Some(commands) => writeln!(commands, "{word}").and_then(|()| self.replies.read_line(&mut reply)),
+            Some(commands) => {
+                writeln!(commands, "{word}").and_then(|()| self.replies.read_line(&mut reply))
+            }
             None => Ok(0),
         };
         match read {
@@ -159,7 +168,9 @@ fn wait_until_stopped(pid: u32) {
     wait_until("the server is frozen", HANG_LIMIT, || {
         // The state is the letter after the program's name, which is in parentheses.
         let state = fs::read_to_string(&stat).ok();
-        state.and_then(|text| text.rsplit(") ").next().map(|rest| rest.starts_with('T'))).unwrap_or(true)
+        state
+            .and_then(|text| text.rsplit(") ").next().map(|rest| rest.starts_with('T')))
+            .unwrap_or(true)
     });
 }
 
@@ -179,7 +190,10 @@ mod tests {
     /// Supervises any program in place of a server.
     fn supervisor(name: &str, program: &str, arguments: &[&str]) -> (Supervisor, PathBuf) {
         let dir = env::temp_dir().join(format!("redlock-supervisor-{name}-{}", process::id()));
-        let arguments: Vec<String> = arguments.iter().map(|&argument| argument.to_owned()).collect();
+        let arguments: Vec<String> = arguments
+            .iter()
+            .map(|&argument| argument.to_owned())
+            .collect();
         (Supervisor::new(&dir, OsStr::new(program), &arguments), dir)
     }
 
@@ -231,11 +245,15 @@ mod tests {
         let pid = supervisor.start();
         // The end of the test process closes the pipe too.
         supervisor.commands = None;
-        wait_until("the child is gone", HANG_LIMIT, || !dir.exists() && !runs(pid));
+        wait_until("the child is gone", HANG_LIMIT, || {
+            !dir.exists() && !runs(pid)
+        });
     }
 
     fn runs(pid: u32) -> bool {
-        let status = Command::new("sh").args(["-c", "kill -0 $0 2>/dev/null", &pid.to_string()]).status();
+        let status = Command::new("sh")
+            .args(["-c", "kill -0 $0 2>/dev/null", &pid.to_string()])
+            .status();
         status.unwrap().success()
     }
 }

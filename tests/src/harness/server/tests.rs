@@ -8,7 +8,9 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use super::*;
-use crate::harness::{HANG_LIMIT, may_own_servers, may_shift_clocks, own_servers, unique, wait_until};
+use crate::harness::{
+    HANG_LIMIT, may_own_servers, may_shift_clocks, own_servers, unique, wait_until,
+};
 
 /// A server for this test, or `None` if the test must not run.
 fn own_server() -> Option<Server> {
@@ -17,7 +19,10 @@ fn own_server() -> Option<Server> {
 
 /// The message of the panic in `work`.
 fn panic_of(work: impl FnOnce()) -> String {
-    *catch_unwind(AssertUnwindSafe(work)).unwrap_err().downcast().unwrap()
+    *catch_unwind(AssertUnwindSafe(work))
+        .unwrap_err()
+        .downcast()
+        .unwrap()
 }
 
 #[test]
@@ -50,13 +55,22 @@ fn queries_outlast_the_closing_of_all_connections() {
 fn thawed_server_executes_the_commands_that_arrived() {
     let Some(server) = own_server() else { return };
     let mut connection = server.connection();
-    connection.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
+    connection
+        .set_read_timeout(Some(Duration::from_millis(100)))
+        .unwrap();
 
     server.freeze();
-    let error = cmd("SET").arg("key").arg("late").exec(&mut connection).unwrap_err();
+    let error = cmd("SET")
+        .arg("key")
+        .arg("late")
+        .exec(&mut connection)
+        .unwrap_err();
     assert!(error.is_timeout(), "{error}");
     assert!(server.is_running());
-    assert!(TcpStream::connect(server.address()).is_ok(), "the system accepts connections for it");
+    assert!(
+        TcpStream::connect(server.address()).is_ok(),
+        "the system accepts connections for it"
+    );
 
     server.thaw();
     assert_eq!(server.get("key").as_deref(), Some("late"));
@@ -96,7 +110,10 @@ fn killed_server_cannot_be_frozen() {
     let Some(server) = own_server() else { return };
     server.kill();
     let message = panic_of(|| server.freeze());
-    assert!(message.ends_with("a server that is not running cannot be frozen"), "{message}");
+    assert!(
+        message.ends_with("a server that is not running cannot be frozen"),
+        "{message}"
+    );
     server.restart();
     server.freeze();
 }
@@ -122,10 +139,16 @@ fn password_is_required_and_part_of_the_url() {
     }
     let server = Server::builder().password("open-sesame").start();
     server.set("key", "value");
-    assert_eq!(server.url(), format!("redis://:open-sesame@127.0.0.1:{}/", server.port()));
+    assert_eq!(
+        server.url(),
+        format!("redis://:open-sesame@127.0.0.1:{}/", server.port())
+    );
 
     let without_password = Primary::new(server.address().to_owned(), None);
-    let error = cmd("GET").arg("key").query::<String>(&mut without_password.connection()).unwrap_err();
+    let error = cmd("GET")
+        .arg("key")
+        .query::<String>(&mut without_password.connection())
+        .unwrap_err();
     assert_eq!(error.code(), Some("NOAUTH"));
     server.restart();
     assert_eq!(server.get("key"), None);
@@ -136,9 +159,15 @@ fn options_are_applied_and_can_be_changed() {
     if !may_own_servers() {
         return;
     }
-    let server = Server::builder().arg("--maxmemory", "3mb").arg("--maxmemory-policy", "allkeys-lru").start();
+    let server = Server::builder()
+        .arg("--maxmemory", "3mb")
+        .arg("--maxmemory-policy", "allkeys-lru")
+        .start();
     assert_eq!(server.info("maxmemory").as_deref(), Some("3145728"));
-    assert_eq!(server.info("maxmemory_policy").as_deref(), Some("allkeys-lru"));
+    assert_eq!(
+        server.info("maxmemory_policy").as_deref(),
+        Some("allkeys-lru")
+    );
     server.config_set("maxmemory", "4mb");
     assert_eq!(server.info("maxmemory").as_deref(), Some("4194304"));
     server.restart();
@@ -152,7 +181,11 @@ fn paused_server_replies_after_the_pause() {
     server.pause_all(Duration::from_millis(300));
     server.set("key", "value");
     // The server counts whole milliseconds.
-    assert!(watch.elapsed() >= Duration::from_millis(299), "{:?}", watch.elapsed());
+    assert!(
+        watch.elapsed() >= Duration::from_millis(299),
+        "{:?}",
+        watch.elapsed()
+    );
     assert_eq!(server.command_calls("set"), 1);
 }
 
@@ -213,9 +246,15 @@ fn dropped_server_is_removed() {
 /// The process that [`server_is_removed_when_its_test_process_is_killed`] starts and kills.
 #[test]
 fn process_that_is_killed() {
-    let Some(path) = env::var_os(REPORT) else { return };
+    let Some(path) = env::var_os(REPORT) else {
+        return;
+    };
     let server = Server::start();
-    fs::write(path, format!("{}\n{}", server.address(), server.dir.display())).unwrap();
+    fs::write(
+        path,
+        format!("{}\n{}", server.address(), server.dir.display()),
+    )
+    .unwrap();
     thread::sleep(2 * HANG_LIMIT);
 }
 
@@ -226,7 +265,11 @@ fn server_is_removed_when_its_test_process_is_killed() {
     }
     let report = env::temp_dir().join(unique("redlock-report"));
     let mut process = Command::new(env::current_exe().unwrap())
-        .args(["--exact", "harness::server::tests::process_that_is_killed", "--nocapture"])
+        .args([
+            "--exact",
+            "harness::server::tests::process_that_is_killed",
+            "--nocapture",
+        ])
         .env(REPORT, &report)
         .stdout(Stdio::null())
         .spawn()
@@ -264,11 +307,16 @@ fn clock_of_one_server_can_be_set() {
             !clock_shift::is_ahead_by(&server, shift + 60_000)
                 && !clock_shift::is_ahead_by(&server, shift - 60_000)
         );
-        wait_until("another server's clock is right", HANG_LIMIT, || clock_shift::is_ahead_by(&other, 0));
+        wait_until("another server's clock is right", HANG_LIMIT, || {
+            clock_shift::is_ahead_by(&other, 0)
+        });
     }
     // Keys still expire, and blocked clients still time out.
     server.set_px("short", "value", Duration::from_millis(100));
-    let waited: Option<(String, String)> =
-        cmd("BLPOP").arg("none").arg(0.3).query(&mut server.connection()).unwrap();
+    let waited: Option<(String, String)> = cmd("BLPOP")
+        .arg("none")
+        .arg(0.3)
+        .query(&mut server.connection())
+        .unwrap();
     assert_eq!((waited, server.get("short")), (None, None));
 }

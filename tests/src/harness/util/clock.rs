@@ -47,15 +47,23 @@ pub fn wait_until(what: &str, limit: Duration, mut condition: impl FnMut() -> bo
 }
 
 /// The current time.
-#[allow(clippy::disallowed_methods, reason = "the harness watches real servers in real time")]
+#[allow(
+    clippy::disallowed_methods,
+    reason = "the harness watches real servers in real time"
+)]
 pub(crate) fn now() -> Instant {
     Instant::now()
 }
 
 /// The system's wall clock, in microseconds since 1970.
-#[allow(clippy::disallowed_methods, reason = "the clocks of servers are compared with it")]
+#[allow(
+    clippy::disallowed_methods,
+    reason = "the clocks of servers are compared with it"
+)]
 pub(crate) fn wall_clock_micros() -> i64 {
-    let since_1970 = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let since_1970 = SystemTime::now()
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .unwrap_or_default();
     i64::try_from(since_1970.as_micros()).unwrap_or(i64::MAX)
 }
 

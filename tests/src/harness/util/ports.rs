@@ -34,8 +34,12 @@ pub(crate) fn free_port() -> u16 {
 fn is_free(port: u16) -> bool {
     // It does not listen: a child that another thread starts now would keep it open, and it would accept clients.
     let probe = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
-    probe.set_reuse_address(true).expect("an option of all sockets");
-    probe.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into()).is_ok()
+    probe
+        .set_reuse_address(true)
+        .expect("an option of all sockets");
+    probe
+        .bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into())
+        .is_ok()
 }
 
 /// Listens on a free port.
@@ -62,9 +66,19 @@ fn candidate() -> u16 {
 /// another test process could appear at an address that must refuse connections, such as that of a killed server.
 fn reserve() -> Range<u16> {
     // Processes start at different blocks, so that the servers of one that has just ended have time to end too.
-    let blocks = (0..BLOCKS).cycle().skip(process::id() as usize % usize::from(BLOCKS)).take(BLOCKS.into());
-    let take = |port: &u16| UdpSocket::bind((Ipv4Addr::LOCALHOST, *port)).map(mem::forget).is_ok();
-    let first = blocks.map(|block| FIRST + block * BLOCK).find(take).expect("a free block of ports");
+    let blocks = (0..BLOCKS)
+        .cycle()
+        .skip(process::id() as usize % usize::from(BLOCKS))
+        .take(BLOCKS.into());
+    let take = |port: &u16| {
+        UdpSocket::bind((Ipv4Addr::LOCALHOST, *port))
+            .map(mem::forget)
+            .is_ok()
+    };
+    let first = blocks
+        .map(|block| FIRST + block * BLOCK)
+        .find(take)
+        .expect("a free block of ports");
     first..first + BLOCK
 }
 
@@ -93,8 +107,15 @@ mod tests {
     fn ports_are_not_given_twice_and_lie_below_the_outgoing_ones() {
         let ports: BTreeSet<u16> = (0..100).map(|_| free_port()).collect();
         assert_eq!(ports.len(), 100);
-        assert!(ports.iter().all(|port| (FIRST..FIRST + CLUSTER_BUS).contains(port)), "{ports:?}");
-        const { assert!(BLOCK * BLOCKS <= CLUSTER_BUS && FIRST + BLOCK * BLOCKS + CLUSTER_BUS <= 32_768) };
+        assert!(
+            ports
+                .iter()
+                .all(|port| (FIRST..FIRST + CLUSTER_BUS).contains(port)),
+            "{ports:?}"
+        );
+        const {
+            assert!(BLOCK * BLOCKS <= CLUSTER_BUS && FIRST + BLOCK * BLOCKS + CLUSTER_BUS <= 32_768)
+        };
     }
 
     #[test]

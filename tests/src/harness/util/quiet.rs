@@ -19,23 +19,34 @@ fn lock_for_test(machine: &'static RwLock<()>) {
 
     // If a thread that a test has started waited behind a quiet test, which waits for that test, none of them would end.
     let thread = thread::current();
-    let Some(test) = thread.name().filter(|name| is_test(name)) else { return };
+    let Some(test) = thread.name().filter(|name| is_test(name)) else {
+        return;
+    };
     // The error of a poisoned lock contains the guard too.
     GUARD.with(|guard| {
-        guard.get_or_init(
-            || if is_quiet(test) { Box::new(machine.write()) } else { Box::new(machine.read()) },
-        );
+        guard.get_or_init(|| {
+            if is_quiet(test) {
+                Box::new(machine.write())
+            } else {
+                Box::new(machine.read())
+            }
+        });
     });
 }
 
 /// Returns whether a thread is named after a test, and not `main` or like `tokio-runtime-worker`.
 fn is_test(thread: &str) -> bool {
-    thread != "main" && thread.chars().all(|letter| letter.is_alphanumeric() || "_:".contains(letter))
+    thread != "main"
+        && thread
+            .chars()
+            .all(|letter| letter.is_alphanumeric() || "_:".contains(letter))
 }
 
 fn is_quiet(test: &str) -> bool {
     // A comment is no part of any name.
-    include_str!("quiet.txt").lines().any(|part| !part.is_empty() && test.contains(part))
+    include_str!("quiet.txt")
+        .lines()
+        .any(|part| !part.is_empty() && test.contains(part))
 }
 
 #[cfg(test)]
@@ -53,8 +64,17 @@ mod tests {
             });
             thread.unwrap().join().unwrap()
         };
-        assert_eq!(admits_ordinary_and_quiet("items::known_id_keeps_its_payload"), (false, false));
-        assert_eq!(admits_ordinary_and_quiet("items::another_test"), (true, false));
-        assert_eq!(admits_ordinary_and_quiet("tokio-runtime-worker"), (true, true));
+        assert_eq!(
+            admits_ordinary_and_quiet("items::known_id_keeps_its_payload"),
+            (false, false)
+        );
+        assert_eq!(
+            admits_ordinary_and_quiet("items::another_test"),
+            (true, false)
+        );
+        assert_eq!(
+            admits_ordinary_and_quiet("tokio-runtime-worker"),
+            (true, true)
+        );
     }
 }

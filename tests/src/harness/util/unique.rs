@@ -12,13 +12,20 @@ pub fn unique(name: &str) -> String {
     static RUN: OnceLock<u32> = OnceLock::new();
     static COUNT: AtomicU64 = AtomicU64::new(0);
     let run = RUN.get_or_init(|| RandomState::new().hash_one(0) as u32);
-    format!("{name}-{}-{run:08x}-{}", process::id(), COUNT.fetch_add(1, Ordering::Relaxed))
+    format!(
+        "{name}-{}-{run:08x}-{}",
+        process::id(),
+        COUNT.fetch_add(1, Ordering::Relaxed)
+    )
 }
 
 /// Returns the path for a new folder of a server. The name is short, because the path of a Unix socket in it may have
 /// only 103 bytes on macOS, whose temporary directory takes half of them.
 pub fn server_folder() -> PathBuf {
-    env::temp_dir().join(format!("server-{:08x}", RandomState::new().hash_one(0) as u32))
+    env::temp_dir().join(format!(
+        "server-{:08x}",
+        RandomState::new().hash_one(0) as u32
+    ))
 }
 
 #[cfg(test)]

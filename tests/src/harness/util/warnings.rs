@@ -19,15 +19,19 @@ impl Warnings {
     /// Begins to record. The first call installs the subscriber of the process.
     pub fn record() -> Self {
         static INSTALL: Once = Once::new();
-        INSTALL.call_once(|| subscriber::set_global_default(Recorder).expect("no other subscriber"));
-        Self { first: ALL.lock().unwrap().len() }
+        INSTALL
+            .call_once(|| subscriber::set_global_default(Recorder).expect("no other subscriber"));
+        Self {
+            first: ALL.lock().unwrap().len(),
+        }
     }
 
     /// Returns the messages that say that this node is down, or that its outage is over.
     pub fn outages_of(&self, node: &str) -> Vec<String> {
         let all = ALL.lock().unwrap();
-        let about_node =
-            all[self.first..].iter().filter(|it| it.node == node && it.message.starts_with("node is"));
+        let about_node = all[self.first..]
+            .iter()
+            .filter(|it| it.node == node && it.message.starts_with("node is"));
         about_node.map(|it| it.message.clone()).collect()
     }
 }

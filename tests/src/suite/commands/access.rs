@@ -14,8 +14,13 @@ use crate::suite::support::{Adapter, LONG, all_at_once, long_timeouts, ms, sleep
 fn documented(user: &str) -> &'static str {
     let start = format!("user {user} ");
     let mut lines = operations().lines().filter(|line| line.starts_with(&start));
-    let line = lines.next().unwrap_or_else(|| panic!("docs/operations.md has the line of a user `{user}`"));
-    assert!(line.contains(" >PASSWORD ") && line.contains(" ~lock:* "), "{line}");
+    let line = lines
+        .next()
+        .unwrap_or_else(|| panic!("docs/operations.md has the line of a user `{user}`"));
+    assert!(
+        line.contains(" >PASSWORD ") && line.contains(" ~lock:* "),
+        "{line}"
+    );
     assert_eq!(lines.next(), None, "only one such line");
     line
 }
@@ -43,11 +48,16 @@ fn server(line: &str) -> Server {
 /// Acquires, extends and releases, with and without fencing, on a server that knows no script yet.
 async fn use_lease<R: Adapter>(server: &Server, protocol: &str) -> Result<(), Error> {
     let manager = manager::<R>(server, "locker", protocol);
-    let locks = [manager.lock("lock:plain"), manager.lock("lock:fenced").fencing("lock:fence")];
+    let locks = [
+        manager.lock("lock:plain"),
+        manager.lock("lock:fenced").fencing("lock:fence"),
+    ];
     for lock in locks {
         let lease = lock.acquire().await?;
         lease.extend(2 * LONG).await?;
-        assert!(matches!(lock.acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken()));
+        assert!(
+            matches!(lock.acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken())
+        );
         lease.release().await?;
     }
     keep_span(server, manager.lock("lock:span")).await?;
@@ -58,13 +68,25 @@ async fn use_lease<R: Adapter>(server: &Server, protocol: &str) -> Result<(), Er
 
 /// Acquires and releases with `hold_at_least`, and deletes the keys.
 async fn keep_span<R: Adapter>(server: &Server, lock: Lock<R>) -> Result<(), Error> {
-    lock.clone().hold_at_least(2 * LONG).acquire().await?.release().await?;
-    assert!(lock.resources().iter().all(|key| server.pttl(key) > 600_000 && server.del(key)));
+    lock.clone()
+        .hold_at_least(2 * LONG)
+        .acquire()
+        .await?
+        .release()
+        .await?;
+    assert!(
+        lock.resources()
+            .iter()
+            .all(|key| server.pttl(key) > 600_000 && server.del(key))
+    );
     Ok(())
 }
 
 fn manager<R: Adapter>(server: &Server, user: &str, protocol: &str) -> Manager<R> {
-    let url = format!("redis://{user}:hunter2@{}/?protocol={protocol}", server.address());
+    let url = format!(
+        "redis://{user}:hunter2@{}/?protocol={protocol}",
+        server.address()
+    );
     Manager::single(url, long_timeouts().build().unwrap()).unwrap()
 }
 
@@ -78,29 +100,43 @@ pub async fn documented_rights_are_sufficient_and_necessary<R: Adapter>() {
         use_lease::<R>(&server, protocol).await.unwrap();
         // Several resources need the scripts, so no compare command can replace one of their rights.
         let manager = manager::<R>(&server, "locker", protocol);
-        keep_span(&server, manager.lock_all(["lock:a", "lock:b"])).await.unwrap();
+        keep_span(&server, manager.lock_all(["lock:a", "lock:b"]))
+            .await
+            .unwrap();
         let denied = denied(&server);
         assert!(denied.is_empty(), "{protocol}: {denied:?}");
     }
 
     // Without any of the rights something fails. Only `EVALSHA` can be replaced, by `EVAL`. `PTTL` is for the program.
-    let rights: Vec<_> = line.split(' ').filter(|word| word.starts_with('+') && *word != "+pttl").collect();
+    let rights: Vec<_> = line
+        .split(' ')
+        .filter(|word| word.starts_with('+') && *word != "+pttl")
+        .collect();
     assert!(rights.len() > 5, "{rights:?}");
     let server = server(line);
     for right in rights {
         let mut connection = server.connection();
         let change = |connection: &mut redis::Connection, rule: &str| {
-            redis::cmd("ACL").arg("SETUSER").arg("locker").arg(rule).exec(connection).unwrap();
+            redis::cmd("ACL")
+                .arg("SETUSER")
+                .arg("locker")
+                .arg(rule)
+                .exec(connection)
+                .unwrap();
             redis::cmd("SCRIPT").arg("FLUSH").exec(connection).unwrap();
         };
         change(&mut connection, &right.replace('+', "-"));
         let outcome = use_lease::<R>(&server, "resp2").await;
         // Where `SET` has `IFEQ`, a lease is extended without `PEXPIRE`.
-        let spare =
-            right == "+evalsha" || (right == "+pexpire" && capabilities().can_extend_without_scripts());
+        let spare = right == "+evalsha"
+            || (right == "+pexpire" && capabilities().can_extend_without_scripts());
         assert_eq!(outcome.is_ok(), spare, "without {right}: {outcome:?}");
         change(&mut connection, right);
-        redis::cmd("DEL").arg("lock:plain").arg("lock:fenced").exec(&mut connection).unwrap();
+        redis::cmd("DEL")
+            .arg("lock:plain")
+            .arg("lock:fenced")
+            .exec(&mut connection)
+            .unwrap();
         assert!(connection.check_connection());
     }
 }
@@ -115,9 +151,15 @@ pub async fn documented_rights_without_scripts_are_sufficient_and_necessary<R: A
     let Some(compare) = compare_right(capabilities) else {
         // A lease that could not be released is not acquired.
         let server = server(documented.trim_end_matches(" +delifeq"));
-        let refused = manager::<R>(&server, "unscripted", "resp2").lock("lock:plain").acquire().await;
+        let refused = manager::<R>(&server, "unscripted", "resp2")
+            .lock("lock:plain")
+            .acquire()
+            .await;
         let refused = refused.unwrap_err().to_string();
-        assert!(refused.contains("NOPERM") && refused.contains("does not allow scripts"), "{refused}");
+        assert!(
+            refused.contains("NOPERM") && refused.contains("does not allow scripts"),
+            "{refused}"
+        );
         return;
     };
     let line = documented.replace("+delifeq", compare);
@@ -132,7 +174,12 @@ pub async fn documented_rights_without_scripts_are_sufficient_and_necessary<R: A
             lease.release().await.unwrap();
         }
         if capabilities.can_extend_without_scripts() {
-            let lease = manager.lock("lock:span").hold_at_least(2 * LONG).acquire().await.unwrap();
+            let lease = manager
+                .lock("lock:span")
+                .hold_at_least(2 * LONG)
+                .acquire()
+                .await
+                .unwrap();
             let token = lease.token().to_hex();
             lease.release().await.unwrap();
             assert_ne!(server.get("lock:span").unwrap(), token.as_str());
@@ -140,15 +187,28 @@ pub async fn documented_rights_without_scripts_are_sufficient_and_necessary<R: A
         }
         assert!(server.keys().is_empty());
         let denied = denied(&server);
-        assert!(denied.iter().all(|name| name.starts_with("eval")), "{protocol}: {denied:?}");
+        assert!(
+            denied.iter().all(|name| name.starts_with("eval")),
+            "{protocol}: {denied:?}"
+        );
 
         // Both rights are needed.
         let change = |rule: &str| {
             let mut connection = server.connection();
-            redis::cmd("ACL").arg("SETUSER").arg("unscripted").arg(rule).exec(&mut connection).unwrap();
+            redis::cmd("ACL")
+                .arg("SETUSER")
+                .arg("unscripted")
+                .arg(rule)
+                .exec(&mut connection)
+                .unwrap();
         };
         change("-set");
-        let refused = manager.lock("lock:plain").acquire().await.unwrap_err().to_string();
+        let refused = manager
+            .lock("lock:plain")
+            .acquire()
+            .await
+            .unwrap_err()
+            .to_string();
         assert!(refused.contains("NOPERM"), "{refused}");
         change("+set");
         change(&compare.replace('+', "-"));
@@ -173,7 +233,10 @@ pub async fn wake_on_release_needs_the_tracking_right<R: Adapter>() {
     let scripted = [
         ([documented("locker"), right].join(" "), LONG),
         (documented("locker").to_owned(), ms(200)),
-        (documented("locker").replace("+get ", "") + " " + right, ms(200)),
+        (
+            documented("locker").replace("+get ", "") + " " + right,
+            ms(200),
+        ),
     ];
     for (line, retry_delay) in scripted.into_iter().chain(unscripted) {
         let server = server(&line);
@@ -204,11 +267,18 @@ pub async fn joined_deletes_need_the_mget_right<R: Adapter>() {
         let server = server(&[documented("locker"), more].concat());
         let manager = manager::<R>(&server, "locker", "resp2");
         for _ in 0..2 {
-            let locks: Vec<_> = (0..40).map(|number| manager.lock(format!("lock:{number}"))).collect();
+            let locks: Vec<_> = (0..40)
+                .map(|number| manager.lock(format!("lock:{number}")))
+                .collect();
             let leases = join_all(locks.iter().map(Lock::acquire)).await;
             let releases = leases.into_iter().map(|lease| lease.unwrap().release());
-            all_at_once::<R, _>(&server, releases).await.into_iter().for_each(Result::unwrap);
-            let left: usize = redis::cmd("DBSIZE").query(&mut server.connection()).unwrap();
+            all_at_once::<R, _>(&server, releases)
+                .await
+                .into_iter()
+                .for_each(Result::unwrap);
+            let left: usize = redis::cmd("DBSIZE")
+                .query(&mut server.connection())
+                .unwrap();
             assert_eq!(left, 0, "{more}");
         }
         assert_eq!(denied(&server), expected, "{more}");
@@ -223,25 +293,58 @@ pub async fn sentinel_setups_need_the_role_right<R: Adapter>() {
     }
     let watched = SentinelDeployment::start();
     let [primary, _] = watched.servers();
-    let rules = |words: &str| words.replace("PASSWORD", "hunter2").split(' ').map(str::to_owned).collect();
-    let set_user = |server: &Server, rules: Vec<String>| {
-        redis::cmd("ACL").arg("SETUSER").arg("locker").arg(rules).exec(&mut server.connection()).unwrap();
+    let rules = |words: &str| {
+        words
+            .replace("PASSWORD", "hunter2")
+            .split(' ')
+            .map(str::to_owned)
+            .collect()
     };
-    set_user(primary, rules(documented("locker").strip_prefix("user locker ").unwrap()));
+    let set_user = |server: &Server, rules: Vec<String>| {
+        redis::cmd("ACL")
+            .arg("SETUSER")
+            .arg("locker")
+            .arg(rules)
+            .exec(&mut server.connection())
+            .unwrap();
+    };
+    set_user(
+        primary,
+        rules(documented("locker").strip_prefix("user locker ").unwrap()),
+    );
     set_user(watched.sentinel(), rules(acl_rules("on ")));
 
     let sentinel = format!("redis://locker:hunter2@{}", watched.sentinel().address());
-    let node =
-        Node::sentinel([sentinel], SentinelDeployment::SERVICE).primary_like("redis://locker:hunter2@any");
+    let node = Node::sentinel([sentinel], SentinelDeployment::SERVICE)
+        .primary_like("redis://locker:hunter2@any");
     let config = long_timeouts().build().unwrap();
     let manager: Manager<R> = Manager::single(node.clone(), config.clone()).unwrap();
-    let refused = manager.lock("lock:a").acquire().await.unwrap_err().to_string();
-    assert!(refused.contains("rejected") && refused.contains("NOPERM"), "{refused}");
+    let refused = manager
+        .lock("lock:a")
+        .acquire()
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(
+        refused.contains("rejected") && refused.contains("NOPERM"),
+        "{refused}"
+    );
 
     set_user(primary, rules(acl_rules("+role")));
     let manager: Manager<R> = Manager::single(node, config).unwrap();
-    manager.lock("lock:a").fencing("lock:fence").acquire().await.unwrap().release().await.unwrap();
-    assert_eq!((denied(primary), denied(watched.sentinel())), (vec!["role".to_owned()], vec![]));
+    manager
+        .lock("lock:a")
+        .fencing("lock:fence")
+        .acquire()
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
+    assert_eq!(
+        (denied(primary), denied(watched.sentinel())),
+        (vec!["role".to_owned()], vec![])
+    );
 }
 
 /// The names of the commands that the server has denied.

@@ -4,7 +4,9 @@ use futures_util::future::join_all;
 use redlock_driver::{Config, Error, Lease, LockLost, LossReason, Manager};
 
 use crate::harness::{Capabilities, FakeRedis, own_servers, shared_primaries};
-use crate::suite::support::{Adapter, all_at_once, key, long_timeouts, ms, redlock, sleep, wait_until_idle};
+use crate::suite::support::{
+    Adapter, all_at_once, key, long_timeouts, ms, redlock, sleep, wait_until_idle,
+};
 
 fn config() -> Config {
     // Some tests check the new ttl of an extended lease.
@@ -13,13 +15,24 @@ fn config() -> Config {
 
 /// A user without the right to use scripts, on the server under test.
 pub async fn leases_work_without_scripts_if_the_server_compares<R: Adapter>() {
-    let Some(servers) = own_servers(1) else { return };
+    let Some(servers) = own_servers(1) else {
+        return;
+    };
     let server = &servers[0];
     let capabilities = Capabilities::detect(server);
     println!("the server has {capabilities}");
     let mut user = redis::cmd("ACL");
-    user.arg("SETUSER").arg("locker").arg("on").arg(">hunter2").arg("~lock:*").arg("-@all").arg("+set");
-    for (there, name) in [(capabilities.delifeq, "+delifeq"), (capabilities.delex, "+delex")] {
+    user.arg("SETUSER")
+        .arg("locker")
+        .arg("on")
+        .arg(">hunter2")
+        .arg("~lock:*")
+        .arg("-@all")
+        .arg("+set");
+    for (there, name) in [
+        (capabilities.delifeq, "+delifeq"),
+        (capabilities.delex, "+delex"),
+    ] {
         if there {
             user.arg(name);
         }
@@ -45,24 +58,36 @@ pub async fn leases_work_without_scripts_if_the_server_compares<R: Adapter>() {
     assert!(server.keys().is_empty());
 
     // A fencing token always needs a script.
-    let fenced = manager.lock("lock:fenced").fencing("lock:fence").acquire().await;
+    let fenced = manager
+        .lock("lock:fenced")
+        .fencing("lock:fence")
+        .acquire()
+        .await;
     assert_scripts_are_refused(&fenced.unwrap_err());
 }
 
 fn assert_scripts_are_refused(error: &Error) {
     let text = error.to_string();
-    assert!(text.contains("NOPERM") && text.contains("remedy: "), "{text}");
+    assert!(
+        text.contains("NOPERM") && text.contains("remedy: "),
+        "{text}"
+    );
 }
 
 /// Each lease takes three commands on every server. The first `SET` of a manager is in a script.
 pub async fn lease_takes_three_commands<R: Adapter>() {
-    let Some(servers) = own_servers(1) else { return };
+    let Some(servers) = own_servers(1) else {
+        return;
+    };
     let server = &servers[0];
     let manager: Manager<R> = Manager::single(server.url(), config()).unwrap();
     for _ in 0..10 {
         cycle(&manager).await;
     }
-    assert_eq!(["set", "eval", "evalsha"].map(|name| server.command_calls(name)), [10, 3, 18]);
+    assert_eq!(
+        ["set", "eval", "evalsha"].map(|name| server.command_calls(name)),
+        [10, 3, 18]
+    );
     assert_eq!(server.info("errorstat_NOSCRIPT"), None);
 }
 
@@ -75,7 +100,9 @@ pub async fn keys_of_other_clients_are_neither_extended_nor_deleted<R: Adapter>(
         let lease = manager.lock(key.clone()).acquire().await.unwrap();
         (key, lease)
     };
-    let refused = Error::LockLost(LockLost { reason: LossReason::Refused });
+    let refused = Error::LockLost(LockLost {
+        reason: LossReason::Refused,
+    });
 
     let (gone, lease) = held("gone").await;
     assert!(nodes[0].del(&gone));
@@ -85,7 +112,11 @@ pub async fn keys_of_other_clients_are_neither_extended_nor_deleted<R: Adapter>(
     for extends in [true, false] {
         let (taken, lease) = held("taken").await;
         nodes[0].set_px(&taken, "another client", ms(60_000));
-        let result = if extends { lease.extend(ms(10_000)).await } else { lease.release().await };
+        let result = if extends {
+            lease.extend(ms(10_000)).await
+        } else {
+            lease.release().await
+        };
         assert_eq!(result.unwrap_err(), refused);
         assert_eq!(nodes[0].get(&taken).as_deref(), Some("another client"));
         assert!(nodes[0].pttl(&taken) > 50_000);
@@ -94,10 +125,21 @@ pub async fn keys_of_other_clients_are_neither_extended_nor_deleted<R: Adapter>(
         // A key of another type is an error, and says nothing about the lease.
         let (odd, lease) = held("odd").await;
         assert!(nodes[0].del(&odd));
-        redis::cmd("RPUSH").arg(&*odd).arg("x").exec(&mut nodes[0].connection()).unwrap();
-        let result = if extends { lease.extend(ms(10_000)).await } else { lease.release().await };
+        redis::cmd("RPUSH")
+            .arg(&*odd)
+            .arg("x")
+            .exec(&mut nodes[0].connection())
+            .unwrap();
+        let result = if extends {
+            lease.extend(ms(10_000)).await
+        } else {
+            lease.release().await
+        };
         let result = result.unwrap_err();
-        assert!(matches!(result, Error::NotExtended(_) | Error::NotReleased(_)), "{result}");
+        assert!(
+            matches!(result, Error::NotExtended(_) | Error::NotReleased(_)),
+            "{result}"
+        );
         assert_eq!(nodes[0].pttl(&odd), -1);
         assert!(nodes[0].del(&odd));
     }
@@ -105,27 +147,47 @@ pub async fn keys_of_other_clients_are_neither_extended_nor_deleted<R: Adapter>(
 
 /// A server may delete several leases in one script. Each release returns the result for its own key.
 pub async fn concurrent_releases_get_their_own_results<R: Adapter>() {
-    let Some(servers) = own_servers(1) else { return };
+    let Some(servers) = own_servers(1) else {
+        return;
+    };
     let server = &servers[0];
     let manager: Manager<R> = Manager::single(server.url(), config()).unwrap();
     // The manager learns here how this server deletes.
-    manager.lock("first").acquire().await.unwrap().release().await.unwrap();
+    manager
+        .lock("first")
+        .acquire()
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
     let before = server.command_calls("evalsha") + server.command_calls("eval");
     // If the node's task keeps up with this one, the first 32 batches have one or two deletes each, which are not joined.
     // So a round needs far more leases than that.
     for round in 0..5 {
-        let locks: Vec<_> = (0..200).map(|number| manager.lock(format!("{round}:{number}"))).collect();
+        let locks: Vec<_> = (0..200)
+            .map(|number| manager.lock(format!("{round}:{number}")))
+            .collect();
         let leases = join_all(locks.iter().map(|lock| lock.acquire())).await;
         let leases: Vec<Lease<R>> = leases.into_iter().map(Result::unwrap).collect();
         let name = |number: usize| format!("{round}:{number}");
         assert!(server.del(&name(7)));
         server.set_px(&name(17), "another client", ms(60_000));
         assert!(server.del(&name(27)));
-        redis::cmd("RPUSH").arg(name(27)).arg("x").exec(&mut server.connection()).unwrap();
+        redis::cmd("RPUSH")
+            .arg(name(27))
+            .arg("x")
+            .exec(&mut server.connection())
+            .unwrap();
         let ends = all_at_once::<R, _>(server, leases.into_iter().map(Lease::release)).await;
         for (number, end) in ends.into_iter().enumerate() {
             match (number, end) {
-                (7 | 17, Err(Error::LockLost(LockLost { reason: LossReason::Refused }))) => {}
+                (
+                    7 | 17,
+                    Err(Error::LockLost(LockLost {
+                        reason: LossReason::Refused,
+                    })),
+                ) => {}
                 (27, Err(Error::NotReleased(_))) => {}
                 (_, end) => assert_eq!(end, Ok(()), "{number}"),
             }
@@ -145,7 +207,9 @@ pub async fn concurrent_releases_get_their_own_results<R: Adapter>() {
 
 /// At the memory limit a server refuses every `SET`, but a lease can still be extended.
 pub async fn leases_are_extended_at_the_memory_limit<R: Adapter>() {
-    let Some(servers) = own_servers(1) else { return };
+    let Some(servers) = own_servers(1) else {
+        return;
+    };
     let server = &servers[0];
     let manager: Manager<R> = Manager::single(server.url(), config()).unwrap();
     for known in [false, true] {
@@ -179,7 +243,10 @@ pub async fn commands_match_the_server<R: Adapter>() {
         (Capabilities::REDIS_8_4, by_script),
         (
             Capabilities::VALKEY_9.without_scripts(),
-            [&["EVAL", "DELIFEQ", "SET", "SET", "DELIFEQ"], &["SET", "SET", "DELIFEQ"]],
+            [
+                &["EVAL", "DELIFEQ", "SET", "SET", "DELIFEQ"],
+                &["SET", "SET", "DELIFEQ"],
+            ],
         ),
     ];
     for (capabilities, [first, then]) in table {
@@ -196,8 +263,12 @@ pub async fn commands_match_the_server<R: Adapter>() {
 }
 
 pub async fn error_names_the_missing_right<R: Adapter>() {
-    for capabilities in [Capabilities::OLD, Capabilities::VALKEY_8_1, Capabilities::REDIS_8_4]
-        .map(Capabilities::without_scripts)
+    for capabilities in [
+        Capabilities::OLD,
+        Capabilities::VALKEY_8_1,
+        Capabilities::REDIS_8_4,
+    ]
+    .map(Capabilities::without_scripts)
     {
         let server = FakeRedis::start(capabilities);
         let manager: Manager<R> = Manager::single(server.url(), config()).unwrap();
@@ -216,11 +287,17 @@ pub async fn error_names_the_missing_right<R: Adapter>() {
 /// `SET ... IFEQ ... PX` corrupts the memory of Redis 8.6.2 and 8.6.3 while keys come and go, and crashes them within
 /// seconds. This test fails if it is sent to them.
 pub async fn server_survives_many_extensions<R: Adapter>() {
-    let Some(servers) = own_servers(1) else { return };
+    let Some(servers) = own_servers(1) else {
+        return;
+    };
     let server = &servers[0];
     let manager: Manager<R> = Manager::single(server.url(), config()).unwrap();
     let one = async |number: u64| {
-        let lease = manager.lock(format!("lock-{number}")).acquire().await.unwrap();
+        let lease = manager
+            .lock(format!("lock-{number}"))
+            .acquire()
+            .await
+            .unwrap();
         for extension in 0..number % 4 {
             sleep::<R>(ms(number % 7)).await;
             lease.extend(ms(20_000 + extension)).await.unwrap();
@@ -235,9 +312,17 @@ pub async fn server_survives_many_extensions<R: Adapter>() {
 
 /// The new server has fewer, more or other commands.
 pub async fn commands_change_after_a_failover<R: Adapter>() {
-    let (old, redis, valkey) =
-        (Capabilities::OLD, Capabilities::REDIS_8_4, Capabilities::VALKEY_9.without_scripts());
-    let table = [(valkey, old), (old, valkey), (redis, valkey), (valkey, redis)];
+    let (old, redis, valkey) = (
+        Capabilities::OLD,
+        Capabilities::REDIS_8_4,
+        Capabilities::VALKEY_9.without_scripts(),
+    );
+    let table = [
+        (valkey, old),
+        (old, valkey),
+        (redis, valkey),
+        (valkey, redis),
+    ];
     for (before, after) in table {
         let server = FakeRedis::start(before);
         let manager: Manager<R> = Manager::single(server.url(), config()).unwrap();
@@ -246,7 +331,10 @@ pub async fn commands_change_after_a_failover<R: Adapter>() {
         server.fail_over_to(after);
         // The connection was closed, and the first command may be sent on it.
         let result = lease.extend(ms(30_000)).await;
-        assert!(matches!(result, Ok(()) | Err(Error::NotExtended(_))), "{result:?}");
+        assert!(
+            matches!(result, Ok(()) | Err(Error::NotExtended(_))),
+            "{result:?}"
+        );
         lease.extend(ms(30_000)).await.unwrap();
         lease.release().await.unwrap();
         cycle(&manager).await;
@@ -270,7 +358,10 @@ pub async fn nodes_may_support_different_commands<R: Adapter>() {
         // Includes the slowest node.
         wait_until_idle(&manager).await;
         assert!(nodes.iter().all(|node| node.keys().is_empty()));
-        scripted = nodes.iter().map(|node| node.calls().contains(&"EVALSHA".to_owned())).collect();
+        scripted = nodes
+            .iter()
+            .map(|node| node.calls().contains(&"EVALSHA".to_owned()))
+            .collect();
     }
     assert_eq!(scripted, [true, true, false, true, true]);
 }

@@ -7,7 +7,12 @@ use crate::suite::support::{Adapter, eventually, ms, sleep};
 
 fn config() -> Config {
     // A busy machine may need more than the default timeout.
-    Config::builder().ttl(ms(60_000)).operation_timeout(ms(10_000)).attempts(1).build().unwrap()
+    Config::builder()
+        .ttl(ms(60_000))
+        .operation_timeout(ms(10_000))
+        .attempts(1)
+        .build()
+        .unwrap()
 }
 
 /// How proxies and hosted servers refuse a command. `None` is the way of Redis.
@@ -15,7 +20,9 @@ const REFUSALS: [Option<Refusal>; 5] = [
     None,
     Some(Refusal::Error("ERR Command is not available: '{}'")),
     Some(Refusal::Error("unsupported command '{}'")),
-    Some(Refusal::Error("ERR command {} not support for your account")),
+    Some(Refusal::Error(
+        "ERR command {} not support for your account",
+    )),
     Some(Refusal::Close),
 ];
 
@@ -24,7 +31,10 @@ pub async fn lease_needs_only_scripts<R: Adapter>() {
     for refusal in REFUSALS {
         let server = FakeRedis::refusing(Capabilities::OLD, refusal);
         let manager: Manager<R> = Manager::single(server.url(), config()).unwrap();
-        let lock = manager.lock("lock").ttl(ms(6_000)).auto_renew(Renewal::ThirdOfTtl);
+        let lock = manager
+            .lock("lock")
+            .ttl(ms(6_000))
+            .auto_renew(Renewal::ThirdOfTtl);
         let lease = lock.acquire().await.unwrap();
         lease.extend(ms(6_000)).await.unwrap();
         let mut calls = Vec::new();
@@ -36,7 +46,9 @@ pub async fn lease_needs_only_scripts<R: Adapter>() {
         lease.release().await.unwrap();
         calls.append(&mut server.calls());
         assert!(server.keys().is_empty(), "{refusal:?}");
-        let [first, others @ ..] = &calls[..] else { panic!("{refusal:?}: nothing was sent") };
+        let [first, others @ ..] = &calls[..] else {
+            panic!("{refusal:?}: nothing was sent")
+        };
         let are_scripts = others.iter().all(|name| name.starts_with("EVAL"));
         assert!(first == "EVAL" && are_scripts, "{refusal:?}: {calls:?}");
     }
@@ -55,8 +67,14 @@ pub async fn refused_scripts_are_replaced_by_compare_commands<R: Adapter>() {
         }
         for _ in 0..2 {
             let lease = manager.lock("lock").acquire().await.unwrap();
-            lease.extend(ms(30_000)).await.unwrap_or_else(|error| panic!("{refusal:?}: {error}"));
-            lease.release().await.unwrap_or_else(|error| panic!("{refusal:?}: {error}"));
+            lease
+                .extend(ms(30_000))
+                .await
+                .unwrap_or_else(|error| panic!("{refusal:?}: {error}"));
+            lease
+                .release()
+                .await
+                .unwrap_or_else(|error| panic!("{refusal:?}: {error}"));
             assert!(server.keys().is_empty(), "{refusal:?}");
         }
     }

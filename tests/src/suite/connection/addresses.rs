@@ -18,11 +18,23 @@ async fn use_lease<R: Adapter>(url: &str, get: impl Fn(&str) -> Option<String>) 
         let url = format!("{url}{separator}protocol={protocol}");
         let manager: Manager<R> = Manager::single(url.as_str(), config()).unwrap();
         let (key, fence) = (key("address"), key("address-fence"));
-        for lock in [manager.lock(key.clone()), manager.lock(key.clone()).fencing(fence)] {
-            let lease = lock.acquire().await.unwrap_or_else(|error| panic!("{url}: {error}"));
-            assert_eq!(get(&key).as_deref(), Some(lease.token().to_hex().as_str()), "{url}");
+        for lock in [
+            manager.lock(key.clone()),
+            manager.lock(key.clone()).fencing(fence),
+        ] {
+            let lease = lock
+                .acquire()
+                .await
+                .unwrap_or_else(|error| panic!("{url}: {error}"));
+            assert_eq!(
+                get(&key).as_deref(),
+                Some(lease.token().to_hex().as_str()),
+                "{url}"
+            );
             lease.extend(2 * LONG).await.unwrap();
-            assert!(matches!(lock.acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken()));
+            assert!(
+                matches!(lock.acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken())
+            );
             lease.release().await.unwrap();
             assert_eq!(get(&key), None, "{url}");
         }
@@ -42,13 +54,22 @@ pub async fn unix_socket_urls_are_accepted<R: Adapter>() {
     }
     let manager: Manager<R> = Manager::single(format!("unix://{path}"), config()).unwrap();
     open.kill();
-    let refused = manager.lock("gone").acquire().await.unwrap_err().to_string();
+    let refused = manager
+        .lock("gone")
+        .acquire()
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(refused.contains(&format!("unix:{path}")), "{refused}");
 
     // User, password and database are in the query.
     let guarded = Server::builder().password(SPECIAL).start();
     let path = guarded.socket();
-    let url = format!("redis+unix://{}?db=3&pass={}", path.display(), url_encoded(SPECIAL));
+    let url = format!(
+        "redis+unix://{}?db=3&pass={}",
+        path.display(),
+        url_encoded(SPECIAL)
+    );
     use_lease::<R>(&url, |key| in_database(&guarded, 3, key)).await;
 }
 
@@ -58,7 +79,10 @@ pub async fn credentials_and_databases_in_urls_are_used<R: Adapter>() {
     }
     let server = Server::builder().password(SPECIAL).start();
     let user = ["SETUSER", USER, "on", &format!(">{SPECIAL}"), "~*", "+@all"];
-    redis::cmd("ACL").arg(&user).exec(&mut server.connection()).unwrap();
+    redis::cmd("ACL")
+        .arg(&user)
+        .exec(&mut server.connection())
+        .unwrap();
     let (address, password, user) = (server.address(), url_encoded(SPECIAL), url_encoded(USER));
     for (who, database) in [
         (format!(":{password}"), 0),
@@ -74,8 +98,16 @@ pub async fn credentials_and_databases_in_urls_are_used<R: Adapter>() {
 
     let beyond = format!("redis://:{password}@{address}/16");
     let manager: Manager<R> = Manager::single(beyond, config()).unwrap();
-    let refused = manager.lock("beyond").acquire().await.unwrap_err().to_string();
-    assert!(refused.contains("DB index is out of range") && !refused.contains('@'), "{refused}");
+    let refused = manager
+        .lock("beyond")
+        .acquire()
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(
+        refused.contains("DB index is out of range") && !refused.contains('@'),
+        "{refused}"
+    );
 }
 
 /// Contains every special character of URLs, and some of server configurations.
@@ -84,14 +116,21 @@ const USER: &str = "lock/er@home:1";
 
 fn in_database(server: &Primary, database: u32, key: &str) -> Option<String> {
     let mut connection = server.connection();
-    redis::cmd("SELECT").arg(database).exec(&mut connection).unwrap();
+    redis::cmd("SELECT")
+        .arg(database)
+        .exec(&mut connection)
+        .unwrap();
     redis::cmd("GET").arg(key).query(&mut connection).unwrap()
 }
 
 /// The name leads to a new primary. The old one is a replica, and keeps its connections.
 pub async fn name_with_a_new_address_is_followed<R: Adapter>() {
-    let Some(servers) = own_servers(2) else { return };
-    let [old, new] = &servers[..] else { unreachable!() };
+    let Some(servers) = own_servers(2) else {
+        return;
+    };
+    let [old, new] = &servers[..] else {
+        unreachable!()
+    };
     for fenced in [false, true] {
         let name = Relay::start(old.address());
         let manager: Manager<R> = Manager::single(name.url(), config()).unwrap();
@@ -101,20 +140,39 @@ pub async fn name_with_a_new_address_is_followed<R: Adapter>() {
         }
         lock.acquire().await.unwrap().release().await.unwrap();
         assert_eq!(name.connections(), 1);
-        redis::cmd("REPLICAOF").arg("127.0.0.1").arg(new.port()).exec(&mut old.connection()).unwrap();
+        redis::cmd("REPLICAOF")
+            .arg("127.0.0.1")
+            .arg(new.port())
+            .exec(&mut old.connection())
+            .unwrap();
         name.set_target(new.address());
         let lease = lock.acquire_within(HANG_LIMIT).await.unwrap();
-        assert!(manager.stats().attempts_failed > 0, "the first attempt reached the replica");
-        assert_eq!(new.get(lease.resource()).as_deref(), Some(lease.token().to_hex().as_str()));
+        assert!(
+            manager.stats().attempts_failed > 0,
+            "the first attempt reached the replica"
+        );
+        assert_eq!(
+            new.get(lease.resource()).as_deref(),
+            Some(lease.token().to_hex().as_str())
+        );
         lease.release().await.unwrap();
-        redis::cmd("REPLICAOF").arg("NO").arg("ONE").exec(&mut old.connection()).unwrap();
+        redis::cmd("REPLICAOF")
+            .arg("NO")
+            .arg("ONE")
+            .exec(&mut old.connection())
+            .unwrap();
     }
 }
 
 pub async fn reconnects_to_a_replica_are_limited<R: Adapter>() {
-    let Some(servers) = own_servers(1) else { return };
+    let Some(servers) = own_servers(1) else {
+        return;
+    };
     let replicaof = |of: [&str; 2]| {
-        redis::cmd("REPLICAOF").arg(&of).exec(&mut servers[0].connection()).unwrap();
+        redis::cmd("REPLICAOF")
+            .arg(&of)
+            .exec(&mut servers[0].connection())
+            .unwrap();
     };
     replicaof(["127.0.0.1", "1"]);
     let relay = Relay::start(servers[0].address());
@@ -124,17 +182,26 @@ pub async fn reconnects_to_a_replica_are_limited<R: Adapter>() {
     // The address is looked up again, because the primary may have moved.
     while asked < 300 || relay.connections() < 2 {
         let refused = lock.acquire().await.unwrap_err().to_string();
-        assert!(refused.contains("READONLY"), "the server replies each time: {refused}");
+        assert!(
+            refused.contains("READONLY"),
+            "the server replies each time: {refused}"
+        );
         asked += 1;
         sleep::<R>(ms(2)).await;
     }
     let dials = relay.connections();
     // The pauses grow to a random time below 500 ms, so a run that takes longer has four more dials a second.
     let seconds = watch.elapsed().as_secs();
-    assert!(dials as u64 <= 20 + 8 * seconds, "{dials} connections for {asked} questions in {seconds} s");
+    assert!(
+        dials as u64 <= 20 + 8 * seconds,
+        "{dials} connections for {asked} questions in {seconds} s"
+    );
 
     // After its promotion the same connection is used.
     replicaof(["NO", "ONE"]);
     lock.acquire().await.unwrap().release().await.unwrap();
-    eventually::<R>("the key is deleted", HANG_LIMIT, || servers[0].get("replica").is_none()).await;
+    eventually::<R>("the key is deleted", HANG_LIMIT, || {
+        servers[0].get("replica").is_none()
+    })
+    .await;
 }

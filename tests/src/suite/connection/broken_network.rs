@@ -13,8 +13,9 @@ use redlock_driver::{Error, Lock, Manager};
 
 use crate::harness::{Cut, HANG_LIMIT, Primary, Relay, report, shared_primaries, unused_address};
 use crate::suite::support::{
-    Adapter, WITHOUT_WAITING, ask_until_known_down, assert_outvoted, assert_outvoted_within, by_deadline,
-    eventually, fault_text, is_silence, key, long_timeouts, ms, server_that_replies, sleep, timed,
+    Adapter, WITHOUT_WAITING, ask_until_known_down, assert_outvoted, assert_outvoted_within,
+    by_deadline, eventually, fault_text, is_silence, key, long_timeouts, ms, server_that_replies,
+    sleep, timed,
 };
 
 /// For operations that must end at their deadline.
@@ -26,7 +27,9 @@ fn single<R: Adapter>(url: String) -> Manager<R> {
 
 /// A lock for operations that must end at their deadline.
 fn short_timeout<R: Adapter>(manager: &Manager<R>, key: impl Into<Arc<str>>) -> Lock<R> {
-    manager.lock(key).configure(|settings| settings.operation_timeout(SHORT_TIMEOUT))
+    manager
+        .lock(key)
+        .configure(|settings| settings.operation_timeout(SHORT_TIMEOUT))
 }
 
 /// A relay in front of a node, and a manager that is connected through it.
@@ -34,13 +37,24 @@ async fn through_relay<R: Adapter>() -> (Primary, Relay, Manager<R>) {
     let node = shared_primaries(1).remove(0);
     let relay = Relay::start(node.address());
     let manager = single::<R>(relay.url());
-    manager.lock(key("warm")).acquire().await.unwrap().release().await.unwrap();
+    manager
+        .lock(key("warm"))
+        .acquire()
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
     (node, relay, manager)
 }
 
 /// Waits until the key is deleted, and returns how long that took.
 async fn wait_until_deleted<R: Adapter>(node: &Primary, key: &str) -> Duration {
-    timed(eventually::<R>("the key is deleted", HANG_LIMIT, || node.get(key).is_none())).await.1
+    timed(eventually::<R>("the key is deleted", HANG_LIMIT, || {
+        node.get(key).is_none()
+    }))
+    .await
+    .1
 }
 
 /// Both sides take the connection for alive, but no bytes are delivered.
@@ -63,7 +77,14 @@ pub async fn a_connection_that_is_half_open<R: Adapter>() {
     );
 
     // The connection that has carried the delete may be replaced until it has replied.
-    manager.lock(key.clone()).acquire_within(HANG_LIMIT).await.unwrap().release().await.unwrap();
+    manager
+        .lock(key.clone())
+        .acquire_within(HANG_LIMIT)
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
     relay.black_hole_existing();
     let (refused, took) = by_deadline::<R, _>(SHORT_TIMEOUT, lock.acquire()).await;
     let seen = fault_text(refused);
@@ -71,15 +92,30 @@ pub async fn a_connection_that_is_half_open<R: Adapter>() {
     let (again, at_once) = timed(manager.lock(key.clone()).acquire()).await;
     again.unwrap().release().await.unwrap();
     assert_eq!(node.get(&key), None);
-    report("half-open connection, at acquire", &seen, took, "nothing arrived");
-    report("half-open connection, the next acquire", "acquired", at_once, "no key");
+    report(
+        "half-open connection, at acquire",
+        &seen,
+        took,
+        "nothing arrived",
+    );
+    report(
+        "half-open connection, the next acquire",
+        "acquired",
+        at_once,
+        "no key",
+    );
 
     // Requests are delivered, and replies are not.
     relay.cut_replies_after(0, Cut::Silence);
     let (refused, took) = by_deadline::<R, _>(SHORT_TIMEOUT, lock.acquire()).await;
     let seen = fault_text(refused);
     let gone = wait_until_deleted::<R>(&node, &key).await;
-    report("replies are lost", &seen, took, &format!("no key after {gone:.1?} more"));
+    report(
+        "replies are lost",
+        &seen,
+        took,
+        &format!("no key after {gone:.1?} more"),
+    );
 }
 
 pub async fn a_peer_that_accepts_and_never_answers<R: Adapter>() {
@@ -93,7 +129,12 @@ pub async fn a_peer_that_accepts_and_never_answers<R: Adapter>() {
     let (down, at_once) = ask_until_known_down(&lock, SHORT_TIMEOUT).await;
     assert_outvoted::<R>(relay.url()).await;
     report("accepts and never answers", &seen, took, "nothing arrived");
-    report("accepts and never answers, known", &down, at_once, "nothing was sent");
+    report(
+        "accepts and never answers, known",
+        &down,
+        at_once,
+        "nothing was sent",
+    );
 }
 
 pub async fn a_reply_cut_in_the_middle<R: Adapter>() {
@@ -124,13 +165,19 @@ pub async fn a_release_cut_in_mid_flight<R: Adapter>() {
     let lease = manager.lock(key.clone()).acquire().await.unwrap();
     relay.hold_requests(true);
     let (released, ()) = join(timed(lease.release()), async {
-        eventually::<R>("the delete is at the relay", HANG_LIMIT, || relay.is_holding()).await;
+        eventually::<R>("the delete is at the relay", HANG_LIMIT, || {
+            relay.is_holding()
+        })
+        .await;
         relay.reset_all();
         relay.hold_requests(false);
     })
     .await;
     let seen = released.0.unwrap_err();
-    assert!(matches!(seen, Error::NotReleased(_)), "the outcome is unknown: {seen}");
+    assert!(
+        matches!(seen, Error::NotReleased(_)),
+        "the outcome is unknown: {seen}"
+    );
     assert!(seen.to_string().contains("connection lost"), "{seen}");
     let gone = wait_until_deleted::<R>(&node, &key).await;
     assert_eq!(relay.connections(), 2, "one reconnect");
@@ -148,7 +195,10 @@ pub async fn a_release_cut_in_mid_flight<R: Adapter>() {
         let released = lease.release().await;
         assert_eq!(node.get(&key), None);
         if let Err(seen) = released {
-            break assert!(matches!(seen, Error::NotReleased(_)), "not reported as lost: {seen}");
+            break assert!(
+                matches!(seen, Error::NotReleased(_)),
+                "not reported as lost: {seen}"
+            );
         }
         // The machine was paused, so that the idle connection was tested, and replaced before the delete.
     }
@@ -156,7 +206,12 @@ pub async fn a_release_cut_in_mid_flight<R: Adapter>() {
 
 pub async fn a_peer_that_sends_garbage<R: Adapter>() {
     let web = b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n".to_vec();
-    let huge = [b"$1048576\r\n".to_vec(), vec![b'x'; 1_048_576], b"\r\n".to_vec()].concat();
+    let huge = [
+        b"$1048576\r\n".to_vec(),
+        vec![b'x'; 1_048_576],
+        b"\r\n".to_vec(),
+    ]
+    .concat();
     let endless = [b"$2000000000\r\n".to_vec(), vec![b'x'; 1_000_000]].concat();
     for (what, reply, is_complete) in [
         ("garbage instead of a reply", web, true),
@@ -165,12 +220,20 @@ pub async fn a_peer_that_sends_garbage<R: Adapter>() {
     ] {
         let server = server_that_replies(reply);
         let manager = single::<R>(server.url());
-        let lock = if is_complete { manager.lock(key("odd")) } else { short_timeout(&manager, key("odd")) };
+        let lock = if is_complete {
+            manager.lock(key("odd"))
+        } else {
+            short_timeout(&manager, key("odd"))
+        };
         for number in 0..3 {
             let (refused, took) = timed(lock.acquire()).await;
             let seen = fault_text(refused);
             assert!(took < WITHOUT_WAITING, "{what}: {took:?}");
-            let is_named = if is_complete { seen.starts_with("unexpected reply") } else { is_silence(&seen) };
+            let is_named = if is_complete {
+                seen.starts_with("unexpected reply")
+            } else {
+                is_silence(&seen)
+            };
             assert!(number > 0 || is_named, "{what}: {seen}");
             report(what, &seen, took, "unknown to us");
         }
@@ -184,7 +247,12 @@ pub async fn connects_that_are_refused<R: Adapter>() {
     let manager = single::<R>(format!("redis://{}", unused_address()));
     let lock = manager.lock(key("refused"));
     let (first, took) = timed(lock.acquire()).await;
-    report("connects refused", &fault_text(first), took, "nothing was sent");
+    report(
+        "connects refused",
+        &fault_text(first),
+        took,
+        "nothing was sent",
+    );
 
     let node = shared_primaries(1).remove(0);
     let relay = Relay::start(node.address());
@@ -203,7 +271,11 @@ pub async fn connects_that_are_refused<R: Adapter>() {
         }
         longest
     };
-    let longest = join_all((0..32).map(|_| ask())).await.into_iter().max().unwrap();
+    let longest = join_all((0..32).map(|_| ask()))
+        .await
+        .into_iter()
+        .max()
+        .unwrap();
     let (calls, dials) = (calls.get(), relay.connections());
     assert!(longest < WITHOUT_WAITING, "{longest:?}");
     assert!(dials < 50, "{dials} dials for {calls} calls");

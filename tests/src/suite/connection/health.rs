@@ -8,7 +8,13 @@ use crate::suite::support::{Adapter, ms, redlock, sleep, urls};
 pub async fn states_follow_nodes_that_are_frozen_or_killed<R: Adapter>() {
     let Some(nodes) = own_servers(3) else { return };
     let manager: Manager<R> = redlock(urls(&nodes), Config::default());
-    assert!(manager.health().nodes().iter().all(|node| *node.state() == NodeState::Unused));
+    assert!(
+        manager
+            .health()
+            .nodes()
+            .iter()
+            .all(|node| *node.state() == NodeState::Unused)
+    );
     probe_until(&manager, [true, true, true], true).await;
 
     // The probe does not wait for this node, because the others are a majority.
@@ -30,15 +36,22 @@ async fn probe_until<R: Adapter>(manager: &Manager<R>, connected: [bool; 3], is_
     loop {
         let _ = manager.holder("health").await;
         let health = manager.health();
-        let is_expected = health.nodes().iter().zip(connected).all(|(node, connected)| match node.state() {
-            NodeState::Connected => connected,
-            NodeState::Down { .. } => !connected,
-            _ => false,
-        });
+        let is_expected = health
+            .nodes()
+            .iter()
+            .zip(connected)
+            .all(|(node, connected)| match node.state() {
+                NodeState::Connected => connected,
+                NodeState::Down { .. } => !connected,
+                _ => false,
+            });
         if is_expected {
             return assert_eq!(health.is_usable(), is_usable, "{health:?}");
         }
-        assert!(watch.elapsed() < HANG_LIMIT, "{health:?} instead of {connected:?}");
+        assert!(
+            watch.elapsed() < HANG_LIMIT,
+            "{health:?} instead of {connected:?}"
+        );
         sleep::<R>(ms(50)).await;
     }
 }

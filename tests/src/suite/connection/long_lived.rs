@@ -5,7 +5,9 @@ use std::sync::{Arc, Mutex};
 use futures_util::future::join;
 use redlock_driver::{Address, BasicAuth, Manager, Renewal, credentials_fn};
 
-use crate::harness::{Cut, HANG_LIMIT, Relay, Server, may_own_servers, own_servers, shared_primaries};
+use crate::harness::{
+    Cut, HANG_LIMIT, Relay, Server, may_own_servers, own_servers, shared_primaries,
+};
 use crate::suite::support::{Adapter, eventually, key, long_timeouts, ms, sleep};
 
 /// A load balancer forgets connections that are idle for a second. It discards the next request, or replies with a
@@ -14,7 +16,8 @@ pub async fn connections_dropped_by_a_load_balancer_lose_no_lease<R: Adapter>() 
     let nodes = shared_primaries(1);
     let ask = async |cut: Cut| {
         let balancer = Relay::start(nodes[0].address());
-        let manager: Manager<R> = Manager::single(balancer.url(), long_timeouts().build().unwrap()).unwrap();
+        let manager: Manager<R> =
+            Manager::single(balancer.url(), long_timeouts().build().unwrap()).unwrap();
         let lock = manager.lock(key("forgotten"));
         for round in 0..4 {
             let lease = lock.try_acquire().await;
@@ -34,19 +37,25 @@ pub async fn connections_dropped_by_a_load_balancer_lose_no_lease<R: Adapter>() 
 /// A connection breaks under the delete of a release, and the program ends. Closing the manager waits for the delete.
 pub async fn close_deletes_keys_left_by_broken_connections<R: Adapter>() {
     for count in [1, 3] {
-        let Some(nodes) = own_servers(count) else { return };
+        let Some(nodes) = own_servers(count) else {
+            return;
+        };
         let manager: Manager<R> = match &nodes[..] {
             [only] => Manager::single(only.url(), long_timeouts().build().unwrap()).unwrap(),
-            several => {
-                Manager::redlock(several.iter().map(|node| node.url()), long_timeouts().build().unwrap())
-                    .unwrap()
-            }
+            several => Manager::redlock(
+                several.iter().map(|node| node.url()),
+                long_timeouts().build().unwrap(),
+            )
+            .unwrap(),
         };
         let released = manager.lock("released").acquire().await.unwrap();
         let dropped = manager.lock("dropped").acquire().await.unwrap();
         let _held = manager.lock("held").acquire().await.unwrap();
         for node in &nodes {
-            redis::cmd("CLIENT").arg(&["KILL", "TYPE", "normal"]).exec(&mut node.connection()).unwrap();
+            redis::cmd("CLIENT")
+                .arg(&["KILL", "TYPE", "normal"])
+                .exec(&mut node.connection())
+                .unwrap();
         }
         // The result depends on the runtime.
         let _ = released.release().await;
@@ -73,9 +82,12 @@ pub async fn changed_credentials_are_used<R: Adapter>() {
             async { Ok(BasicAuth::new(String::new(), password)) }
         })
     };
-    let address =
-        Address::from(format!("redis://{}", server.address())).set_credentials_provider(credentials);
-    let config = long_timeouts().auto_renew(Renewal::Every(ms(200))).build().unwrap();
+    let address = Address::from(format!("redis://{}", server.address()))
+        .set_credentials_provider(credentials);
+    let config = long_timeouts()
+        .auto_renew(Renewal::Every(ms(200)))
+        .build()
+        .unwrap();
     let manager = || Manager::<R>::single(address.clone(), config.clone()).unwrap();
     let (holder, waiter) = (manager(), manager());
     let lease = holder.lock("changed").acquire().await.unwrap();
@@ -83,15 +95,29 @@ pub async fn changed_credentials_are_used<R: Adapter>() {
     let waits = lock.acquire_within(HANG_LIMIT);
     let change = async {
         sleep::<R>(ms(300)).await;
-        redis::cmd("CONFIG").arg(&["SET", "requirepass", "second"]).exec(&mut admin).unwrap();
-        redis::cmd("CLIENT").arg(&["KILL", "TYPE", "normal"]).exec(&mut admin).unwrap();
-        eventually::<R>("renewals fail", HANG_LIMIT, || holder.stats().renewals_failed > 0).await;
+        redis::cmd("CONFIG")
+            .arg(&["SET", "requirepass", "second"])
+            .exec(&mut admin)
+            .unwrap();
+        redis::cmd("CLIENT")
+            .arg(&["KILL", "TYPE", "normal"])
+            .exec(&mut admin)
+            .unwrap();
+        eventually::<R>("renewals fail", HANG_LIMIT, || {
+            holder.stats().renewals_failed > 0
+        })
+        .await;
         let failures = holder.stats().renewals_failed;
-        eventually::<R>("renewals still fail", HANG_LIMIT, || holder.stats().renewals_failed > failures + 1)
-            .await;
+        eventually::<R>("renewals still fail", HANG_LIMIT, || {
+            holder.stats().renewals_failed > failures + 1
+        })
+        .await;
         *current_password.lock().unwrap() = "second";
         let renewed = holder.stats().renewed;
-        eventually::<R>("renewed again", HANG_LIMIT, || holder.stats().renewed > renewed).await;
+        eventually::<R>("renewed again", HANG_LIMIT, || {
+            holder.stats().renewed > renewed
+        })
+        .await;
         lease.release().await.unwrap();
     };
     let (waited, ()) = join(waits, change).await;

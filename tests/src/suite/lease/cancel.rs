@@ -7,7 +7,8 @@ use redlock_driver::Manager;
 
 use crate::harness::{HANG_LIMIT, shared_primaries};
 use crate::suite::support::{
-    Adapter, eventually, key, long_timeouts, ms, nodes_with_key, redlock, sleep, urls, wait_until_idle,
+    Adapter, eventually, key, long_timeouts, ms, nodes_with_key, redlock, sleep, urls,
+    wait_until_idle,
 };
 
 /// Drops the acquire after each number of polls from 0 to completion, on one node and on five.
@@ -27,7 +28,11 @@ pub async fn acquire_dropped_at_any_poll_leaves_no_key<R: Adapter>() {
             {
                 let mut acquire = pin!(lock.acquire());
                 for _ in 0..polls {
-                    if acquire.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready() {
+                    if acquire
+                        .as_mut()
+                        .poll(&mut Context::from_waker(Waker::noop()))
+                        .is_ready()
+                    {
                         completed = true;
                         break;
                     }
@@ -53,8 +58,10 @@ pub async fn leases_dropped_in_a_burst_leave_no_key<R: Adapter>() {
     let leases = futures_util::future::join_all(locks.iter().map(|lock| lock.acquire())).await;
     assert!(leases.iter().all(|lease| lease.is_ok()));
     drop((leases, locks, manager));
-    eventually::<R>("no key is left", HANG_LIMIT, || keys.iter().all(|key| nodes_with_key(&nodes, key) == 0))
-        .await;
+    eventually::<R>("no key is left", HANG_LIMIT, || {
+        keys.iter().all(|key| nodes_with_key(&nodes, key) == 0)
+    })
+    .await;
 }
 
 pub async fn leases_dropped_outside_the_runtime_leave_no_key<R: Adapter>() {
@@ -64,6 +71,8 @@ pub async fn leases_dropped_outside_the_runtime_leave_no_key<R: Adapter>() {
     let locks: Vec<_> = keys.iter().map(|key| manager.lock(key.clone())).collect();
     let leases = futures_util::future::join_all(locks.iter().map(|lock| lock.acquire())).await;
     std::thread::spawn(move || drop(leases)).join().unwrap();
-    eventually::<R>("no key is left", HANG_LIMIT, || keys.iter().all(|key| nodes_with_key(&nodes, key) == 0))
-        .await;
+    eventually::<R>("no key is left", HANG_LIMIT, || {
+        keys.iter().all(|key| nodes_with_key(&nodes, key) == 0)
+    })
+    .await;
 }

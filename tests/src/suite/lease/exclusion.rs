@@ -25,12 +25,24 @@ pub async fn one_holder_at_a_time_while_nodes_fail<R: Adapter>() {
         .map(|index| {
             // Three of them keep their keys over a kill, two do not.
             let durable = index < 3;
-            Server::builder().appendonly(durable).arg("--appendfsync", "always").start()
+            Server::builder()
+                .appendonly(durable)
+                .arg("--appendfsync", "always")
+                .start()
         })
         .collect();
-    let config = Config::builder().ttl(TTL).retry_delay(ms(30)).operation_timeout(ms(400)).build().unwrap();
+    let config = Config::builder()
+        .ttl(TTL)
+        .retry_delay(ms(30))
+        .operation_timeout(ms(400))
+        .build()
+        .unwrap();
     let manager = redlock::<R, _>(urls(&nodes), config);
-    let span = if std::env::var_os("REDLOCK_LONG").is_some() { ms(60_000) } else { ms(5_000) };
+    let span = if std::env::var_os("REDLOCK_LONG").is_some() {
+        ms(60_000)
+    } else {
+        ms(5_000)
+    };
 
     let state = Arc::new(SharedState::default());
     let stop = Arc::new(AtomicBool::new(false));
@@ -42,7 +54,12 @@ pub async fn one_holder_at_a_time_while_nodes_fail<R: Adapter>() {
     let mut ends = Vec::new();
     for number in 1..=TASKS {
         let (sender, ended) = oneshot::channel();
-        let contender = contend(manager.lock("exclusion"), Arc::clone(&state), number as u64, span);
+        let contender = contend(
+            manager.lock("exclusion"),
+            Arc::clone(&state),
+            number as u64,
+            span,
+        );
         let task = async move {
             contender.await;
             sender.send(()).unwrap();
@@ -58,10 +75,25 @@ pub async fn one_holder_at_a_time_while_nodes_fail<R: Adapter>() {
     let faults = state.faults.load(Ordering::Relaxed);
     let done = state.done.load(Ordering::Relaxed);
     let stats = manager.stats();
-    println!("{done} leases, {faults} faults, longest wait for a lease {:?}; {stats:?}", state.longest_gap());
-    assert_eq!(state.violations.load(Ordering::Relaxed), 0, "two holders at once");
-    assert_eq!(state.counter.load(Ordering::Relaxed), done, "an increment was lost");
-    assert!(state.longest_gap() < HANG_LIMIT, "no lease was acquired for {:?}", state.longest_gap());
+    println!(
+        "{done} leases, {faults} faults, longest wait for a lease {:?}; {stats:?}",
+        state.longest_gap()
+    );
+    assert_eq!(
+        state.violations.load(Ordering::Relaxed),
+        0,
+        "two holders at once"
+    );
+    assert_eq!(
+        state.counter.load(Ordering::Relaxed),
+        done,
+        "an increment was lost"
+    );
+    assert!(
+        state.longest_gap() < HANG_LIMIT,
+        "no lease was acquired for {:?}",
+        state.longest_gap()
+    );
 }
 
 /// State that the tasks share, protected only by the lease.
@@ -108,7 +140,8 @@ impl SharedState {
 
     /// Whether there were enough writes and faults to prove anything on a slow machine.
     fn is_conclusive(&self, span: Duration) -> bool {
-        self.done.load(Ordering::Relaxed) > span.as_secs() * 5 && self.faults.load(Ordering::Relaxed) >= 3
+        self.done.load(Ordering::Relaxed) > span.as_secs() * 5
+            && self.faults.load(Ordering::Relaxed) >= 3
     }
 
     fn longest_gap(&self) -> Duration {
@@ -131,13 +164,21 @@ async fn contend<R: Adapter>(lock: Lock<R>, state: Arc<SharedState>, number: u64
     while whole.elapsed() < span || !state.is_conclusive(span) {
         let watch = Stopwatch::start();
         let acquired = lock.acquire_within(PATIENCE).await;
-        assert!(watch.elapsed() < PATIENCE + HANG_LIMIT, "{:?}", watch.elapsed());
+        assert!(
+            watch.elapsed() < PATIENCE + HANG_LIMIT,
+            "{:?}",
+            watch.elapsed()
+        );
         let Ok(lease) = acquired else { continue };
         state.on_acquired();
         let work = async {
             let counter = state.counter.load(Ordering::SeqCst);
             // Starts the stopwatch first, so that the validity is not overestimated.
-            let holder = Holder { number, since: Stopwatch::start(), valid_for: lease.valid_for() };
+            let holder = Holder {
+                number,
+                since: Stopwatch::start(),
+                valid_for: lease.valid_for(),
+            };
             let before = state.inside.lock().unwrap().replace(holder);
             let _guard = EnteredGuard(&state, number);
             if before.is_some_and(|other| other.is_valid()) && lease.is_valid() {

@@ -9,17 +9,26 @@ use crate::suite::support::{
 
 pub async fn tokens_increase<R: Adapter>() {
     let nodes = shared_primaries(1);
-    let manager: Manager<R> = Manager::single(nodes[0].url(), long_timeouts().build().unwrap()).unwrap();
+    let manager: Manager<R> =
+        Manager::single(nodes[0].url(), long_timeouts().build().unwrap()).unwrap();
     let (key, fence) = (key("fenced"), key("fence"));
     let lock = manager.lock(key).fencing(fence.clone());
     for expected in 1..=5 {
         let lease = lock.acquire().await.unwrap();
         assert_eq!(lease.fencing_token().unwrap().get(), expected);
         lease.extend(2 * LONG).await.unwrap();
-        assert_eq!(lease.fencing_token().unwrap().get(), expected, "an extension takes no new token");
+        assert_eq!(
+            lease.fencing_token().unwrap().get(),
+            expected,
+            "an extension takes no new token"
+        );
         lease.release().await.unwrap();
     }
-    assert_eq!(nodes[0].get(&fence).as_deref(), Some("5"), "the counter is kept after the release");
+    assert_eq!(
+        nodes[0].get(&fence).as_deref(),
+        Some("5"),
+        "the counter is kept after the release"
+    );
     assert_eq!(nodes[0].pttl(&fence), -1);
     nodes[0].del(&fence);
 }
@@ -34,7 +43,8 @@ async fn next_token<R: Adapter>(manager: &Manager<R>, key: &str, fence: &str) ->
 
 pub async fn tokens_increase_on_independent_nodes<R: Adapter>() {
     let nodes = shared_primaries(3);
-    let managers = [(); 2].map(|()| redlock::<R, _>(urls(&nodes), long_timeouts().build().unwrap()));
+    let managers =
+        [(); 2].map(|()| redlock::<R, _>(urls(&nodes), long_timeouts().build().unwrap()));
     let (key, fence) = (key("fenced"), key("fence"));
     let mut last = 0;
     for manager in managers.iter().cycle().take(20) {
@@ -49,7 +59,10 @@ pub async fn tokens_increase_on_independent_nodes<R: Adapter>() {
     // A minority may be ahead.
     let counter = |node: &Primary| node.get(&fence).unwrap().parse::<u64>().unwrap();
     assert!(nodes.iter().filter(|node| counter(node) >= last).count() >= 2);
-    assert!(nodes.iter().all(|node| node.pttl(&fence) == -1), "a counter has no ttl");
+    assert!(
+        nodes.iter().all(|node| node.pttl(&fence) == -1),
+        "a counter has no ttl"
+    );
     assert_eq!(nodes_with_key(&nodes, &key), 0);
     for node in &nodes {
         node.del(&fence);
@@ -86,7 +99,12 @@ pub async fn tokens_increase_while_a_minority_is_down<R: Adapter>() {
         }
         down.thaw();
         let has_caught_up = || down.get("fence").is_some() && down.get("fenced").is_none();
-        eventually::<R>("the node executes what it has missed", HANG_LIMIT, has_caught_up).await;
+        eventually::<R>(
+            "the node executes what it has missed",
+            HANG_LIMIT,
+            has_caught_up,
+        )
+        .await;
     }
 }
 
@@ -95,15 +113,34 @@ pub async fn invalid_counter_costs_one_vote<R: Adapter>() {
     let nodes = shared_primaries(3);
     let manager = redlock::<R, _>(urls(&nodes), long_timeouts().build().unwrap());
     let (key, fence) = (key("invalid"), key("invalid-fence"));
-    for counter in ["-1", "one", "1.5", "", "9007199254740992", "9223372036854775807"] {
+    for counter in [
+        "-1",
+        "one",
+        "1.5",
+        "",
+        "9007199254740992",
+        "9223372036854775807",
+    ] {
         nodes[0].set(&fence, counter);
         assert!(next_token(&manager, &key, &fence).await > 0, "{counter:?}");
         wait_until_idle(&manager).await;
-        assert_eq!(nodes[0].get(&fence).as_deref(), Some(counter), "it is not changed");
+        assert_eq!(
+            nodes[0].get(&fence).as_deref(),
+            Some(counter),
+            "it is not changed"
+        );
         nodes[1].set(&fence, counter);
-        let refused = manager.lock(key.clone()).fencing(fence.clone()).acquire().await.unwrap_err();
+        let refused = manager
+            .lock(key.clone())
+            .fencing(fence.clone())
+            .acquire()
+            .await
+            .unwrap_err();
         assert!(matches!(refused, Error::NotAcquired(_)), "{refused}");
-        assert!(refused.to_string().contains("the fencing counter"), "{counter:?}: {refused}");
+        assert!(
+            refused.to_string().contains("the fencing counter"),
+            "{counter:?}: {refused}"
+        );
         nodes[1].del(&fence);
     }
     for node in &nodes {
@@ -115,7 +152,8 @@ pub async fn invalid_counter_costs_one_vote<R: Adapter>() {
 pub async fn tokens_follow_the_clock_on_request<R: Adapter>() {
     let nodes = shared_primaries(1);
     let config = long_timeouts();
-    let small: Manager<R> = Manager::single(nodes[0].url(), config.clone().build().unwrap()).unwrap();
+    let small: Manager<R> =
+        Manager::single(nodes[0].url(), config.clone().build().unwrap()).unwrap();
     let by_clock = config.fencing_by_clock(true).build().unwrap();
     let by_clock: Manager<R> = Manager::single(nodes[0].url(), by_clock).unwrap();
     let (key, fence) = (key("clock"), key("clock-fence"));
@@ -139,30 +177,55 @@ pub async fn counter_is_checked_in_both_protocols<R: Adapter>() {
         let lock = manager.lock(key.clone()).fencing(fence.clone());
 
         let lease = lock.acquire().await.unwrap();
-        assert!(matches!(lock.acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken()));
+        assert!(
+            matches!(lock.acquire().await, Err(Error::NotAcquired(failure)) if failure.is_taken())
+        );
         lease.extend(2 * LONG).await.unwrap();
         nodes[0].set(&key, "another client");
-        assert!(matches!(lease.extend(2 * LONG).await, Err(Error::LockLost(_))));
+        assert!(matches!(
+            lease.extend(2 * LONG).await,
+            Err(Error::LockLost(_))
+        ));
         assert!(matches!(lease.release().await, Err(Error::LockLost(_))));
         nodes[0].del(&key);
         // Without fencing, other commands are used.
         let plain = manager.lock(key.clone()).acquire().await.unwrap();
-        assert!(matches!(manager.lock(key.clone()).acquire().await, Err(Error::NotAcquired(_))));
+        assert!(matches!(
+            manager.lock(key.clone()).acquire().await,
+            Err(Error::NotAcquired(_))
+        ));
         plain.release().await.unwrap();
 
-        let good = [("9007199254740992", 9_007_199_254_740_993), ("9223372036854775806", i64::MAX as u64)];
+        let good = [
+            ("9007199254740992", 9_007_199_254_740_993),
+            ("9223372036854775806", i64::MAX as u64),
+        ];
         for (counter, token) in good {
             nodes[0].set(&fence, counter);
             let lease = lock.acquire().await.unwrap();
             assert_eq!(lease.fencing_token().unwrap().get(), token, "{protocol}");
             lease.release().await.unwrap();
         }
-        for counter in ["9223372036854775807", "-1", "-9223372036854775808", "one", "1.5", ""] {
+        for counter in [
+            "9223372036854775807",
+            "-1",
+            "-9223372036854775808",
+            "one",
+            "1.5",
+            "",
+        ] {
             nodes[0].set(&fence, counter);
             let refused = lock.acquire().await.unwrap_err();
-            assert!(refused.to_string().contains("server error: ERR "), "{protocol} {counter:?}: {refused}");
+            assert!(
+                refused.to_string().contains("server error: ERR "),
+                "{protocol} {counter:?}: {refused}"
+            );
             assert_eq!(nodes[0].get(&key), None, "the lock is not taken");
-            assert_eq!(nodes[0].get(&fence).as_deref(), Some(counter), "the counter is not changed");
+            assert_eq!(
+                nodes[0].get(&fence).as_deref(),
+                Some(counter),
+                "the counter is not changed"
+            );
         }
         nodes[0].del(&fence);
     }

@@ -8,18 +8,29 @@ use redlock_driver::{Error, LockLost, LossReason, Manager};
 
 use crate::harness::{HANG_LIMIT, Primary, Relay, own_servers, shared_primaries, unused_address};
 use crate::suite::support::{
-    Adapter, LONG, WITHOUT_WAITING, eventually, key, long_timeouts, ms, nodes_with_key, redlock, rounds,
-    sleep, timed, urls, wait_until_idle,
+    Adapter, LONG, WITHOUT_WAITING, eventually, key, long_timeouts, ms, nodes_with_key, redlock,
+    rounds, sleep, timed, urls, wait_until_idle,
 };
 
 pub async fn release_after_expiry_reports_the_loss<R: Adapter>() {
     let nodes = shared_primaries(1);
-    let manager: Manager<R> = Manager::single(nodes[0].url(), long_timeouts().build().unwrap()).unwrap();
+    let manager: Manager<R> =
+        Manager::single(nodes[0].url(), long_timeouts().build().unwrap()).unwrap();
     // On a busy machine the lease may expire before the acquire returns.
-    let lease = manager.lock(key("expired")).ttl(ms(200)).acquire_within(HANG_LIMIT).await.unwrap();
+    let lease = manager
+        .lock(key("expired"))
+        .ttl(ms(200))
+        .acquire_within(HANG_LIMIT)
+        .await
+        .unwrap();
     eventually::<R>("it has expired", HANG_LIMIT, || !lease.is_valid()).await;
     let (ended, took) = timed(lease.release()).await;
-    assert_eq!(ended.unwrap_err(), Error::LockLost(LockLost { reason: LossReason::Expired }));
+    assert_eq!(
+        ended.unwrap_err(),
+        Error::LockLost(LockLost {
+            reason: LossReason::Expired
+        })
+    );
     assert!(took < WITHOUT_WAITING, "{took:?}");
 }
 
@@ -54,10 +65,18 @@ pub async fn resource_stays_locked_for_the_least_span<R: Adapter>() {
         }
         // The span is over.
         let key = key("over");
-        let lease = manager.lock(key.clone()).hold_at_least(ms(1)).acquire().await.unwrap();
+        let lease = manager
+            .lock(key.clone())
+            .hold_at_least(ms(1))
+            .acquire()
+            .await
+            .unwrap();
         sleep::<R>(ms(5)).await;
         lease.release().await.unwrap();
-        eventually::<R>("no key is left", HANG_LIMIT, || nodes_with_key(nodes, &key) == 0).await;
+        eventually::<R>("no key is left", HANG_LIMIT, || {
+            nodes_with_key(nodes, &key) == 0
+        })
+        .await;
     }
 }
 
@@ -72,14 +91,21 @@ pub async fn dropped_release_still_deletes_the_key<R: Adapter>() {
         {
             let mut release = pin!(lease.release());
             for _ in 0..polls {
-                if release.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready() {
+                if release
+                    .as_mut()
+                    .poll(&mut Context::from_waker(Waker::noop()))
+                    .is_ready()
+                {
                     completed = true;
                     break;
                 }
                 sleep::<R>(ms(1)).await;
             }
         }
-        eventually::<R>("the keys are deleted", HANG_LIMIT, || nodes_with_key(&nodes, &key) == 0).await;
+        eventually::<R>("the keys are deleted", HANG_LIMIT, || {
+            nodes_with_key(&nodes, &key) == 0
+        })
+        .await;
         if completed {
             assert!(polls > 0);
             break;
@@ -92,12 +118,23 @@ pub async fn release_of_a_stolen_key_reports_the_loss<R: Adapter>() {
     let manager = redlock::<R, _>(urls(&nodes), long_timeouts().build().unwrap());
     let key = key("stolen");
     let lease = manager.lock(key.clone()).acquire().await.unwrap();
-    eventually::<R>("the key on every node", HANG_LIMIT, || nodes_with_key(&nodes, &key) == 3).await;
+    eventually::<R>("the key on every node", HANG_LIMIT, || {
+        nodes_with_key(&nodes, &key) == 3
+    })
+    .await;
     nodes[0].set(&key, "another client");
     nodes[2].set(&key, "another client");
     let lost = lease.release().await.unwrap_err();
-    assert_eq!(lost, Error::LockLost(LockLost { reason: LossReason::Refused }));
-    eventually::<R>("our key is deleted", HANG_LIMIT, || nodes[1].get(&key).is_none()).await;
+    assert_eq!(
+        lost,
+        Error::LockLost(LockLost {
+            reason: LossReason::Refused
+        })
+    );
+    eventually::<R>("our key is deleted", HANG_LIMIT, || {
+        nodes[1].get(&key).is_none()
+    })
+    .await;
     assert_eq!(nodes[0].get(&key).as_deref(), Some("another client"));
     assert_eq!(nodes[2].get(&key).as_deref(), Some("another client"));
     nodes[0].del(&key);
@@ -120,22 +157,36 @@ pub async fn delete_does_not_overtake_a_delayed_set<R: Adapter>() {
             lock.acquire().await.unwrap().release().await.unwrap();
         }
         wait_until_idle(&manager).await;
-        assert_eq!(nodes_with_key(&nodes, &key), 0, "with one node {delay} ms late");
+        assert_eq!(
+            nodes_with_key(&nodes, &key),
+            0,
+            "with one node {delay} ms late"
+        );
     }
 }
 
 pub async fn release_succeeds_with_a_minority_down<R: Adapter>() {
     let nodes = shared_primaries(2);
-    let all = [nodes[0].url(), nodes[1].url(), format!("redis://{}", unused_address())];
+    let all = [
+        nodes[0].url(),
+        nodes[1].url(),
+        format!("redis://{}", unused_address()),
+    ];
     let manager = redlock::<R, _>(all, long_timeouts().build().unwrap());
     let key = key("down");
     let lease = manager.lock(key.clone()).acquire().await.unwrap();
     lease.release().await.unwrap();
-    eventually::<R>("no key on any node", HANG_LIMIT, || nodes_with_key(&nodes, &key) == 0).await;
+    eventually::<R>("no key on any node", HANG_LIMIT, || {
+        nodes_with_key(&nodes, &key) == 0
+    })
+    .await;
 
     // If the only node is down, the result of the release is not known.
-    let Some(mut own) = own_servers(1) else { return };
-    let manager: Manager<R> = Manager::single(own[0].url(), long_timeouts().build().unwrap()).unwrap();
+    let Some(mut own) = own_servers(1) else {
+        return;
+    };
+    let manager: Manager<R> =
+        Manager::single(own[0].url(), long_timeouts().build().unwrap()).unwrap();
     let lease = manager.lock("gone").acquire().await.unwrap();
     let server = own.remove(0);
     let address = server.address().to_owned();
@@ -147,7 +198,8 @@ pub async fn release_succeeds_with_a_minority_down<R: Adapter>() {
 
 pub async fn release_keeps_another_clients_key<R: Adapter>() {
     let nodes = shared_primaries(1);
-    let manager: Manager<R> = Manager::single(nodes[0].url(), long_timeouts().build().unwrap()).unwrap();
+    let manager: Manager<R> =
+        Manager::single(nodes[0].url(), long_timeouts().build().unwrap()).unwrap();
     let key = key("other");
     let lease = manager.lock(key.clone()).acquire().await.unwrap();
     nodes[0].set(&key, "another client");
@@ -159,7 +211,9 @@ pub async fn release_keeps_another_clients_key<R: Adapter>() {
 
 /// A release returns when a quorum has deleted the key. The next set must not overtake the deletes of the other nodes.
 pub async fn released_resource_can_be_acquired_at_once<R: Adapter>() {
-    let Some(servers) = own_servers(2) else { return };
+    let Some(servers) = own_servers(2) else {
+        return;
+    };
     let closed = format!("redis://{}", unused_address());
     let urls = [servers[0].url(), servers[1].url(), closed];
     // Covers the first release of a manager, and releases by scripts that the servers do not know.
@@ -172,7 +226,10 @@ pub async fn released_resource_can_be_acquired_at_once<R: Adapter>() {
             let lease = lease.unwrap_or_else(|error| panic!("round {round}, {forget}: {error}"));
             if forget && round % 10 == 0 {
                 for server in &servers {
-                    redis::cmd("SCRIPT").arg("FLUSH").exec(&mut server.connection()).unwrap();
+                    redis::cmd("SCRIPT")
+                        .arg("FLUSH")
+                        .exec(&mut server.connection())
+                        .unwrap();
                 }
             }
             lease.release().await.unwrap();

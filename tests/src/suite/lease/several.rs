@@ -10,7 +10,8 @@ use redlock_driver::{Config, Error, Leases, Locks, LossReason, Manager, PartErro
 
 use crate::harness::{HANG_LIMIT, Primary, shared_primaries, unused_address};
 use crate::suite::support::{
-    Adapter, LONG, eventually, key, long_timeouts, ms, nodes_with_key, redlock, sleep, urls, wait_until_idle,
+    Adapter, LONG, eventually, key, long_timeouts, ms, nodes_with_key, redlock, sleep, urls,
+    wait_until_idle,
 };
 
 fn manager<R: Adapter>(nodes: &[Primary], config: Config) -> Manager<R> {
@@ -42,7 +43,11 @@ pub async fn opposite_order_is_no_deadlock<R: Adapter>() {
         let clients = (0..6).map(async |client| {
             let manager = manager::<R>(nodes, long_timeouts().retry_delay(ms(20)).build().unwrap());
             let [left, right] = keys.each_ref().map(|key| manager.lock(Arc::clone(key)));
-            let both = if client % 2 == 0 { Locks::new([left, right]) } else { Locks::new([right, left]) };
+            let both = if client % 2 == 0 {
+                Locks::new([left, right])
+            } else {
+                Locks::new([right, left])
+            };
             for _ in 0..3 {
                 let leases = both.acquire_within(HANG_LIMIT).await.unwrap();
                 leases.run(work_alone::<R>(&inside[0])).await.unwrap();
@@ -67,7 +72,12 @@ pub async fn caller_holds_nothing_while_a_part_is_taken<R: Adapter>() {
 
         let refused = both.try_acquire().await.unwrap_err();
         assert_eq!((refused.part, &refused.resource), (1, &taken));
-        assert!(refused.to_string().starts_with(&format!("{taken}: not acquired")), "{refused}");
+        assert!(
+            refused
+                .to_string()
+                .starts_with(&format!("{taken}: not acquired")),
+            "{refused}"
+        );
         assert!(matches!(refused.into(), Error::NotAcquired(failure) if failure.is_taken()));
         wait_until_idle(&waiter).await;
         assert_eq!(nodes_with_key(nodes, &free), 0);
@@ -75,13 +85,23 @@ pub async fn caller_holds_nothing_while_a_part_is_taken<R: Adapter>() {
         let acquire = both.acquire_within(HANG_LIMIT);
         let other = async {
             // The waiting caller must give the free one up, or this one would never get it.
-            let other = holder.lock(free.clone()).acquire_within(HANG_LIMIT).await.unwrap();
+            let other = holder
+                .lock(free.clone())
+                .acquire_within(HANG_LIMIT)
+                .await
+                .unwrap();
             other.release().await.unwrap();
             lease.release().await.unwrap();
         };
         let (leases, ()) = futures_util::future::join(acquire, other).await;
         let leases = leases.unwrap();
-        assert_eq!(leases.iter().map(|lease| lease.resource()).collect::<Vec<_>>(), [&*free, &*taken]);
+        assert_eq!(
+            leases
+                .iter()
+                .map(|lease| lease.resource())
+                .collect::<Vec<_>>(),
+            [&*free, &*taken]
+        );
         leases.release().await.unwrap();
     }
 }
@@ -90,13 +110,17 @@ pub async fn loss_of_a_part_ends_the_whole<R: Adapter>() {
     let nodes = shared_primaries(1);
     let manager = manager::<R>(&nodes, long_timeouts().build().unwrap());
     let (kept, stolen) = (key("kept"), key("stolen"));
-    let locks = [manager.lock(kept.clone()), manager.lock(stolen.clone()).auto_renew(ms(100))];
+    let locks = [
+        manager.lock(kept.clone()),
+        manager.lock(stolen.clone()).auto_renew(ms(100)),
+    ];
     let leases: Leases<R> = Locks::new(locks).acquire().await.unwrap();
     assert!(leases.is_valid());
     let lost = leases.lost();
     nodes[0].set(&stolen, "another client");
     let is_loss = |error: &PartError| {
-        error.part == 1 && matches!(&error.error, Error::LockLost(lost) if lost.reason == LossReason::Refused)
+        error.part == 1
+            && matches!(&error.error, Error::LockLost(lost) if lost.reason == LossReason::Refused)
     };
     let stopped = leases.run(pending::<()>()).await.unwrap_err();
     assert!(is_loss(&stopped) && is_loss(&lost.await), "{stopped}");
@@ -112,13 +136,18 @@ pub async fn loss_of_a_part_ends_the_whole<R: Adapter>() {
 /// Drops the acquire after each number of polls, while both locks are free, and while one of them is taken.
 pub async fn acquire_of_several_dropped_at_any_poll_leaves_no_key<R: Adapter>() {
     let nodes = shared_primaries(3);
-    for (nodes, is_taken) in
-        [(&nodes[..1], false), (&nodes[..1], true), (&nodes[..], false), (&nodes[..], true)]
-    {
+    for (nodes, is_taken) in [
+        (&nodes[..1], false),
+        (&nodes[..1], true),
+        (&nodes[..], false),
+        (&nodes[..], true),
+    ] {
         let config = long_timeouts().retry_delay(ms(4)).build().unwrap();
         let taken = key("taken");
         if is_taken {
-            nodes.iter().for_each(|node| node.set(&taken, "another client"));
+            nodes
+                .iter()
+                .for_each(|node| node.set(&taken, "another client"));
         }
         for polls in 0.. {
             let manager = manager::<R>(nodes, config.clone());
@@ -128,7 +157,11 @@ pub async fn acquire_of_several_dropped_at_any_poll_leaves_no_key<R: Adapter>() 
             {
                 let mut acquire = pin!(both.acquire_within(ms(30)));
                 for _ in 0..polls {
-                    if acquire.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready() {
+                    if acquire
+                        .as_mut()
+                        .poll(&mut Context::from_waker(Waker::noop()))
+                        .is_ready()
+                    {
                         completed = true;
                         break;
                     }
@@ -137,7 +170,10 @@ pub async fn acquire_of_several_dropped_at_any_poll_leaves_no_key<R: Adapter>() 
             }
             wait_until_idle(&manager).await;
             assert_eq!(nodes_with_key(nodes, &free), 0, "after {polls} polls");
-            assert_eq!(nodes_with_key(nodes, &taken), if is_taken { nodes.len() } else { 0 });
+            assert_eq!(
+                nodes_with_key(nodes, &taken),
+                if is_taken { nodes.len() } else { 0 }
+            );
             if completed {
                 break;
             }
@@ -156,13 +192,19 @@ pub async fn lock_any_gives_each_resource_to_one_holder<R: Adapter>() {
         let (inside, done) = (free(keys.len()), AtomicUsize::new(0));
         let clients = (0..9).map(async |client| {
             let manager = manager::<R>(nodes, long_timeouts().retry_delay(ms(20)).build().unwrap());
-            let (any, first) = (manager.lock_any(keys.clone()), manager.lock(keys[0].clone()));
+            let (any, first) = (
+                manager.lock_any(keys.clone()),
+                manager.lock(keys[0].clone()),
+            );
             for _ in 0..4 {
                 let lease = match client {
                     0 => first.acquire_within(HANG_LIMIT).await.unwrap(),
                     _ => any.acquire_within(HANG_LIMIT).await.unwrap(),
                 };
-                let resource = keys.iter().position(|key| **key == *lease.resource()).unwrap();
+                let resource = keys
+                    .iter()
+                    .position(|key| **key == *lease.resource())
+                    .unwrap();
                 lease.run(work_alone::<R>(&inside[resource])).await.unwrap();
                 lease.release().await.unwrap();
                 done.fetch_add(1, Ordering::Relaxed);
@@ -196,7 +238,12 @@ pub async fn lock_all_excludes_all_locks_with_a_common_resource<R: Adapter>() {
                     assert!(last_token.swap(token, Ordering::SeqCst) < token);
                 }
                 lease.extend(ms(60_000)).await.unwrap();
-                join_all(resources.iter().map(|resource| work_alone::<R>(&inside[*resource]))).await;
+                join_all(
+                    resources
+                        .iter()
+                        .map(|resource| work_alone::<R>(&inside[*resource])),
+                )
+                .await;
                 lease.release().await.unwrap();
             }
             wait_until_idle(&manager).await;
@@ -210,14 +257,25 @@ pub async fn lock_all_excludes_all_locks_with_a_common_resource<R: Adapter>() {
 /// The first refusal decides the attempt, and the second one comes late.
 pub async fn lock_all_is_taken_while_a_node_is_down<R: Adapter>() {
     let (nodes, keys) = (shared_primaries(2), [key("free"), key("taken")]);
-    let urls = [format!("redis://{}", unused_address()), nodes[0].url(), nodes[1].url()];
+    let urls = [
+        format!("redis://{}", unused_address()),
+        nodes[0].url(),
+        nodes[1].url(),
+    ];
     let manager = redlock::<R, _>(urls, long_timeouts().build().unwrap());
     for node in &nodes {
         node.set_px(&keys[1], "another client", LONG);
     }
     let both = manager.lock_all(keys);
-    for lock in [both.clone(), both.fencing(key("fence"))].iter().cycle().take(10) {
+    for lock in [both.clone(), both.fencing(key("fence"))]
+        .iter()
+        .cycle()
+        .take(10)
+    {
         let refused = lock.try_acquire().await.unwrap_err();
-        assert!(matches!(&refused, Error::NotAcquired(failure) if failure.is_taken()), "{refused}");
+        assert!(
+            matches!(&refused, Error::NotAcquired(failure) if failure.is_taken()),
+            "{refused}"
+        );
     }
 }

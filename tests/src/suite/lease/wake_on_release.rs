@@ -6,7 +6,9 @@ use futures_util::future::{join, join_all};
 use redlock_driver::{ConfigBuilder, Lease, Manager};
 
 use crate::harness::{HANG_LIMIT, Server, Stopwatch, own_servers, shared_primaries};
-use crate::suite::support::{Adapter, LONG, eventually, key, long_timeouts, ms, redlock, sleep, timed, urls};
+use crate::suite::support::{
+    Adapter, LONG, eventually, key, long_timeouts, ms, redlock, sleep, timed, urls,
+};
 
 /// Settings without retries in a test: a caller acquires a locked resource only if it is woken.
 fn patient() -> ConfigBuilder {
@@ -18,11 +20,18 @@ fn single<R: Adapter>(node: &Server, config: ConfigBuilder) -> Manager<R> {
 }
 
 /// Lets `waiter` wait for `key`, which exists, until it has the lease. `free` removes the key.
-async fn woken<R: Adapter>(waiter: &Manager<R>, key: &Arc<str>, free: impl Future<Output = ()>) -> Lease<R> {
+async fn woken<R: Adapter>(
+    waiter: &Manager<R>,
+    key: &Arc<str>,
+    free: impl Future<Output = ()>,
+) -> Lease<R> {
     let lock = waiter.lock(Arc::clone(key));
     let refused = waiter.stats().attempts_failed;
     let free = async {
-        eventually::<R>("the caller waits", HANG_LIMIT, || waiter.stats().attempts_failed > refused).await;
+        eventually::<R>("the caller waits", HANG_LIMIT, || {
+            waiter.stats().attempts_failed > refused
+        })
+        .await;
         // Tracking has started by then, as a rule. If not, the key is read again when it starts.
         sleep::<R>(ms(200)).await;
         free.await;
@@ -34,12 +43,22 @@ async fn woken<R: Adapter>(waiter: &Manager<R>, key: &Arc<str>, free: impl Futur
 
 /// The ids of the connections for which the server tracks keys.
 fn tracking_connections(node: &Server) -> Vec<u64> {
-    let list: String = redis::cmd("CLIENT").arg("LIST").query(&mut node.connection()).unwrap();
+    let list: String = redis::cmd("CLIENT")
+        .arg("LIST")
+        .query(&mut node.connection())
+        .unwrap();
     let field = |line: &str, name: &str| {
-        line.split(' ').find_map(|field| field.strip_prefix(name)).unwrap_or_default().to_owned()
+        line.split(' ')
+            .find_map(|field| field.strip_prefix(name))
+            .unwrap_or_default()
+            .to_owned()
     };
-    let tracked = list.lines().filter(|line| field(line, "flags=").contains('t'));
-    tracked.map(|line| field(line, "id=").parse().unwrap()).collect()
+    let tracked = list
+        .lines()
+        .filter(|line| field(line, "flags=").contains('t'));
+    tracked
+        .map(|line| field(line, "id=").parse().unwrap())
+        .collect()
 }
 
 /// The number of `GET` commands at a node, without those inside scripts.
@@ -81,14 +100,24 @@ pub async fn expiry_wakes_a_waiting_caller<R: Adapter>() {
             nodes => redlock(urls(nodes), config),
         };
         let key = key("expires");
-        nodes.iter().for_each(|node| node.set(&key, "another client"));
+        nodes
+            .iter()
+            .for_each(|node| node.set(&key, "another client"));
         let expire = async {
             let expire = |node: &Server| {
-                redis::cmd("PEXPIRE").arg(&*key).arg(300).exec(&mut node.connection()).unwrap();
+                redis::cmd("PEXPIRE")
+                    .arg(&*key)
+                    .arg(300)
+                    .exec(&mut node.connection())
+                    .unwrap();
             };
             nodes.iter().for_each(expire);
         };
-        woken::<R>(&waiter, &key, expire).await.release().await.unwrap();
+        woken::<R>(&waiter, &key, expire)
+            .await
+            .release()
+            .await
+            .unwrap();
     }
 }
 
@@ -96,8 +125,16 @@ pub async fn flushed_server_wakes_a_waiting_caller<R: Adapter>() {
     let Some(nodes) = own_servers(1) else { return };
     let (waiter, key) = (single::<R>(&nodes[0], patient()), key("flushed"));
     nodes[0].set(&key, "another client");
-    let flush = async { redis::cmd("FLUSHALL").exec(&mut nodes[0].connection()).unwrap() };
-    woken::<R>(&waiter, &key, flush).await.release().await.unwrap();
+    let flush = async {
+        redis::cmd("FLUSHALL")
+            .exec(&mut nodes[0].connection())
+            .unwrap()
+    };
+    woken::<R>(&waiter, &key, flush)
+        .await
+        .release()
+        .await
+        .unwrap();
 }
 
 /// The key disappears between the refused attempt and the start of the tracking.
@@ -126,10 +163,18 @@ pub async fn renewal_wakes_no_caller<R: Adapter>() {
         });
         join_all(all).await;
     };
-    let attempts = || waiters.iter().map(|waiter| waiter.stats().attempts_failed).sum::<u64>();
+    let attempts = || {
+        waiters
+            .iter()
+            .map(|waiter| waiter.stats().attempts_failed)
+            .sum::<u64>()
+    };
     let renewals = async |more: u64| {
         let before = holder.stats().renewed;
-        eventually::<R>("the lease is renewed", HANG_LIMIT, || holder.stats().renewed >= before + more).await;
+        eventually::<R>("the lease is renewed", HANG_LIMIT, || {
+            holder.stats().renewed >= before + more
+        })
+        .await;
     };
     let observe = async {
         // A caller that waits has read the key once more since its attempt.
@@ -152,7 +197,10 @@ pub async fn renewal_wakes_no_caller<R: Adapter>() {
     let ((), (renewals, attempts, reads)) = join(wait, observe).await;
     assert_eq!(attempts, 0, "renewals cause no attempts");
     // Reads after the renewal before may still arrive, and those after the next one before its reply is counted.
-    assert!(reads <= 3 * (renewals + 2), "{reads} reads at {renewals} renewals");
+    assert!(
+        reads <= 3 * (renewals + 2),
+        "{reads} reads at {renewals} renewals"
+    );
 }
 
 pub async fn tracking_starts_only_for_waiting_callers<R: Adapter>() {
@@ -161,18 +209,37 @@ pub async fn tracking_starts_only_for_waiting_callers<R: Adapter>() {
     // The resource is free.
     let manager = single::<R>(node, patient());
     for name in ["one", "other"] {
-        manager.lock(name).acquire().await.unwrap().release().await.unwrap();
+        manager
+            .lock(name)
+            .acquire()
+            .await
+            .unwrap()
+            .release()
+            .await
+            .unwrap();
     }
     // The resource is locked, but the caller does not wait.
     node.set("taken", "another client");
     assert!(manager.lock("taken").try_acquire().await.is_err());
-    assert_eq!((tracking_connections(node), node.command_calls("client|tracking")), (vec![], 0));
+    assert_eq!(
+        (
+            tracking_connections(node),
+            node.command_calls("client|tracking")
+        ),
+        (vec![], 0)
+    );
 
     // The caller waits, with `wake_on_release` off.
-    let off = single::<R>(node, long_timeouts().retry_delay(ms(20)).wake_on_release(false));
+    let off = single::<R>(
+        node,
+        long_timeouts().retry_delay(ms(20)).wake_on_release(false),
+    );
     let read = reads(node);
     let free = async {
-        eventually::<R>("the caller waits", HANG_LIMIT, || off.stats().attempts_failed >= 5).await;
+        eventually::<R>("the caller waits", HANG_LIMIT, || {
+            off.stats().attempts_failed >= 5
+        })
+        .await;
         assert_eq!((tracking_connections(node), reads(node)), (vec![], read));
         node.del("taken");
     };
@@ -183,10 +250,15 @@ pub async fn tracking_starts_only_for_waiting_callers<R: Adapter>() {
 pub async fn close_ends_tracking<R: Adapter>() {
     let Some(nodes) = own_servers(3) else { return };
     let manager = redlock::<R, _>(urls(&nodes), patient().build().unwrap());
-    nodes.iter().for_each(|node| node.set("taken", "another client"));
+    nodes
+        .iter()
+        .for_each(|node| node.set("taken", "another client"));
     let observe = async {
         for node in &nodes {
-            eventually::<R>("tracking starts", HANG_LIMIT, || tracking_connections(node).len() == 1).await;
+            eventually::<R>("tracking starts", HANG_LIMIT, || {
+                tracking_connections(node).len() == 1
+            })
+            .await;
         }
         manager.close().await;
     };
@@ -207,9 +279,17 @@ pub async fn lost_tracking_connection_is_replaced<R: Adapter>() {
     loop {
         node.set("taken", "another client");
         let kill_connection = async {
-            eventually::<R>("tracking starts", HANG_LIMIT, || tracking_connections(node).len() == 1).await;
+            eventually::<R>("tracking starts", HANG_LIMIT, || {
+                tracking_connections(node).len() == 1
+            })
+            .await;
             let first = tracking_connections(node)[0];
-            redis::cmd("CLIENT").arg("KILL").arg("ID").arg(first).exec(&mut node.connection()).unwrap();
+            redis::cmd("CLIENT")
+                .arg("KILL")
+                .arg("ID")
+                .arg(first)
+                .exec(&mut node.connection())
+                .unwrap();
             // There is a new connection within the retry delay, so the caller need not wait until its end.
             let another = || matches!(tracking_connections(node)[..], [id] if id != first);
             eventually::<R>("tracking starts again", HANG_LIMIT, another).await;
@@ -217,22 +297,35 @@ pub async fn lost_tracking_connection_is_replaced<R: Adapter>() {
             node.del("taken");
             Stopwatch::start()
         };
-        let (lease, freed) = join(manager.lock("taken").acquire_within(LONG), kill_connection).await;
+        let (lease, freed) =
+            join(manager.lock("taken").acquire_within(LONG), kill_connection).await;
         let took = freed.elapsed();
         lease.unwrap().release().await.unwrap();
         if took < ms(500) {
             break;
         }
         // The machine may have been too busy.
-        assert!(tries.next().is_some(), "the caller waits for the whole retry delay: {took:?}");
+        assert!(
+            tries.next().is_some(),
+            "the caller waits for the whole retry delay: {took:?}"
+        );
     }
     // The tracking connection is lost while no caller waits.
     let lost = tracking_connections(node)[0];
-    redis::cmd("CLIENT").arg("KILL").arg("ID").arg(lost).exec(&mut node.connection()).unwrap();
+    redis::cmd("CLIENT")
+        .arg("KILL")
+        .arg("ID")
+        .arg(lost)
+        .exec(&mut node.connection())
+        .unwrap();
     sleep::<R>(ms(200)).await;
     node.set("taken", "another client");
     let free = async { assert!(node.del("taken")) };
-    woken::<R>(&manager, &"taken".into(), free).await.release().await.unwrap();
+    woken::<R>(&manager, &"taken".into(), free)
+        .await
+        .release()
+        .await
+        .unwrap();
 }
 
 /// Three managers that acquire again at once after each release.
@@ -260,14 +353,23 @@ pub async fn managers_get_similar_shares<R: Adapter>() {
         };
         // A manager that has never waited notices the others only after 100 to 200 ms, which can be 100 leases.
         // So the resource is taken until all have been refused.
-        nodes.iter().for_each(|node| node.set(&key, "another client"));
+        nodes
+            .iter()
+            .for_each(|node| node.set(&key, "another client"));
         let free = async {
-            let all_wait = || managers.iter().all(|manager| manager.stats().attempts_failed > 0);
+            let all_wait = || {
+                managers
+                    .iter()
+                    .all(|manager| manager.stats().attempts_failed > 0)
+            };
             eventually::<R>("all wait", HANG_LIMIT, all_wait).await;
             nodes.iter().for_each(|node| assert!(node.del(&key)));
         };
         join(join_all(managers.iter().zip(&wins).map(contend)), free).await;
         // Usually at least 95. Without fairness, some managers get 2. The simulation checks the exact shares.
-        assert!(wins.iter().all(|wins| wins.get() >= 70), "{count} nodes: {wins:?}");
+        assert!(
+            wins.iter().all(|wins| wins.get() >= 70),
+            "{count} nodes: {wins:?}"
+        );
     }
 }

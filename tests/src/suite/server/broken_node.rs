@@ -9,7 +9,8 @@ use std::time::Duration;
 use redlock_driver::{Error, Lock, LossReason, Manager, Renewal};
 
 use crate::harness::{
-    HANG_LIMIT, Random, Relay, Server, Stopwatch, may_own_servers, own_servers, report, shared_primaries,
+    HANG_LIMIT, Random, Relay, Server, Stopwatch, may_own_servers, own_servers, report,
+    shared_primaries,
 };
 use crate::suite::support::{
     Adapter, LONG, WITHOUT_WAITING, ask_until_known_down, assert_outvoted, by_deadline, eventually,
@@ -22,13 +23,21 @@ const SHORT_TIMEOUT: Duration = ms(200);
 /// A manager that is connected to this node only.
 async fn single<R: Adapter>(url: String) -> Manager<R> {
     let manager = Manager::single(url, long_timeouts().build().unwrap()).unwrap();
-    manager.lock(key("warm")).acquire().await.unwrap().release().await.unwrap();
+    manager
+        .lock(key("warm"))
+        .acquire()
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
     manager
 }
 
 /// The same lock, for operations that must end at their deadline.
 fn short_timeout<R: Adapter>(lock: &Lock<R>) -> Lock<R> {
-    lock.clone().configure(|settings| settings.operation_timeout(SHORT_TIMEOUT))
+    lock.clone()
+        .configure(|settings| settings.operation_timeout(SHORT_TIMEOUT))
 }
 
 /// A server for this test, or `None` if the test must not run.
@@ -56,7 +65,12 @@ pub async fn a_node_that_is_frozen<R: Adapter>() {
     again.unwrap().release().await.unwrap();
     wait_until_empty::<R>(&node).await;
     report("node frozen", &seen, took, "no key after it thaws");
-    report("node frozen, known to be down", &down, at_once, "nothing was sent");
+    report(
+        "node frozen, known to be down",
+        &down,
+        at_once,
+        "nothing was sent",
+    );
     report("node thawed", "acquired again", back, "no key");
 }
 
@@ -84,14 +98,24 @@ pub async fn a_node_that_is_killed<R: Adapter>() {
         took,
         "the key, if the node keeps it, for its ttl at the most",
     );
-    report("node killed, at acquire", &down, at_once, "nothing was sent");
+    report(
+        "node killed, at acquire",
+        &down,
+        at_once,
+        "nothing was sent",
+    );
     report("node started again", "acquired again", back, "no key");
 }
 
 pub async fn a_node_that_restarts_empty<R: Adapter>() {
     let Some(node) = own_server() else { return };
     let manager = single::<R>(node.url()).await;
-    let lease = manager.lock("forgotten").auto_renew(ms(50)).acquire().await.unwrap();
+    let lease = manager
+        .lock("forgotten")
+        .auto_renew(ms(50))
+        .acquire()
+        .await
+        .unwrap();
     node.kill();
     node.restart();
     let (reason, took) = timed(lease.lost()).await;
@@ -100,7 +124,12 @@ pub async fn a_node_that_restarts_empty<R: Adapter>() {
     assert!(took < WITHOUT_WAITING, "{took:?}");
     assert_eq!(node.keys(), Vec::<String>::new());
     assert_outvoted::<R>(node.url()).await;
-    report("node restarted empty", &reason.to_string(), took, "no key; others can acquire it at once");
+    report(
+        "node restarted empty",
+        &reason.to_string(),
+        took,
+        "no key; others can acquire it at once",
+    );
     assert!(matches!(lease.release().await, Err(Error::LockLost(_))));
     wait_until_empty::<R>(&node).await;
 }
@@ -111,21 +140,32 @@ pub async fn a_node_that_restarts_with_its_data<R: Adapter>() {
     }
     let node = Server::builder().appendonly(true).start();
     let manager = single::<R>(node.url()).await;
-    let lease = manager.lock("kept").auto_renew(ms(50)).acquire().await.unwrap();
+    let lease = manager
+        .lock("kept")
+        .auto_renew(ms(50))
+        .acquire()
+        .await
+        .unwrap();
     let token = lease.token().to_hex().as_str().to_owned();
     node.kill();
     node.restart();
     let renewed = manager.stats().renewed;
-    let ((), took) =
-        timed(eventually::<R>("the lease is renewed", HANG_LIMIT, || manager.stats().renewed > renewed))
-            .await;
+    let ((), took) = timed(eventually::<R>("the lease is renewed", HANG_LIMIT, || {
+        manager.stats().renewed > renewed
+    }))
+    .await;
     assert!(lease.is_valid());
     assert_eq!(node.get("kept"), Some(token));
     assert_outvoted::<R>(node.url()).await;
     lease.release().await.unwrap();
     wait_until_empty::<R>(&node).await;
     assert_eq!(manager.stats().lost, 0);
-    report("node restarted with its data", "nothing; renewed again", took, "no key");
+    report(
+        "node restarted with its data",
+        "nothing; renewed again",
+        took,
+        "no key",
+    );
 }
 
 pub async fn a_node_that_is_slow<R: Adapter>() {
@@ -159,11 +199,18 @@ pub async fn a_node_that_is_slow<R: Adapter>() {
     assert!(took >= SHORT_TIMEOUT, "{took:?}");
     let arrived = || nodes[0].get(&fence).as_deref() == Some("3");
     eventually::<R>("the late command arrives", HANG_LIMIT, arrived).await;
-    let ((), gone) =
-        timed(eventually::<R>("its key is deleted", HANG_LIMIT, || nodes[0].get(&key).is_none())).await;
+    let ((), gone) = timed(eventually::<R>("its key is deleted", HANG_LIMIT, || {
+        nodes[0].get(&key).is_none()
+    }))
+    .await;
     assert_outvoted::<R>(relay.url()).await;
     nodes[0].del(&fence);
-    report("answers 300 ms late", &seen, took, &format!("no key after {gone:.1?} more"));
+    report(
+        "answers 300 ms late",
+        &seen,
+        took,
+        &format!("no key after {gone:.1?} more"),
+    );
 }
 
 pub async fn a_node_that_pauses_its_clients<R: Adapter>() {
@@ -190,18 +237,32 @@ pub async fn a_node_that_forgets_its_scripts<R: Adapter>() {
     let lock = manager.lock("scripts").fencing("scripts-fence");
     lock.acquire().await.unwrap().release().await.unwrap();
     let in_full = node.command_calls("eval");
-    let flush = || redis::cmd("SCRIPT").arg("FLUSH").exec(&mut node.connection()).unwrap();
+    let flush = || {
+        redis::cmd("SCRIPT")
+            .arg("FLUSH")
+            .exec(&mut node.connection())
+            .unwrap()
+    };
     flush();
     let (lease, took) = timed(lock.acquire()).await;
     let lease = lease.unwrap();
-    assert_eq!(lease.fencing_token().unwrap().get(), 2, "the counter was increased once");
+    assert_eq!(
+        lease.fencing_token().unwrap().get(),
+        2,
+        "the counter was increased once"
+    );
     assert_eq!(node.command_calls("eval"), in_full + 1);
     flush();
     lease.extend(2 * LONG).await.unwrap();
     flush();
     lease.release().await.unwrap();
     assert_eq!(node.keys(), ["scripts-fence"]);
-    report("script cache flushed", "nothing: the script follows in full", took, "no key");
+    report(
+        "script cache flushed",
+        "nothing: the script follows in full",
+        took,
+        "no key",
+    );
 }
 
 /// Kills the connection at 60 random moments of a lease.
@@ -224,17 +285,24 @@ pub async fn a_node_that_kills_its_clients<R: Adapter>() {
         };
         let kill = async {
             sleep::<R>(ms(1) + Duration::from_micros(random.number() % 3_000)).await;
-            redis::cmd("CLIENT").arg(&["KILL", "TYPE", "normal"]).exec(&mut killer).unwrap();
+            redis::cmd("CLIENT")
+                .arg(&["KILL", "TYPE", "normal"])
+                .exec(&mut killer)
+                .unwrap();
             killed.set(true);
         };
         let ((ended, took), ()) = futures_util::future::join(timed(cycles), kill).await;
         match ended {
             Ok(()) => unharmed += 1,
-            Err(Error::NotAcquired(_) | Error::NotExtended(_) | Error::NotReleased(_)) => failed += 1,
+            Err(Error::NotAcquired(_) | Error::NotExtended(_) | Error::NotReleased(_)) => {
+                failed += 1
+            }
             Err(other) => panic!("{other}"),
         }
-        let ((), gone) =
-            timed(eventually::<R>("its key is deleted", HANG_LIMIT, || node.keys().is_empty())).await;
+        let ((), gone) = timed(eventually::<R>("its key is deleted", HANG_LIMIT, || {
+            node.keys().is_empty()
+        }))
+        .await;
         assert!(took < WITHOUT_WAITING, "{took:?}");
         longest = longest.max(took).max(gone);
     }
@@ -252,10 +320,14 @@ pub async fn a_node_without_room_for_clients<R: Adapter>() {
     // One client may connect, and this is the one.
     let mut inside = node.connection();
     let mut room_for = |clients: &str| {
-        redis::cmd("CONFIG").arg(&["SET", "maxclients", clients]).exec(&mut inside).unwrap();
+        redis::cmd("CONFIG")
+            .arg(&["SET", "maxclients", clients])
+            .exec(&mut inside)
+            .unwrap();
     };
     room_for("1");
-    let manager: Manager<R> = Manager::single(node.url(), long_timeouts().build().unwrap()).unwrap();
+    let manager: Manager<R> =
+        Manager::single(node.url(), long_timeouts().build().unwrap()).unwrap();
     let lock = manager.lock("maxclients").auto_renew(Renewal::ThirdOfTtl);
     let (refused, took) = timed(lock.acquire()).await;
     let seen = fault_text(refused);
@@ -285,7 +357,10 @@ pub async fn a_frozen_node_does_not_slow_the_others<R: Adapter>() {
     println!(
         "acquire and release, median: {healthy:?} with five healthy nodes, {frozen:?} with one frozen ({ratio:.2} x)"
     );
-    assert!(frozen < timeout / 5, "well below the operation timeout of {timeout:?}: {frozen:?}");
+    assert!(
+        frozen < timeout / 5,
+        "well below the operation timeout of {timeout:?}: {frozen:?}"
+    );
 }
 
 async fn median_cycle<R: Adapter>(lock: &Lock<R>, cycles: usize) -> Duration {

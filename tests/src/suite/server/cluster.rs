@@ -38,40 +38,68 @@ fn manager<R: Adapter>(connection: impl Connection, attempts: u32) -> Manager<R>
     Manager::single(Node::cluster("shards", connection), config.build().unwrap()).unwrap()
 }
 
-pub async fn leases_work_on_every_shard<R: Adapter, C: Connection>(connect: impl AsyncFn(Vec<String>) -> C) {
+pub async fn leases_work_on_every_shard<R: Adapter, C: Connection>(
+    connect: impl AsyncFn(Vec<String>) -> C,
+) {
     if !may_own_servers() {
         return;
     }
     let cluster = Cluster::start();
     let manager = manager::<R>(connect(cluster.urls()).await, 1);
     // The counter fits only one of the resources, which are asked in random order.
-    let any = manager.lock_any(["{a}:gpu", "{b}:gpu"]).fencing("{a}:fence");
+    let any = manager
+        .lock_any(["{a}:gpu", "{b}:gpu"])
+        .fencing("{a}:fence");
     for _ in 0..20 {
-        assert!(matches!(any.acquire().await, Err(Error::Config(ConfigError::CrossSlot { .. }))));
+        assert!(matches!(
+            any.acquire().await,
+            Err(Error::Config(ConfigError::CrossSlot { .. }))
+        ));
     }
     let mut shards = std::collections::BTreeSet::new();
     for tag in TAGS {
         let (key, fence) = (format!("orders:{tag}:lock"), format!("orders:{tag}:fence"));
         let shard = &cluster.shards()[cluster.shard_of(&key)];
         shards.insert(cluster.shard_of(&key));
-        let lock = manager.lock(key.as_str()).fencing(fence).auto_renew(ms(100));
+        let lock = manager
+            .lock(key.as_str())
+            .fencing(fence)
+            .auto_renew(ms(100));
         for number in 1..=3 {
             let lease = lock.acquire().await.unwrap();
             assert_eq!(lease.fencing_token().unwrap().get(), number);
-            assert_eq!(shard.get(&key).as_deref(), Some(lease.token().to_hex().as_str()));
+            assert_eq!(
+                shard.get(&key).as_deref(),
+                Some(lease.token().to_hex().as_str())
+            );
             let taken = lock.acquire().await.unwrap_err();
-            assert!(matches!(&taken, Error::NotAcquired(failure) if failure.is_taken()), "{taken}");
+            assert!(
+                matches!(&taken, Error::NotAcquired(failure) if failure.is_taken()),
+                "{taken}"
+            );
             lease.extend(ms(600_000)).await.unwrap();
             assert!(shard.pttl(&key) > 300_000);
             let renewed = manager.stats().renewed;
-            eventually::<R>("the lease is renewed", HANG_LIMIT, || manager.stats().renewed > renewed).await;
+            eventually::<R>("the lease is renewed", HANG_LIMIT, || {
+                manager.stats().renewed > renewed
+            })
+            .await;
             lease.release().await.unwrap();
             assert_eq!(shard.get(&key), None);
         }
-        let both = manager.lock_all([format!("stock:{tag}"), key.clone()]).acquire().await.unwrap();
+        let both = manager
+            .lock_all([format!("stock:{tag}"), key.clone()])
+            .acquire()
+            .await
+            .unwrap();
         assert_eq!(shard.get(&key), shard.get(&format!("stock:{tag}")));
         both.release().await.unwrap();
-        let plain = manager.lock(key.as_str()).auto_renew(ms(100)).acquire().await.unwrap();
+        let plain = manager
+            .lock(key.as_str())
+            .auto_renew(ms(100))
+            .acquire()
+            .await
+            .unwrap();
         shard.set(&key, "another client");
         assert_eq!(plain.lost().await, LossReason::Refused);
         drop(plain);
@@ -81,17 +109,48 @@ pub async fn leases_work_on_every_shard<R: Adapter, C: Connection>(connect: impl
     assert_eq!(shards.len(), 3, "the keys are on all shards");
 
     // The two keys are on different shards, so nothing is sent.
-    let before: u64 = cluster.shards().iter().map(|shard| shard.command_calls("evalsha")).sum();
-    let refused = manager.lock("orders:1").fencing("orders:1:fence").acquire().await.unwrap_err();
-    assert!(matches!(refused, Error::Config(ConfigError::CrossSlot { .. })), "{refused}");
-    let refused = manager.lock_all(["orders:1", "orders:2"]).acquire().await.unwrap_err();
-    assert!(matches!(refused, Error::Config(ConfigError::ResourcesCrossSlot { .. })), "{refused}");
-    assert_eq!(before, cluster.shards().iter().map(|shard| shard.command_calls("evalsha")).sum::<u64>());
+    let before: u64 = cluster
+        .shards()
+        .iter()
+        .map(|shard| shard.command_calls("evalsha"))
+        .sum();
+    let refused = manager
+        .lock("orders:1")
+        .fencing("orders:1:fence")
+        .acquire()
+        .await
+        .unwrap_err();
+    assert!(
+        matches!(refused, Error::Config(ConfigError::CrossSlot { .. })),
+        "{refused}"
+    );
+    let refused = manager
+        .lock_all(["orders:1", "orders:2"])
+        .acquire()
+        .await
+        .unwrap_err();
+    assert!(
+        matches!(
+            refused,
+            Error::Config(ConfigError::ResourcesCrossSlot { .. })
+        ),
+        "{refused}"
+    );
+    assert_eq!(
+        before,
+        cluster
+            .shards()
+            .iter()
+            .map(|shard| shard.command_calls("evalsha"))
+            .sum::<u64>()
+    );
 }
 
 /// The client still asks the old shard. Its error says that nothing was executed, and the next attempt goes to the new
 /// shard.
-pub async fn moved_slot_is_followed<R: Adapter, C: Connection>(connect: impl AsyncFn(Vec<String>) -> C) {
+pub async fn moved_slot_is_followed<R: Adapter, C: Connection>(
+    connect: impl AsyncFn(Vec<String>) -> C,
+) {
     if !may_own_servers() {
         return;
     }
@@ -105,8 +164,14 @@ pub async fn moved_slot_is_followed<R: Adapter, C: Connection>(connect: impl Asy
     cluster.move_slot_of(key, new);
 
     let lease = lock.acquire_within(HANG_LIMIT).await.unwrap();
-    assert!(manager.stats().attempts_failed > 0, "the first attempt reached the old shard");
-    assert_eq!(cluster.shards()[new].get(key).as_deref(), Some(lease.token().to_hex().as_str()));
+    assert!(
+        manager.stats().attempts_failed > 0,
+        "the first attempt reached the old shard"
+    );
+    assert_eq!(
+        cluster.shards()[new].get(key).as_deref(),
+        Some(lease.token().to_hex().as_str())
+    );
     lease.extend(ms(600_000)).await.unwrap();
     lease.release().await.unwrap();
     assert_eq!(cluster.shards()[new].get(key), None);
@@ -123,15 +188,37 @@ pub async fn dead_shard_ends_only_its_own_leases<R: Adapter, C: Connection>(
     let manager = manager::<R>(connect(cluster.urls()).await, 1);
     let [dead, alive] = ["{a}", "{b}"];
     assert_ne!(cluster.shard_of(dead), cluster.shard_of(alive));
-    let doomed = manager.lock(dead).ttl(ms(2_000)).auto_renew(ms(200)).acquire().await.unwrap();
-    let kept = manager.lock(alive).auto_renew(ms(200)).acquire().await.unwrap();
+    let doomed = manager
+        .lock(dead)
+        .ttl(ms(2_000))
+        .auto_renew(ms(200))
+        .acquire()
+        .await
+        .unwrap();
+    let kept = manager
+        .lock(alive)
+        .auto_renew(ms(200))
+        .acquire()
+        .await
+        .unwrap();
     cluster.shards()[cluster.shard_of(dead)].kill();
-    assert_eq!(by_deadline::<R, _>(doomed.valid_for(), doomed.lost()).await.0, LossReason::Expired);
+    assert_eq!(
+        by_deadline::<R, _>(doomed.valid_for(), doomed.lost())
+            .await
+            .0,
+        LossReason::Expired
+    );
 
-    let short_timeout = manager.lock(dead).configure(|settings| settings.operation_timeout(ms(500)));
+    let short_timeout = manager
+        .lock(dead)
+        .configure(|settings| settings.operation_timeout(ms(500)));
     for _ in 0..3 {
-        let refused = by_deadline::<R, _>(ms(500), short_timeout.acquire()).await.0.unwrap_err();
-        let unreachable = matches!(&refused, Error::NotAcquired(failure) if failure.is_unreachable());
+        let refused = by_deadline::<R, _>(ms(500), short_timeout.acquire())
+            .await
+            .0
+            .unwrap_err();
+        let unreachable =
+            matches!(&refused, Error::NotAcquired(failure) if failure.is_unreachable());
         assert!(unreachable, "{refused}");
         assert!(refused.to_string().contains("shards"), "{refused}");
     }

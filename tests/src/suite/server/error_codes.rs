@@ -29,10 +29,15 @@ async fn fault<R: Adapter>(manager: &Manager<R>, fenced: bool) -> Fault {
             let remedy = fault.cause().remedy();
             let message = failure.to_string();
             assert!(message.contains(&format!("{}: ", node.name)), "{message}");
-            assert_eq!(message.matches("remedy: ").count(), usize::from(remedy.is_some()), "{message}");
+            assert_eq!(
+                message.matches("remedy: ").count(),
+                usize::from(remedy.is_some()),
+                "{message}"
+            );
             let remedy = remedy.unwrap_or_default();
             assert!(
-                message.contains(remedy) || message.contains(&remedy.replace("HOST:PORT", &node.name)),
+                message.contains(remedy)
+                    || message.contains(&remedy.replace("HOST:PORT", &node.name)),
                 "{message}"
             );
             fault.clone()
@@ -59,15 +64,27 @@ pub async fn error_codes_are_reported_as_node_faults<R: Adapter>() {
     let uncertain = ["ERR", "UNKILLABLE", "MYERR", "EXECABORT"];
     let server = FakeServer::with_error("ERR");
     let manager: Manager<R> = Manager::single(server.url(), config()).unwrap();
-    for code in certain.into_iter().chain(certain_for_plain).chain(uncertain) {
+    for code in certain
+        .into_iter()
+        .chain(certain_for_plain)
+        .chain(uncertain)
+    {
         server.set_error(&format!("{code} for a test"));
         for fenced in [false, true] {
             let fault = fault(&manager, fenced).await;
             assert_eq!(fault.cause().code(), Some(code));
             // Each code with a known meaning has a remedy.
-            assert_eq!(fault.cause().remedy().is_none(), uncertain.contains(&code), "{code}");
+            assert_eq!(
+                fault.cause().remedy().is_none(),
+                uncertain.contains(&code),
+                "{code}"
+            );
             let known = certain.contains(&code) || (certain_for_plain.contains(&code) && !fenced);
-            assert_eq!(matches!(fault, Fault::NotExecuted(_)), known, "{code}, fenced: {fenced}");
+            assert_eq!(
+                matches!(fault, Fault::NotExecuted(_)),
+                known,
+                "{code}, fenced: {fenced}"
+            );
         }
     }
 }
@@ -92,7 +109,10 @@ pub async fn real_servers_reply_with_the_expected_codes<R: Adapter>() {
     // Before Redis 6.2.7, scripts ignore this setting.
     if server.info("redis_version").as_deref() != Some("6.2.6") {
         ask(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
-        assert_eq!(fault(&manager, false).await.cause().code(), Some("NOREPLICAS"));
+        assert_eq!(
+            fault(&manager, false).await.cause().code(),
+            Some("NOREPLICAS")
+        );
         ask(&["CONFIG", "SET", "min-replicas-to-write", "0"]);
     }
 
@@ -117,18 +137,33 @@ pub async fn real_servers_reply_with_the_expected_codes<R: Adapter>() {
     ask(&["CONFIG", "SET", "save", ""]);
 
     ask(&["REPLICAOF", host, &port]);
-    assert_eq!(fault(&manager, false).await.cause().code(), Some("READONLY"));
-    assert!(fault(&manager, true).await.to_string().contains("READONLY "));
+    assert_eq!(
+        fault(&manager, false).await.cause().code(),
+        Some("READONLY")
+    );
+    assert!(
+        fault(&manager, true)
+            .await
+            .to_string()
+            .contains("READONLY ")
+    );
     ask(&["CONFIG", "SET", "replica-read-only", "no"]);
     ask(&["CONFIG", "SET", "replica-serve-stale-data", "no"]);
-    assert_eq!(fault(&manager, false).await.cause().code(), Some("MASTERDOWN"));
+    assert_eq!(
+        fault(&manager, false).await.cause().code(),
+        Some("MASTERDOWN")
+    );
     ask(&["REPLICAOF", "NO", "ONE"]);
 
     // Busy with a script that runs until it is killed.
     ask(&["CONFIG", "SET", "lua-time-limit", "1"]);
     let mut other = server.connection();
     let script = std::thread::spawn(move || {
-        redis::cmd("EVAL").arg("while true do end").arg(0).exec(&mut other).unwrap_err()
+        redis::cmd("EVAL")
+            .arg("while true do end")
+            .arg(0)
+            .exec(&mut other)
+            .unwrap_err()
     });
     let mut probe = server.connection();
     eventually::<R>("the script runs", HANG_LIMIT, || {
@@ -148,7 +183,12 @@ pub async fn real_servers_reply_with_the_expected_codes<R: Adapter>() {
 
     // Afterwards the server works again.
     let lock = manager.lock(key("well")).fencing(key("well-fence"));
-    lock.acquire_within(HANG_LIMIT).await.unwrap().release().await.unwrap();
+    lock.acquire_within(HANG_LIMIT)
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
 }
 
 pub async fn wrong_passwords_are_reported_but_not_shown<R: Adapter>() {
@@ -161,20 +201,51 @@ pub async fn wrong_passwords_are_reported_but_not_shown<R: Adapter>() {
         (format!("redis://{address}/"), "NOAUTH"),
         (format!("redis://{address}/?protocol=resp3"), "NOAUTH"),
         (format!("redis://:hunter2@{address}/"), "rejected"),
-        (format!("redis://:hunter2@{address}/?protocol=resp3"), "rejected"),
+        (
+            format!("redis://:hunter2@{address}/?protocol=resp3"),
+            "rejected",
+        ),
         (format!("redis://unknown:hunter2@{address}/"), "rejected"),
     ] {
         let manager: Manager<R> = Manager::single(url.clone(), config()).unwrap();
-        let message = manager.lock(key("auth")).acquire().await.unwrap_err().to_string();
-        assert!(message.contains(code) || message.contains("rejected"), "{url}: {message}");
-        assert!(message.contains(&address) && !message.contains("hunter2"), "{message}");
+        let message = manager
+            .lock(key("auth"))
+            .acquire()
+            .await
+            .unwrap_err()
+            .to_string();
+        assert!(
+            message.contains(code) || message.contains("rejected"),
+            "{url}: {message}"
+        );
+        assert!(
+            message.contains(&address) && !message.contains("hunter2"),
+            "{message}"
+        );
     }
     // Special characters are percent-encoded.
-    let user = ["SETUSER", "odd", "on", ">correct:horse/battery", "~*", "+@all"];
-    redis::cmd("ACL").arg(&user).exec(&mut server.connection()).unwrap();
+    let user = [
+        "SETUSER",
+        "odd",
+        "on",
+        ">correct:horse/battery",
+        "~*",
+        "+@all",
+    ];
+    redis::cmd("ACL")
+        .arg(&user)
+        .exec(&mut server.connection())
+        .unwrap();
     let right = format!("redis://odd:correct%3Ahorse%2Fbattery@{address}/");
     let manager: Manager<R> = Manager::single(right, config()).unwrap();
-    manager.lock(key("auth")).acquire().await.unwrap().release().await.unwrap();
+    manager
+        .lock(key("auth"))
+        .acquire()
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
     let debug = format!("{manager:?}");
     assert!(!debug.contains("battery"), "{debug}");
 
@@ -182,16 +253,35 @@ pub async fn wrong_passwords_are_reported_but_not_shown<R: Adapter>() {
     let nodes = shared_primaries(1);
     let url = format!("redis://:hunter2@{}/", nodes[0].address());
     let manager: Manager<R> = Manager::single(url, config()).unwrap();
-    let message = manager.lock(key("auth")).acquire().await.unwrap_err().to_string();
-    assert!(message.contains("rejected") && !message.contains("hunter2"), "{message}");
+    let message = manager
+        .lock(key("auth"))
+        .acquire()
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(
+        message.contains("rejected") && !message.contains("hunter2"),
+        "{message}"
+    );
     wait_until_idle(&manager).await;
 }
 
 /// Servers before Redis 7 put the error into the text of another one.
 pub async fn error_inside_a_script_has_a_remedy<R: Adapter>() {
-    let Some(servers) = own_servers(1) else { return };
+    let Some(servers) = own_servers(1) else {
+        return;
+    };
     servers[0].config_set("maxmemory", "1");
     let manager: Manager<R> = Manager::single(servers[0].url(), config()).unwrap();
-    let full = manager.lock("lock").fencing("fence").acquire().await.unwrap_err().to_string();
-    assert!(full.contains("OOM") && full.contains("raise maxmemory"), "{full}");
+    let full = manager
+        .lock("lock")
+        .fencing("fence")
+        .acquire()
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(
+        full.contains("OOM") && full.contains("raise maxmemory"),
+        "{full}"
+    );
 }

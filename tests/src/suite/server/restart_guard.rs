@@ -14,7 +14,11 @@ use crate::suite::support::{Adapter, is_silence, key, long_timeouts, ms, redlock
 /// The guard is 10 % longer than the ttl.
 fn config(ttl: Duration, guarded: bool) -> Config {
     let builder = long_timeouts().ttl(ttl).retry_delay(ms(30));
-    let builder = if guarded { builder.restart_guard(ttl + ttl / 10) } else { builder };
+    let builder = if guarded {
+        builder.restart_guard(ttl + ttl / 10)
+    } else {
+        builder
+    };
     builder.build().unwrap()
 }
 
@@ -43,12 +47,17 @@ async fn lose_keys<R: Adapter>(guarded: bool, ttl: Duration) -> bool {
     let relay = Relay::start(servers[2].address());
     let nodes = || [servers[0].url(), servers[1].url(), relay.url()];
     let config = config(ttl, guarded);
-    let (a, b) = (redlock::<R, _>(nodes(), config.clone()), redlock::<R, _>(nodes(), config));
+    let (a, b) = (
+        redlock::<R, _>(nodes(), config.clone()),
+        redlock::<R, _>(nodes(), config),
+    );
     let key = key("forgotten");
 
     if guarded {
         // New servers are in quarantine, because they may have lost keys.
-        let Err(young) = a.lock(key.clone()).try_acquire().await else { return false };
+        let Err(young) = a.lock(key.clone()).try_acquire().await else {
+            return false;
+        };
         assert_eq!(quarantined(&young), 3, "{young}");
         // Client B must know the servers before their restart too.
         if b.lock(key.clone()).try_acquire().await.is_ok() {
@@ -83,7 +92,11 @@ async fn lose_keys<R: Adapter>(guarded: bool, ttl: Duration) -> bool {
     if !first.is_valid() {
         return false;
     }
-    assert_eq!(second.is_ok(), !guarded, "guarded: {guarded}, second lease: {second:?}");
+    assert_eq!(
+        second.is_ok(),
+        !guarded,
+        "guarded: {guarded}, second lease: {second:?}"
+    );
     let Err(refused) = second else { return true };
     assert_eq!(quarantined(&refused), 1, "{refused}");
     let text = refused.to_string();
@@ -94,7 +107,11 @@ async fn lose_keys<R: Adapter>(guarded: bool, ttl: Duration) -> bool {
         "{text}"
     );
 
-    let later = b.lock(key.clone()).acquire_within(HANG_LIMIT).await.unwrap();
+    let later = b
+        .lock(key.clone())
+        .acquire_within(HANG_LIMIT)
+        .await
+        .unwrap();
     assert!(!first.is_valid());
     drop(later);
     // Server 2 votes again, and its vote is needed without server 1.
@@ -105,9 +122,16 @@ async fn lose_keys<R: Adapter>(guarded: bool, ttl: Duration) -> bool {
 
 /// The number of nodes that did not vote because of their quarantine.
 fn quarantined(error: &Error) -> usize {
-    let Error::NotAcquired(failure) = error else { panic!("{error}") };
+    let Error::NotAcquired(failure) = error else {
+        panic!("{error}")
+    };
     let kept = |outcome: &Outcome| matches!(outcome, Outcome::Fault(Fault::NotExecuted(cause)) if cause.kind() == CauseKind::Quarantined);
-    failure.quorum.nodes.iter().filter(|node| kept(&node.outcome)).count()
+    failure
+        .quorum
+        .nodes
+        .iter()
+        .filter(|node| kept(&node.outcome))
+        .count()
 }
 
 /// Without the right to `INFO`, the age of a server is not known, so it must not vote. The error says which right to
@@ -116,15 +140,30 @@ pub async fn server_without_the_info_right_does_not_vote<R: Adapter>() {
     if !may_own_servers() {
         return;
     }
-    join(acquire_with_info_right::<R>("resp2"), acquire_with_info_right::<R>("resp3")).await;
+    join(
+        acquire_with_info_right::<R>("resp2"),
+        acquire_with_info_right::<R>("resp3"),
+    )
+    .await;
 }
 
 async fn acquire_with_info_right<R: Adapter>(protocol: &str) {
     let server = Server::start();
-    let acl =
-        |words: &[&str]| redis::cmd("ACL").arg("SETUSER").arg(words).exec(&mut server.connection()).unwrap();
-    acl(&["locker", "on", ">secret", "~*", "-@all", "+set", "+evalsha", "+eval", "+get", "+del", "+pexpire"]);
-    let url = format!("redis://locker:secret@{}/?protocol={protocol}", server.address());
+    let acl = |words: &[&str]| {
+        redis::cmd("ACL")
+            .arg("SETUSER")
+            .arg(words)
+            .exec(&mut server.connection())
+            .unwrap()
+    };
+    acl(&[
+        "locker", "on", ">secret", "~*", "-@all", "+set", "+evalsha", "+eval", "+get", "+del",
+        "+pexpire",
+    ]);
+    let url = format!(
+        "redis://locker:secret@{}/?protocol={protocol}",
+        server.address()
+    );
     let manager: Manager<R> = Manager::single(url, config(ms(500), true)).unwrap();
     let lock = manager.lock(key("unasked"));
     let refused = loop {
@@ -135,7 +174,12 @@ async fn acquire_with_info_right<R: Adapter>(protocol: &str) {
         }
     };
     assert_eq!(quarantined(&refused), 1, "{refused}");
-    assert!(refused.to_string().contains("give the user the permission +info"), "{refused}");
+    assert!(
+        refused
+            .to_string()
+            .contains("give the user the permission +info"),
+        "{refused}"
+    );
     acl(&["locker", "+info"]);
     drop(lock.acquire_within(HANG_LIMIT).await.unwrap());
 }
@@ -149,9 +193,18 @@ pub async fn one_holder_at_a_time_while_servers_forget<R: Adapter>() {
     }
     let (guarded, unguarded) = join(contend::<R>(true), contend::<R>(false)).await;
     println!("with a guard {guarded:?}, without {unguarded:?}");
-    assert_eq!(guarded.violations, 0, "two holders behind a restart guard: {guarded:?}");
-    assert!(guarded.granted > ENOUGH && guarded.restarts >= RESTARTS, "{guarded:?}");
-    assert!(unguarded.violations > 0, "without a guard there must be two holders: {unguarded:?}");
+    assert_eq!(
+        guarded.violations, 0,
+        "two holders behind a restart guard: {guarded:?}"
+    );
+    assert!(
+        guarded.granted > ENOUGH && guarded.restarts >= RESTARTS,
+        "{guarded:?}"
+    );
+    assert!(
+        unguarded.violations > 0,
+        "without a guard there must be two holders: {unguarded:?}"
+    );
 }
 
 #[derive(Debug)]
@@ -172,10 +225,19 @@ const RESTARTS: usize = 6;
 async fn contend<R: Adapter>(guarded: bool) -> Counts {
     let servers = [Server::start(), Server::start(), Server::start()];
     // A short timeout, so that clients do not wait for servers that were just killed.
-    let config = config(ms(1_000), guarded).to_builder().operation_timeout(ms(200)).build().unwrap();
-    let managers: Vec<Manager<R>> =
-        (0..CONTENDERS).map(|_| redlock(urls(&servers), config.clone())).collect();
-    let span = if std::env::var_os("REDLOCK_LONG").is_some() { ms(60_000) } else { ms(5_000) };
+    let config = config(ms(1_000), guarded)
+        .to_builder()
+        .operation_timeout(ms(200))
+        .build()
+        .unwrap();
+    let managers: Vec<Manager<R>> = (0..CONTENDERS)
+        .map(|_| redlock(urls(&servers), config.clone()))
+        .collect();
+    let span = if std::env::var_os("REDLOCK_LONG").is_some() {
+        ms(60_000)
+    } else {
+        ms(5_000)
+    };
     let stop = Arc::new(AtomicBool::new(false));
     let restarts = Arc::new(AtomicUsize::new(0));
     let fault_injector = {
@@ -186,11 +248,16 @@ async fn contend<R: Adapter>(guarded: bool) -> Counts {
     let watch = Stopwatch::start();
     // A slow machine gets more time. Without a guard, the run ends when two clients hold the lease.
     let continues = || {
-        let (granted, violations) =
-            (held.granted.load(Ordering::Relaxed), held.violations.load(Ordering::Relaxed));
+        let (granted, violations) = (
+            held.granted.load(Ordering::Relaxed),
+            held.violations.load(Ordering::Relaxed),
+        );
         let often = restarts.load(Ordering::Relaxed) >= RESTARTS;
-        let shown =
-            if guarded { watch.elapsed() > span && granted > ENOUGH && often } else { violations > 0 };
+        let shown = if guarded {
+            watch.elapsed() > span && granted > ENOUGH && often
+        } else {
+            violations > 0
+        };
         !shown && watch.elapsed() < 5 * HANG_LIMIT
     };
     let contenders = managers.iter().zip(1..).map(|(manager, number)| {
@@ -198,7 +265,9 @@ async fn contend<R: Adapter>(guarded: bool) -> Counts {
         async move {
             let lock = manager.lock("forgetful");
             while continues() {
-                let Ok(lease) = lock.acquire_within(ms(1_000)).await else { continue };
+                let Ok(lease) = lock.acquire_within(ms(1_000)).await else {
+                    continue;
+                };
                 let lease = held.enter(lease);
                 // Holds the lease for most of its ttl, so that servers restart meanwhile.
                 for _ in 0..30 + 10 * number {
@@ -212,7 +281,11 @@ async fn contend<R: Adapter>(guarded: bool) -> Counts {
     stop.store(true, Ordering::Relaxed);
     fault_injector.join().unwrap();
     let restarts = restarts.load(Ordering::Relaxed);
-    Counts { granted: held.granted.into_inner(), violations: held.violations.into_inner(), restarts }
+    Counts {
+        granted: held.granted.into_inner(),
+        violations: held.violations.into_inner(),
+        restarts,
+    }
 }
 
 /// Restarts two servers within a ttl, then pauses until they vote again.
@@ -236,7 +309,11 @@ struct HeldLeases<R: Adapter> {
 
 impl<R: Adapter> Default for HeldLeases<R> {
     fn default() -> Self {
-        Self { leases: Mutex::default(), granted: AtomicU64::new(0), violations: AtomicU64::new(0) }
+        Self {
+            leases: Mutex::default(),
+            granted: AtomicU64::new(0),
+            violations: AtomicU64::new(0),
+        }
     }
 }
 
@@ -254,9 +331,16 @@ impl<R: Adapter> HeldLeases<R> {
 
     /// `lease` is checked last: if it is still valid, it was valid together with the other one.
     fn check(&self, lease: &Arc<Lease<R>>) {
-        let others: Vec<Arc<Lease<R>>> =
-            self.leases.lock().unwrap().iter().filter_map(Weak::upgrade).collect();
-        let other = others.iter().any(|other| !Arc::ptr_eq(other, lease) && other.is_valid());
+        let others: Vec<Arc<Lease<R>>> = self
+            .leases
+            .lock()
+            .unwrap()
+            .iter()
+            .filter_map(Weak::upgrade)
+            .collect();
+        let other = others
+            .iter()
+            .any(|other| !Arc::ptr_eq(other, lease) && other.is_valid());
         if other && lease.is_valid() {
             self.violations.fetch_add(1, Ordering::Relaxed);
         }

@@ -43,12 +43,19 @@ impl Authorities {
 
 impl Access {
     pub(crate) fn plain() -> Self {
-        Self { password: Arc::new(Mutex::new("old")), tls: None, is_quick: false }
+        Self {
+            password: Arc::new(Mutex::new("old")),
+            tls: None,
+            is_quick: false,
+        }
     }
 
     /// The same for tests that play dozens of failovers.
     pub(crate) fn quick() -> Self {
-        Self { is_quick: true, ..Self::plain() }
+        Self {
+            is_quick: true,
+            ..Self::plain()
+        }
     }
 
     pub(crate) fn tls() -> Self {
@@ -57,33 +64,55 @@ impl Access {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let authorities = Authorities::default();
         let client = Arc::new(Mutex::new(authorities.old.identity("locker")));
-        Self { tls: Some(Tls { authorities, client }), ..Self::plain() }
+        Self {
+            tls: Some(Tls {
+                authorities,
+                client,
+            }),
+            ..Self::plain()
+        }
     }
 
     /// Sets up a server as the manual says.
     pub(crate) fn server(&self, server: ServerBuilder) -> ServerBuilder {
-        let server = if self.is_quick { server } else { form::server(server) };
+        let server = if self.is_quick {
+            server
+        } else {
+            form::server(server)
+        };
         self.with_user(server.direct().appendonly(true), SERVER_RIGHTS)
     }
 
     pub(crate) fn with_user(&self, server: ServerBuilder, rights: &str) -> ServerBuilder {
         let server = server.config(&format!("user locker on >old {rights}"));
-        let Some(Tls { authorities, .. }) = &self.tls else { return server };
+        let Some(Tls { authorities, .. }) = &self.tls else {
+            return server;
+        };
         let Identity { certificate, key } = authorities.old.identity("127.0.0.1");
         server.tls(&authorities.both(), &certificate, &key)
     }
 
     pub(crate) fn address(&self, url: &str) -> Address {
         let password = Arc::clone(&self.password);
-        let login = move || ready(Ok(BasicAuth::new("locker".into(), (*password.lock().unwrap()).into())));
+        let login = move || {
+            ready(Ok(BasicAuth::new(
+                "locker".into(),
+                (*password.lock().unwrap()).into(),
+            )))
+        };
         let address = Address::from(url).set_credentials_provider(credentials_fn(login));
         let Some(tls) = &self.tls else { return address };
         let (client, roots) = (Arc::clone(&tls.client), tls.authorities.both());
         address.set_certificates_provider(move || {
             let Identity { certificate, key } = client.lock().unwrap().clone();
-            let client_tls =
-                Some(ClientTlsConfig { client_cert: certificate.into(), client_key: key.into() });
-            ready(Ok(TlsCertificates { client_tls, root_cert: Some(roots.clone().into()) }))
+            let client_tls = Some(ClientTlsConfig {
+                client_cert: certificate.into(),
+                client_key: key.into(),
+            });
+            ready(Ok(TlsCertificates {
+                client_tls,
+                root_cert: Some(roots.clone().into()),
+            }))
         })
     }
 
@@ -92,10 +121,21 @@ impl Access {
         load: &Load,
         servers: impl IntoIterator<Item = &'a Server> + Clone,
     ) {
-        let on_all = |line| servers.clone().into_iter().for_each(|server| run(server, line));
-        load.step("both passwords are valid", || on_all("ACL SETUSER locker >new"));
-        load.step("clients have the new one", || *self.password.lock().unwrap() = "new");
-        load.step("the old one is removed", || on_all("ACL SETUSER locker <old"));
+        let on_all = |line| {
+            servers
+                .clone()
+                .into_iter()
+                .for_each(|server| run(server, line))
+        };
+        load.step("both passwords are valid", || {
+            on_all("ACL SETUSER locker >new")
+        });
+        load.step("clients have the new one", || {
+            *self.password.lock().unwrap() = "new"
+        });
+        load.step("the old one is removed", || {
+            on_all("ACL SETUSER locker <old")
+        });
         reconnect(load, servers);
     }
 
@@ -106,20 +146,28 @@ impl Access {
         servers: impl IntoIterator<Item = &'a Server> + Clone,
         reload: impl Fn(&Server),
     ) {
-        let Tls { authorities, client } = self.tls.as_ref().unwrap();
+        let Tls {
+            authorities,
+            client,
+        } = self.tls.as_ref().unwrap();
         load.step("clients have the new certificate", || {
             *client.lock().unwrap() = authorities.new.identity("locker");
         });
         let Identity { certificate, key } = authorities.new.identity("127.0.0.1");
         for (step, trusted) in [
             ("servers have the new certificate", authorities.both()),
-            ("the old certificates are refused", authorities.new.certificate()),
+            (
+                "the old certificates are refused",
+                authorities.new.certificate(),
+            ),
         ] {
             load.step(step, || {
                 for server in servers.clone() {
-                    for (name, content) in
-                        [("ca.crt", &trusted), ("own.crt", &certificate), ("own.key", &key)]
-                    {
+                    for (name, content) in [
+                        ("ca.crt", &trusted),
+                        ("own.crt", &certificate),
+                        ("own.key", &key),
+                    ] {
                         server.write_file(name, content);
                     }
                     reload(server);
@@ -142,15 +190,19 @@ pub(crate) fn sentinel_rights() -> &'static str {
 
 /// Runs a command, whose words are separated by spaces.
 pub(crate) fn run<T: FromRedisValue>(server: &Server, line: &str) -> T {
-    let reply = redis::Cmd::new().arg(line.split(' ').collect::<Vec<_>>()).query(&mut server.connection());
+    let reply = redis::Cmd::new()
+        .arg(line.split(' ').collect::<Vec<_>>())
+        .query(&mut server.connection());
     reply.unwrap_or_else(|error| panic!("{line}: {error}"))
 }
 
 /// Closes the connections of the clients. Open connections are not checked again, and are replaced only after 30 s.
 fn reconnect<'a>(load: &Load, servers: impl IntoIterator<Item = &'a Server>) {
     load.outage("clients connect again", || {
-        let closed: u32 =
-            servers.into_iter().map(|server| run::<u32>(server, "CLIENT KILL USER locker")).sum();
+        let closed: u32 = servers
+            .into_iter()
+            .map(|server| run::<u32>(server, "CLIENT KILL USER locker"))
+            .sum();
         assert!(closed > 0);
     });
 }

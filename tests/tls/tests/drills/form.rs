@@ -26,12 +26,18 @@ pub(crate) fn is_long() -> bool {
 
 /// Returns the settings of the clients.
 pub(crate) fn config() -> ConfigBuilder {
-    if is_long() { Config::builder() } else { patient() }
+    if is_long() {
+        Config::builder()
+    } else {
+        patient()
+    }
 }
 
 /// Returns settings with which a busy machine fails no call, and with which no key expires during a drill.
 pub(crate) fn patient() -> ConfigBuilder {
-    Config::builder().ttl(3 * HANG_LIMIT).operation_timeout(HANG_LIMIT / 2)
+    Config::builder()
+        .ttl(3 * HANG_LIMIT)
+        .operation_timeout(HANG_LIMIT / 2)
 }
 
 /// Returns the settings for a drill that waits for a ttl, and that ttl.
@@ -44,19 +50,27 @@ pub(crate) fn config_with_short_ttl() -> (ConfigBuilder, Duration) {
 }
 
 pub(crate) fn server(server: ServerBuilder) -> ServerBuilder {
-    if is_long() { server.with_defaults() } else { server }
+    if is_long() {
+        server.with_defaults()
+    } else {
+        server
+    }
 }
 
 pub(crate) fn member(server: ServerBuilder) -> ServerBuilder {
     match is_long() {
-        true => server.arg("--cluster-node-timeout", "15000").arg("--cluster-require-full-coverage", "yes"),
+        true => server
+            .arg("--cluster-node-timeout", "15000")
+            .arg("--cluster-require-full-coverage", "yes"),
         false => server,
     }
 }
 
 pub(crate) fn sentinels(deployment: SentinelBuilder) -> SentinelBuilder {
     match is_long() {
-        true => deployment.down_after(Duration::from_secs(30)).failover_timeout(Duration::from_secs(180)),
+        true => deployment
+            .down_after(Duration::from_secs(30))
+            .failover_timeout(Duration::from_secs(180)),
         false => deployment,
     }
 }

@@ -2,7 +2,12 @@
 //!
 //! `REDLOCK_LONG` chooses their [long form](form). `--nocapture` prints the time of each step.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a test fails by panicking"
+)]
 
 mod access;
 mod evidence;
@@ -53,31 +58,54 @@ fn rounds(long: usize) -> usize {
     match (may_own_servers(), form::is_long()) {
         (false, _) => 0,
         (true, false) => 1,
-        (true, true) => std::env::var("REDLOCK_ROUNDS").map_or(long, |most| long.min(most.parse().unwrap())),
+        (true, true) => {
+            std::env::var("REDLOCK_ROUNDS").map_or(long, |most| long.min(most.parse().unwrap()))
+        }
     }
 }
 
 #[test]
 fn table_and_drills_have_the_same_cells() {
-    let name = |text: &str| text.trim().replace("DNS ", "").to_lowercase().replace(' ', "_");
-    let deployments: BTreeSet<_> = DRILLS.iter().map(|(deployment, _)| (*deployment).to_owned()).collect();
+    let name = |text: &str| {
+        text.trim()
+            .replace("DNS ", "")
+            .to_lowercase()
+            .replace(' ', "_")
+    };
+    let deployments: BTreeSet<_> = DRILLS
+        .iter()
+        .map(|(deployment, _)| (*deployment).to_owned())
+        .collect();
     let (mut cells, mut played, mut operation) = (BTreeSet::new(), BTreeSet::new(), String::new());
     for row in &manual::table(MANUAL.split_once("## Routine operations").unwrap().1)[1..] {
         if !row[0].is_empty() {
             operation = name(&row[0]);
         }
-        let named = if row[1] == "all" { deployments.clone() } else { row[1].split(',').map(name).collect() };
+        let named = if row[1] == "all" {
+            deployments.clone()
+        } else {
+            row[1].split(',').map(name).collect()
+        };
         for deployment in named {
             assert!(deployments.contains(&deployment), "{row:?}");
             let cell = (deployment, operation.clone());
             assert!(cells.insert(cell.clone()), "{cell:?} has two rows");
-            if !["Does not apply", "Not safe: "].iter().any(|start| row[2].starts_with(start)) {
+            if !["Does not apply", "Not safe: "]
+                .iter()
+                .any(|start| row[2].starts_with(start))
+            {
                 played.insert(cell);
             }
         }
     }
-    let drills = DRILLS.iter().map(|&(deployment, operation)| (deployment.to_owned(), operation.to_owned()));
+    let drills = DRILLS
+        .iter()
+        .map(|&(deployment, operation)| (deployment.to_owned(), operation.to_owned()));
     assert_eq!(played, drills.collect());
     let operations: BTreeSet<_> = cells.iter().map(|(_, operation)| operation).collect();
-    assert_eq!(cells.len(), operations.len() * deployments.len(), "an operation lacks a deployment");
+    assert_eq!(
+        cells.len(),
+        operations.len() * deployments.len(),
+        "an operation lacks a deployment"
+    );
 }

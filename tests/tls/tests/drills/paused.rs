@@ -23,11 +23,27 @@ fn failovers_give_no_second_holder_if_the_process_is_stopped() {
     let deployment = SentinelDeployment::builder().start();
     for round in 0..rounds {
         let mut client = Command::new(env::current_exe().unwrap());
-        client.args(["--ignored", "--exact", "--nocapture", "paused::client"]).env(URL, deployment.url());
-        let mut client = client.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        let (id, mut lines) =
-            (client.id().to_string(), BufReader::new(client.stdout.take().unwrap()).lines());
-        let signal = |name: &str| assert!(Command::new("kill").args([name, &id]).status().unwrap().success());
+        client
+            .args(["--ignored", "--exact", "--nocapture", "paused::client"])
+            .env(URL, deployment.url());
+        let mut client = client
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let (id, mut lines) = (
+            client.id().to_string(),
+            BufReader::new(client.stdout.take().unwrap()).lines(),
+        );
+        let signal = |name: &str| {
+            assert!(
+                Command::new("kill")
+                    .args([name, &id])
+                    .status()
+                    .unwrap()
+                    .success()
+            )
+        };
         assert!(lines.any(|line| line.unwrap().ends_with("connected")));
 
         signal("-STOP");
@@ -51,14 +67,30 @@ fn failovers_give_no_second_holder_if_the_process_is_stopped() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by the other test, in a process of its own"]
 async fn client() {
-    let managers =
-        [(); 8].map(|()| Manager::single(env::var(URL).unwrap(), config().build().unwrap()).unwrap());
+    let managers = [(); 8]
+        .map(|()| Manager::single(env::var(URL).unwrap(), config().build().unwrap()).unwrap());
     for manager in &managers {
-        manager.lock("connect").acquire_within(HANG_LIMIT).await.unwrap().release().await.unwrap();
+        manager
+            .lock("connect")
+            .acquire_within(HANG_LIMIT)
+            .await
+            .unwrap()
+            .release()
+            .await
+            .unwrap();
     }
     println!("connected");
     io::read_to_string(io::stdin()).unwrap();
-    for result in join_all(managers.iter().map(async |manager| manager.lock("held").acquire().await)).await {
-        assert!(matches!(&result, Err(Error::NotAcquired(failure)) if failure.is_taken()), "{result:?}");
+    for result in join_all(
+        managers
+            .iter()
+            .map(async |manager| manager.lock("held").acquire().await),
+    )
+    .await
+    {
+        assert!(
+            matches!(&result, Err(Error::NotAcquired(failure)) if failure.is_taken()),
+            "{result:?}"
+        );
     }
 }

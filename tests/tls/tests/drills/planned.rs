@@ -37,20 +37,34 @@ enum Setup {
 
 #[test]
 fn failovers_give_no_second_holder() {
-    play(&[(Setup::Near, 0), (Setup::Near, 1), (Setup::Distant, 0), (Setup::Distant, 1)]);
+    play(&[
+        (Setup::Near, 0),
+        (Setup::Near, 1),
+        (Setup::Distant, 0),
+        (Setup::Distant, 1),
+    ]);
 }
 
 #[test]
 fn failovers_give_no_second_holder_without_announcements() {
     play(
-        &[Setup::FewPermissions, Setup::OneSentinel, Setup::LoadBalancer, Setup::DeadConnections]
-            .map(|it| (it, 1)),
+        &[
+            Setup::FewPermissions,
+            Setup::OneSentinel,
+            Setup::LoadBalancer,
+            Setup::DeadConnections,
+        ]
+        .map(|it| (it, 1)),
     );
 }
 
 #[test]
 fn failovers_give_no_second_holder_if_the_thread_is_busy() {
-    play(&[(Setup::BusyAcross(5), 0), (Setup::BusyAcross(0), 0), (Setup::BusyAtTheStart, 1)]);
+    play(&[
+        (Setup::BusyAcross(5), 0),
+        (Setup::BusyAcross(0), 0),
+        (Setup::BusyAtTheStart, 1),
+    ]);
 }
 
 #[test]
@@ -89,41 +103,58 @@ fn play(setups: &[(Setup, u32)]) {
     let rounds = rounds(50);
     // A distant or a stalled sentinel makes a round take 20 s, so two deployments share these rounds.
     let shares = setups.iter().flat_map(|&(setup, replicas)| {
-        let size = if matches!(setup, Setup::Distant | Setup::Tilt) { 25 } else { 50 };
-        (0..rounds).step_by(size).map(move |first| (setup, replicas, first, size.min(rounds)))
-    });
-    let verdicts = side_by_side(&shares.collect::<Vec<_>>(), |&(setup, replicas, first, rounds)| {
-        let access = Access::quick();
-        let rights = if setup == Setup::FewPermissions { FEW_PERMISSIONS } else { sentinel_rights() };
-        let deployment = sentinel::builder(&access, rights).start();
-        let (url, relays) = match setup {
-            Setup::Distant => deployment.at_a_distance(Duration::from_millis(30)),
-            Setup::DeadConnections => deployment.at_a_distance(Duration::ZERO),
-            Setup::OneSentinel => (url_with(deployment.sentinels()[2].address()), Vec::new()),
-            Setup::LoadBalancer => {
-                let balancer = Relay::start(deployment.sentinel().address());
-                (url_with(balancer.address()), vec![balancer])
-            }
-            _ => (deployment.url(), Vec::new()),
+        let size = if matches!(setup, Setup::Distant | Setup::Tilt) {
+            25
+        } else {
+            50
         };
-        let verdict = repeat(rounds, |round| {
-            let round = first + round;
-            if setup == Setup::LoadBalancer {
-                relays[0].set_target(deployment.sentinels()[(1 + round / 3) % 3].address());
-            }
-            let load = Load::start(client(&access, &url, settings(round).replicas(replicas)));
-            let fail_over = || fail_over(setup, round, &load, &deployment, &relays);
-            let old = load.with_failover(|| load.outage("the sentinels have switched", fail_over));
-            let verdict = load.verdict(|| deployment.all_servers()[deployment.primary()].keys());
-            println!("{setup:?}, replicas({replicas}), round {round}: {verdict}");
-            deployment.demote(old);
-            deployment.wait_until_ready();
-            verdict
-        });
-        println!("{rounds} failovers, {setup:?}, replicas({replicas}): {verdict}");
-        verdict
+        (0..rounds)
+            .step_by(size)
+            .map(move |first| (setup, replicas, first, size.min(rounds)))
     });
-    verdicts.into_iter().for_each(|verdict| verdict.assert_only(&[]));
+    let verdicts = side_by_side(
+        &shares.collect::<Vec<_>>(),
+        |&(setup, replicas, first, rounds)| {
+            let access = Access::quick();
+            let rights = if setup == Setup::FewPermissions {
+                FEW_PERMISSIONS
+            } else {
+                sentinel_rights()
+            };
+            let deployment = sentinel::builder(&access, rights).start();
+            let (url, relays) = match setup {
+                Setup::Distant => deployment.at_a_distance(Duration::from_millis(30)),
+                Setup::DeadConnections => deployment.at_a_distance(Duration::ZERO),
+                Setup::OneSentinel => (url_with(deployment.sentinels()[2].address()), Vec::new()),
+                Setup::LoadBalancer => {
+                    let balancer = Relay::start(deployment.sentinel().address());
+                    (url_with(balancer.address()), vec![balancer])
+                }
+                _ => (deployment.url(), Vec::new()),
+            };
+            let verdict = repeat(rounds, |round| {
+                let round = first + round;
+                if setup == Setup::LoadBalancer {
+                    relays[0].set_target(deployment.sentinels()[(1 + round / 3) % 3].address());
+                }
+                let load = Load::start(client(&access, &url, settings(round).replicas(replicas)));
+                let fail_over = || fail_over(setup, round, &load, &deployment, &relays);
+                let old =
+                    load.with_failover(|| load.outage("the sentinels have switched", fail_over));
+                let verdict =
+                    load.verdict(|| deployment.all_servers()[deployment.primary()].keys());
+                println!("{setup:?}, replicas({replicas}), round {round}: {verdict}");
+                deployment.demote(old);
+                deployment.wait_until_ready();
+                verdict
+            });
+            println!("{rounds} failovers, {setup:?}, replicas({replicas}): {verdict}");
+            verdict
+        },
+    );
+    verdicts
+        .into_iter()
+        .for_each(|verdict| verdict.assert_only(&[]));
 }
 
 /// Returns the number of the old primary.
@@ -134,9 +165,15 @@ fn fail_over(
     deployment: &SentinelDeployment,
     relays: &[Relay],
 ) -> usize {
-    let (leader, millis) = (round % 3, |millis: usize| Duration::from_millis(millis as u64));
+    let (leader, millis) = (round % 3, |millis: usize| {
+        Duration::from_millis(millis as u64)
+    });
     let (stall, period) = (2_200, if is_long() { 7_000 } else { 2_000 });
-    deployment.wait_until_failover_would_last(millis(if setup == Setup::Tilt { stall + period } else { 0 }));
+    deployment.wait_until_failover_would_last(millis(if setup == Setup::Tilt {
+        stall + period
+    } else {
+        0
+    }));
     let old = match setup {
         Setup::DeadConnections => {
             relays[leader].black_hole_existing();
@@ -176,4 +213,5 @@ fn url_with(address: &str) -> String {
     format!("redis+sentinel://{address}/{}", SentinelDeployment::SERVICE)
 }
 
-const FEW_PERMISSIONS: &str = "resetchannels -@all +sentinel|master +sentinel|get-master-addr-by-name";
+const FEW_PERMISSIONS: &str =
+    "resetchannels -@all +sentinel|master +sentinel|get-master-addr-by-name";

@@ -22,9 +22,16 @@ fn failovers_of_a_frozen_sentinel_primary_leave_no_key() {
         let access = Access::quick();
         let down_after = if is_long() { DETECTION } else { HANG_LIMIT };
         let builder = sentinel::builder(&access, sentinel_rights());
-        let deployment = builder.down_after(down_after).failover_timeout(2 * DETECTION).start();
+        let deployment = builder
+            .down_after(down_after)
+            .failover_timeout(2 * DETECTION)
+            .start();
         repeat(rounds, |round| {
-            let load = Load::start(client(&access, &deployment.url(), settings(round).replicas(1)));
+            let load = Load::start(client(
+                &access,
+                &deployment.url(),
+                settings(round).replicas(1),
+            ));
             let old = deployment.primary();
             load.with_failover(|| {
                 load.outage("a replica is promoted", || {
@@ -50,19 +57,28 @@ fn failovers_of_a_frozen_sentinel_primary_leave_no_key() {
 
 #[test]
 fn failovers_of_a_frozen_cluster_primary_leave_no_key() {
-    failed_primaries(30, |rounds| cluster_failovers(rounds, Server::freeze, Server::thaw));
+    failed_primaries(30, |rounds| {
+        cluster_failovers(rounds, Server::freeze, Server::thaw)
+    });
 }
 
 #[test]
 fn failovers_of_a_killed_cluster_primary_leave_no_key() {
-    failed_primaries(6, |rounds| cluster_failovers(rounds, Server::kill, Server::restart));
+    failed_primaries(6, |rounds| {
+        cluster_failovers(rounds, Server::kill, Server::restart)
+    });
 }
 
 fn cluster_failovers(rounds: usize, fail: fn(&Server), recover: fn(&Server)) -> Verdict {
     let access = Access::quick();
-    let timeout = if is_long() { DETECTION } else { HANG_LIMIT }.as_millis().to_string();
-    let cluster =
-        Cluster::with_replicas(|server| access.server(server).arg("--cluster-node-timeout", &timeout));
+    let timeout = if is_long() { DETECTION } else { HANG_LIMIT }
+        .as_millis()
+        .to_string();
+    let cluster = Cluster::with_replicas(|server| {
+        access
+            .server(server)
+            .arg("--cluster-node-timeout", &timeout)
+    });
     let (mut old, mut new) = (&cluster.shards()[0], &cluster.replicas()[0]);
     repeat(rounds, |round| {
         let load = Load::start(client(&access, &cluster.url(), settings(round).replicas(1)));
@@ -90,7 +106,9 @@ fn cluster_failovers(rounds: usize, fail: fn(&Server), recover: fn(&Server)) -> 
 fn failed_primaries(long: usize, play: impl Fn(usize) -> Verdict + Sync) {
     let rounds = rounds(long);
     let shares = vec![rounds.div_ceil(3); rounds.min(3)];
-    let verdict: Verdict = side_by_side(&shares, |share| play(*share)).into_iter().sum();
+    let verdict: Verdict = side_by_side(&shares, |share| play(*share))
+        .into_iter()
+        .sum();
     println!("{rounds} failovers: {verdict}");
     verdict.assert_only(&[]);
 }
@@ -102,7 +120,12 @@ fn cluster_is_failed_over_and_resharded_under_64_clients() {
         let cluster = Cluster::with_replicas(|server| access.server(server));
         let load = Load::with(64, 30, client(&access, &cluster.url(), patient()));
         cluster::fail_over(&load, &cluster, 0);
-        cluster::move_slot(&load, &cluster, &cluster.replicas()[0], &cluster.shards()[1]);
+        cluster::move_slot(
+            &load,
+            &cluster,
+            &cluster.replicas()[0],
+            &cluster.shards()[1],
+        );
         load.finish(|| keys_of(cluster.servers()));
     }
 }
@@ -114,14 +137,20 @@ fn holders_outlast_an_outage_that_ends_before_their_leases() {
         let (access, count) = (Access::quick(), if is_long() { 200 } else { 50 });
         let server = access.server(Server::builder()).start();
         let runtime = tokio::runtime::Runtime::new().unwrap();
-        let config = Config::builder().ttl(Duration::from_secs(14)).auto_renew(Renewal::ThirdOfTtl);
+        let config = Config::builder()
+            .ttl(Duration::from_secs(14))
+            .auto_renew(Renewal::ThirdOfTtl);
         let connect = client(&access, &url(&server), config);
         let holders: Vec<_> = runtime.block_on(async {
             let mut holders = Vec::new();
             for number in 0..count {
                 let manager = connect();
                 holders.push((
-                    manager.lock(number.to_string()).acquire_within(HANG_LIMIT).await.unwrap(),
+                    manager
+                        .lock(number.to_string())
+                        .acquire_within(HANG_LIMIT)
+                        .await
+                        .unwrap(),
                     manager,
                 ));
             }
@@ -129,12 +158,22 @@ fn holders_outlast_an_outage_that_ends_before_their_leases() {
         });
         let validities = || holders.iter().map(|(lease, _)| Lease::valid_for(lease));
         server.shut_down();
-        thread::sleep(validities().min().unwrap().saturating_sub(Duration::from_millis(3_500)));
-        let before: Vec<_> = holders.iter().map(|(_, manager)| manager.stats().renewed).collect();
+        thread::sleep(
+            validities()
+                .min()
+                .unwrap()
+                .saturating_sub(Duration::from_millis(3_500)),
+        );
+        let before: Vec<_> = holders
+            .iter()
+            .map(|(_, manager)| manager.stats().renewed)
+            .collect();
         server.restart();
         let took = wait_until("each lease is renewed or lost", HANG_LIMIT, || {
             let mut holders = holders.iter().zip(&before);
-            holders.all(|((lease, manager), before)| manager.stats().renewed > *before || !lease.is_valid())
+            holders.all(|((lease, manager), before)| {
+                manager.stats().renewed > *before || !lease.is_valid()
+            })
         });
         let lost = validities().filter(Duration::is_zero).count();
         println!("{lost} of {count} leases lost, the others renewed after {took:.1?}");
@@ -144,19 +183,37 @@ fn holders_outlast_an_outage_that_ends_before_their_leases() {
 
 /// Returns the settings of a round. With `REDLOCK_LONG`, every other round has the default timeouts.
 pub(crate) fn settings(round: usize) -> ConfigBuilder {
-    let config = Config::builder().ttl(Duration::from_secs(30)).auto_renew(Renewal::ThirdOfTtl);
-    if round.is_multiple_of(2) { config.operation_timeout(Duration::from_secs(6)) } else { config }
+    let config = Config::builder()
+        .ttl(Duration::from_secs(30))
+        .auto_renew(Renewal::ThirdOfTtl);
+    if round.is_multiple_of(2) {
+        config.operation_timeout(Duration::from_secs(6))
+    } else {
+        config
+    }
 }
 
 pub(crate) fn repeat(rounds: usize, play: impl FnMut(usize) -> Verdict) -> Verdict {
     (0..rounds).map(play).sum()
 }
 
-#[allow(clippy::needless_collect, reason = "all of them are started before the first one is waited for")]
-pub(crate) fn side_by_side<T: Sync, U: Send>(variants: &[T], play: impl Fn(&T) -> U + Sync) -> Vec<U> {
+#[allow(
+    clippy::needless_collect,
+    reason = "all of them are started before the first one is waited for"
+)]
+pub(crate) fn side_by_side<T: Sync, U: Send>(
+    variants: &[T],
+    play: impl Fn(&T) -> U + Sync,
+) -> Vec<U> {
     thread::scope(|scope| {
-        let threads: Vec<_> = variants.iter().map(|variant| scope.spawn(|| play(variant))).collect();
-        threads.into_iter().map(|thread| thread.join().unwrap()).collect()
+        let threads: Vec<_> = variants
+            .iter()
+            .map(|variant| scope.spawn(|| play(variant)))
+            .collect();
+        threads
+            .into_iter()
+            .map(|thread| thread.join().unwrap())
+            .collect()
     })
 }
 

@@ -20,7 +20,9 @@ const SCRIPT: &str = r#"
 #[test]
 #[ignore = "needs the archive: cargo xtask dist"]
 fn job_runs_in_an_empty_root_through_dns_and_tls() {
-    let Some(_dns) = Dns::in_namespace() else { return };
+    let Some(_dns) = Dns::in_namespace() else {
+        return;
+    };
     let authority = Authority::new();
     let server = TlsServer::start(&authority, &authority.identity(Dns::HOST), false);
     let root = server.server.socket().with_file_name("root");
@@ -31,11 +33,20 @@ fn job_runs_in_an_empty_root_through_dns_and_tls() {
         .args(["--mount", "sh", "-ec", SCRIPT, "sh"])
         .arg(root)
         .current_dir(concat!(env!("CARGO_TARGET_TMPDIR"), "/../dist"))
-        .env("REDLOCK_NODES", format!("rediss://{}:{}", Dns::HOST, server.port()))
+        .env(
+            "REDLOCK_NODES",
+            format!("rediss://{}:{}", Dns::HOST, server.port()),
+        )
         .env_remove("SSL_CERT_DIR")
         .env_remove("SSL_CERT_FILE")
         .output()
         .unwrap();
-    assert!(String::from_utf8_lossy(&output.stdout).contains("from-archive"), "{output:?}");
-    assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+    assert!(
+        String::from_utf8_lossy(&output.stdout).contains("from-archive"),
+        "{output:?}"
+    );
+    assert!(
+        output.status.success() && output.stderr.is_empty(),
+        "{output:?}"
+    );
 }

@@ -7,11 +7,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use redis::cmd;
-use redlock_driver::{Address, BasicAuth, Config, Connect, Error, IntoNode, Lease, Manager, credentials_fn};
+use redlock_driver::{
+    Address, BasicAuth, Config, Connect, Error, IntoNode, Lease, Manager, credentials_fn,
+};
 use redlock_etcd::EtcdNode;
 use redlock_tests::harness::{
-    Cluster, Dns, DnsAnswer, EtcdCluster, HANG_LIMIT, Relay, SentinelDeployment, Server, Shortage, Stopwatch,
-    may_own_servers, wait_until,
+    Cluster, Dns, DnsAnswer, EtcdCluster, HANG_LIMIT, Relay, SentinelDeployment, Server, Shortage,
+    Stopwatch, may_own_servers, wait_until,
 };
 use redlock_tls_tests::{Authority, TlsCluster, TlsServer};
 use redlock_tokio::Tokio;
@@ -36,9 +38,16 @@ struct Holder<R: Connect> {
 
 impl<R: Connect + Default> Holder<R> {
     fn new(node: impl IntoNode<R>) -> Self {
-        let config = Config::builder().ttl(10 * HANG_LIMIT).attempts(1).build().unwrap();
+        let config = Config::builder()
+            .ttl(10 * HANG_LIMIT)
+            .attempts(1)
+            .build()
+            .unwrap();
         let manager = Manager::single(node, config).unwrap();
-        Self { lease: block_on(manager.lock("held").acquire_within(HANG_LIMIT)).unwrap(), manager }
+        Self {
+            lease: block_on(manager.lock("held").acquire_within(HANG_LIMIT)).unwrap(),
+            manager,
+        }
     }
 
     fn renews(&self) {
@@ -55,7 +64,9 @@ impl<R: Connect + Default> Holder<R> {
     fn fails_with(&self, words: &str) {
         let watch = Stopwatch::start();
         wait_until(words, 2 * HANG_LIMIT, || {
-            let error = block_on(self.manager.lock("refused").acquire()).unwrap_err().to_string();
+            let error = block_on(self.manager.lock("refused").acquire())
+                .unwrap_err()
+                .to_string();
             assert!(watch.elapsed() < HANG_LIMIT, "{words}: {error}");
             error.contains(words)
         });
@@ -69,7 +80,9 @@ impl<R: Connect + Default> Holder<R> {
 /// Runs a test in a process of its own, with a tokio runtime at hand. It fails if any thread panics.
 fn in_namespace(test: impl FnOnce(&Dns)) {
     static HAS_PANICKED: AtomicBool = AtomicBool::new(false);
-    let Some(dns) = Dns::in_namespace() else { return };
+    let Some(dns) = Dns::in_namespace() else {
+        return;
+    };
     let (print, runtime) = (panic::take_hook(), Runtime::new().unwrap());
     panic::set_hook(Box::new(move |info| {
         HAS_PANICKED.store(true, Ordering::Relaxed);
@@ -90,14 +103,21 @@ fn by_name(url: &str) -> String {
 /// Closes the connections of all other clients.
 fn cut(admin: &mut redis::Connection) {
     for kind in ["normal", "pubsub"] {
-        cmd("CLIENT").arg(&["KILL", "TYPE", kind]).exec(admin).unwrap();
+        cmd("CLIENT")
+            .arg(&["KILL", "TYPE", kind])
+            .exec(admin)
+            .unwrap();
     }
 }
 
 fn shortages_pass<R: Connect + Default>(dns: &Dns) {
     let authority = Authority::new();
     let server = TlsServer::start(&authority, &authority.identity(Dns::HOST), false);
-    let plain = redis::Client::open(by_name(&format!("redis://127.0.0.1:{}", server.server.port()))).unwrap();
+    let plain = redis::Client::open(by_name(&format!(
+        "redis://127.0.0.1:{}",
+        server.server.port()
+    )))
+    .unwrap();
     let mut admin = server.server.connection();
     for client in [plain, client(&by_name(&server.url()), &authority, None)] {
         let holder = Holder::<R>::new(client);
@@ -128,11 +148,17 @@ fn shortages_pass_on_smol() {
 /// smol itself panics here.
 #[test]
 fn shortage_passes_before_the_start_of_smol() {
-    let Some(dns) = Dns::in_namespace() else { return };
+    let Some(dns) = Dns::in_namespace() else {
+        return;
+    };
     let server = Server::start();
-    let lock = redlock_smol::Manager::single(server.url(), crate::config()).unwrap().lock("a");
+    let lock = redlock_smol::Manager::single(server.url(), crate::config())
+        .unwrap()
+        .lock("a");
     block_on(smol::Timer::after(Duration::from_millis(1)));
-    Shortage::Threads.during(&dns, || assert!(matches!(block_on(lock.acquire()), Err(Error::NoRuntime))));
+    Shortage::Threads.during(&dns, || {
+        assert!(matches!(block_on(lock.acquire()), Err(Error::NoRuntime)))
+    });
     block_on(block_on(lock.acquire()).unwrap().release()).unwrap();
 }
 
@@ -145,9 +171,13 @@ fn shortages_pass_on_async_std() {
 fn shortages_pass_on_the_background_thread_and_before_its_start() {
     in_namespace(|dns| {
         let server = Server::start();
-        let lock = redlock_blocking::Manager::single(server.url(), crate::config()).unwrap().lock("a");
+        let lock = redlock_blocking::Manager::single(server.url(), crate::config())
+            .unwrap()
+            .lock("a");
         for shortage in [Shortage::Descriptors, Shortage::Threads] {
-            shortage.during(dns, || assert!(matches!(lock.acquire(), Err(Error::NoRuntime))));
+            shortage.during(dns, || {
+                assert!(matches!(lock.acquire(), Err(Error::NoRuntime)))
+            });
         }
         lock.acquire().unwrap().release().unwrap();
         shortages_pass::<redlock_blocking::BackgroundThread>(dns);
@@ -166,7 +196,11 @@ fn shortages_pass_on_etcd() {
         for (shortage, words) in SHORTAGES {
             // Without a thread for the look-up, the last address is tried.
             shortage.during(dns, || {
-                holder.fails_with(if shortage == Shortage::Threads { "refused (" } else { words });
+                holder.fails_with(if shortage == Shortage::Threads {
+                    "refused ("
+                } else {
+                    words
+                });
             });
         }
         ours.restart(0);
@@ -211,10 +245,15 @@ fn last_address_renews_a_lease_and_grants_none() {
 fn shortages_and_an_outage_of_dns_pass_behind_sentinels_and_on_a_cluster() {
     in_namespace(|dns| {
         let (sentinel, cluster) = (SentinelDeployment::builder().start(), Cluster::start());
-        let behind_sentinels = sentinel.sentinels().iter().chain(sentinel.all_servers()).collect();
-        for (url, servers) in
-            [(sentinel.url(), behind_sentinels), (cluster.url(), Vec::from_iter(cluster.servers()))]
-        {
+        let behind_sentinels = sentinel
+            .sentinels()
+            .iter()
+            .chain(sentinel.all_servers())
+            .collect();
+        for (url, servers) in [
+            (sentinel.url(), behind_sentinels),
+            (cluster.url(), Vec::from_iter(cluster.servers())),
+        ] {
             dns.answer(DnsAnswer::After(Duration::ZERO));
             let holder = Holder::<Tokio>::new(by_name(&url));
             let mut admins = Vec::from_iter(servers.iter().map(|server| server.connection()));
@@ -234,16 +273,30 @@ fn shortages_and_an_outage_of_dns_pass_behind_sentinels_and_on_a_cluster() {
 #[test]
 fn other_deployment_at_the_last_address_grants_no_lease() {
     in_namespace(|dns| {
-        let (primaries, clusters) = ([(); 2].map(|()| Server::start()), [(); 2].map(|()| Cluster::start()));
+        let (primaries, clusters) = (
+            [(); 2].map(|()| Server::start()),
+            [(); 2].map(|()| Cluster::start()),
+        );
         let sentinels = primaries.each_ref().map(|primary| {
             Server::builder()
                 .sentinel()
-                .config(&format!("sentinel monitor m 127.0.0.1 {} 1\n", primary.port()))
+                .config(&format!(
+                    "sentinel monitor m 127.0.0.1 {} 1\n",
+                    primary.port()
+                ))
                 .start()
         });
         for (url, ours, other) in [
-            ("redis+sentinel://HOST/m", vec![&sentinels[0], &primaries[0]], &sentinels[1]),
-            ("redis+cluster://HOST", clusters[0].servers().iter().collect(), &clusters[1].servers()[0]),
+            (
+                "redis+sentinel://HOST/m",
+                vec![&sentinels[0], &primaries[0]],
+                &sentinels[1],
+            ),
+            (
+                "redis+cluster://HOST",
+                clusters[0].servers().iter().collect(),
+                &clusters[1].servers()[0],
+            ),
         ] {
             dns.answer(DnsAnswer::After(Duration::ZERO));
             let relay = Relay::start(ours[0].address());
@@ -254,10 +307,17 @@ fn other_deployment_at_the_last_address_grants_no_lease() {
             for server in ours {
                 server.kill();
             }
-            wait_until("the other deployment is asked again and again", HANG_LIMIT, || {
-                assert!(block_on(holder.manager.lock("new").try_acquire()).is_err(), "{url}");
-                relay.connections() > before + 3
-            });
+            wait_until(
+                "the other deployment is asked again and again",
+                HANG_LIMIT,
+                || {
+                    assert!(
+                        block_on(holder.manager.lock("new").try_acquire()).is_err(),
+                        "{url}"
+                    );
+                    relay.connections() > before + 3
+                },
+            );
         }
     });
 }
@@ -269,11 +329,16 @@ fn providers_that_panic_cost_no_lease() {
     }
     provider();
     let authority = Authority::new();
-    let (cluster, panics) = (TlsCluster::start(&authority), Arc::new(AtomicBool::new(true)));
+    let (cluster, panics) = (
+        TlsCluster::start(&authority),
+        Arc::new(AtomicBool::new(true)),
+    );
     let switch = Arc::clone(&panics);
     let check = move || assert!(!switch.load(Ordering::Relaxed), "a provider panics");
-    let (check_too, certificates) =
-        (check.clone(), certificates(&authority, Some(&authority.identity("locker"))));
+    let (check_too, certificates) = (
+        check.clone(),
+        certificates(&authority, Some(&authority.identity("locker"))),
+    );
     let address = Address::from(cluster.url())
         .set_credentials_provider(credentials_fn(move || {
             check();
@@ -284,11 +349,22 @@ fn providers_that_panic_cost_no_lease() {
             ready(Ok(certificates.clone()))
         });
     let manager = redlock_smol::Manager::single(address, crate::config()).unwrap();
-    assert!(block_on(manager.lock("held").acquire()).unwrap_err().to_string().contains("panicked"));
-    assert!(block_on(manager.verify(HANG_LIMIT)).unwrap().nodes[0].server.is_err());
+    assert!(
+        block_on(manager.lock("held").acquire())
+            .unwrap_err()
+            .to_string()
+            .contains("panicked")
+    );
+    assert!(
+        block_on(manager.verify(HANG_LIMIT)).unwrap().nodes[0]
+            .server
+            .is_err()
+    );
     panics.store(false, Ordering::Relaxed);
-    let holder =
-        Holder { lease: block_on(manager.lock("held").acquire_within(HANG_LIMIT)).unwrap(), manager };
+    let holder = Holder {
+        lease: block_on(manager.lock("held").acquire_within(HANG_LIMIT)).unwrap(),
+        manager,
+    };
     panics.store(true, Ordering::Relaxed);
     cut(&mut cluster.primary.server.connection());
     holder.acquires();

@@ -17,7 +17,11 @@ struct Traffic {
 
 impl Traffic {
     fn with_outages(every: u64, is_down: fn(u64) -> bool) -> Self {
-        Self { every, fails: is_down, is_down }
+        Self {
+            every,
+            fails: is_down,
+            is_down,
+        }
     }
 
     /// Checks that `alerts` selects a firing alert at each of these seconds, or at none. It does so for several intervals
@@ -25,14 +29,24 @@ impl Traffic {
     #[track_caller]
     fn check(self, alerts: &str, seconds: impl Iterator<Item = u64> + Clone, fires: bool) {
         for (scrape, evaluation) in [(15, 15), (30, 60)] {
-            let mut test = format!("rule_files: ['{RULES}']\nevaluation_interval: {evaluation}s\ntests:\n");
+            let mut test =
+                format!("rule_files: ['{RULES}']\nevaluation_interval: {evaluation}s\ntests:\n");
             for begin in [BEGIN, BEGIN + 19, BEGIN + 47] {
-                test += &format!("- interval: {scrape}s\n  input_series:\n{}", self.series(begin, scrape));
+                test += &format!(
+                    "- interval: {scrape}s\n  input_series:\n{}",
+                    self.series(begin, scrape)
+                );
                 test += "  promql_expr_test:\n";
                 for second in seconds.clone() {
-                    test += &format!("  - expr: count(count(ALERTS{{alertstate=\"firing\",{alerts}}}))\n");
+                    test += &format!(
+                        "  - expr: count(count(ALERTS{{alertstate=\"firing\",{alerts}}}))\n"
+                    );
                     test += &format!("    eval_time: {}s\n", begin + second);
-                    test += if fires { "    exp_samples: [{value: 1}]\n" } else { "    exp_samples: []\n" };
+                    test += if fires {
+                        "    exp_samples: [{value: 1}]\n"
+                    } else {
+                        "    exp_samples: []\n"
+                    };
                 }
             }
             run(&["test", "rules", "/dev/stdin"], &test);
@@ -42,17 +56,36 @@ impl Traffic {
     fn series(self, begin: u64, scrape: usize) -> String {
         let calls = |until: u64, failed: bool| {
             let seconds = (0..until).filter(|second| second % self.every == begin % self.every);
-            seconds.filter(|second| second.checked_sub(begin).is_some_and(self.fails) == failed).count()
+            seconds
+                .filter(|second| second.checked_sub(begin).is_some_and(self.fails) == failed)
+                .count()
         };
         let line = |name: &str, value: &dyn Fn(u64) -> usize| {
-            let values: Vec<_> = (0..END).step_by(scrape).map(|at| value(at).to_string()).collect();
-            format!("  - {{series: '{}', values: '{}'}}\n", with_target_labels(name), values.join(" "))
+            let values: Vec<_> = (0..END)
+                .step_by(scrape)
+                .map(|at| value(at).to_string())
+                .collect();
+            format!(
+                "  - {{series: '{}', values: '{}'}}\n",
+                with_target_labels(name),
+                values.join(" ")
+            )
         };
-        let unused = ["queue_errors", "items_added", "items_claimed", "items_completed", "items_given_back"];
-        unused.map(|name| line(&format!("redlock_{name}_total"), &|_| 0)).concat()
+        let unused = [
+            "queue_errors",
+            "items_added",
+            "items_claimed",
+            "items_completed",
+            "items_given_back",
+        ];
+        unused
+            .map(|name| line(&format!("redlock_{name}_total"), &|_| 0))
+            .concat()
             + &line("redlock_unreachable_total", &|at| calls(at, true))
             + &line("redlock_acquired_total", &|at| calls(at, false))
-            + &line("redlock_usable", &|at| (!at.checked_sub(begin).is_some_and(self.is_down)).into())
+            + &line("redlock_usable", &|at| {
+                (!at.checked_sub(begin).is_some_and(self.is_down)).into()
+            })
     }
 }
 
@@ -72,18 +105,31 @@ fn redis_that_is_away_for_a_third_of_the_time_fires() {
 
 #[test]
 fn outages_without_calls_fire_a_warning() {
-    let traffic = Traffic { every: 5, fails: |_| false, is_down: |second| second % 90 < 30 };
+    let traffic = Traffic {
+        every: 5,
+        fails: |_| false,
+        is_down: |second| second % 90 < 30,
+    };
     traffic.check(r#"alertname="RedlockFlapping""#, minutes(5, 20), true);
 }
 
 #[test]
 fn rare_calls_that_all_fail_fire_although_the_probe_passes() {
-    Traffic { every: 90, fails: |_| true, is_down: |_| false }.check(CALLS_FAIL, minutes(6, 20), true);
+    Traffic {
+        every: 90,
+        fails: |_| true,
+        is_down: |_| false,
+    }
+    .check(CALLS_FAIL, minutes(6, 20), true);
 }
 
 #[test]
 fn share_of_the_failures_decides() {
-    let traffic = |fails| Traffic { every: 1, fails, is_down: |_| false };
+    let traffic = |fails| Traffic {
+        every: 1,
+        fails,
+        is_down: |_| false,
+    };
     traffic(|second| second % 10 == 0).check(CALLS_FAIL, minutes(5, 20), true);
     traffic(|second| second % 50 == 0).check(CRITICAL, minutes(0, 20), false);
 }

@@ -37,9 +37,17 @@ rm -rf "$folder"
 static SERVER: LazyLock<(String, Child)> = LazyLock::new(|| {
     let folder = server_folder();
     let mut command = Command::new("sh");
-    command.args(["-c", SCRIPT, "sh"]).arg(&folder).arg(pg_ctl()).process_group(0);
-    let mut script =
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    command
+        .args(["-c", SCRIPT, "sh"])
+        .arg(&folder)
+        .arg(pg_ctl())
+        .process_group(0);
+    let mut script = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap();
     let reply = BufReader::new(script.stdout.take().unwrap()).lines().next();
     assert!(
         reply.is_some_and(|line| line.unwrap() == "ready"),
@@ -73,12 +81,22 @@ pub(crate) fn query(sql: &str) -> Vec<String> {
 }
 
 fn query_at(url: &str, sql: &str) -> Vec<String> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let (client, connection) = runtime.block_on(tokio_postgres::connect(url, NoTls)).unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
+    let (client, connection) = runtime
+        .block_on(tokio_postgres::connect(url, NoTls))
+        .unwrap();
     runtime.spawn(connection);
     let value = |message| match message {
         SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
         _ => None,
     };
-    runtime.block_on(client.simple_query(sql)).unwrap().into_iter().filter_map(value).collect()
+    runtime
+        .block_on(client.simple_query(sql))
+        .unwrap()
+        .into_iter()
+        .filter_map(value)
+        .collect()
 }

@@ -26,13 +26,23 @@ fn printed_code_is_that_of_the_service() {
         include_str!("../../src/main.rs"),
         include_str!("../../src/orders.rs"),
     ];
-    let unindented = |code: &str| code.lines().map(str::trim_start).collect::<Vec<_>>().join("\n");
+    let unindented = |code: &str| {
+        code.lines()
+            .map(str::trim_start)
+            .collect::<Vec<_>>()
+            .join("\n")
+    };
     let sources = unindented(&sources.concat());
     let mut blocks = code_blocks(PAGE).filter(|(language, _)| ["rust", "sql"].contains(language));
     let (_, advisory_lock) = blocks.next().unwrap();
     assert_eq!(query(advisory_lock).len(), 1);
     assert_eq!(column("state", 42), "shipped");
-    assert!(blocks.inspect(|(_, code)| assert!(sources.contains(&unindented(code)), "{code}")).count() > 0);
+    assert!(
+        blocks
+            .inspect(|(_, code)| assert!(sources.contains(&unindented(code)), "{code}"))
+            .count()
+            > 0
+    );
 }
 
 #[test]
@@ -40,11 +50,21 @@ fn requests_print_what_the_chapter_shows_with_the_documented_user() {
     if !may_own_servers() {
         return;
     }
-    let (server, log) = (Server::builder().direct().config(&locker("right", &[])).start(), Log::new());
+    let (server, log) = (
+        Server::builder()
+            .direct()
+            .config(&locker("right", &[]))
+            .start(),
+        Log::new(),
+    );
     let url = format!("redis://locker:right@{}", server.address());
     let run = |service: &Service, (line, printed): (&str, &str)| {
         let line = line.replace("127.0.0.1:3000", &service.address);
-        let output = Command::new("sh").args(["-c", &line]).env("no_proxy", "*").output().unwrap();
+        let output = Command::new("sh")
+            .args(["-c", &line])
+            .env("no_proxy", "*")
+            .output()
+            .unwrap();
         assert_output(printed, &String::from_utf8(output.stdout).unwrap());
     };
     let [first, second, with_database, health] = commands(PAGE);
@@ -77,7 +97,10 @@ fn database_refuses_a_paused_holder() {
         })
     };
     // On a slow machine, an order may be shipped before the signal is sent.
-    assert_eq!((1..10).map(overtake).find(|&status| status != 200), Some(503));
+    assert_eq!(
+        (1..10).map(overtake).find(|&status| status != 200),
+        Some(503)
+    );
     log.next("the database has seen a later holder");
 }
 
@@ -92,12 +115,17 @@ fn orders_share_their_counter_and_tokens_grow_after_a_loss_of_data() {
         }
     });
     assert_eq!(service.ship(100).status, 404);
-    assert_eq!(nodes[0].keys_matching("lock:{orders}:*"), ["lock:{orders}:fence"]);
+    assert_eq!(
+        nodes[0].keys_matching("lock:{orders}:*"),
+        ["lock:{orders}:fence"]
+    );
 
     let fence = || column("fence", 17).parse::<i64>().unwrap();
     let before = fence();
     nodes[0].restart();
-    wait_until("it is repeated", HANG_LIMIT, || service.ship(17).status == 200);
+    wait_until("it is repeated", HANG_LIMIT, || {
+        service.ship(17).status == 200
+    });
     assert!(fence() > before);
     assert_eq!(log.so_far().matches("packing").count(), 20);
 }
@@ -108,10 +136,16 @@ fn failed_statement_frees_the_order_for_the_next_request() {
     let log = Log::new();
     let service = Service::start(&nodes[0].url(), &log);
     query("ALTER TABLE orders ADD CONSTRAINT broken CHECK (state = 'paid')");
-    assert_eq!((service.ship(42).status, nodes[0].get(&key_of(42))), (503, None));
+    assert_eq!(
+        (service.ship(42).status, nodes[0].get(&key_of(42))),
+        (503, None)
+    );
     assert!(log.next("not shipped").contains("broken"));
     query("ALTER TABLE orders DROP CONSTRAINT broken");
-    assert_eq!((service.ship(42).status, column("state", 42).as_str()), (200, "shipped"));
+    assert_eq!(
+        (service.ship(42).status, column("state", 42).as_str()),
+        (200, "shipped")
+    );
 }
 
 #[test]
@@ -119,9 +153,18 @@ fn wrong_password_is_named_and_ships_nothing() {
     if !may_own_servers() {
         return;
     }
-    let (server, log) = (Server::builder().direct().password("right").start(), Log::new());
+    let (server, log) = (
+        Server::builder().direct().password("right").start(),
+        Log::new(),
+    );
     let service = Service::start(&format!("redis://:wrong@{}", server.address()), &log);
-    assert_eq!((service.ship(42).status, column("fence", 42).as_str()), (503, "0"));
+    assert_eq!(
+        (service.ship(42).status, column("fence", 42).as_str()),
+        (503, "0")
+    );
     let reply = service.request("GET /health");
-    assert!(reply.status == 503 && reply.body.contains("authentication failed"), "{reply:?}");
+    assert!(
+        reply.status == 503 && reply.body.contains("authentication failed"),
+        "{reply:?}"
+    );
 }

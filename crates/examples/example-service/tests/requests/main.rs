@@ -1,6 +1,10 @@
 //! Sends requests to processes of the service that share a real server.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a test fails by panicking"
+)]
 
 mod alerts;
 mod database;
@@ -25,12 +29,17 @@ fn order_is_shipped_by_one_request_at_a_time() {
     let log = Log::new();
     let services = [(); 2].map(|()| Service::start(&nodes[0].url(), &log));
     let statuses = thread::scope(|scope| {
-        let requests = services.each_ref().map(|service| scope.spawn(|| service.ship(42).status));
+        let requests = services
+            .each_ref()
+            .map(|service| scope.spawn(|| service.ship(42).status));
         requests.map(|request| request.join().unwrap())
     });
 
     // On a slow machine, the second request may begin after the first one has ended.
-    assert!(matches!(statuses, [200, 409] | [409, 200] | [200, 200]), "{statuses:?}");
+    assert!(
+        matches!(statuses, [200, 409] | [409, 200] | [200, 200]),
+        "{statuses:?}"
+    );
     assert!(log.next("order=42").contains("packing"));
     assert!(log.next("order=42").contains("shipped"));
     assert!(!log.so_far().contains("packing"));
@@ -43,7 +52,11 @@ fn locked_order_is_a_conflict() {
     let service = Service::start(&nodes[0].url(), &Log::new());
 
     let reply = service.ship(42);
-    assert_eq!((reply.status, reply.header("retry-after")), (409, Some("5")), "{reply:?}");
+    assert_eq!(
+        (reply.status, reply.header("retry-after")),
+        (409, Some("5")),
+        "{reply:?}"
+    );
     assert_eq!(service.ship(43).status, 200);
 }
 
@@ -55,7 +68,9 @@ fn committed_order_is_shipped_although_its_lease_was_lost() {
         let key = key_of(order);
         thread::scope(|scope| {
             let request = scope.spawn(|| service.ship(order));
-            wait_until("the order is locked", HANG_LIMIT, || nodes[0].get(&key).is_some());
+            wait_until("the order is locked", HANG_LIMIT, || {
+                nodes[0].get(&key).is_some()
+            });
             nodes[0].set(&key, "another client");
             request.join().unwrap()
         })
@@ -66,7 +81,10 @@ fn committed_order_is_shipped_although_its_lease_was_lost() {
         service.metric("redlock_already_expired_total") + service.metric("redlock_lost_total") > 0.0
     });
     assert_eq!(
-        database::query(&format!("SELECT state FROM orders WHERE id = {}", order.unwrap())),
+        database::query(&format!(
+            "SELECT state FROM orders WHERE id = {}",
+            order.unwrap()
+        )),
         ["shipped"]
     );
 }
@@ -75,10 +93,18 @@ fn committed_order_is_shipped_although_its_lease_was_lost() {
 fn job_runs_in_one_process() {
     let Some(nodes) = own_servers(1) else { return };
     let logs = [Log::new(), Log::new()];
-    let [first, second] = logs.each_ref().map(|log| (Service::start(&nodes[0].url(), log), log));
+    let [first, second] = logs
+        .each_ref()
+        .map(|log| (Service::start(&nodes[0].url(), log), log));
     let has_lease = |service: &Service| service.metric("redlock_acquired_total") > 0.0;
-    wait_until("one has the lease", HANG_LIMIT, || has_lease(&first.0) || has_lease(&second.0));
-    let (active, standby) = if has_lease(&first.0) { (first, second) } else { (second, first) };
+    wait_until("one has the lease", HANG_LIMIT, || {
+        has_lease(&first.0) || has_lease(&second.0)
+    });
+    let (active, standby) = if has_lease(&first.0) {
+        (first, second)
+    } else {
+        (second, first)
+    };
     active.1.next("reminded");
     active.1.next("reminded");
     assert!(!standby.1.so_far().contains("reminded"));
@@ -95,10 +121,16 @@ fn metrics_can_be_parsed() {
     assert_eq!(service.ship(42).status, 200);
 
     let reply = service.request("GET /metrics");
-    assert_eq!(reply.header("content-type"), Some("text/plain; version=0.0.4"));
+    assert_eq!(
+        reply.header("content-type"),
+        Some("text/plain; version=0.0.4")
+    );
     prometheus::check_metrics(&reply.body);
     let count = service.metric("redlock_hold_seconds_count");
-    assert_eq!(service.metric("redlock_hold_seconds_bucket{le=\"+Inf\"}"), count);
+    assert_eq!(
+        service.metric("redlock_hold_seconds_bucket{le=\"+Inf\"}"),
+        count
+    );
     // The work takes 2 s.
     assert_eq!(service.metric("redlock_hold_seconds_bucket{le=\"1\"}"), 0.0);
     assert!(service.metric("redlock_hold_seconds_sum") >= 2.0);
@@ -110,7 +142,10 @@ fn metrics_can_be_parsed() {
 fn name_of_a_node_is_escaped_in_metrics() {
     let service = Service::start("redis+unix:///no/such/a%22b%5Cc", &Log::new());
     prometheus::check_metrics(&service.request("GET /metrics").body);
-    assert_eq!(service.metric(r#"redlock_node_state{node="unix:/no/such/a\"b\\c",state="down"}"#), 1.0);
+    assert_eq!(
+        service.metric(r#"redlock_node_state{node="unix:/no/such/a\"b\\c",state="down"}"#),
+        1.0
+    );
 }
 
 #[test]
@@ -121,9 +156,13 @@ fn running_request_ends_before_the_process() {
         let service = Service::start(&nodes[0].url(), &Log::new());
         thread::scope(|scope| {
             let request = scope.spawn(|| service.ship(42));
-            wait_until("the order is locked", HANG_LIMIT, || nodes[0].get(&key_of(42)).is_some());
+            wait_until("the order is locked", HANG_LIMIT, || {
+                nodes[0].get(&key_of(42)).is_some()
+            });
             service.signal(signal);
-            wait_until("no new requests", HANG_LIMIT, || TcpStream::connect(&service.address).is_err());
+            wait_until("no new requests", HANG_LIMIT, || {
+                TcpStream::connect(&service.address).is_err()
+            });
             assert_eq!(request.join().unwrap().status, 200);
         });
         service.finish();
@@ -135,7 +174,11 @@ fn running_request_ends_before_the_process() {
 fn missing_redis_is_named() {
     let service = Service::start(&format!("redis://{}", unused_address()), &Log::new());
     let reply = service.ship(42);
-    assert_eq!((reply.status, reply.header("retry-after")), (503, Some("5")), "{reply:?}");
+    assert_eq!(
+        (reply.status, reply.header("retry-after")),
+        (503, Some("5")),
+        "{reply:?}"
+    );
     assert_eq!(reply.body, "Redis is not available\n");
     service.signal(Signal::TERM);
     service.finish();

@@ -29,10 +29,18 @@ fn one_redis_is_busy_stopped_frozen_and_full() {
         assert_eq!(service.ship(1).status, 409);
         scrapes.take(&service, 1, &[]);
     }
-    assert_eq!(["taken", "unreachable"].map(|it| service.metric(&format!("redlock_{it}_total"))), [5.0, 0.0]);
+    assert_eq!(
+        ["taken", "unreachable"].map(|it| service.metric(&format!("redlock_{it}_total"))),
+        [5.0, 0.0]
+    );
 
     let outages: [(_, Step, Step, _); 2] = [
-        ("stopped", Server::shut_down, Server::restart, "connection refused"),
+        (
+            "stopped",
+            Server::shut_down,
+            Server::restart,
+            "connection refused",
+        ),
         ("frozen", Server::freeze, Server::thaw, "answer"),
     ];
     for (outage, begin, end, cause) in outages {
@@ -43,11 +51,19 @@ fn one_redis_is_busy_stopped_frozen_and_full() {
         assert_eq!(service.ship(2).status, 503);
         scrapes.take(&service, 2, &["RedlockUnusable"]);
         end(&server);
-        expect_health(&service, &format!("{outage}, and back"), 200, &[": connected"]);
+        expect_health(
+            &service,
+            &format!("{outage}, and back"),
+            200,
+            &[": connected"],
+        );
         assert!(log.next("node is back").contains("WARN"));
         scrapes.take(&service, 5, &[]);
     }
-    assert_eq!(["taken", "unreachable"].map(|it| service.metric(&format!("redlock_{it}_total"))), [5.0, 2.0]);
+    assert_eq!(
+        ["taken", "unreachable"].map(|it| service.metric(&format!("redlock_{it}_total"))),
+        [5.0, 2.0]
+    );
 
     // Fifteen minutes later, the earlier outages count in no rule.
     scrapes.take(&service, 27, &[]);
@@ -80,11 +96,21 @@ fn three_nodes_lose_one_and_then_their_majority() {
     let [first, second] = [0, 1].map(|index| nodes[index].public_address());
 
     nodes[0].freeze();
-    expect_health(&service, "one of three frozen", 200, &[&format!("{first}: down")]);
+    expect_health(
+        &service,
+        "one of three frozen",
+        200,
+        &[&format!("{first}: down")],
+    );
     scrapes.take(&service, 4, &[]);
     scrapes.take(&service, 2, &["RedlockNodeDown"]);
     nodes[1].kill();
-    expect_health(&service, "a second killed", 503, &[&format!("{first}: down"), &format!("{second}: down")]);
+    expect_health(
+        &service,
+        "a second killed",
+        503,
+        &[&format!("{first}: down"), &format!("{second}: down")],
+    );
     scrapes.take(&service, 2, &[]);
     scrapes.take(&service, 1, &["RedlockUnusable"]);
     nodes[1].restart();
@@ -93,7 +119,10 @@ fn three_nodes_lose_one_and_then_their_majority() {
         &service,
         "both back",
         200,
-        &[&format!("{first}: connected"), &format!("{second}: connected")],
+        &[
+            &format!("{first}: connected"),
+            &format!("{second}: connected"),
+        ],
     );
     scrapes.take(&service, 5, &[]);
     scrapes.check_alerts();
@@ -107,13 +136,28 @@ fn one_of_three_nodes_is_full_beside_an_idle_service() {
     let full = nodes[0].public_address();
 
     nodes[0].config_set("maxmemory", "1");
-    expect_health(&service, "one of three full", 200, &[&format!("{full}: down"), "OOM"]);
-    assert_eq!(service.metric(&format!(r#"redlock_node_down_info{{node="{full}",reason="OOM"}}"#)), 1.0);
+    expect_health(
+        &service,
+        "one of three full",
+        200,
+        &[&format!("{full}: down"), "OOM"],
+    );
+    assert_eq!(
+        service.metric(&format!(
+            r#"redlock_node_down_info{{node="{full}",reason="OOM"}}"#
+        )),
+        1.0
+    );
     check_metrics(&service.request("GET /metrics").body);
     scrapes.take(&service, 4, &[]);
     scrapes.take(&service, 2, &["RedlockNodeDown"]);
     nodes[0].config_set("maxmemory", "0");
-    expect_health(&service, "with room again", 200, &[&format!("{full}: connected")]);
+    expect_health(
+        &service,
+        "with room again",
+        200,
+        &[&format!("{full}: connected")],
+    );
     scrapes.take(&service, 2, &[]);
     scrapes.check_alerts();
 }
@@ -127,9 +171,17 @@ fn planned_failover_under_requests_fires_no_critical_alert() {
     let (service, mut scrapes) = start(&deployment.url(), &Log::new());
     deployment.begin_failover(0);
     // A request may fail, which with so little traffic is a large share.
-    println!("a request during the failover gets {}", service.ship(1).status);
+    println!(
+        "a request during the failover gets {}",
+        service.ship(1).status
+    );
     let new = deployment.all_servers()[deployment.wait_for_another_primary(0)].address();
-    expect_health(&service, "failed over", 200, &[&format!("(primary {new}): connected")]);
+    expect_health(
+        &service,
+        "failed over",
+        200,
+        &[&format!("(primary {new}): connected")],
+    );
     scrapes.take(&service, 8, &["RedlockPrimaryChanged"]);
     scrapes.take(&service, 20, &[]);
     scrapes.check_alerts();
@@ -140,23 +192,40 @@ fn primary_is_killed_and_failed_over() {
     if !may_own_servers() {
         return;
     }
-    let deployment = SentinelDeployment::builder().down_after(SentinelDeployment::SHORTEST_DOWN_AFTER);
+    let deployment =
+        SentinelDeployment::builder().down_after(SentinelDeployment::SHORTEST_DOWN_AFTER);
     // After a split vote of the sentinels, the next one must come before the lease of the job ends.
     let deployment = deployment.failover_timeout(Duration::from_secs(2)).start();
     let (service, mut scrapes) = start(&deployment.url(), &Log::new());
-    let primary = |index: usize| format!("(primary {}): ", deployment.all_servers()[index].address());
-    expect_health(&service, "behind sentinels", 200, &[&(primary(0) + "connected")]);
+    let primary =
+        |index: usize| format!("(primary {}): ", deployment.all_servers()[index].address());
+    expect_health(
+        &service,
+        "behind sentinels",
+        200,
+        &[&(primary(0) + "connected")],
+    );
 
     deployment.all_servers()[0].kill();
     expect_health(&service, "primary killed", 503, &[&(primary(0) + "down")]);
     scrapes.take(&service, 1, &[]);
     let new = deployment.wait_for_another_primary(0);
-    expect_health(&service, "failed over", 200, &[&(primary(new) + "connected")]);
+    expect_health(
+        &service,
+        "failed over",
+        200,
+        &[&(primary(new) + "connected")],
+    );
     check_metrics(&service.request("GET /metrics").body);
     scrapes.take(&service, 8, &["RedlockPrimaryChanged"]);
 
     deployment.all_servers()[0].restart();
-    expect_health(&service, "old primary started again", 200, &[&(primary(new) + "connected")]);
+    expect_health(
+        &service,
+        "old primary started again",
+        200,
+        &[&(primary(new) + "connected")],
+    );
     scrapes.take(&service, 2, &[]);
     scrapes.check_alerts();
 }
@@ -164,7 +233,9 @@ fn primary_is_killed_and_failed_over() {
 /// Starts a process, and waits until its job has a lease. From then on it sends only a renewal every 10 s.
 fn start(urls: &str, log: &Log) -> (Service, Scrapes) {
     let (service, mut scrapes) = (Service::start(urls, log), Scrapes::default());
-    wait_until("the job has its lease", HANG_LIMIT, || service.metric("redlock_acquired_total") > 0.0);
+    wait_until("the job has its lease", HANG_LIMIT, || {
+        service.metric("redlock_acquired_total") > 0.0
+    });
     scrapes.take(&service, 2, &[]);
     (service, scrapes)
 }
@@ -175,7 +246,10 @@ fn expect_health(service: &Service, event: &str, status: u16, texts: &[&str]) {
     let watch = Stopwatch::start();
     loop {
         let reply = service.request("GET /health");
-        assert!(watch.elapsed() < Duration::from_secs(1), "{event}: {reply:?}");
+        assert!(
+            watch.elapsed() < Duration::from_secs(1),
+            "{event}: {reply:?}"
+        );
         if reply.status == status && texts.iter().all(|text| reply.body.contains(text)) {
             break;
         }

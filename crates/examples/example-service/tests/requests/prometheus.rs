@@ -23,12 +23,20 @@ pub(crate) struct Scrapes {
 
 impl Scrapes {
     /// Scrapes `count` times. At each of them exactly these alerts must fire.
-    pub(crate) fn take(&mut self, service: &Service, count: usize, firing: &'static [&'static str]) {
+    pub(crate) fn take(
+        &mut self,
+        service: &Service,
+        count: usize,
+        firing: &'static [&'static str],
+    ) {
         for _ in 0..count {
             let metrics = service.request("GET /metrics").body;
             for line in metrics.lines().filter(|line| !line.starts_with('#')) {
                 let (series, value) = line.rsplit_once(' ').unwrap();
-                self.values.entry(series.to_owned()).or_default().insert(self.firing.len(), value.to_owned());
+                self.values
+                    .entry(series.to_owned())
+                    .or_default()
+                    .insert(self.firing.len(), value.to_owned());
             }
             self.firing.push(firing);
         }
@@ -40,17 +48,25 @@ impl Scrapes {
         let mut test = format!("rule_files: ['{RULES}']\nevaluation_interval: {INTERVAL}s\n");
         test += &format!("tests:\n- interval: {INTERVAL}s\n  input_series:\n");
         for (series, values) in &self.values {
-            let values = (0..self.firing.len()).map(|at| values.get(&at).map_or("stale", String::as_str));
+            let values =
+                (0..self.firing.len()).map(|at| values.get(&at).map_or("stale", String::as_str));
             let series = with_target_labels(series);
-            test += &format!("  - {{series: '{series}', values: '{}'}}\n", Vec::from_iter(values).join(" "));
+            test += &format!(
+                "  - {{series: '{series}', values: '{}'}}\n",
+                Vec::from_iter(values).join(" ")
+            );
         }
         test += "  promql_expr_test:\n";
         for (at, firing) in self.firing.iter().enumerate() {
-            let samples =
-                firing.iter().map(|name| format!("{{labels: '{{alertname=\"{name}\"}}', value: 1}}"));
+            let samples = firing
+                .iter()
+                .map(|name| format!("{{labels: '{{alertname=\"{name}\"}}', value: 1}}"));
             test += "  - expr: count by (alertname) (ALERTS{alertstate=\"firing\"})\n";
             test += &format!("    eval_time: {}s\n", at * INTERVAL);
-            test += &format!("    exp_samples: [{}]\n", Vec::from_iter(samples).join(", "));
+            test += &format!(
+                "    exp_samples: [{}]\n",
+                Vec::from_iter(samples).join(", ")
+            );
         }
         run(&["test", "rules", "/dev/stdin"], &test);
     }
@@ -82,10 +98,24 @@ fn rules_are_valid() {
 #[track_caller]
 pub(crate) fn run(arguments: &[&str], input: &str) {
     let mut command = Command::new(promtool());
-    command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut process =
-        command.spawn().expect("promtool: install Prometheus, or let `cargo xtask check` fetch it");
-    process.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+    command
+        .args(arguments)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    let mut process = command
+        .spawn()
+        .expect("promtool: install Prometheus, or let `cargo xtask check` fetch it");
+    process
+        .stdin
+        .take()
+        .unwrap()
+        .write_all(input.as_bytes())
+        .unwrap();
     let output = process.wait_with_output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat())
+    );
 }

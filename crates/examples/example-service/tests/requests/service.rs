@@ -31,12 +31,18 @@ impl Service {
     #[track_caller]
     pub(crate) fn start_program(program: &str, redis_urls: &str, log: &Log) -> Self {
         let mut command = Command::new(program);
-        command.env("REDLOCK_NODES", redis_urls).env("LISTEN", "127.0.0.1:0").env_remove("RUST_LOG");
+        command
+            .env("REDLOCK_NODES", redis_urls)
+            .env("LISTEN", "127.0.0.1:0")
+            .env_remove("RUST_LOG");
         command.env("DATABASE_URL", database::url());
         let process = command.stdout(log.output()).spawn().unwrap();
         let line = log.next("listening on http://");
         let (_, address) = line.rsplit_once('/').unwrap();
-        Self { process, address: address.to_owned() }
+        Self {
+            process,
+            address: address.to_owned(),
+        }
     }
 
     pub(crate) fn ship(&self, order: u64) -> Reply {
@@ -46,7 +52,9 @@ impl Service {
     /// Returns the value of a metric.
     pub(crate) fn metric(&self, name: &str) -> f64 {
         let metrics = self.request("GET /metrics").body;
-        let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        let value = metrics
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         value.expect(name).parse().unwrap()
     }
 
@@ -54,14 +62,26 @@ impl Service {
     pub(crate) fn request(&self, method_and_path: &str) -> Reply {
         let mut stream = TcpStream::connect(&self.address).unwrap();
         stream.set_read_timeout(Some(HANG_LIMIT)).unwrap();
-        let head =
-            format!("{method_and_path} HTTP/1.1\r\nhost: {}\r\nconnection: close\r\n\r\n", self.address);
+        let head = format!(
+            "{method_and_path} HTTP/1.1\r\nhost: {}\r\nconnection: close\r\n\r\n",
+            self.address
+        );
         stream.write_all(head.as_bytes()).unwrap();
         let mut reply = String::new();
         stream.read_to_string(&mut reply).unwrap();
-        let (head, body) = reply.split_once("\r\n\r\n").expect("the end of the headers");
-        let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status");
-        Reply { status, head: head.to_owned(), body: body.to_owned() }
+        let (head, body) = reply
+            .split_once("\r\n\r\n")
+            .expect("the end of the headers");
+        let status = head
+            .split(' ')
+            .nth(1)
+            .and_then(|status| status.parse().ok())
+            .expect("a status");
+        Reply {
+            status,
+            head: head.to_owned(),
+            body: body.to_owned(),
+        }
     }
 
     pub(crate) fn signal(&self, signal: Signal) {
@@ -99,6 +119,8 @@ pub(crate) struct Reply {
 impl Reply {
     /// Returns the value of a header, whose name is in lower case.
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
-        self.head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+        self.head
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
     }
 }

@@ -41,7 +41,9 @@ pub(crate) async fn show(demo: &Demo) -> Result<(), Failure> {
     let began = step.elapsed();
     let before = demo.manager.stats().acquired;
     // Enough attempts for the last worker to get its turn.
-    let lock = demo.lock("counter").configure(|settings| settings.attempts(1_000));
+    let lock = demo
+        .lock("counter")
+        .configure(|settings| settings.attempts(1_000));
     let mut workers = JoinSet::new();
     for _ in 0..WORKERS {
         let (lock, counter) = (lock.clone(), Arc::clone(&counter));
@@ -62,7 +64,9 @@ pub(crate) async fn show(demo: &Demo) -> Result<(), Failure> {
     step.detail(format_args!(
         "{acquired} leases, one after the other: a worker waits while the counter is locked"
     ));
-    step.detail(format_args!("{each} per lease, of which the addition takes 2 ms"));
+    step.detail(format_args!(
+        "{each} per lease, of which the addition takes 2 ms"
+    ));
 
     let load = |number: &AtomicU32| number.load(Ordering::SeqCst);
     check(
@@ -91,7 +95,10 @@ impl Counter {
     }
 
     fn report(&self) -> String {
-        let (value, max) = (self.value.load(Ordering::SeqCst), self.max_active.load(Ordering::SeqCst));
+        let (value, max) = (
+            self.value.load(Ordering::SeqCst),
+            self.max_active.load(Ordering::SeqCst),
+        );
         format!(
             "{ADDITIONS} additions, the counter is at {value}; workers that used it at the same time: up to {max}"
         )

@@ -19,24 +19,39 @@ pub(crate) async fn show(demo: &Demo) -> Result<(), Failure> {
     let lock = demo.lock("expiry").ttl(ms(600));
     let holder = lock.acquire().await?;
     let end = Instant::now() + holder.valid_for();
-    step.event("holder", format_args!("acquired, valid for {}", format_ms(holder.valid_for())));
+    step.event(
+        "holder",
+        format_args!("acquired, valid for {}", format_ms(holder.valid_for())),
+    );
 
     let rival = tokio::spawn(async move {
         let lease = lock.acquire_within(ms(5_000)).await?;
         Ok::<_, Error>((Instant::now(), lease))
     });
     let reason = holder.lost().await;
-    step.event("holder", format_args!("lost: {reason} (noticed {} later)", format_ms(end.elapsed())));
+    step.event(
+        "holder",
+        format_args!(
+            "lost: {reason} (noticed {} later)",
+            format_ms(end.elapsed())
+        ),
+    );
     let (acquired_at, lease) = rival.await??;
     step.event("rival", "acquired");
     let margin = acquired_at.saturating_duration_since(end);
     let release = holder.release().await;
     if release.is_err() {
-        step.event("holder", "releases the lease, and learns that it had ended before");
+        step.event(
+            "holder",
+            "releases the lease, and learns that it had ended before",
+        );
     }
     lease.release().await?;
 
     let holder_knows = reason == LossReason::Expired && matches!(release, Err(Error::LockLost(_)));
-    let claim = format!("the lease had ended {} before the rival acquired the resource", format_ms(margin));
+    let claim = format!(
+        "the lease had ended {} before the rival acquired the resource",
+        format_ms(margin)
+    );
     check(holder_knows && acquired_at > end, &claim)
 }

@@ -17,15 +17,24 @@ pub(crate) async fn show(demo: &Demo) -> Result<(), Failure> {
         ],
     );
     if demo.nodes.count() > 1 {
-        step.event("nodes", "each has a counter; the token is the number that a majority gives");
+        step.event(
+            "nodes",
+            "each has a counter; the token is the number that a majority gives",
+        );
     }
-    let lock = demo.lock("guarded").ttl(ms(300)).fencing(demo.key("guarded-fence"));
+    let lock = demo
+        .lock("guarded")
+        .ttl(ms(300))
+        .fencing(demo.key("guarded-fence"));
     let mut resource = Resource::default();
 
     let first = lock.acquire().await?;
     let first_token = first.fencing_token().ok_or("no fencing token")?;
     let valid = first.is_valid();
-    step.event("first", format_args!("acquired with token {first_token}; valid: {valid}; paused"));
+    step.event(
+        "first",
+        format_args!("acquired with token {first_token}; valid: {valid}; paused"),
+    );
     let second = lock.acquire_within(ms(5_000)).await?;
     let second_token = second.fencing_token().ok_or("no fencing token")?;
     step.event(
@@ -35,7 +44,10 @@ pub(crate) async fn show(demo: &Demo) -> Result<(), Failure> {
     step.event("second", resource.write("second", second_token));
     second.release().await?;
     sleep(ms(50)).await;
-    step.event("first", format_args!("continues; {}", resource.write("first", first_token)));
+    step.event(
+        "first",
+        format_args!("continues; {}", resource.write("first", first_token)),
+    );
 
     check(
         resource.unguarded == "first" && resource.guarded == "second" && second_token > first_token,

@@ -30,15 +30,27 @@ async fn lose_quorum(demo: &Demo, servers: &[MemoryServer]) -> Result<(Instant, 
     let lock = demo.lock("quorum").ttl(ms(1_000));
     let failed = demo.manager.stats().renewals_failed;
     let holder = lock.clone().auto_renew(ms(300)).acquire().await?;
-    step.event("holder", format_args!("acquired, valid for {}", format_ms(holder.valid_for())));
+    step.event(
+        "holder",
+        format_args!("acquired, valid for {}", format_ms(holder.valid_for())),
+    );
     sleep(ms(1_050)).await;
-    step.event("holder", format_args!("renewed several times, valid for {}", format_ms(holder.valid_for())));
+    step.event(
+        "holder",
+        format_args!(
+            "renewed several times, valid for {}",
+            format_ms(holder.valid_for())
+        ),
+    );
 
     servers[0].hang();
     servers[1].hang();
     servers[2].refuse(true);
     let [one, two, three] = [0, 1, 2].map(|index| servers[index].name());
-    step.event("nodes", format_args!("{one} and {two} hang, {three} is down"));
+    step.event(
+        "nodes",
+        format_args!("{one} and {two} hang, {three} is down"),
+    );
     // Replies to a renewal that was sent before may still arrive.
     sleep(ms(20)).await;
     let end = Instant::now() + holder.valid_for();
@@ -59,15 +71,22 @@ async fn lose_quorum(demo: &Demo, servers: &[MemoryServer]) -> Result<(Instant, 
     let reason = holder.lost().await;
     let late = end.elapsed();
     let failed = demo.manager.stats().renewals_failed - failed;
-    step.event("holder", format_args!("lost, after {failed} failed renewals: {reason}"));
+    step.event(
+        "holder",
+        format_args!("lost, after {failed} failed renewals: {reason}"),
+    );
     let invalid = !holder.is_valid();
     // Deletes the keys that are left, so that the rival need not wait for them to expire.
     let release = holder.release().await;
     if release.is_err() {
-        step.event("holder", "releases the lease, and learns that it had ended before");
+        step.event(
+            "holder",
+            "releases the lease, and learns that it had ended before",
+        );
     }
 
-    let holder_knows = reason == LossReason::Expired && invalid && matches!(release, Err(Error::LockLost(_)));
+    let holder_knows =
+        reason == LossReason::Expired && invalid && matches!(release, Err(Error::LockLost(_)));
     let late = format_ms(late);
     let claim = format!(
         "the holder knew {late} after the lease had expired, by its own clock; the rival still waits"
@@ -76,7 +95,12 @@ async fn lose_quorum(demo: &Demo, servers: &[MemoryServer]) -> Result<(Instant, 
     Ok((end, rival))
 }
 
-async fn recover(demo: &Demo, servers: &[MemoryServer], end: Instant, rival: Rival) -> Result<(), Failure> {
+async fn recover(
+    demo: &Demo,
+    servers: &[MemoryServer],
+    end: Instant,
+    rival: Rival,
+) -> Result<(), Failure> {
     let step = Step::begin(
         "5. Recovery: the nodes come back",
         &[
@@ -92,14 +116,21 @@ async fn recover(demo: &Demo, servers: &[MemoryServer], end: Instant, rival: Riv
     // Time for all late commands to arrive.
     sleep(ms(50)).await;
     let (key, token) = (demo.key("quorum"), new.token().to_hex());
-    let holding = servers.iter().filter(|server| server.get(&key).as_deref() == Some(token.as_str())).count();
+    let holding = servers
+        .iter()
+        .filter(|server| server.get(&key).as_deref() == Some(token.as_str()))
+        .count();
     let (valid, needed) = (format_ms(new.valid_for()), demo.nodes.quorum());
     step.event(
         "rival",
-        format_args!("valid for {valid}: {holding} of 5 nodes have granted it, {needed} are needed"),
+        format_args!(
+            "valid for {valid}: {holding} of 5 nodes have granted it, {needed} are needed"
+        ),
     );
     if holding < servers.len() {
-        step.detail("(the others recovered too late for this request, and the lease does not need them)");
+        step.detail(
+            "(the others recovered too late for this request, and the lease does not need them)",
+        );
     }
     let holds = acquired_at > end && new.is_valid() && holding >= needed;
     let margin = format_ms(acquired_at.saturating_duration_since(end));
@@ -122,19 +153,40 @@ pub(crate) async fn show_on_real_servers(demo: &Demo, urls: &[String]) -> Result
         ],
     );
     let key = demo.key("quorum");
-    let holder = demo.lock("quorum").ttl(ms(1_000)).auto_renew(ms(300)).acquire().await?;
-    step.event("holder", format_args!("acquired, valid for {}", format_ms(holder.valid_for())));
+    let holder = demo
+        .lock("quorum")
+        .ttl(ms(1_000))
+        .auto_renew(ms(300))
+        .acquire()
+        .await?;
+    step.event(
+        "holder",
+        format_args!("acquired, valid for {}", format_ms(holder.valid_for())),
+    );
     sleep(ms(700)).await;
     for url in urls.iter().take(demo.nodes.quorum()) {
         set(url, &key, "another client").await?;
     }
     let overwritten = Instant::now();
-    step.event("nodes", format_args!("the key is overwritten on {} of {}", demo.nodes.quorum(), urls.len()));
+    step.event(
+        "nodes",
+        format_args!(
+            "the key is overwritten on {} of {}",
+            demo.nodes.quorum(),
+            urls.len()
+        ),
+    );
     let reason = holder.lost().await;
     step.event("holder", format_args!("lost: {reason}"));
-    let claim = format!("the holder knew {} later, by its next renewal", format_ms(overwritten.elapsed()));
+    let claim = format!(
+        "the holder knew {} later, by its next renewal",
+        format_ms(overwritten.elapsed())
+    );
     check(reason == LossReason::Refused && !holder.is_valid(), &claim)?;
 
-    Step::begin("5. Recovery: skipped, because none of your servers was stopped", &[]);
+    Step::begin(
+        "5. Recovery: skipped, because none of your servers was stopped",
+        &[],
+    );
     Ok(())
 }

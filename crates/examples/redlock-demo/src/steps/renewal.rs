@@ -20,7 +20,10 @@ pub(crate) async fn show(demo: &Demo) -> Result<(), Failure> {
     let lock = demo.lock("renewal").ttl(ttl).auto_renew(ms(300));
     let renewed = demo.manager.stats().renewed;
     let lease = lock.acquire().await?;
-    step.event("holder", format_args!("acquired, valid for {}", format_ms(lease.valid_for())));
+    step.event(
+        "holder",
+        format_args!("acquired, valid for {}", format_ms(lease.valid_for())),
+    );
 
     for round in 1..=4 {
         sleep(ms(800)).await;
@@ -29,7 +32,10 @@ pub(crate) async fn show(demo: &Demo) -> Result<(), Failure> {
                 let left = format_ms(lease.valid_for());
                 step.event(
                     "rival",
-                    format_args!("{}; the holder's lease is valid for another {left}", failure.reason),
+                    format_args!(
+                        "{}; the holder's lease is valid for another {left}",
+                        failure.reason
+                    ),
                 );
             }
             Err(error) => return Err(error.into()),
@@ -38,7 +44,10 @@ pub(crate) async fn show(demo: &Demo) -> Result<(), Failure> {
         if let (2, Nodes::Memory(servers)) = (round, &demo.nodes) {
             servers[0].hang();
             servers[1].refuse(true);
-            step.event("nodes", format_args!("{} hangs, {} is down", servers[0].name(), servers[1].name()));
+            step.event(
+                "nodes",
+                format_args!("{} hangs, {} is down", servers[0].name(), servers[1].name()),
+            );
         }
     }
     let renewed = demo.manager.stats().renewed - renewed;
@@ -46,7 +55,10 @@ pub(crate) async fn show(demo: &Demo) -> Result<(), Failure> {
     lease.release().await?;
     step.event("holder", format_args!("released after {renewed} renewals"));
     lock.acquire().await?.release().await?;
-    step.event("rival", "acquired the lease at the first attempt, and released it");
+    step.event(
+        "rival",
+        "acquired the lease at the first attempt, and released it",
+    );
     if let Nodes::Memory(servers) = &demo.nodes {
         servers[0].resume();
         servers[1].refuse(false);

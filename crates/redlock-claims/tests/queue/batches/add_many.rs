@@ -9,18 +9,36 @@ use crate::support::{Fixture, claim, ms, numbers, queue};
 #[tokio::test]
 async fn each_item_has_its_result_and_keeps_its_order() {
     let fixture = Fixture::new();
-    let config = Config::builder().ttl(HANG_LIMIT).operation_timeout(HANG_LIMIT).build().unwrap();
+    let config = Config::builder()
+        .ttl(HANG_LIMIT)
+        .operation_timeout(HANG_LIMIT)
+        .build()
+        .unwrap();
     let manager = Manager::single(fixture.node.url(), config).unwrap();
-    let (queue, size) = (Claims::new(&manager, &*fixture.name).unwrap(), MAX_PAYLOAD + 1);
+    let (queue, size) = (
+        Claims::new(&manager, &*fixture.name).unwrap(),
+        MAX_PAYLOAD + 1,
+    );
     queue.add("known", "old").await.unwrap();
     let large = "x".repeat(size);
-    let items = [("", ""), ("b", "1"), ("known", "new"), ("large", &large), ("a", "2"), ("b", "3"), ("", "")];
+    let items = [
+        ("", ""),
+        ("b", "1"),
+        ("known", "new"),
+        ("large", &large),
+        ("a", "2"),
+        ("b", "3"),
+        ("", ""),
+    ];
     let (new, known, empty) = (Ok(Added::New), Ok(Added::Known), Err(Error::EmptyId));
     let too_large = Err(Error::PayloadTooLarge { size });
     let expected = [&empty, &new, &known, &too_large, &new, &known, &empty].map(Clone::clone);
     assert_eq!(queue.add_many(&items).await, expected);
     assert_eq!(queue.add_many(&items[..0]).await, []);
-    assert_eq!((manager.stats().items_added, numbers(&queue).await), (3, [3, 0, 0, 0]));
+    assert_eq!(
+        (manager.stats().items_added, numbers(&queue).await),
+        (3, [3, 0, 0, 0])
+    );
     for (id, payload) in [("known", "old"), ("b", "1"), ("a", "2")] {
         let claim = claim(&queue).await;
         assert_eq!((claim.id(), claim.payload()), (id, payload.as_bytes()));
@@ -31,19 +49,28 @@ async fn each_item_has_its_result_and_keeps_its_order() {
 #[tokio::test(flavor = "multi_thread")]
 async fn long_input_is_split_by_number_and_by_size() {
     for (count, size, scripts) in [(20_000, 10, 40), (40, MAX_PAYLOAD - 8, 20)] {
-        let Some(servers) = own_servers(1) else { return };
-        let (server, queue) = (&servers[0], queue(&servers[0].url(), "jobs", |settings| settings));
+        let Some(servers) = own_servers(1) else {
+            return;
+        };
+        let (server, queue) = (
+            &servers[0],
+            queue(&servers[0].url(), "jobs", |settings| settings),
+        );
         let items = Vec::from_iter((0..count).map(|id| (id.to_string(), vec![b'\n'; size])));
         for expected in [Added::New, Added::Known] {
             // In a task, for which the future must be `Send`.
             let (queue, items) = (queue.clone(), items.clone());
-            let added = tokio::spawn(async move { queue.add_many(&items).await }).await.unwrap();
+            let added = tokio::spawn(async move { queue.add_many(&items).await })
+                .await
+                .unwrap();
             assert!(added.len() == count && added.iter().all(|added| *added == Ok(expected)));
         }
         // The first batch is smaller, because the link has shown nothing yet.
         assert!((scripts..=scripts + 1).contains(&server.command_calls("rpush")));
-        let ready: Vec<String> =
-            redis::cmd("LRANGE").arg(&["{jobs}:ready", "0", "-1"]).query(&mut server.connection()).unwrap();
+        let ready: Vec<String> = redis::cmd("LRANGE")
+            .arg(&["{jobs}:ready", "0", "-1"])
+            .query(&mut server.connection())
+            .unwrap();
         assert!(ready.iter().eq(items.iter().map(|(id, _)| id)));
     }
 }
@@ -51,7 +78,11 @@ async fn long_input_is_split_by_number_and_by_size() {
 #[tokio::test(start_paused = true)]
 async fn items_behind_a_batch_that_fails_are_not_sent() {
     let server = MemoryServer::new(Tokio::default());
-    let queue = Claims::new(&Manager::single(&server, Config::default()).unwrap(), "work").unwrap();
+    let queue = Claims::new(
+        &Manager::single(&server, Config::default()).unwrap(),
+        "work",
+    )
+    .unwrap();
     server.set_reply_delay(ms(100));
     let items = Vec::from_iter((0..2_000).map(|id| (id.to_string(), "")));
     let hang = async {
@@ -62,8 +93,15 @@ async fn items_behind_a_batch_that_fails_are_not_sent() {
     let is_unknown = |added: &_| matches!(added, Err(Error::Server(Fault::Unknown(_))));
     let is_not_sent = |added: &_| matches!(added, Err(Error::Server(Fault::NotExecuted(_))));
     let stored = added.iter().take_while(|added| added.is_ok()).count();
-    let sent = stored + added[stored..].iter().take_while(|added| is_unknown(*added)).count();
-    assert!(0 < stored && stored < sent && sent <= stored + 512, "{stored}, {sent}");
+    let sent = stored
+        + added[stored..]
+            .iter()
+            .take_while(|added| is_unknown(*added))
+            .count();
+    assert!(
+        0 < stored && stored < sent && sent <= stored + 512,
+        "{stored}, {sent}"
+    );
     assert!(added.len() == 2_000 && added[sent..].iter().all(is_not_sent));
     server.restart_with_data();
     assert!(queue.add_many(&items).await.iter().all(Result::is_ok));

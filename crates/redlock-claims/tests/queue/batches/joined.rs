@@ -16,25 +16,47 @@ fn scripts(server: &Server) -> u64 {
 
 #[tokio::test]
 async fn adds_claims_and_completions_share_scripts() {
-    let Some(servers) = own_servers(1) else { return };
-    let (server, queue) = (&servers[0], queue(&servers[0].url(), "jobs", |settings| settings));
+    let Some(servers) = own_servers(1) else {
+        return;
+    };
+    let (server, queue) = (
+        &servers[0],
+        queue(&servers[0].url(), "jobs", |settings| settings),
+    );
     let ids = Vec::from_iter((0..30).map(|id| (id % 28).to_string()));
     let added = join_all(ids.iter().map(|id| queue.add(id, id))).await;
-    assert_eq!(added, [vec![Ok(Added::New); 28], vec![Ok(Added::Known); 2]].concat());
+    assert_eq!(
+        added,
+        [vec![Ok(Added::New); 28], vec![Ok(Added::Known); 2]].concat()
+    );
     assert!(scripts(server) <= 2);
 
     let claims = join_all((0..24).map(|_| claim(&queue))).await;
-    assert!(claims.iter().zip(&ids).all(|(claim, id)| claim.id() == id && claim.payload() == id.as_bytes()));
+    assert!(
+        claims
+            .iter()
+            .zip(&ids)
+            .all(|(claim, id)| claim.id() == id && claim.payload() == id.as_bytes())
+    );
     assert!(claims.is_sorted_by(|first, second| first.fencing_token() < second.fencing_token()));
     assert!(scripts(server) <= 6, "{}", scripts(server));
     assert_eq!(numbers(&queue).await, [4, 0, 24, 0]);
 
-    assert_eq!((queue.remove("5").await, queue.add_or_update("6", "").await), (Ok(true), Ok(Added::Known)));
+    assert_eq!(
+        (queue.remove("5").await, queue.add_or_update("6", "").await),
+        (Ok(true), Ok(Added::Known))
+    );
     let before = scripts(server);
     let mut ended = join_all(claims.into_iter().map(Claim::complete)).await;
     assert!(matches!(ended.remove(5), Err(Error::LockLost(_))) && ended.iter().all(Result::is_ok));
     assert!(scripts(server) <= before + 3);
-    assert_eq!((numbers(&queue).await, queue.counts().await.unwrap().completed), ([5, 0, 0, 0], 23));
+    assert_eq!(
+        (
+            numbers(&queue).await,
+            queue.counts().await.unwrap().completed
+        ),
+        ([5, 0, 0, 0], 23)
+    );
 }
 
 #[tokio::test]
@@ -47,14 +69,24 @@ async fn adds_keep_their_delays_and_their_order_among_other_calls() {
         queue.remove("a"),
         queue.add("a", "")
     );
-    assert_eq!(([a, later, b, again], removed), ([Added::New; 4].map(Ok), Ok(true)));
-    assert_eq!((numbers(&queue).await, claim(&queue).await.id()), ([2, 1, 0, 0], "b"));
+    assert_eq!(
+        ([a, later, b, again], removed),
+        ([Added::New; 4].map(Ok), Ok(true))
+    );
+    assert_eq!(
+        (numbers(&queue).await, claim(&queue).await.id()),
+        ([2, 1, 0, 0], "b")
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn add_waits_for_no_other_and_a_dropped_one_harms_none() {
     let server = MemoryServer::new(Tokio::default());
-    let queue = Claims::new(&Manager::single(&server, Config::default()).unwrap(), "work").unwrap();
+    let queue = Claims::new(
+        &Manager::single(&server, Config::default()).unwrap(),
+        "work",
+    )
+    .unwrap();
     server.set_reply_delay(ms(100));
     let begun = Instant::now();
     assert!(queue.add("never sent", "").now_or_never().is_none());
@@ -66,25 +98,52 @@ async fn add_waits_for_no_other_and_a_dropped_one_harms_none() {
         queue.add("a", ""),
         queue.add("a", ""),
     );
-    assert_eq!([late, first, second], [Added::New, Added::New, Added::Known].map(Ok));
-    assert_eq!((begun.elapsed(), numbers(&queue).await), (ms(150), [3, 0, 0, 0]));
+    assert_eq!(
+        [late, first, second],
+        [Added::New, Added::New, Added::Known].map(Ok)
+    );
+    assert_eq!(
+        (begun.elapsed(), numbers(&queue).await),
+        (ms(150), [3, 0, 0, 0])
+    );
 }
 
 #[tokio::test]
 async fn burst_has_the_text_of_its_script_once() {
-    let Some(servers) = own_servers(1) else { return };
-    let (server, queue) = (&servers[0], queue(&servers[0].url(), "jobs", |settings| settings));
+    let Some(servers) = own_servers(1) else {
+        return;
+    };
+    let (server, queue) = (
+        &servers[0],
+        queue(&servers[0].url(), "jobs", |settings| settings),
+    );
     let ids = Vec::from_iter((0..30).map(|id| id.to_string()));
     for texts in [1, 2] {
-        assert!(join_all(ids.iter().map(|id| queue.add_or_update(id, ""))).await.iter().all(Result::is_ok));
+        assert!(
+            join_all(ids.iter().map(|id| queue.add_or_update(id, "")))
+                .await
+                .iter()
+                .all(Result::is_ok)
+        );
         assert_eq!(server.command_calls("eval"), texts);
-        cmd("SCRIPT").arg("FLUSH").exec(&mut server.connection()).unwrap();
+        cmd("SCRIPT")
+            .arg("FLUSH")
+            .exec(&mut server.connection())
+            .unwrap();
     }
     // In the second round, joined calls get `NOSCRIPT`.
     for _ in 0..2 {
         let claims = join_all((0..15).map(|_| claim(&queue))).await;
-        assert!(join_all(claims.into_iter().map(Claim::complete)).await.iter().all(Result::is_ok));
-        cmd("SCRIPT").arg("FLUSH").exec(&mut server.connection()).unwrap();
+        assert!(
+            join_all(claims.into_iter().map(Claim::complete))
+                .await
+                .iter()
+                .all(Result::is_ok)
+        );
+        cmd("SCRIPT")
+            .arg("FLUSH")
+            .exec(&mut server.connection())
+            .unwrap();
     }
     assert_eq!(numbers(&queue).await, [0; 4]);
 }
@@ -94,26 +153,45 @@ async fn burst_has_the_text_of_its_script_once() {
 async fn joined_claims_get_the_largest_items() {
     let queue = Fixture::new().queue;
     for size in [2, MAX_PAYLOAD] {
-        let items = Vec::from_iter((10..50).map(|id| (id.to_string().repeat(size / 2), vec![b'\n'; size])));
+        let items =
+            Vec::from_iter((10..50).map(|id| (id.to_string().repeat(size / 2), vec![b'\n'; size])));
         assert!(queue.add_many(&items).await.iter().all(Result::is_ok));
         let claims = join_all(items.iter().map(|_| claim(&queue))).await;
         assert!(claims.iter().all(|claim| claim.payload().len() == size));
-        assert!(join_all(claims.into_iter().map(Claim::complete)).await.iter().all(Result::is_ok));
+        assert!(
+            join_all(claims.into_iter().map(Claim::complete))
+                .await
+                .iter()
+                .all(Result::is_ok)
+        );
     }
 }
 
 /// A script that was executed in part leaves such entries.
 #[tokio::test]
 async fn joined_claims_skip_entries_that_are_left() {
-    for entries in [["a", "b", "b", "c"], ["a", "b", "gone", "c"], ["a", "b", "held", "c"]] {
+    for entries in [
+        ["a", "b", "b", "c"],
+        ["a", "b", "gone", "c"],
+        ["a", "b", "held", "c"],
+    ] {
         let fixture = Fixture::new();
         let queue = &fixture.queue;
-        assert!(queue.add_many(&["held", "a", "b", "c"].map(|id| (id, ""))).await.iter().all(Result::is_ok));
+        assert!(
+            queue
+                .add_many(&["held", "a", "b", "c"].map(|id| (id, "")))
+                .await
+                .iter()
+                .all(Result::is_ok)
+        );
         let _held = claim(queue).await;
         queue.add_or_update("held", "").await.unwrap();
         fixture.ask::<()>(cmd("DEL").arg(fixture.key("ready")));
         fixture.ask::<()>(cmd("RPUSH").arg(fixture.key("ready")).arg(&entries));
         let claims = join_all((0..6).map(async |_| queue.try_claim().await.unwrap())).await;
-        assert_eq!(Vec::from_iter(claims.iter().flatten().map(Claim::id)), ["a", "b", "c"]);
+        assert_eq!(
+            Vec::from_iter(claims.iter().flatten().map(Claim::id)),
+            ["a", "b", "c"]
+        );
     }
 }

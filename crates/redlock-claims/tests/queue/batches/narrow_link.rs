@@ -11,7 +11,9 @@ use crate::support::ms;
 /// With `REDLOCK_LONG`, 600 items 20 times in each way, also on a link that becomes ten times narrower.
 #[tokio::test(flavor = "multi_thread")]
 async fn items_pass_a_narrow_link() {
-    let Some(servers) = own_servers(1) else { return };
+    let Some(servers) = own_servers(1) else {
+        return;
+    };
     let is_long = std::env::var_os("REDLOCK_LONG").is_some();
     let (runs, count) = if is_long { (20, 600) } else { (1, 80) };
     for narrows in [false].into_iter().chain(is_long.then_some(true)) {
@@ -24,9 +26,18 @@ async fn items_pass_a_narrow_link() {
 }
 
 async fn import(server: &Server, count: u64, by_add_many: bool, narrows: bool) {
-    let (link, name) = (NarrowLink::start(server.address(), 100_000), unique("import"));
+    let (link, name) = (
+        NarrowLink::start(server.address(), 100_000),
+        unique("import"),
+    );
     let manager = Manager::single(link.url(), Config::default()).unwrap();
-    let lease = manager.lock(&*name).ttl(ms(3_000)).auto_renew(Renewal::ThirdOfTtl).acquire().await.unwrap();
+    let lease = manager
+        .lock(&*name)
+        .ttl(ms(3_000))
+        .auto_renew(Renewal::ThirdOfTtl)
+        .acquire()
+        .await
+        .unwrap();
     let (queue, watch) = (Claims::new(&manager, &*name).unwrap(), Stopwatch::start());
     let mut items = Vec::from_iter((0..count).map(|id| (id.to_string(), [b'x'; 1_000])));
     let mut errors = Vec::new();
@@ -53,12 +64,19 @@ async fn import(server: &Server, count: u64, by_add_many: bool, narrows: bool) {
         "add_many: {by_add_many}, narrows: {narrows}, repetitions: {}, failed renewals: {renewals}, {took:.0?}",
         errors.len()
     );
-    assert!(items.is_empty(), "{} items are left: {errors:?}", items.len());
+    assert!(
+        items.is_empty(),
+        "{} items are left: {errors:?}",
+        items.len()
+    );
     lease.release().await.unwrap();
     let ready: Vec<u64> = redis::cmd("LRANGE")
         .arg(format!("{{{name}}}:ready"))
         .arg(&[0, -1])
         .query(&mut server.connection())
         .unwrap();
-    assert!(ready.len() as u64 == count && (ready.is_sorted() || !errors.is_empty()), "{ready:?}");
+    assert!(
+        ready.len() as u64 == count && (ready.is_sorted() || !errors.is_empty()),
+        "{ready:?}"
+    );
 }

@@ -25,12 +25,28 @@ fn step() -> impl Strategy<Value = Step> {
     let words = |words: &'static [&'static str]| select(words).prop_map(str::to_owned).boxed();
     let id = || words(&["a", "B", "ab", "ü", "c", "d"]);
     let (token, payload) = (|| words(&["t", "u", "v"]), || words(&["", "x", "\r\n"]));
-    let (delay, ttl, most) =
-        (|| words(&["0", "0", "1", "5"]), || words(&["2", "30"]), || words(&["1", "2", "3"]));
-    let (flag, time) = (|| words(&["0", "1"]), (START..START + 40).prop_map(|time| time.to_string()).boxed());
-    let (attempt, set) =
-        (words(&["unused", "failed", "dropped", "dropped"]), || words(&["claimed", "failed"]));
-    let claim = || vec![token(), ttl(), most(), words(&["0", "0", "0", "1800000000000000"])];
+    let (delay, ttl, most) = (
+        || words(&["0", "0", "1", "5"]),
+        || words(&["2", "30"]),
+        || words(&["1", "2", "3"]),
+    );
+    let (flag, time) = (
+        || words(&["0", "1"]),
+        (START..START + 40)
+            .prop_map(|time| time.to_string())
+            .boxed(),
+    );
+    let (attempt, set) = (words(&["unused", "failed", "dropped", "dropped"]), || {
+        words(&["claimed", "failed"])
+    });
+    let claim = || {
+        vec![
+            token(),
+            ttl(),
+            most(),
+            words(&["0", "0", "0", "1800000000000000"]),
+        ]
+    };
     let calls = prop_oneof![
         4 => (Just(Add), vec![id(), payload(), delay(), ttl(), flag()]),
         1 => (Just(Add), vec![id(), payload(), id(), payload(), id(), payload(), delay(), ttl(), flag()]),
@@ -53,7 +69,8 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (Just(ReviveOldest), vec![most(), flag()]),
         1 => (Just(Clear), vec![words(&["ready", "later", "claimed", "failed", "items"]), words(&["0"]), flag()]),
     ];
-    (select(&[0, 0, 0, 1, 2][..]), calls).prop_map(|(pause, (script, arguments))| (pause, script, arguments))
+    (select(&[0, 0, 0, 1, 2][..]), calls)
+        .prop_map(|(pause, (script, arguments))| (pause, script, arguments))
 }
 
 /// Runs the steps on a new queue, and returns the replies, which are the same for both.
@@ -64,10 +81,15 @@ fn compare(steps: &[Step]) -> Vec<Reply> {
         now += pause;
         let lua = SCRIPTS.iter().find(|it| it.kind() == *script).unwrap();
         let text = lua.text();
-        let names =
-            text.lines().find_map(|line| line.strip_prefix("local _, ")?.strip_suffix(" = unpack(KEYS)"));
-        let keys: Vec<_> =
-            ["items"].into_iter().chain(names.unwrap().split(", ")).map(|key| fixture.key(key)).collect();
+        let names = text.lines().find_map(|line| {
+            line.strip_prefix("local _, ")?
+                .strip_suffix(" = unpack(KEYS)")
+        });
+        let keys: Vec<_> = ["items"]
+            .into_iter()
+            .chain(names.unwrap().split(", "))
+            .map(|key| fixture.key(key))
+            .collect();
         // The test sets the clock.
         let text = format!(
             "local test_time = {{table.remove(ARGV), (table.remove(ARGV))}}\n{}",
@@ -95,7 +117,11 @@ fn compare(steps: &[Step]) -> Vec<Reply> {
             (real, reply) => assert_eq!(&convert(real), reply, "{script:?} {arguments:?}"),
         }
         let wakes: Option<String> = cmd("GET").arg(&added).query(&mut connection).unwrap();
-        assert_eq!(wakes.as_deref(), model.get(now, &added), "wake-ups after {script:?}");
+        assert_eq!(
+            wakes.as_deref(),
+            model.get(now, &added),
+            "wake-ups after {script:?}"
+        );
         reply
     };
     steps.iter().map(run).collect()
@@ -106,11 +132,20 @@ fn compare(steps: &[Step]) -> Vec<Reply> {
 fn known_id_is_found_at_each_place_of_a_batch() {
     let add = |ids: std::ops::Range<usize>| {
         let items = ids.flat_map(|id| [id.to_string(), String::new()]);
-        (0, QueueScript::Add, items.chain(["0", "30", "0"].map(str::to_owned)).collect())
+        (
+            0,
+            QueueScript::Add,
+            items.chain(["0", "30", "0"].map(str::to_owned)).collect(),
+        )
     };
     for known in [0, 1, 62, 63, 64, 65, 127, 128] {
-        let digits: Vec<_> = (0..129).map(|id| if id == known { b'0' } else { b'1' }).collect();
-        assert_eq!(compare(&[add(known..known + 1), add(0..129)])[1], Reply::Text(digits.into()));
+        let digits: Vec<_> = (0..129)
+            .map(|id| if id == known { b'0' } else { b'1' })
+            .collect();
+        assert_eq!(
+            compare(&[add(known..known + 1), add(0..129)])[1],
+            Reply::Text(digits.into())
+        );
     }
 }
 
@@ -119,14 +154,24 @@ fn convert(value: Value) -> Reply {
         Value::Int(number) => Reply::Int(number),
         Value::BulkString(bytes) => Reply::Text(bytes.into()),
         Value::Array(values) => Reply::Array(values.into_iter().map(convert).collect()),
-        Value::ServerError(error) => Reply::Error(ServerError::new(error.code(), error.details().unwrap())),
+        Value::ServerError(error) => {
+            Reply::Error(ServerError::new(error.code(), error.details().unwrap()))
+        }
         other => panic!("no script has this reply: {other:?}"),
     }
 }
 
 fn runner() -> TestRunner {
-    let cases = if std::env::var_os("REDLOCK_LONG").is_some() { 1_000 } else { 40 };
-    TestRunner::new(ProptestConfig { cases, failure_persistence: None, ..ProptestConfig::default() })
+    let cases = if std::env::var_os("REDLOCK_LONG").is_some() {
+        1_000
+    } else {
+        40
+    };
+    TestRunner::new(ProptestConfig {
+        cases,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })
 }
 
 #[test]
@@ -137,15 +182,25 @@ fn random_calls_have_the_same_replies() {
             .iter()
             .zip(compare(&steps))
             .filter(|(_, reply)| matches!(reply, Reply::Int(1) | Reply::Array(_) | Reply::Text(_)));
-        effective.borrow_mut().extend(done.map(|((_, script, _), _)| *script as usize));
+        effective
+            .borrow_mut()
+            .extend(done.map(|((_, script, _), _)| *script as usize));
         Ok(())
     });
     result.unwrap();
-    assert_eq!(effective.into_inner().len(), SCRIPTS.len(), "a script has never done anything");
+    assert_eq!(
+        effective.into_inner().len(),
+        SCRIPTS.len(),
+        "a script has never done anything"
+    );
 }
 
 fn call(pause: u64, script: QueueScript, words: &[&str]) -> Step {
-    (pause, script, words.iter().copied().map(str::to_owned).collect())
+    (
+        pause,
+        script,
+        words.iter().copied().map(str::to_owned).collect(),
+    )
 }
 
 /// Random calls on a queue in which each item has crashed twice, which they alone would seldom bring about.
@@ -154,15 +209,23 @@ fn items_that_go_alone_have_the_same_replies() {
     let ids = ["a", "B", "ab", "c"];
     let mut crashes = Vec::from(ids.map(|id| call(0, QueueScript::Add, &[id, "", "0", "30", "0"])));
     for round in ["first", "second"] {
-        crashes.extend(ids.map(|id| call(0, QueueScript::Claim, &[&format!("{round} {id}"), "1", "5", "0"])));
+        crashes.extend(ids.map(|id| {
+            call(
+                0,
+                QueueScript::Claim,
+                &[&format!("{round} {id}"), "1", "5", "0"],
+            )
+        }));
         crashes.push(call(1, QueueScript::Counts, &[]));
     }
-    let later = (select(&[1, 1, 1, 125][..]), step()).prop_map(|(factor, (pause, script, mut arguments))| {
-        if script == QueueScript::Claim {
-            arguments[1..3].clone_from_slice(&["400", "5"].map(str::to_owned));
-        }
-        (factor * pause, script, arguments)
-    });
+    let later = (select(&[1, 1, 1, 125][..]), step()).prop_map(
+        |(factor, (pause, script, mut arguments))| {
+            if script == QueueScript::Claim {
+                arguments[1..3].clone_from_slice(&["400", "5"].map(str::to_owned));
+            }
+            (factor * pause, script, arguments)
+        },
+    );
     let result = runner().run(&vec(later, 1..100), |steps| {
         compare(&[crashes.clone(), steps].concat());
         Ok(())
@@ -181,7 +244,9 @@ fn many_suspects_are_put_off_alike() {
             steps.push(call(0, QueueScript::Claim, &[id, "1", "2", "0"]));
         }
         let dropped = ids.iter().filter(|_| is_dropped);
-        steps.extend(dropped.map(|id| call(0, QueueScript::GiveBack, &[id, "0", "dropped", "2", ""])));
+        steps.extend(
+            dropped.map(|id| call(0, QueueScript::GiveBack, &[id, "0", "dropped", "2", ""])),
+        );
         steps.push(call(1, QueueScript::Counts, &[]));
         let mut random = vec(step(), 300).new_tree(&mut runner()).unwrap().current();
         // It would delete the suspects.
@@ -200,12 +265,21 @@ fn many_suspects_are_put_off_alike() {
 fn claims_and_pages_stop_at_the_same_item() {
     let mut steps = Vec::new();
     for id in (0..70).map(|id| id.to_string()) {
-        steps.push(call(0, QueueScript::Add, &[&id, &"x".repeat(MAX_PAYLOAD / 8), "0", "30", "0"]));
+        steps.push(call(
+            0,
+            QueueScript::Add,
+            &[&id, &"x".repeat(MAX_PAYLOAD / 8), "0", "30", "0"],
+        ));
         steps.push(call(0, QueueScript::Claim, &[&id, "1", "1", "0"]));
     }
     steps.push(call(1, QueueScript::Claim, &["last", "1", "1", "0"]));
-    steps.extend([call(0, QueueScript::Counts, &[]), call(0, QueueScript::List, &["failed", "256"])]);
-    assert!(matches!(&compare(&steps)[..], [.., Reply::Int(0), _, Reply::Array(page)] if page.len() == 32));
+    steps.extend([
+        call(0, QueueScript::Counts, &[]),
+        call(0, QueueScript::List, &["failed", "256"]),
+    ]);
+    assert!(
+        matches!(&compare(&steps)[..], [.., Reply::Int(0), _, Reply::Array(page)] if page.len() == 32)
+    );
 }
 
 #[test]
@@ -214,7 +288,11 @@ fn steps_over_all_items_end_at_the_same_item() {
         let ids = Vec::from_iter((0..count).map(|id| id.to_string() + &"x".repeat(size)));
         let add = |delay| {
             let items = ids.iter().flat_map(|id| [&**id, ""]);
-            call(0, QueueScript::Add, &Vec::from_iter(items.chain([delay, "30", "0"])))
+            call(
+                0,
+                QueueScript::Add,
+                &Vec::from_iter(items.chain([delay, "30", "0"])),
+            )
         };
         let claim_all =
             || (0..count).map(|id| call(0, QueueScript::Claim, &[&id.to_string(), "1", "1", "0"]));
@@ -225,8 +303,23 @@ fn steps_over_all_items_end_at_the_same_item() {
         steps.extend(repeat(20, QueueScript::Claim, &["last", "1", "1", "0"]));
         steps.push(call(0, QueueScript::Clear, &["dead", "0", "0", "0"]));
         steps.extend(repeat(16, QueueScript::ReviveOldest, &["1090", "0"]));
-        steps.extend([clear("ready"), vec![add("5")], clear("later"), vec![add("0")]].concat());
-        steps.extend(claim_all().chain(clear("claimed")).chain([call(0, QueueScript::Counts, &[])]));
-        assert_eq!(compare(&steps).pop(), Some(Reply::Array(vec![Reply::Int(0); 6])));
+        steps.extend(
+            [
+                clear("ready"),
+                vec![add("5")],
+                clear("later"),
+                vec![add("0")],
+            ]
+            .concat(),
+        );
+        steps.extend(claim_all().chain(clear("claimed")).chain([call(
+            0,
+            QueueScript::Counts,
+            &[],
+        )]));
+        assert_eq!(
+            compare(&steps).pop(),
+            Some(Reply::Array(vec![Reply::Int(0); 6]))
+        );
     }
 }

@@ -25,7 +25,14 @@ pub(crate) fn start() -> (MemoryServer, Manager, Claims) {
 async fn claim_is_renewed_until_the_server_hangs() {
     let (server, manager, queue) = start();
     queue.add("a", "").await.unwrap();
-    assert!(Claims::new(&manager, "other").unwrap().try_claim().await.unwrap().is_none());
+    assert!(
+        Claims::new(&manager, "other")
+            .unwrap()
+            .try_claim()
+            .await
+            .unwrap()
+            .is_none()
+    );
     let first = claim(&queue).await;
     sleep(HOUR).await;
     assert_eq!(first.check(), Ok(()));
@@ -43,8 +50,14 @@ async fn claim_is_renewed_until_the_server_hangs() {
 async fn waiting_workers_outlast_a_refusal_and_get_new_items_at_once() {
     let (server, manager, queue) = start();
     server.refuse(true);
-    let wait =
-        async |_| Claims::new(&manager, "work").unwrap().claim_within(Duration::MAX).await.unwrap().unwrap();
+    let wait = async |_| {
+        Claims::new(&manager, "work")
+            .unwrap()
+            .claim_within(Duration::MAX)
+            .await
+            .unwrap()
+            .unwrap()
+    };
     let add = async {
         sleep(ms(90_000)).await;
         server.refuse(false);
@@ -60,7 +73,10 @@ async fn waiting_workers_outlast_a_refusal_and_get_new_items_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn item_behind_many_exhausted_ones_is_found() {
-    let queue = start().2.configure(|settings| short(settings).attempts(1)).unwrap();
+    let queue = start()
+        .2
+        .configure(|settings| short(settings).attempts(1))
+        .unwrap();
     for id in 0..200 {
         queue.add(&id.to_string(), "").await.unwrap();
         std::mem::forget(claim(&queue).await);
@@ -68,12 +84,18 @@ async fn item_behind_many_exhausted_ones_is_found() {
     sleep(HOUR).await;
     queue.add("ready", "").await.unwrap();
     let found = claim(&queue).await;
-    assert_eq!((found.id(), numbers(&queue).await), ("ready", [0, 0, 1, 200]));
+    assert_eq!(
+        (found.id(), numbers(&queue).await),
+        ("ready", [0, 0, 1, 200])
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn items_are_set_aside_at_once_and_can_be_revived_page_by_page() {
-    let queue = start().2.configure(|settings| settings.attempts(1)).unwrap();
+    let queue = start()
+        .2
+        .configure(|settings| settings.attempts(1))
+        .unwrap();
     for id in 0..25 {
         queue.add(&id.to_string(), "").await.unwrap();
         claim(&queue).await.retry_in(HOUR).await.unwrap();
@@ -91,7 +113,15 @@ async fn items_are_set_aside_at_once_and_can_be_revived_page_by_page() {
 #[tokio::test(start_paused = true)]
 async fn released_item_is_next_and_delayed_items_take_turns_with_ready_ones() {
     let (_, _, queue) = start();
-    for (id, delay) in [("released", 0), ("a", 0), ("b", 0), ("1", 1), ("2", 2), ("3", 3), ("4", 4)] {
+    for (id, delay) in [
+        ("released", 0),
+        ("a", 0),
+        ("b", 0),
+        ("1", 1),
+        ("2", 2),
+        ("3", 3),
+        ("4", 4),
+    ] {
         queue.add_in(ms(delay), id, "").await.unwrap();
     }
     claim(&queue).await.release().await.unwrap();
@@ -106,11 +136,17 @@ async fn released_item_is_next_and_delayed_items_take_turns_with_ready_ones() {
 #[tokio::test(start_paused = true)]
 async fn update_of_a_claimed_item_is_worked_on_however_the_claim_ends() {
     for end in ["complete", "retry", "set aside", "release", "drop", "crash"] {
-        let queue = start().2.configure(|settings| short(settings).attempts(1)).unwrap();
+        let queue = start()
+            .2
+            .configure(|settings| short(settings).attempts(1))
+            .unwrap();
         assert_eq!(queue.add_or_update("a", "old").await, Ok(Added::New));
         let old = claim(&queue).await;
         assert_eq!(queue.add_or_update("a", "new").await, Ok(Added::Known));
-        assert!(queue.try_claim().await.unwrap().is_none(), "two workers have the item");
+        assert!(
+            queue.try_claim().await.unwrap().is_none(),
+            "two workers have the item"
+        );
         match end {
             "complete" => old.complete().await.unwrap(),
             "retry" => old.retry_in(ms(9)).await.unwrap(),
@@ -128,18 +164,28 @@ async fn update_of_a_claimed_item_is_worked_on_however_the_claim_ends() {
 
 #[tokio::test(start_paused = true)]
 async fn close_gives_the_same_error_at_each_step_of_a_wait() {
-    for (closes_manager, after) in
-        [false, true].into_iter().flat_map(|it| (0..30).map(move |step| (it, 10 * step)))
+    for (closes_manager, after) in [false, true]
+        .into_iter()
+        .flat_map(|it| (0..30).map(move |step| (it, 10 * step)))
     {
         let (server, manager, queue) = start();
         server.set_reply_delay(ms(35));
         let close = async {
             sleep(ms(after)).await;
-            if closes_manager { manager.close().await } else { queue.close().await }
+            if closes_manager {
+                manager.close().await
+            } else {
+                queue.close().await
+            }
         };
-        let (first, second, ()) = tokio::join!(queue.claim_within(HOUR), queue.claim_within(HOUR), close);
+        let (first, second, ()) =
+            tokio::join!(queue.claim_within(HOUR), queue.claim_within(HOUR), close);
         for waited in [first, second] {
-            assert_eq!(waited.unwrap_err(), Error::Lease(LeaseError::Closed), "after {after} ms");
+            assert_eq!(
+                waited.unwrap_err(),
+                Error::Lease(LeaseError::Closed),
+                "after {after} ms"
+            );
         }
     }
 }
@@ -148,7 +194,12 @@ async fn close_gives_the_same_error_at_each_step_of_a_wait() {
 async fn close_ends_the_claims_and_waits_of_all_clones_at_once() {
     for closed in ["manager", "first", "configured"] {
         let (server, manager, first) = start();
-        let configure = || first.clone().configure(|settings| settings.attempts(9)).unwrap();
+        let configure = || {
+            first
+                .clone()
+                .configure(|settings| settings.attempts(9))
+                .unwrap()
+        };
         let (configured, mut claims) = (configure(), Vec::new());
         for (id, queue) in [("a", &first), ("b", &configured), ("c", &configure())] {
             queue.add(id, "").await.unwrap();
@@ -162,14 +213,31 @@ async fn close_ends_the_claims_and_waits_of_all_clones_at_once() {
                 _ => configured.close().await,
             }
         };
-        let (begun, waits) = (Instant::now(), [&first, &first, &configured].map(|it| it.claim_within(HOUR)));
-        let ((waits, took), ()) = tokio::join!(async { (join_all(waits).await, begun.elapsed()) }, close);
+        let (begun, waits) = (
+            Instant::now(),
+            [&first, &first, &configured].map(|it| it.claim_within(HOUR)),
+        );
+        let ((waits, took), ()) =
+            tokio::join!(async { (join_all(waits).await, begun.elapsed()) }, close);
         assert_eq!(took, ms(300), "{closed}");
-        assert!(waits.into_iter().all(|waited| !waited.unwrap_err().is_transient()), "{closed}");
+        assert!(
+            waits
+                .into_iter()
+                .all(|waited| !waited.unwrap_err().is_transient()),
+            "{closed}"
+        );
         assert!(claims.iter().all(|claim| !claim.is_valid()), "{closed}");
         assert!(configure().try_claim().await.is_err(), "{closed}");
-        assert_eq!(first.counts().await.is_err(), closed == "manager", "{closed}");
-        let other = Claims::new(&Manager::single(&server, Config::default()).unwrap(), "work").unwrap();
+        assert_eq!(
+            first.counts().await.is_err(),
+            closed == "manager",
+            "{closed}"
+        );
+        let other = Claims::new(
+            &Manager::single(&server, Config::default()).unwrap(),
+            "work",
+        )
+        .unwrap();
         assert_eq!(numbers(&other).await, [3, 0, 0, 0], "{closed}");
     }
 }

@@ -24,7 +24,10 @@ mod printed {
 #[test]
 fn file_is_that_of_the_readme() {
     let program = include_str!("worker.rs");
-    assert!(include_str!("../../../README.md").contains(&format!("\n{program}```")), "{program}");
+    assert!(
+        include_str!("../../../README.md").contains(&format!("\n{program}```")),
+        "{program}"
+    );
 }
 
 /// Set in the process of the worker.
@@ -50,9 +53,17 @@ fn worker_goes_on_after_a_restart_and_a_stall() {
         let queue = queue(&server.url(), "lock:{thumbnails}", |settings| settings);
         let mut completed = async |items| {
             let watch = Stopwatch::start();
-            while !queue.counts().await.is_ok_and(|counts| counts.completed >= items) {
+            while !queue
+                .counts()
+                .await
+                .is_ok_and(|counts| counts.completed >= items)
+            {
                 assert_eq!(worker.try_wait().unwrap(), None, "the worker has ended");
-                assert!(watch.elapsed() < 2 * HANG_LIMIT, "{:?}", queue.counts().await);
+                assert!(
+                    watch.elapsed() < 2 * HANG_LIMIT,
+                    "{:?}",
+                    queue.counts().await
+                );
                 sleep(ms(10)).await;
             }
         };

@@ -55,13 +55,28 @@ impl Guardian {
         ioctl_fionbio(&orders, true)?;
         orders.write_all(&valid_until(lease).encode())?;
         let reports = Some(pipe::Receiver::from_owned_fd(reports.into())?);
-        let policy = Policy { on_lost: args.on_lost, grace: args.grace, signal_all: args.signal_all };
-        let mut command = Settings { parent: getpid(), policy, foreground }.command(&args.command)?;
+        let policy = Policy {
+            on_lost: args.on_lost,
+            grace: args.grace,
+            signal_all: args.signal_all,
+        };
+        let mut command = Settings {
+            parent: getpid(),
+            policy,
+            foreground,
+        }
+        .command(&args.command)?;
         command.stdin(pipes::send(their_orders, their_reports)?);
         prepare(&mut command);
         // For the case that the guardian is killed.
         adopt_orphans();
-        Ok(Self { pid: Pid::from_child(&mask.spawn(&mut command)?), orders, reports, sigchld, status: None })
+        Ok(Self {
+            pid: Pid::from_child(&mask.spawn(&mut command)?),
+            orders,
+            reports,
+            sigchld,
+            status: None,
+        })
     }
 
     pub(crate) fn send(&self, order: Order) {
@@ -121,15 +136,24 @@ impl Guardian {
     ///
     /// Only the guardian knew which orphans belong to the work, so they are left alone unless they are in `group`.
     pub(crate) async fn kill_abandoned_work(&mut self, group: Pid, lease: &Lease) -> Vec<String> {
-        let (mut system, mut work) = (System::new(group, adopt_orphans()), Work::new(group.as_raw_pid()));
+        let (mut system, mut work) = (
+            System::new(group, adopt_orphans()),
+            Work::new(group.as_raw_pid()),
+        );
         work.note_daemons(system.read(Detail::Complete));
         loop {
-            system.send(Signal::KILL, &Delivery::new(Signal::KILL, Scope::All).begin(&mut work));
+            system.send(
+                Signal::KILL,
+                &Delivery::new(Signal::KILL, Scope::All).begin(&mut work),
+            );
             sleep(CHECK_INTERVAL).await;
             self.wait_for_children();
             work.note_daemons(system.read(Detail::Complete));
             if work.has_ended() || work.is_out_of_reach() || !lease.is_valid() {
-                return [work.names(), work.daemon_names()].into_iter().flatten().collect();
+                return [work.names(), work.daemon_names()]
+                    .into_iter()
+                    .flatten()
+                    .collect();
             }
         }
     }

@@ -116,7 +116,10 @@ impl Report {
 impl Status {
     /// Returns `None` for a process that has only been stopped.
     pub(super) fn of(status: rustix::process::WaitStatus) -> Option<Self> {
-        status.terminating_signal().map(Self::Killed).or_else(|| status.exit_status().map(Self::Exited))
+        status
+            .terminating_signal()
+            .map(Self::Killed)
+            .or_else(|| status.exit_status().map(Self::Exited))
     }
 
     pub(crate) fn code(self) -> Code {

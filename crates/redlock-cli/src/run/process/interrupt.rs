@@ -32,9 +32,17 @@ impl Interrupt {
         }
         if code == Code::from_signal(self.signal.as_raw()) {
             // A core dump of SIGQUIT would replace that of the command, and contain the password.
-            let _ = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
+            let _ = setrlimit(
+                Resource::Core,
+                Rlimit {
+                    current: Some(0),
+                    maximum: Some(0),
+                },
+            );
             #[cfg(target_os = "linux")]
-            let _ = rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable);
+            let _ = rustix::process::set_dumpable_behavior(
+                rustix::process::DumpableBehavior::NotDumpable,
+            );
             let _ = emulate_default_handler(self.signal.as_raw());
         }
     }

@@ -48,10 +48,18 @@ impl Signals {
     pub(crate) fn listen() -> io::Result<Self> {
         let ignored = IgnoredSignals::read();
         let senders = SignalsInfo::new(Vec::<i32>::new())?;
-        let mut signals =
-            Self { streams: Vec::new(), last: None, senders, from_terminal: 0, interrupt: None };
+        let mut signals = Self {
+            streams: Vec::new(),
+            last: None,
+            senders,
+            from_terminal: 0,
+            interrupt: None,
+        };
         // `nohup` ignores SIGHUP, and scripts ignore SIGINT for background jobs. That must hold for the command too.
-        for signal in FORWARDED.into_iter().filter(|signal| !ignored.contains(signal.number)) {
+        for signal in FORWARDED
+            .into_iter()
+            .filter(|signal| !ignored.contains(signal.number))
+        {
             signals.add(signal)?;
         }
         unblock_received();
@@ -75,7 +83,9 @@ impl Signals {
                 return signal;
             }
             let now = Instant::now();
-            if !self.last.is_some_and(|(last, at)| now < at + REPEAT_WINDOW && signal.is_repetition_of(last))
+            if !self
+                .last
+                .is_some_and(|(last, at)| now < at + REPEAT_WINDOW && signal.is_repetition_of(last))
             {
                 self.last = Some((signal, now));
                 return signal;
@@ -107,16 +117,22 @@ impl Signals {
             self.from_terminal &= !(1 << info.si_signo);
             if is_typed(&info) {
                 self.from_terminal |= 1 << info.si_signo;
-                let key = TYPED.into_iter().find(|signal| signal.as_raw() == info.si_signo);
-                self.interrupt = self
-                    .interrupt
-                    .or_else(|| key.map(|signal| Interrupt { signal, has_missed_caller: false }));
+                let key = TYPED
+                    .into_iter()
+                    .find(|signal| signal.as_raw() == info.si_signo);
+                self.interrupt = self.interrupt.or_else(|| {
+                    key.map(|signal| Interrupt {
+                        signal,
+                        has_missed_caller: false,
+                    })
+                });
             }
         }
     }
 
     fn add(&mut self, signal: Signal) -> io::Result<()> {
-        self.streams.push((signal, unix::signal(SignalKind::from_raw(signal.number))?));
+        self.streams
+            .push((signal, unix::signal(SignalKind::from_raw(signal.number))?));
         self.senders.add_signal(signal.number)
     }
 
@@ -164,7 +180,10 @@ impl IgnoredSignals {
     pub(crate) fn read() -> Self {
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
         let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-        Self(mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0))
+        Self(
+            mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
+                .unwrap_or(0),
+        )
     }
 
     pub(crate) const fn contains(self, number: i32) -> bool {
@@ -174,12 +193,16 @@ impl IgnoredSignals {
 
 /// Returns the numbers of the forwarded signals, and that of SIGCHLD.
 pub(crate) fn received_numbers() -> impl Iterator<Item = i32> {
-    FORWARDED.into_iter().map(|signal| signal.number).chain([RawSignal::CHILD.as_raw()])
+    FORWARDED
+        .into_iter()
+        .map(|signal| signal.number)
+        .chain([RawSignal::CHILD.as_raw()])
 }
 
 /// Unblocks these signals in the calling thread. The program that has started this one may have left them blocked.
 pub(crate) fn unblock_received() {
-    let signals = received_numbers().filter_map(|number| nix::sys::signal::Signal::try_from(number).ok());
+    let signals =
+        received_numbers().filter_map(|number| nix::sys::signal::Signal::try_from(number).ok());
     let _ = signals.collect::<SigSet>().thread_unblock();
 }
 
@@ -191,7 +214,9 @@ pub(crate) fn name(number: i32) -> String {
 
 /// Returns whether this is a forwarded signal whose usual purpose is to end a program.
 pub(crate) fn terminates(number: i32) -> bool {
-    FORWARDED.iter().any(|signal| signal.number == number && signal.terminates)
+    FORWARDED
+        .iter()
+        .any(|signal| signal.number == number && signal.terminates)
 }
 
 /// Returns whether this is a forwarded signal that ends a process without a handler for it, such as a shell.
@@ -207,7 +232,11 @@ pub(crate) const STOPS: [RawSignal; 3] = [RawSignal::TERM, RawSignal::INT, RawSi
 pub(crate) const REPEAT_WINDOW: Duration = Duration::from_millis(500);
 
 const fn signal(kind: SignalKind, name: &'static str, terminates: bool) -> Signal {
-    Signal { number: kind.as_raw_value(), name, terminates }
+    Signal {
+        number: kind.as_raw_value(),
+        name,
+        terminates,
+    }
 }
 
 /// The forwarded signals. If several are pending, the first in this list is handled first: SIGINT, because a person
@@ -230,4 +259,8 @@ const TERMINATE: Signal = signal(SignalKind::terminate(), "SIGTERM", true);
 const WINDOW_CHANGE: Signal = signal(SignalKind::window_change(), "SIGWINCH", false);
 
 /// The signal that Ctrl-Z sends.
-const SUSPEND: Signal = signal(SignalKind::from_raw(RawSignal::TSTP.as_raw()), "SIGTSTP", false);
+const SUSPEND: Signal = signal(
+    SignalKind::from_raw(RawSignal::TSTP.as_raw()),
+    "SIGTSTP",
+    false,
+);

@@ -19,7 +19,11 @@ pub(crate) struct Terminal {
 impl Terminal {
     /// Opens the controlling terminal, if there is one. Blocks SIGTTOU in the calling thread.
     pub(crate) fn open() -> Option<Self> {
-        let tty = OpenOptions::new().read(true).write(true).open("/dev/tty").ok()?;
+        let tty = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .open("/dev/tty")
+            .ok()?;
         // `give_to` is also called from the background. There the system would stop this program by SIGTTOU. Threads
         // and processes that start later inherit the blocked signal.
         let mut background = SigSet::empty();

@@ -80,11 +80,16 @@ impl Delivery {
 
     /// Returns the first receivers.
     pub(crate) fn begin(&mut self, work: &mut Work) -> Vec<Target> {
-        let (scope, group, command, orphans) = (self.scope, work.group, work.command, orphans(work));
+        let (scope, group, command, orphans) =
+            (self.scope, work.group, work.command, orphans(work));
         // An orphan of a script, as from `(worker &)`, is one of its commands.
-        let is_program = work.living().any(|process| Some(process.pid) == command && !process.is_shell);
+        let is_program = work
+            .living()
+            .any(|process| Some(process.pid) == command && !process.is_shell);
         self.send(work, |process| match scope {
-            Scope::Program => Some(process.pid) == command || (!is_program && orphans.contains(&process.pid)),
+            Scope::Program => {
+                Some(process.pid) == command || (!is_program && orphans.contains(&process.pid))
+            }
             Scope::Group => process.group == group,
             Scope::All => true,
         })
@@ -94,13 +99,16 @@ impl Delivery {
     /// time to forward the signal. A script that sees its step end before its own signal goes on to the next step.
     pub(crate) fn follow_up(&mut self, work: &mut Work, is_late: bool) -> Vec<Target> {
         let orphans = orphans(work);
-        let living: BTreeMap<_, _> = work.living().map(|process| (process.pid, process)).collect();
+        let living: BTreeMap<_, _> = work
+            .living()
+            .map(|process| (process.pid, process))
+            .collect();
         let interrupted = self.scripts.interrupted_commands(&living);
         // `unshare --fork` blocks the signal for ever.
         let is_cut_off = |child: &Process| {
-            living
-                .get(&child.parent)
-                .is_some_and(|parent| parent.holds(self.signal) && runs_other_program(parent, child))
+            living.get(&child.parent).is_some_and(|parent| {
+                parent.holds(self.signal) && runs_other_program(parent, child)
+            })
         };
         let is_due = |process: &&Process| {
             let is_heir = work.command.is_none() || self.heirs.contains(&process.identity());
@@ -126,7 +134,11 @@ impl Delivery {
     fn send(&mut self, work: &mut Work, is_due: impl Fn(&Process) -> bool) -> Vec<Target> {
         let (direct, forwarded_groups) = self.route(work, is_due);
         let is_direct = |process: &&Process| direct.contains(&process.pid);
-        self.protected = list(work.living().filter(is_direct).filter(|process| process.is_protected));
+        self.protected = list(
+            work.living()
+                .filter(is_direct)
+                .filter(|process| process.is_protected),
+        );
         let mut targets = Vec::new();
         let is_group_due = self.scope != Scope::Program || work.command.is_none();
         // SIGKILL does no harm twice, so it goes to the group whatever the table shows.
@@ -138,19 +150,28 @@ impl Delivery {
             }
         }
         let mut groups: BTreeMap<i32, Vec<&Process>> = BTreeMap::new();
-        for process in work.living().filter(|process| !self.groups.contains(&process.group)) {
+        for process in work
+            .living()
+            .filter(|process| !self.groups.contains(&process.group))
+        {
             groups.entry(process.group).or_default().push(process);
         }
         // The group of the command first: a script must not see its step end, and go on to the next one.
         let first = groups.remove_entry(&work.group);
-        let order = work.living().filter_map(|process| groups.remove_entry(&process.group));
+        let order = work
+            .living()
+            .filter_map(|process| groups.remove_entry(&process.group));
         for (group, members) in first.into_iter().chain(order) {
             // A process can also join a group that has other processes, such as that of the calling script.
             let is_own = group == work.group || members.iter().any(|process| process.pid == group);
             if is_own && self.is_for_whole_group(&members, &direct) {
                 self.groups.insert(group);
                 let other = || Target::Group(members.iter().copied().cloned().collect());
-                targets.push(if group == work.group { Target::CommandGroup } else { other() });
+                targets.push(if group == work.group {
+                    Target::CommandGroup
+                } else {
+                    other()
+                });
                 continue;
             }
             for process in members.into_iter().filter(is_direct) {
@@ -159,7 +180,8 @@ impl Delivery {
             }
         }
         self.groups.extend(forwarded_groups);
-        work.signalled.extend(work.members.iter().filter(is_direct).map(Process::identity));
+        work.signalled
+            .extend(work.members.iter().filter(is_direct).map(Process::identity));
         targets
     }
 
@@ -167,7 +189,10 @@ impl Delivery {
     /// and the children of a hidden process, which may be a shell.
     fn is_for_whole_group(&self, members: &[&Process], direct: &BTreeSet<i32>) -> bool {
         let is_direct = |process: &&Process| direct.contains(&process.pid);
-        if members.iter().any(|process| process.is_hidden() && is_direct(process)) {
+        if members
+            .iter()
+            .any(|process| process.is_hidden() && is_direct(process))
+        {
             return !members.iter().any(|process| self.has_got(process));
         }
         members.iter().all(is_direct)
@@ -176,7 +201,11 @@ impl Delivery {
 
     /// Follows the signal down the tree, and notes where others bring it. Returns the processes to which this program must
     /// send it, and the groups to which wrappers do.
-    fn route(&mut self, work: &Work, is_due: impl Fn(&Process) -> bool) -> (BTreeSet<i32>, BTreeSet<i32>) {
+    fn route(
+        &mut self,
+        work: &Work,
+        is_due: impl Fn(&Process) -> bool,
+    ) -> (BTreeSet<i32>, BTreeSet<i32>) {
         let (mut reached, mut forwarded_groups) =
             (BTreeMap::<i32, (&Process, Route)>::new(), BTreeSet::new());
         for process in work.living() {
@@ -188,21 +217,26 @@ impl Delivery {
             if reach == Some(Reach::Group) {
                 forwarded_groups.insert(process.group);
             }
-            let route = match parent.and_then(|(parent, route)| self.route_below(parent, route, process)) {
-                _ if reach.is_some() || forwarded_groups.contains(&process.group) => Route::Forwarded,
-                Some(Route::InnerGuardian) => Route::InnerGuardian,
-                _ if is_due(process) && self.has_got(process) => Route::Forwarded,
-                _ if is_due(process) => Route::Direct,
-                Some(route) if !self.has_got(process) => route,
-                _ => continue,
-            };
+            let route =
+                match parent.and_then(|(parent, route)| self.route_below(parent, route, process)) {
+                    _ if reach.is_some() || forwarded_groups.contains(&process.group) => {
+                        Route::Forwarded
+                    }
+                    Some(Route::InnerGuardian) => Route::InnerGuardian,
+                    _ if is_due(process) && self.has_got(process) => Route::Forwarded,
+                    _ if is_due(process) => Route::Direct,
+                    Some(route) if !self.has_got(process) => route,
+                    _ => continue,
+                };
             if matches!(route, Route::Forwarded | Route::InnerGuardian) {
                 self.processes.insert(process.identity());
             }
             reached.insert(process.pid, (process, route));
         }
-        let direct =
-            reached.values().filter(|(_, route)| *route == Route::Direct).map(|(process, _)| process.pid);
+        let direct = reached
+            .values()
+            .filter(|(_, route)| *route == Route::Direct)
+            .map(|(process, _)| process.pid);
         (direct.collect(), forwarded_groups)
     }
 
@@ -211,9 +245,14 @@ impl Delivery {
         let (signal, terminates) = (self.signal, terminates(self.signal.as_raw()));
         self.heirs.insert(child.identity());
         if self.scope != Scope::Program {
-            let is_inner = parent.name == GUARDIAN_NAME || (route == Route::InnerGuardian && parent.is_shell);
-            return Some(if is_inner && terminates { Route::InnerGuardian } else { Route::Direct })
-                .filter(|_| self.scope == Scope::All || child.group == parent.group);
+            let is_inner =
+                parent.name == GUARDIAN_NAME || (route == Route::InnerGuardian && parent.is_shell);
+            return Some(if is_inner && terminates {
+                Route::InnerGuardian
+            } else {
+                Route::Direct
+            })
+            .filter(|_| self.scope == Scope::All || child.group == parent.group);
         }
         let unknown = STOPS.contains(&signal).then_some(Route::Unknown);
         if !parent.is_shell {
@@ -252,7 +291,10 @@ fn runs_other_program(parent: &Process, child: &Process) -> bool {
 /// Returns the ids of the members that have no parent in the work.
 fn orphans(work: &Work) -> BTreeSet<i32> {
     let living: BTreeSet<_> = work.living().map(|process| process.pid).collect();
-    work.living().filter(|process| !living.contains(&process.parent)).map(|process| process.pid).collect()
+    work.living()
+        .filter(|process| !living.contains(&process.parent))
+        .map(|process| process.pid)
+        .collect()
 }
 
 #[cfg(test)]
@@ -263,15 +305,23 @@ mod tests {
     #[test]
     fn group_that_the_table_does_not_show_gets_the_signal_once() {
         for scope in [Scope::Program, Scope::Group, Scope::All] {
-            for (group, targets) in
-                [(GroupState::Exists, &[Target::CommandGroup][..]), (GroupState::Empty, &[])]
-            {
+            for (group, targets) in [
+                (GroupState::Exists, &[Target::CommandGroup][..]),
+                (GroupState::Empty, &[]),
+            ] {
                 let mut work = Work::new(100);
                 work.command = None;
-                work.refresh(Table { group, ..Table::default() });
+                work.refresh(Table {
+                    group,
+                    ..Table::default()
+                });
                 let mut delivery = Delivery::new(Signal::TERM, scope);
                 assert_eq!(delivery.begin(&mut work), targets, "{scope:?}, {group:?}");
-                assert_eq!(delivery.follow_up(&mut work, true), [], "{scope:?}, {group:?}");
+                assert_eq!(
+                    delivery.follow_up(&mut work, true),
+                    [],
+                    "{scope:?}, {group:?}"
+                );
             }
         }
     }

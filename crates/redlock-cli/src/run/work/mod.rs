@@ -66,31 +66,52 @@ impl Work {
     /// Takes a table in which an orphan belongs to the work, unless it is known as a daemon or comes from one. A member stays one.
     pub(super) fn refresh(&mut self, table: Table) {
         let ids = self.daemons.iter().flat_map(|daemon| {
-            [daemon.group, daemon.session].into_iter().filter(|&id| !self.has_unknown_ids || id == daemon.pid)
+            [daemon.group, daemon.session]
+                .into_iter()
+                .filter(|&id| !self.has_unknown_ids || id == daemon.pid)
         });
         let ids: BTreeSet<_> = ids.filter(|id| !self.own_ids.contains(id)).collect();
-        self.sort(table, |orphan| ids.contains(&orphan.group) || ids.contains(&orphan.session));
+        self.sort(table, |orphan| {
+            ids.contains(&orphan.group) || ids.contains(&orphan.session)
+        });
     }
 
     /// Divides the processes into the work and the daemons.
-    fn sort(&mut self, Table { root, processes: all, group }: Table, is_daemon: impl Fn(&Process) -> bool) {
+    fn sort(
+        &mut self,
+        Table {
+            root,
+            processes: all,
+            group,
+        }: Table,
+        is_daemon: impl Fn(&Process) -> bool,
+    ) {
         (self.root, self.group_state) = (root.pid, group);
         let listed: BTreeSet<_> = all.iter().map(|process| process.pid).collect();
         self.signalled.retain(|(pid, _)| listed.contains(pid));
         // The ids of the members, which are also those of the groups that they lead.
-        let mut ids: BTreeSet<_> =
-            self.has_group().then_some(self.group).into_iter().chain(self.command).collect();
+        let mut ids: BTreeSet<_> = self
+            .has_group()
+            .then_some(self.group)
+            .into_iter()
+            .chain(self.command)
+            .collect();
         let before: BTreeSet<_> = self.members.iter().map(Process::identity).collect();
         ids.extend(
-            all.iter().filter(|process| before.contains(&process.identity())).map(|process| process.pid),
+            all.iter()
+                .filter(|process| before.contains(&process.identity()))
+                .map(|process| process.pid),
         );
         // A `redlock run` within the command has a guardian too. Its first child is its command, and the others are orphans.
-        let inner_commands: BTreeMap<_, _> = (all.iter().filter(|process| process.name == GUARDIAN_NAME))
-            .filter_map(|guardian| {
-                all.iter().filter(|child| child.parent == guardian.pid).min_by_key(|child| child.started)
-            })
-            .map(|command| (command.parent, command.pid))
-            .collect();
+        let inner_commands: BTreeMap<_, _> =
+            (all.iter().filter(|process| process.name == GUARDIAN_NAME))
+                .filter_map(|guardian| {
+                    all.iter()
+                        .filter(|child| child.parent == guardian.pid)
+                        .min_by_key(|child| child.started)
+                })
+                .map(|command| (command.parent, command.pid))
+                .collect();
         // A daemon stays one if a process of the work adopts it, as that `redlock run` does when its guardian exits.
         let known: BTreeSet<_> = self.daemons.iter().map(Process::identity).collect();
         loop {
@@ -99,9 +120,13 @@ impl Work {
                 let has_parent = listed.contains(&process.parent);
                 let is_below = !has_parent || ids.contains(&process.parent);
                 let is_orphan = !has_parent
-                    || inner_commands.get(&process.parent).is_some_and(|&command| command != process.pid);
+                    || inner_commands
+                        .get(&process.parent)
+                        .is_some_and(|&command| command != process.pid);
                 let is_detached = known.contains(&process.identity())
-                    || (is_orphan && is_daemon(process) && !self.signalled.contains(&process.identity()));
+                    || (is_orphan
+                        && is_daemon(process)
+                        && !self.signalled.contains(&process.identity()));
                 if ids.contains(&process.group) || (is_below && !is_detached) {
                     ids.insert(process.pid);
                 }
@@ -110,9 +135,15 @@ impl Work {
                 break;
             }
         }
-        (self.members, self.daemons) = all.into_iter().partition(|process| ids.contains(&process.pid));
-        self.own_ids
-            .extend(self.members.iter().chain([&root]).flat_map(|member| [member.group, member.session]));
+        (self.members, self.daemons) = all
+            .into_iter()
+            .partition(|process| ids.contains(&process.pid));
+        self.own_ids.extend(
+            self.members
+                .iter()
+                .chain([&root])
+                .flat_map(|member| [member.group, member.session]),
+        );
     }
 
     /// Returns whether no process of the work is left.
@@ -121,7 +152,10 @@ impl Work {
     /// zombie of another parent does not, although it keeps its group in existence: it may stay for ever.
     pub(super) fn has_ended(&self) -> bool {
         !self.has_unseen_group()
-            && self.members.iter().all(|process| !process.is_alive() && process.parent != self.root)
+            && self
+                .members
+                .iter()
+                .all(|process| !process.is_alive() && process.parent != self.root)
     }
 
     /// Returns whether all processes are stopped, as by Ctrl-Z.
@@ -143,7 +177,11 @@ impl Work {
 
     /// Returns the number of threads of all descendants, on which the cost of a reading depends.
     pub(super) fn size(&self) -> u32 {
-        self.members.iter().chain(&self.daemons).map(|process| process.threads).sum()
+        self.members
+            .iter()
+            .chain(&self.daemons)
+            .map(|process| process.threads)
+            .sum()
     }
 
     /// Names the processes that are left, if there are any.
@@ -167,11 +205,21 @@ impl Work {
 
     /// Returns a shell command that kills the work.
     pub(super) fn kill_command(&self) -> String {
-        let leaders: BTreeSet<_> = self.living().map(|process| process.pid).chain([self.group]).collect();
-        let targets = self
+        let leaders: BTreeSet<_> = self
             .living()
-            .map(|process| if leaders.contains(&process.group) { -process.group } else { process.pid });
-        let targets: BTreeSet<_> = targets.chain(self.has_group().then_some(-self.group)).collect();
+            .map(|process| process.pid)
+            .chain([self.group])
+            .collect();
+        let targets = self.living().map(|process| {
+            if leaders.contains(&process.group) {
+                -process.group
+            } else {
+                process.pid
+            }
+        });
+        let targets: BTreeSet<_> = targets
+            .chain(self.has_group().then_some(-self.group))
+            .collect();
         iter::once("kill -s KILL --".to_owned())
             .chain(targets.iter().map(i32::to_string))
             .collect::<Vec<_>>()
@@ -192,15 +240,31 @@ impl Work {
 
     /// Returns whether the group of the command has processes, of which the table shows none.
     fn has_unseen_group(&self) -> bool {
-        self.has_group() && self.members.iter().all(|process| process.group != self.group)
+        self.has_group()
+            && self
+                .members
+                .iter()
+                .all(|process| process.group != self.group)
     }
 }
 
 /// Names the processes as they stand in a sentence, if there are any.
 fn list<'a>(mut processes: impl Iterator<Item = &'a Process>) -> Option<String> {
-    let mut named: Vec<_> = processes.by_ref().take(MAX_NAMES).map(Process::to_string).collect();
-    let word = if named.len() > 1 { "processes" } else { "process" };
-    named.extend(Some(processes.count()).filter(|&rest| rest > 0).map(|rest| format!("{rest} more")));
+    let mut named: Vec<_> = processes
+        .by_ref()
+        .take(MAX_NAMES)
+        .map(Process::to_string)
+        .collect();
+    let word = if named.len() > 1 {
+        "processes"
+    } else {
+        "process"
+    };
+    named.extend(
+        Some(processes.count())
+            .filter(|&rest| rest > 0)
+            .map(|rest| format!("{rest} more")),
+    );
     (!named.is_empty()).then(|| format!("{word} {}", names::join(&named)))
 }
 

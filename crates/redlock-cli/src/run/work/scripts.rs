@@ -30,15 +30,36 @@ struct Script {
 
 impl Scripts {
     pub(super) fn add(&mut self, shell: &Process, forwarder: Forwarder, command: &Process) {
-        let new = || Script { shell: shell.clone(), forwarder, commands: BTreeSet::new() };
-        self.0.entry(shell.identity()).or_insert_with(new).commands.insert(command.identity());
+        let new = || Script {
+            shell: shell.clone(),
+            forwarder,
+            commands: BTreeSet::new(),
+        };
+        self.0
+            .entry(shell.identity())
+            .or_insert_with(new)
+            .commands
+            .insert(command.identity());
     }
 
     /// Returns the commands of the scripts that have got the signal since then.
-    pub(super) fn interrupted_commands(&self, living: &BTreeMap<i32, &Process>) -> BTreeSet<Identity> {
-        let find = |&(pid, started): &Identity| living.get(&pid).filter(|process| process.started == started);
-        let has_got_it = |Script { shell, forwarder, commands }: &&Script| {
-            let Some(now) = find(&shell.identity()) else { return false };
+    pub(super) fn interrupted_commands(
+        &self,
+        living: &BTreeMap<i32, &Process>,
+    ) -> BTreeSet<Identity> {
+        let find = |&(pid, started): &Identity| {
+            living
+                .get(&pid)
+                .filter(|process| process.started == started)
+        };
+        let has_got_it = |Script {
+                              shell,
+                              forwarder,
+                              commands,
+                          }: &&Script| {
+            let Some(now) = find(&shell.identity()) else {
+                return false;
+            };
             let has_woken = now.wakeups > shell.wakeups;
             match forwarder {
                 Forwarder::Known => true,
@@ -52,6 +73,11 @@ impl Scripts {
                 }
             }
         };
-        self.0.values().filter(has_got_it).flat_map(|script| &script.commands).copied().collect()
+        self.0
+            .values()
+            .filter(has_got_it)
+            .flat_map(|script| &script.commands)
+            .copied()
+            .collect()
     }
 }

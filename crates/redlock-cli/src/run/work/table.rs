@@ -107,6 +107,10 @@ impl Process {
 
 impl fmt::Display for Process {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.is_hidden() { write!(f, "{}", self.pid) } else { write!(f, "{} ({})", self.pid, self.name) }
+        if self.is_hidden() {
+            write!(f, "{}", self.pid)
+        } else {
+            write!(f, "{} ({})", self.pid, self.name)
+        }
     }
 }

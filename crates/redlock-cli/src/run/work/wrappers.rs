@@ -30,36 +30,54 @@ pub(super) fn reach(parent: &Process, child: &Process, signal: Signal) -> Option
     let arguments = parent.words.iter().skip(1);
     let signals_group = match parent.name.as_str() {
         TIMEOUT if parent.handles(signal) => {
-            child.group == parent.pid && !parent.words.is_empty() && !has_option(arguments, 'f', "foreground")
+            child.group == parent.pid
+                && !parent.words.is_empty()
+                && !has_option(arguments, 'f', "foreground")
         }
         // These two receive signals by `sigwait`, and so have no handler.
         TINI => has_option(arguments.take_while(|word| word.starts_with('-')), 'g', ""),
         DUMB_INIT => child.session == child.pid,
         _ => return None,
     };
-    Some(if signals_group { Reach::Group } else { Reach::Child })
+    Some(if signals_group {
+        Reach::Group
+    } else {
+        Reach::Child
+    })
 }
 
 /// Returns whether the arguments of `parent` name what `child` runs, as those of `sudo job` name `/bin/sh -e /bin/job`.
 pub(super) fn wraps(parent: &Process, child: &Process) -> bool {
     let interpreter = usize::from(child.words.len() > 1);
-    let mut words = child.words.iter().skip(interpreter).filter(|word| !word.starts_with('-')).peekable();
-    let arguments: BTreeSet<_> = parent.words.iter().skip(1).map(|word| file_name(word)).collect();
+    let mut words = child
+        .words
+        .iter()
+        .skip(interpreter)
+        .filter(|word| !word.starts_with('-'))
+        .peekable();
+    let arguments: BTreeSet<_> = parent
+        .words
+        .iter()
+        .skip(1)
+        .map(|word| file_name(word))
+        .collect();
     words.peek().is_some() && words.all(|word| arguments.contains(file_name(word)))
 }
 
 /// Returns whether a path, or the first word of a command line, is that of a shell.
 pub(super) fn is_shell(program: &str) -> bool {
     // An update may have replaced the file, and the first word of a login shell begins with a dash.
-    let name =
-        file_name(program).trim_end_matches(" (deleted)").trim_start_matches('-').trim_end_matches("-static");
+    let name = file_name(program)
+        .trim_end_matches(" (deleted)")
+        .trim_start_matches('-')
+        .trim_end_matches("-static");
     SHELLS.contains(&name.trim_end_matches(|letter| matches!(letter, '0'..='9' | '.' | '-')))
 }
 
 /// `make` counts as one, because after SIGINT or SIGHUP it waits for its recipes without signalling them.
 const SHELLS: [&str; 18] = [
-    "sh", "ash", "bash", "dash", "hush", "ksh", "lksh", "mksh", "oksh", "posh", "yash", "zsh", "bsd-csh",
-    "csh", "tcsh", "fish", "make", "gmake",
+    "sh", "ash", "bash", "dash", "hush", "ksh", "lksh", "mksh", "oksh", "posh", "yash", "zsh",
+    "bsd-csh", "csh", "tcsh", "fish", "make", "gmake",
 ];
 
 fn has_option<'a>(mut words: impl Iterator<Item = &'a String>, short: char, long: &str) -> bool {
@@ -79,11 +97,23 @@ mod tests {
 
     #[test]
     fn shells_are_known_by_their_files() {
-        for shell in ["/usr/bin/dash", "-bash", "/bin/bash (deleted)", "/bin/zsh-5.9", "ksh93", "bash-static"]
-        {
+        for shell in [
+            "/usr/bin/dash",
+            "-bash",
+            "/bin/bash (deleted)",
+            "/bin/zsh-5.9",
+            "ksh93",
+            "bash-static",
+        ] {
             assert!(is_shell(shell), "{shell}");
         }
-        for other in ["/usr/bin/ssh", "/opt/sh/python3.11", "fish-farm", "sha256", ""] {
+        for other in [
+            "/usr/bin/ssh",
+            "/opt/sh/python3.11",
+            "fish-farm",
+            "sha256",
+            "",
+        ] {
             assert!(!is_shell(other), "{other}");
         }
     }
@@ -95,14 +125,22 @@ mod tests {
             ..Process::default()
         };
         for (parent, child, expected) in [
-            ("sudo -u app job today", "/bin/bash -e /usr/bin/job today", true),
+            (
+                "sudo -u app job today",
+                "/bin/bash -e /usr/bin/job today",
+                true,
+            ),
             ("su -c a; b app", "bash -c a; b", true),
             ("time ./report", "./report", true),
             ("python service.py", "sh -c convert a b", false),
             ("service -c 3", "sh -c", false),
             ("service", "service", false),
         ] {
-            assert_eq!(wraps(&process(parent), &process(child)), expected, "{parent}");
+            assert_eq!(
+                wraps(&process(parent), &process(child)),
+                expected,
+                "{parent}"
+            );
         }
     }
 }

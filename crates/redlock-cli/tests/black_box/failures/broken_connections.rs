@@ -19,15 +19,26 @@ fn connections_broken_at_the_end_leave_no_key() {
                 files.text("runs"),
                 files.text("go")
             );
-            let mut running = Running::start(&mut run_script(&urls, &resource, &["--ttl", "10m"], &script));
+            let mut running = Running::start(&mut run_script(
+                &urls,
+                &resource,
+                &["--ttl", "10m"],
+                &script,
+            ));
             files.await_line("runs");
             fs::write(files.path("go"), "").unwrap();
             std::thread::sleep(ms(5 * round));
             for node in &nodes[..count] {
-                redis::cmd("CLIENT").arg(&["KILL", "TYPE", "normal"]).exec(&mut node.connection()).unwrap();
+                redis::cmd("CLIENT")
+                    .arg(&["KILL", "TYPE", "normal"])
+                    .exec(&mut node.connection())
+                    .unwrap();
             }
             assert_eq!(running.finish().code, 0);
-            assert!(nodes.iter().all(|node| node.get(&resource).is_none()), "{count} nodes, round {round}");
+            assert!(
+                nodes.iter().all(|node| node.get(&resource).is_none()),
+                "{count} nodes, round {round}"
+            );
         }
     }
 }
@@ -38,10 +49,17 @@ fn release_replaces_a_connection_that_a_firewall_dropped() {
     let Some(nodes) = own_servers(1) else { return };
     let (firewall, resource) = (Relay::start(nodes[0].address()), unique("cli:forgotten"));
     let files = Files::new();
-    let script =
-        format!("echo >{}; while [ ! -e {} ]; do sleep 0.05; done", files.text("runs"), files.text("go"));
-    let mut running =
-        Running::start(&mut run_script(&[firewall.url()], &resource, &["--ttl", "10m"], &script));
+    let script = format!(
+        "echo >{}; while [ ! -e {} ]; do sleep 0.05; done",
+        files.text("runs"),
+        files.text("go")
+    );
+    let mut running = Running::start(&mut run_script(
+        &[firewall.url()],
+        &resource,
+        &["--ttl", "10m"],
+        &script,
+    ));
     files.await_line("runs");
     std::thread::sleep(ms(1_100));
     firewall.cut_requests_after(0, Cut::Silence);

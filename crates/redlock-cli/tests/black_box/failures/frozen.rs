@@ -21,13 +21,21 @@ fn the_command_of_a_frozen_redlock_is_stopped_when_the_lease_ends() {
     files.await_pid("pid");
     running.signal(Signal::STOP);
     wait_until("the command got SIGTERM", SLACK, || files.exists("term"));
-    wait_until("the keys are gone", SLACK, || !is_anywhere(&resource, &nodes));
+    wait_until("the keys are gone", SLACK, || {
+        !is_anywhere(&resource, &nodes)
+    });
 
     running.signal(Signal::CONT);
     let finished = running.finish();
     assert_eq!(finished.code, 76, "{finished:?}");
-    assert!(finished.stderr.contains("its validity ran out"), "{finished:?}");
-    assert!(!is_anywhere(&resource, &nodes), "it must not be taken again");
+    assert!(
+        finished.stderr.contains("its validity ran out"),
+        "{finished:?}"
+    );
+    assert!(
+        !is_anywhere(&resource, &nodes),
+        "it must not be taken again"
+    );
 }
 
 #[test]
@@ -57,12 +65,20 @@ fn a_frozen_command_keeps_its_lease() {
         files.text("pid"),
         files.text("go")
     );
-    let mut running =
-        Running::start(&mut run_script(&urls, &resource, &["--ttl", "2s", "--renew", "200ms"], &script));
+    let mut running = Running::start(&mut run_script(
+        &urls,
+        &resource,
+        &["--ttl", "2s", "--renew", "200ms"],
+        &script,
+    ));
     let pid = files.await_pid("pid");
     crate::support::send(pid, Signal::STOP);
     // The long job `no-logs` waits for three ttls.
-    thread::sleep(ms(if STATIC_MAX_LEVEL == LevelFilter::OFF { 6_500 } else { 2_500 }));
+    thread::sleep(ms(if STATIC_MAX_LEVEL == LevelFilter::OFF {
+        6_500
+    } else {
+        2_500
+    }));
     assert!(is_anywhere(&resource, &nodes));
     crate::support::send(pid, Signal::CONT);
     std::fs::write(files.path("go"), "").unwrap();

@@ -18,25 +18,38 @@ fn the_resource_is_free_after_the_ttl() {
     let killed = Stopwatch::start();
     assert_eq!(running.finish().code, -9);
     assert!(is_anywhere(&resource, &nodes));
-    wait_until("the keys are gone", SLACK, || !is_anywhere(&resource, &nodes));
-    println!("free {:?} after kill -9, with a ttl of 3s", killed.elapsed());
+    wait_until("the keys are gone", SLACK, || {
+        !is_anywhere(&resource, &nodes)
+    });
+    println!(
+        "free {:?} after kill -9, with a ttl of 3s",
+        killed.elapsed()
+    );
 }
 
 #[test]
 #[cfg(target_os = "linux")]
 fn the_command_gets_the_signal_of_a_lost_lease() {
     let (_, urls) = shared(1);
-    for (on_lost, handles_term, ends) in
-        [("term", true, true), ("term", false, false), ("kill", false, true), ("warn", true, false)]
-    {
+    for (on_lost, handles_term, ends) in [
+        ("term", true, true),
+        ("term", false, false),
+        ("kill", false, true),
+        ("warn", true, false),
+    ] {
         let files = Files::new();
         let on_term = if handles_term { "exit" } else { "" };
-        let script =
-            format!("trap '{on_term}' TERM; echo $$ >{}; while :; do sleep 0.05; done", files.text("pid"));
+        let script = format!(
+            "trap '{on_term}' TERM; echo $$ >{}; while :; do sleep 0.05; done",
+            files.text("pid")
+        );
         let options = ["--ttl", "10m", "--grace", "10m", "--on-lost", on_lost];
         let mut command = run_script(&urls, &unique("cli:orphan"), &options, &script);
-        let mut running =
-            Running::start(command.stdout(std::process::Stdio::null()).stderr(std::process::Stdio::null()));
+        let mut running = Running::start(
+            command
+                .stdout(std::process::Stdio::null())
+                .stderr(std::process::Stdio::null()),
+        );
         let pid = files.await_pid("pid");
         running.signal(Signal::KILL);
         running.finish();

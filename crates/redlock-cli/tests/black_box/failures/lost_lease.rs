@@ -3,7 +3,9 @@
 use std::time::Duration;
 use std::{io, thread};
 
-use redlock_tests::harness::{Server, Stopwatch, may_own_servers, own_servers, servers, unique, wait_until};
+use redlock_tests::harness::{
+    Server, Stopwatch, may_own_servers, own_servers, servers, unique, wait_until,
+};
 use rustix::process::Signal;
 
 use crate::support::{Files, Running, SLACK, is_alive, is_anywhere, ms, run_script, shared, urls};
@@ -47,7 +49,10 @@ fn a_lost_quorum_stops_the_command_when_the_lease_expires() {
     }
     // On a busy machine the program may be late, so only one of five attempts must be fast.
     let late = (0..5).map(|_| lose_quorum()).find(|late| *late < ms(200));
-    assert!(late.is_some(), "not at the deadline, or the machine had no quiet moment in five tries");
+    assert!(
+        late.is_some(),
+        "not at the deadline, or the machine had no quiet moment in five tries"
+    );
 }
 
 /// Returns how late the command was stopped: the time from the loss of the quorum to SIGTERM, minus the ttl.
@@ -56,8 +61,12 @@ fn lose_quorum() -> Duration {
     let (resource, files) = (unique("cli:quorum"), Files::new());
     let ttl = ms(2_500);
     let options = ["--ttl", "2500ms", "--renew", "300ms"];
-    let mut running =
-        Running::start(&mut run_script(&urls(&nodes), &resource, &options, &ends_on_sigterm(&files)));
+    let mut running = Running::start(&mut run_script(
+        &urls(&nodes),
+        &resource,
+        &options,
+        &ends_on_sigterm(&files),
+    ));
     files.await_pid("pid");
     // Long enough for renewals, so the lease is at most one renewal interval old.
     thread::sleep(ms(700));
@@ -69,9 +78,19 @@ fn lose_quorum() -> Duration {
     assert!(taken > ttl / 2, "{taken:?}");
     let finished = running.finish_within(SLACK);
     assert_eq!(finished.code, 76, "{finished:?}");
-    assert!(finished.stderr.contains("is lost: its validity ran out"), "{finished:?}");
-    assert!(finished.stderr.contains("connection refused"), "why: {finished:?}");
-    assert_eq!(finished.stderr.matches("redlock:").count(), 1, "{finished:?}");
+    assert!(
+        finished.stderr.contains("is lost: its validity ran out"),
+        "{finished:?}"
+    );
+    assert!(
+        finished.stderr.contains("connection refused"),
+        "why: {finished:?}"
+    );
+    assert_eq!(
+        finished.stderr.matches("redlock:").count(),
+        1,
+        "{finished:?}"
+    );
     taken.saturating_sub(ttl)
 }
 
@@ -80,7 +99,12 @@ fn a_key_taken_by_another_client_stops_the_command_at_the_next_renewal() {
     let (nodes, urls) = shared(3);
     let (resource, files) = (unique("cli:refused"), Files::new());
     let options = ["--ttl", "10m", "--renew", "100ms"];
-    let mut running = Running::start(&mut run_script(&urls, &resource, &options, &ends_on_sigterm(&files)));
+    let mut running = Running::start(&mut run_script(
+        &urls,
+        &resource,
+        &options,
+        &ends_on_sigterm(&files),
+    ));
     files.await_pid("pid");
     for node in &nodes[..2] {
         node.set_px(&resource, "other client", ms(60_000));
@@ -88,12 +112,21 @@ fn a_key_taken_by_another_client_stops_the_command_at_the_next_renewal() {
     await_sigterm(&files, SLACK);
     let finished = running.finish();
     assert_eq!(finished.code, 76, "{finished:?}");
-    assert!(finished.stderr.contains("its key is gone, or another client's"), "{finished:?}");
+    assert!(
+        finished
+            .stderr
+            .contains("its key is gone, or another client's"),
+        "{finished:?}"
+    );
     assert!(
         finished.stderr.contains("eviction") && finished.stderr.contains("redlock check"),
         "{finished:?}"
     );
-    assert!(nodes[..2].iter().all(|node| node.get(&resource).as_deref() == Some("other client")));
+    assert!(
+        nodes[..2]
+            .iter()
+            .all(|node| node.get(&resource).as_deref() == Some("other client"))
+    );
     assert_eq!(nodes[2].get(&resource), None);
 }
 
@@ -101,8 +134,11 @@ fn a_key_taken_by_another_client_stops_the_command_at_the_next_renewal() {
 fn a_loss_found_by_the_release_is_reported() {
     let (nodes, urls) = shared(1);
     let (resource, files) = (unique("cli:late-loss"), Files::new());
-    let script =
-        format!("echo $$ >{}; while [ ! -e {} ]; do sleep 0.02; done", files.text("pid"), files.text("go"));
+    let script = format!(
+        "echo $$ >{}; while [ ! -e {} ]; do sleep 0.02; done",
+        files.text("pid"),
+        files.text("go")
+    );
     let options = ["--ttl", "10m", "--renew", "5m"];
     for (on_lost, code) in [("term", 76), ("warn", 0)] {
         let options = [&options[..], &["--on-lost", on_lost]].concat();
@@ -112,7 +148,12 @@ fn a_loss_found_by_the_release_is_reported() {
         std::fs::write(files.path("go"), "").unwrap();
         let finished = running.finish();
         assert_eq!(finished.code, code, "{finished:?}");
-        assert!(finished.stderr.contains("was lost before the command had ended"), "{finished:?}");
+        assert!(
+            finished
+                .stderr
+                .contains("was lost before the command had ended"),
+            "{finished:?}"
+        );
         assert!(finished.stderr.contains("redlock check"), "{finished:?}");
         nodes[0].del(&resource);
         std::fs::remove_file(files.path("go")).unwrap();
@@ -125,7 +166,12 @@ fn a_command_that_ignores_sigterm_is_killed_with_its_group_after_the_grace_time(
     let Some(nodes) = own_servers(1) else { return };
     let files = Files::new();
     let options = ["--ttl", "2s", "--grace", "2s"];
-    let mut running = Running::start(&mut run_script(&urls(&nodes), "r", &options, &ignores_sigterm(&files)));
+    let mut running = Running::start(&mut run_script(
+        &urls(&nodes),
+        "r",
+        &options,
+        &ignores_sigterm(&files),
+    ));
     let (first, second) = (files.await_pid("pid"), files.await_pid("second"));
     nodes[0].kill();
     await_sigterm(&files, SLACK);
@@ -134,7 +180,9 @@ fn a_command_that_ignores_sigterm_is_killed_with_its_group_after_the_grace_time(
     let finished = running.finish_within(SLACK);
     assert!(asked.elapsed() > ms(1_000), "{:?}", asked.elapsed());
     assert_eq!(finished.code, 76, "{finished:?}");
-    wait_until("both are gone", SLACK, || !is_alive(first) && !is_alive(second));
+    wait_until("both are gone", SLACK, || {
+        !is_alive(first) && !is_alive(second)
+    });
 }
 
 #[test]
@@ -156,13 +204,20 @@ fn sigint_during_the_grace_time_kills() {
     let Some(nodes) = own_servers(1) else { return };
     let files = Files::new();
     let options = ["--ttl", "2s", "--grace", "10m"];
-    let mut running = Running::start(&mut run_script(&urls(&nodes), "r", &options, &ignores_sigterm(&files)));
+    let mut running = Running::start(&mut run_script(
+        &urls(&nodes),
+        "r",
+        &options,
+        &ignores_sigterm(&files),
+    ));
     let (first, second) = (files.await_pid("pid"), files.await_pid("second"));
     nodes[0].kill();
     await_sigterm(&files, SLACK);
     running.signal(Signal::INT);
     assert_eq!(running.finish_within(SLACK).code, 76);
-    wait_until("both are gone", SLACK, || !is_alive(first) && !is_alive(second));
+    wait_until("both are gone", SLACK, || {
+        !is_alive(first) && !is_alive(second)
+    });
 }
 
 #[test]
@@ -170,7 +225,12 @@ fn on_lost_kill_sends_no_sigterm() {
     let Some(nodes) = own_servers(1) else { return };
     let files = Files::new();
     let options = ["--ttl", "2s", "--on-lost", "kill"];
-    let mut running = Running::start(&mut run_script(&urls(&nodes), "r", &options, &ends_on_sigterm(&files)));
+    let mut running = Running::start(&mut run_script(
+        &urls(&nodes),
+        "r",
+        &options,
+        &ends_on_sigterm(&files),
+    ));
     let pid = files.await_pid("pid");
     nodes[0].kill();
     assert_eq!(running.finish_within(SLACK).code, 76);
@@ -181,16 +241,25 @@ fn on_lost_kill_sends_no_sigterm() {
 fn on_lost_warn_lets_the_command_run_on() {
     let Some(nodes) = own_servers(1) else { return };
     let files = Files::new();
-    let script =
-        format!("trap 'echo >{}' TERM; echo $$ >{}; sleep 4; exit 5", files.text("term"), files.text("pid"));
+    let script = format!(
+        "trap 'echo >{}' TERM; echo $$ >{}; sleep 4; exit 5",
+        files.text("term"),
+        files.text("pid")
+    );
     let options = ["--ttl", "2s", "--on-lost", "warn"];
     let mut running = Running::start(&mut run_script(&urls(&nodes), "r", &options, &script));
     files.await_pid("pid");
     nodes[0].kill();
     let finished = running.finish();
     assert_eq!(finished.code, 5, "{finished:?}");
-    assert!(finished.stderr.contains("is lost: its validity ran out"), "{finished:?}");
-    assert!(finished.stderr.contains("goes on without it"), "{finished:?}");
+    assert!(
+        finished.stderr.contains("is lost: its validity ran out"),
+        "{finished:?}"
+    );
+    assert!(
+        finished.stderr.contains("goes on without it"),
+        "{finished:?}"
+    );
     assert!(!files.exists("term"));
 }
 
@@ -199,7 +268,12 @@ fn the_lease_survives_the_loss_of_one_node_in_three() {
     let Some(nodes) = own_servers(3) else { return };
     let resource = unique("cli:minority");
     let options = ["--ttl", "2s", "--renew", "200ms"];
-    let mut running = Running::start(&mut run_script(&urls(&nodes), &resource, &options, "sleep 3; exit 3"));
+    let mut running = Running::start(&mut run_script(
+        &urls(&nodes),
+        &resource,
+        &options,
+        "sleep 3; exit 3",
+    ));
     wait_until("it is held", SLACK, || nodes[1].get(&resource).is_some());
     nodes[0].kill();
     let finished = running.finish();

@@ -11,7 +11,10 @@ fn commands_go_on_while_three_nodes_restart_without_data_one_at_a_time() {
     let jobs = [
         ("plain", ""),
         ("fenced", "--fence counter"),
-        ("first", "--resource second --label both --fence counter-of-both"),
+        (
+            "first",
+            "--resource second --label both --fence counter-of-both",
+        ),
         ("any", "--any --resource unused --shared-fence shared"),
         ("daily", "--at-least 1h"),
     ];
@@ -21,7 +24,10 @@ fn commands_go_on_while_three_nodes_restart_without_data_one_at_a_time() {
 /// A node takes no key until the guard is over.
 #[test]
 fn a_command_with_a_restart_guard_goes_on_while_three_nodes_restart_one_at_a_time() {
-    restart_each_node(&[("guarded", "")], "--ttl 3s --restart-guard 3200ms --wait 1m");
+    restart_each_node(
+        &[("guarded", "")],
+        "--ttl 3s --restart-guard 3200ms --wait 1m",
+    );
 }
 
 /// Runs a job for each resource with its own and the common options.
@@ -40,10 +46,19 @@ fn restart_each_node(jobs: &[(&str, &str)], common: &str) {
         Running::start(&mut run_script(&urls(&nodes), resource, &options, &script))
     };
     let running: Vec<_> = jobs.iter().map(start).collect();
-    let held: Vec<_> = jobs.iter().map(|(resource, _)| files.await_line(resource)).collect();
+    let held: Vec<_> = jobs
+        .iter()
+        .map(|(resource, _)| files.await_line(resource))
+        .collect();
     let keys = || held.iter().flat_map(|resources| resources.split(' '));
-    let values = |node: usize| keys().map(|key| nodes[node].get(key)).collect::<Option<Vec<_>>>();
-    wait_until("all nodes have the keys", HANG_LIMIT, || (0..3).all(|node| values(node).is_some()));
+    let values = |node: usize| {
+        keys()
+            .map(|key| nodes[node].get(key))
+            .collect::<Option<Vec<_>>>()
+    };
+    wait_until("all nodes have the keys", HANG_LIMIT, || {
+        (0..3).all(|node| values(node).is_some())
+    });
     let before = values(0);
 
     for (index, node) in nodes.iter().enumerate() {
@@ -51,9 +66,15 @@ fn restart_each_node(jobs: &[(&str, &str)], common: &str) {
         let other = &nodes[(index + 1) % 3];
         let scripts = || other.command_calls("evalsha") + other.command_calls("eval");
         let renewals = scripts() + 3 * jobs.len() as u64;
-        wait_until("the leases are renewed without the node", HANG_LIMIT, || scripts() >= renewals);
+        wait_until(
+            "the leases are renewed without the node",
+            HANG_LIMIT,
+            || scripts() >= renewals,
+        );
         node.restart();
-        wait_until("the node has the keys again", HANG_LIMIT, || values(index) == before);
+        wait_until("the node has the keys again", HANG_LIMIT, || {
+            values(index) == before
+        });
     }
 
     fs::remove_file(files.path("go on")).unwrap();

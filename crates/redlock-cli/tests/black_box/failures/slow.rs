@@ -4,14 +4,19 @@ use std::process::Command;
 use std::{env, fs, thread};
 
 use redis::cmd;
-use redlock_tests::harness::{Dns, DnsAnswer, HANG_LIMIT, Server, own_servers, unused_address, wait_until};
+use redlock_tests::harness::{
+    Dns, DnsAnswer, HANG_LIMIT, Server, own_servers, unused_address, wait_until,
+};
 
 use crate::support::{Files, Running, ms, node_options, redlock};
 
 /// Returns the program without a `--timeout`. `words` are a subcommand and its options.
 fn program(urls: &[String], words: &str) -> Command {
     let (mut command, words) = (redlock(), words.split(' ').collect::<Vec<_>>());
-    command.arg(words[0]).args(node_options(urls)).args(&words[1..]);
+    command
+        .arg(words[0])
+        .args(node_options(urls))
+        .args(&words[1..]);
     command
 }
 
@@ -21,40 +26,64 @@ fn by_name(url: &str) -> [String; 1] {
 
 #[test]
 fn slow_look_up_is_named_and_outlasted() {
-    let Some(dns) = Dns::in_namespace() else { return };
+    let Some(dns) = Dns::in_namespace() else {
+        return;
+    };
     let server = Server::start();
     let urls = by_name(&server.url());
     for millis in [1_300, 5_000] {
         dns.answer(DnsAnswer::After(ms(millis)));
-        let cron = format!("run --resource r{millis} --label cron --at-least 30s --max-hold 2h -- echo ran");
-        let [mut job, mut check, mut once, mut status] =
-            [&*cron, "check", "run --resource other --wait 0 -- true", "status --resource other"]
-                .map(|words| Running::start(&mut program(&urls, words)));
+        let cron = format!(
+            "run --resource r{millis} --label cron --at-least 30s --max-hold 2h -- echo ran"
+        );
+        let [mut job, mut check, mut once, mut status] = [
+            &*cron,
+            "check",
+            "run --resource other --wait 0 -- true",
+            "status --resource other",
+        ]
+        .map(|words| Running::start(&mut program(&urls, words)));
         assert_eq!(job.finish().succeeded(), "ran\n");
         assert!(check.finish().stdout.contains("ms for the DNS look-up"));
-        once.finish().assert(69, "waiting for the DNS look-up; check the resolver");
+        once.finish()
+            .assert(69, "waiting for the DNS look-up; check the resolver");
         status.finish().assert(69, "waiting for the DNS look-up");
     }
 }
 
 #[test]
 fn leader_renews_while_dns_is_away_whatever_the_resolver_calls_it() {
-    let Some(dns) = Dns::in_namespace() else { return };
+    let Some(dns) = Dns::in_namespace() else {
+        return;
+    };
     dns.set_sources("dns files");
     let (server, files) = (Server::start(), Files::new());
-    let mut command =
-        program(&by_name(&server.url()), "run -v --resource r --ttl 10m --renew 100ms -- sh -c");
-    command.arg("echo >runs; while [ ! -e go ]; do sleep 0.05; done").current_dir(&files);
+    let mut command = program(
+        &by_name(&server.url()),
+        "run -v --resource r --ttl 10m --renew 100ms -- sh -c",
+    );
+    command
+        .arg("echo >runs; while [ ! -e go ]; do sleep 0.05; done")
+        .current_dir(&files);
     let mut leader = Running::start(&mut command);
     files.await_line("runs");
     let mut admin = server.connection();
     let mut cut = || {
         let mut both = redis::pipe();
-        both.atomic().cmd("CLIENT").arg(&["KILL", "TYPE", "normal"]).cmd("PEXPIRE").arg(("r", 300_000));
+        both.atomic()
+            .cmd("CLIENT")
+            .arg(&["KILL", "TYPE", "normal"])
+            .cmd("PEXPIRE")
+            .arg(("r", 300_000));
         both.exec(&mut admin).unwrap();
     };
     let is_renewed = || server.pttl("r") > 300_000;
-    for answer in [DnsAnswer::Failure, DnsAnswer::NoSuchName, DnsAnswer::After(ms(0)), DnsAnswer::Silence] {
+    for answer in [
+        DnsAnswer::Failure,
+        DnsAnswer::NoSuchName,
+        DnsAnswer::After(ms(0)),
+        DnsAnswer::Silence,
+    ] {
         dns.answer(answer);
         cut();
         wait_until("a renewal on a new connection", HANG_LIMIT, is_renewed);
@@ -62,7 +91,10 @@ fn leader_renews_while_dns_is_away_whatever_the_resolver_calls_it() {
     server.freeze();
     thread::sleep(ms(2_500));
     server.thaw();
-    cmd("PEXPIRE").arg(("r", 300_000)).exec(&mut server.connection()).unwrap();
+    cmd("PEXPIRE")
+        .arg(("r", 300_000))
+        .exec(&mut server.connection())
+        .unwrap();
     wait_until("a renewal after the stall", HANG_LIMIT, is_renewed);
     fs::write(files.path("go"), "").unwrap();
     leader.finish().assert(0, "using the last addresses");
@@ -70,9 +102,14 @@ fn leader_renews_while_dns_is_away_whatever_the_resolver_calls_it() {
 
 #[test]
 fn leader_warns_and_stops_when_its_name_has_moved_out_of_reach() {
-    let Some(dns) = Dns::in_namespace() else { return };
+    let Some(dns) = Dns::in_namespace() else {
+        return;
+    };
     let (server, files) = (Server::start(), Files::new());
-    let mut command = program(&by_name(&server.url()), "run --resource r --ttl 5s --renew 100ms -- sh -c");
+    let mut command = program(
+        &by_name(&server.url()),
+        "run --resource r --ttl 5s --renew 100ms -- sh -c",
+    );
     let mut leader = Running::start(command.arg("echo >runs; sleep 600").current_dir(&files));
     files.await_line("runs");
     dns.answer(DnsAnswer::Moved);
@@ -84,14 +121,18 @@ fn leader_warns_and_stops_when_its_name_has_moved_out_of_reach() {
 #[test]
 #[cfg(feature = "etcd")]
 fn etcd_is_reached_with_a_slow_resolver_and_without_one() {
-    let Some(dns) = Dns::in_namespace() else { return };
+    let Some(dns) = Dns::in_namespace() else {
+        return;
+    };
     let (members, files) = (redlock_tests::harness::EtcdCluster::start(1), Files::new());
     let urls = by_name(&members.urls()[0].replace("http", "etcd"));
     dns.answer(DnsAnswer::After(ms(1_300)));
     crate::support::Finished::of(&mut program(&urls, "run --resource other --wait 0 -- true"))
         .assert(69, "the DNS look-up");
     let mut command = program(&urls, "run --resource r --ttl 10m -- sh -c");
-    command.arg("echo >runs; while [ ! -e go ]; do sleep 0.05; done").current_dir(&files);
+    command
+        .arg("echo >runs; while [ ! -e go ]; do sleep 0.05; done")
+        .current_dir(&files);
     let mut leader = Running::start(&mut command);
     files.await_line("runs");
     dns.answer(DnsAnswer::Failure);
@@ -105,7 +146,9 @@ fn etcd_is_reached_with_a_slow_resolver_and_without_one() {
 
 #[test]
 fn job_runs_once_although_the_server_stalls_as_three_machines_start_it() {
-    let Some(servers) = own_servers(1) else { return };
+    let Some(servers) = own_servers(1) else {
+        return;
+    };
     let stalls: &[u64] = if env::var_os("REDLOCK_LONG").is_some() {
         &[500, 600, 800, 1_300, 2_500, 4_000, 6_000, 8_000]
     } else {
@@ -120,20 +163,36 @@ fn job_runs_once_although_the_server_stalls_as_three_machines_start_it() {
         let finished = machines.map(|mut machine| machine.finish());
         let mut codes = finished.each_ref().map(|it| (it.code, it.stdout.as_str()));
         codes.sort_unstable();
-        assert_eq!(codes, [(0, "ran\n"), (75, ""), (75, "")], "{stall} ms: {finished:?}");
+        assert_eq!(
+            codes,
+            [(0, "ran\n"), (75, ""), (75, "")],
+            "{stall} ms: {finished:?}"
+        );
     }
 }
 
 #[test]
 fn only_slow_nodes_are_waited_for_and_only_by_default() {
-    let Some(servers) = own_servers(1) else { return };
+    let Some(servers) = own_servers(1) else {
+        return;
+    };
     servers[0].freeze();
-    let (frozen, refused) = ([servers[0].url()], [format!("redis://{}", unused_address())]);
+    let (frozen, refused) = (
+        [servers[0].url()],
+        [format!("redis://{}", unused_address())],
+    );
     let mut patient = Running::start(&mut program(&frozen, "acquire --resource patient --ttl 1m"));
-    let others =
-        [(&frozen, "--wait 0"), (&frozen, "--timeout 500ms"), (&frozen, "--at-least 1s"), (&refused, "-v")];
+    let others = [
+        (&frozen, "--wait 0"),
+        (&frozen, "--timeout 500ms"),
+        (&frozen, "--at-least 1s"),
+        (&refused, "-v"),
+    ];
     let others = others.map(|(urls, option)| {
-        Running::start(&mut program(urls, &format!("run --resource r {option} -- true")))
+        Running::start(&mut program(
+            urls,
+            &format!("run --resource r {option} -- true"),
+        ))
     });
     for mut other in others {
         assert_eq!(other.finish().code, 69);

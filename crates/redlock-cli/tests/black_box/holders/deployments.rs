@@ -19,7 +19,11 @@ fn with_one_node_down_and_one_far_away() {
     let (nodes, urls) = shared(2);
     let far = Relay::start(nodes[0].address());
     far.delay_replies(ms(30));
-    let urls = [format!("redis://{}", unused_address()), far.url(), urls[1].clone()];
+    let urls = [
+        format!("redis://{}", unused_address()),
+        far.url(),
+        urls[1].clone(),
+    ];
     find_and_end_a_stuck_job(|words| subcommand(&urls, words));
 }
 
@@ -32,14 +36,26 @@ fn on_sentinel_with_a_password() {
     let sentinel = servers.sentinel().address();
     let on = |url: &str, words: &[&str]| {
         let mut command = subcommand(&[], words);
-        command.env("REDLOCK_NODES", url).env("REDLOCK_PASSWORD", "sesame");
+        command
+            .env("REDLOCK_NODES", url)
+            .env("REDLOCK_PASSWORD", "sesame");
         command
     };
-    let url = format!("redis+sentinel://{},{sentinel}/{}", unused_address(), SentinelDeployment::SERVICE);
+    let url = format!(
+        "redis+sentinel://{},{sentinel}/{}",
+        unused_address(),
+        SentinelDeployment::SERVICE
+    );
     use_all_subcommands(|words| on(&url, words));
-    Finished::of(&mut on(&url, &["run", "--resource", "r", "--replicas", "1", "--", "true"])).succeeded();
+    Finished::of(&mut on(
+        &url,
+        &["run", "--resource", "r", "--replicas", "1", "--", "true"],
+    ))
+    .succeeded();
     Finished::of(&mut on(&format!("{url}2"), &["list"])).assert(69, "SENTINEL MASTERS");
-    is_refused_with("redis+sentinel://", "r", |words| on(&format!("redis://{sentinel}"), words));
+    is_refused_with("redis+sentinel://", "r", |words| {
+        on(&format!("redis://{sentinel}"), words)
+    });
 }
 
 #[test]
@@ -48,21 +64,44 @@ fn sentinel_that_cannot_be_asked_is_reported_once_unless_replicas_confirm() {
         return;
     }
     let servers = SentinelDeployment::builder().start();
-    let url = [format!("redis+sentinel://{}/{}", servers.sentinel().address(), SentinelDeployment::SERVICE)];
+    let url = [format!(
+        "redis+sentinel://{}/{}",
+        servers.sentinel().address(),
+        SentinelDeployment::SERVICE
+    )];
     let stopped = &servers.sentinels()[1];
     stopped.kill();
     let quiet = call(&url, &["run", "--resource", "r", "--", "true"]);
     assert_eq!(quiet.stderr, "");
     quiet.succeeded();
     let checked = call(&url, &["check"]);
-    assert!(checked.stdout.contains(stopped.address()), "{}", checked.stdout);
+    assert!(
+        checked.stdout.contains(stopped.address()),
+        "{}",
+        checked.stdout
+    );
 
     let primary = &mut servers.servers()[0].connection();
-    redis::cmd("ACL").arg(&["SETUSER", "default", "-wait"]).exec(primary).unwrap();
+    redis::cmd("ACL")
+        .arg(&["SETUSER", "default", "-wait"])
+        .exec(primary)
+        .unwrap();
     let finished = call(&url, &["run", "--resource", "r", "--", "sleep", "1.5"]);
-    finished.assert(0, &format!("sentinel {}: connection refused", stopped.address()));
-    assert!(finished.stderr.contains("needs +wait"), "{}", finished.stderr);
-    assert_eq!(finished.stderr.matches("cannot ask all sentinels").count(), 1, "{}", finished.stderr);
+    finished.assert(
+        0,
+        &format!("sentinel {}: connection refused", stopped.address()),
+    );
+    assert!(
+        finished.stderr.contains("needs +wait"),
+        "{}",
+        finished.stderr
+    );
+    assert_eq!(
+        finished.stderr.matches("cannot ask all sentinels").count(),
+        1,
+        "{}",
+        finished.stderr
+    );
 }
 
 #[test]
@@ -72,16 +111,32 @@ fn on_a_cluster() {
     }
     let cluster = Cluster::start();
     let shards = cluster.shards();
-    let url = [format!("redis+cluster://{},{}", shards[0].address(), shards[1].address())];
+    let url = [format!(
+        "redis+cluster://{},{}",
+        shards[0].address(),
+        shards[1].address()
+    )];
     use_all_subcommands(|words| subcommand(&url, words));
-    call(&url, &["run", "--resource", "a", "--resource", "b", "--", "true"]).assert(64, "the same {tag}");
+    call(
+        &url,
+        &["run", "--resource", "a", "--resource", "b", "--", "true"],
+    )
+    .assert(64, "the same {tag}");
 
-    assert_eq!(["b", "c", "a"].map(|name| cluster.shard_of(name)), [0, 1, 2]);
-    is_refused_with("redis+cluster://", "a", |words| subcommand(&cluster.urls()[..1], words));
+    assert_eq!(
+        ["b", "c", "a"].map(|name| cluster.shard_of(name)),
+        [0, 1, 2]
+    );
+    is_refused_with("redis+cluster://", "a", |words| {
+        subcommand(&cluster.urls()[..1], words)
+    });
     for name in ["a", "b", "c"] {
         call(&url, &["acquire", "--resource", name, "--ttl", "10m"]).succeeded();
     }
-    assert_eq!(call(&url, &["list", "--json"]).succeeded().lines().count(), 3);
+    assert_eq!(
+        call(&url, &["list", "--json"]).succeeded().lines().count(),
+        3
+    );
     shards[2].kill();
     call(&url, &["list"]).assert(69, "the list is not complete");
 }
@@ -90,8 +145,16 @@ fn use_all_subcommands(redlock: impl Fn(&[&str]) -> Command) {
     find_and_end_a_stuck_job(&redlock);
     let call = |words: &[&str]| Finished::of(&mut redlock(words));
     call(&["fence", "--key", "{a}:fence", "--raise", "--to", "41"]).succeeded();
-    let fenced =
-        call(&["run", "--resource", "a", "--fence", "{a}:fence", "--", "printenv", "REDLOCK_FENCING_TOKEN"]);
+    let fenced = call(&[
+        "run",
+        "--resource",
+        "a",
+        "--fence",
+        "{a}:fence",
+        "--",
+        "printenv",
+        "REDLOCK_FENCING_TOKEN",
+    ]);
     assert_eq!(fenced.succeeded(), "42\n");
     call(&["bench", "--cycles", "1"]).assert(0, "ratio");
     call(&["check"]).assert(1, "forgets");

@@ -8,17 +8,26 @@ use crate::support::{Finished, call, run, shared};
 #[test]
 fn a_job_that_has_ended_is_told_from_one_that_runs() {
     let (nodes, urls) = shared(1);
-    for (options, label) in
-        [(&[][..], "from a file"), (&["--label", "größe"], "größe"), (&["--label", ""], "")]
-    {
+    for (options, label) in [
+        (&[][..], "from a file"),
+        (&["--label", "größe"], "größe"),
+        (&["--label", ""], ""),
+    ] {
         let resource = unique("cli:label") + ":";
-        let mut job = run(&urls, &resource, &[options, &["--at-least", "10m", "-v"]].concat());
+        let mut job = run(
+            &urls,
+            &resource,
+            &[options, &["--at-least", "10m", "-v"]].concat(),
+        );
         let job = Finished::of(job.arg("true").env("REDLOCK_LABEL", "from a file\r\n"));
         job.assert(0, &format!("--at-least keeps {resource} locked for "));
         let json = call(&urls, &["status", "--resource", &resource, "--json"]).succeeded();
         let json: Value = serde_json::from_str(&json).unwrap();
         assert!(json["label"] == label && json["ended"] == true, "{json}");
-        job.assert(0, &format!("as holder {}", json["holder"].as_str().unwrap()));
+        job.assert(
+            0,
+            &format!("as holder {}", json["holder"].as_str().unwrap()),
+        );
         call(&urls, &["status", "--resource", &resource]).assert(0, "ended, kept by --at-least");
         call(&urls, &["list", "--prefix", &resource]).assert(0, "  ended  ");
         nodes[0].del(&resource);
@@ -30,7 +39,10 @@ fn a_nested_run_is_recognised_with_a_label() {
     let ((_nodes, urls), resource) = (shared(1), unique("cli:nested"));
     let inner = run(&urls, &resource, &[]);
     let mut outer = run(&urls, &resource, &["--label", "outer"]);
-    outer.arg(inner.get_program()).args(inner.get_args()).arg("true");
+    outer
+        .arg(inner.get_program())
+        .args(inner.get_args())
+        .arg("true");
     Finished::of(&mut outer).assert(75, "locked by the job that has started this one");
 }
 
@@ -56,7 +68,12 @@ fn names_labels_and_foreign_values_stay_text() {
     ] {
         let name = unique("cli:odd\u{1b}[2J\nforged") + ":";
         for node in &nodes {
-            redis::cmd("PSETEX").arg(&name).arg(600_000).arg(&value).exec(&mut node.connection()).unwrap();
+            redis::cmd("PSETEX")
+                .arg(&name)
+                .arg(600_000)
+                .arg(&value)
+                .exec(&mut node.connection())
+                .unwrap();
         }
         for (words, code) in [
             (&["status", "--resource", &name, "--full"][..], 0),
@@ -67,12 +84,29 @@ fn names_labels_and_foreign_values_stay_text() {
             (&["release", "--resource", &name, "--force", "--foreign"], 0),
         ] {
             let finished = call(&urls, words);
-            finished.assert(code, if value.starts_with(&start) { "4711" } else { "" });
+            finished.assert(
+                code,
+                if value.starts_with(&start) {
+                    "4711"
+                } else {
+                    ""
+                },
+            );
             let all = finished.stdout.clone() + &finished.stderr;
-            assert!(all.chars().all(|letter| letter == '\n' || !letter.is_control()), "{finished:?}");
-            assert!(!all.contains('\u{202e}') && !all.contains("\nforged"), "{finished:?}");
+            assert!(
+                all.chars()
+                    .all(|letter| letter == '\n' || !letter.is_control()),
+                "{finished:?}"
+            );
+            assert!(
+                !all.contains('\u{202e}') && !all.contains("\nforged"),
+                "{finished:?}"
+            );
             if words.contains(&"--json") && !all.is_empty() {
-                assert_eq!(serde_json::from_str::<Value>(&all).unwrap()["resource"], name);
+                assert_eq!(
+                    serde_json::from_str::<Value>(&all).unwrap()["resource"],
+                    name
+                );
             }
         }
     }

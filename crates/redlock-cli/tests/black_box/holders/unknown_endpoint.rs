@@ -16,11 +16,16 @@ fn primary_without_a_host_name_is_reported_by_each_subcommand() {
     for name in [named, unnamed] {
         call(&url, &["acquire", "--resource", name, "--ttl", "10m"]).succeeded();
     }
-    shards[..2].iter().for_each(|shard| shard.config_set("cluster-announce-hostname", "localhost"));
+    shards[..2]
+        .iter()
+        .for_each(|shard| shard.config_set("cluster-announce-hostname", "localhost"));
     for shard in shards {
         shard.config_set("cluster-preferred-endpoint-type", "hostname");
         wait_until("the names are known", HANG_LIMIT, || {
-            let nodes: String = redis::cmd("CLUSTER").arg("NODES").query(&mut shard.connection()).unwrap();
+            let nodes: String = redis::cmd("CLUSTER")
+                .arg("NODES")
+                .query(&mut shard.connection())
+                .unwrap();
             nodes.matches(",localhost").count() == 2
         });
     }
@@ -32,7 +37,10 @@ fn primary_without_a_host_name_is_reported_by_each_subcommand() {
         (&["check"], 2),
     ] {
         let finished = call(&url, words);
-        finished.assert(code, &format!("shard ?:{}: the cluster knows no host", shards[2].port()));
+        finished.assert(
+            code,
+            &format!("shard ?:{}: the cluster knows no host", shards[2].port()),
+        );
         finished.assert(code, "set cluster-announce-hostname");
     }
     call(&url, &["run", "--resource", "{b}free", "--", "true"]).succeeded();

@@ -24,14 +24,18 @@ fn program_is_as_documented() {
                 continue;
             }
         };
-        assert!(cell == "no" && !absent.iter().any(|word| names.contains(word)), "{feature}");
+        assert!(
+            cell == "no" && !absent.iter().any(|word| names.contains(word)),
+            "{feature}"
+        );
     }
 }
 
 /// Uses a feature through the subcommand or option in its cell. The name of the feature is the resource.
 fn probe(server: &Server, feature: &str, cell: &str) {
     let urls = [server.url()];
-    let start = |options: &[&str], script| Running::start(&mut run_script(&urls, feature, options, script));
+    let start =
+        |options: &[&str], script| Running::start(&mut run_script(&urls, feature, options, script));
     let run = |options: &[&str], script| start(options, script).finish();
     let wait_for_release = |is_waiting: &dyn Fn() -> bool| {
         server.set_px(feature, "another client", 10 * HANG_LIMIT);
@@ -42,17 +46,35 @@ fn probe(server: &Server, feature: &str, cell: &str) {
     };
     match feature {
         "acquire, renew, release" => {
-            call(&urls, &[cell, "--resource", feature, "--renew", "20ms", "--", "echo", "ran"])
-                .assert(0, "ran");
+            call(
+                &urls,
+                &[
+                    cell,
+                    "--resource",
+                    feature,
+                    "--renew",
+                    "20ms",
+                    "--",
+                    "echo",
+                    "ran",
+                ],
+            )
+            .assert(0, "ran");
             assert_eq!(server.get(feature), None);
         }
         "run_within" => {
             server.set_px(feature, "another client", ms(200));
             run(&[cell, "1m"], "echo ran").assert(0, "ran");
         }
-        "woken by a release" => wait_for_release(&|| server.info("tracking_clients").unwrap() != "0"),
+        "woken by a release" => {
+            wait_for_release(&|| server.info("tracking_clients").unwrap() != "0")
+        }
         "waiting line" => {
-            wait_for_release(&|| !server.keys_matching("waiting line:redlock-line:*").is_empty());
+            wait_for_release(&|| {
+                !server
+                    .keys_matching("waiting line:redlock-line:*")
+                    .is_empty()
+            });
         }
         "fencing" | "shared_fencing" => {
             server.set("counter", "41");

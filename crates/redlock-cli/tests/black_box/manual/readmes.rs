@@ -18,11 +18,17 @@ const LEADER: &str = "--wait forever";
 
 #[test]
 fn commands_work_before_and_after_a_restart_and_name_the_outage() {
-    let Some(machine) = Machine::start() else { return };
+    let Some(machine) = Machine::start() else {
+        return;
+    };
     let all_end_with = |code, code_of_check, words: &[&str]| {
         for line in lines().filter(|line| !line.contains(LEADER)) {
             let finished = machine.run(line);
-            let code = if line.starts_with("redlock check") { code_of_check } else { code };
+            let code = if line.starts_with("redlock check") {
+                code_of_check
+            } else {
+                code
+            };
             assert_eq!(finished.code, code, "{line}: {finished:?}");
             words.iter().for_each(|words| finished.assert(code, words));
             assert_eq!(
@@ -41,16 +47,23 @@ fn commands_work_before_and_after_a_restart_and_name_the_outage() {
 
 #[test]
 fn leader_and_standby_go_on_after_a_restart() {
-    let Some(machine) = Machine::start() else { return };
+    let Some(machine) = Machine::start() else {
+        return;
+    };
     let Machine { server, files } = &machine;
-    let [line] = lines().filter(|line| line.contains(LEADER)).collect::<Vec<_>>()[..] else {
+    let [line] = lines()
+        .filter(|line| line.contains(LEADER))
+        .collect::<Vec<_>>()[..]
+    else {
         panic!("one command is a leader");
     };
     let starts = || files.read("starts").lines().count();
     let mut leader = Running::start(&mut machine.command(line));
     wait_until("the leader runs", HANG_LIMIT, || starts() == 1);
     let mut standby = Running::start(&mut machine.command(line));
-    wait_until("the standby waits", HANG_LIMIT, || !server.keys_matching("*:redlock-line:*").is_empty());
+    wait_until("the standby waits", HANG_LIMIT, || {
+        !server.keys_matching("*:redlock-line:*").is_empty()
+    });
 
     server.kill();
     std::thread::sleep(ms(1_000));
@@ -70,13 +83,18 @@ fn leader_and_standby_go_on_after_a_restart() {
 
 /// Returns the lines of all blocks in a language.
 fn printed(page: &'static str, language: &str) -> impl Iterator<Item = &'static str> {
-    code_blocks(page).filter(move |block| block.0 == language).flat_map(|(_, code)| code.lines())
+    code_blocks(page)
+        .filter(move |block| block.0 == language)
+        .flat_map(|(_, code)| code.lines())
 }
 
 /// Returns the commands of both READMEs, without the times of a crontab.
 fn lines() -> impl Iterator<Item = &'static str> {
-    let cron = printed(ROOT_README, "crontab").map(|line| line.splitn(6, ' ').last().unwrap().trim());
-    printed(README, "sh").filter(|line| !line.starts_with("export ")).chain(cron)
+    let cron =
+        printed(ROOT_README, "crontab").map(|line| line.splitn(6, ' ').last().unwrap().trim());
+    printed(README, "sh")
+        .filter(|line| !line.starts_with("export "))
+        .chain(cron)
 }
 
 /// A server that keeps its data, and a folder in place of `/usr/local/bin`.
@@ -91,11 +109,21 @@ impl Machine {
             let files = Files::new();
             symlink("/bin/echo", files.path("report")).unwrap();
             // A file that this process has written may still be open in a child of another test, and fail to start.
-            let script = format!("#!/bin/sh\necho >> {}\nexec sleep 600\n", files.text("starts"));
+            let script = format!(
+                "#!/bin/sh\necho >> {}\nexec sleep 600\n",
+                files.text("starts")
+            );
             fs::write(files.path("script"), script).unwrap();
-            Finished::of(Command::new("install").args(["script", "scheduler"]).current_dir(&files))
-                .succeeded();
-            Self { server: Server::builder().direct().appendonly(true).start(), files }
+            Finished::of(
+                Command::new("install")
+                    .args(["script", "scheduler"])
+                    .current_dir(&files),
+            )
+            .succeeded();
+            Self {
+                server: Server::builder().direct().appendonly(true).start(),
+                files,
+            }
         })
     }
 
@@ -109,8 +137,8 @@ impl Machine {
         let mut command = redlock();
         match words.next() {
             Some("redlock") => {
-                let exports =
-                    printed(README, "sh").filter_map(|line| line.strip_prefix("export ")?.split_once('='));
+                let exports = printed(README, "sh")
+                    .filter_map(|line| line.strip_prefix("export ")?.split_once('='));
                 command.envs(exports.map(|(name, value)| (name, local(value))));
             }
             program => assert_eq!(program, Some("/usr/local/bin/redlock")),
@@ -130,8 +158,9 @@ impl Machine {
             let finished = last.insert(Finished::of(&mut self.command(line)));
             eprintln!("{line}: {finished:?}");
             let text = [finished.stdout.as_str(), &finished.stderr].concat();
-            let is_late =
-                ["no answer", "in time", "still connecting"].iter().any(|words| text.contains(words));
+            let is_late = ["no answer", "in time", "still connecting"]
+                .iter()
+                .any(|words| text.contains(words));
             !(is_late && finished.taken >= ms(500))
         });
         last.unwrap()

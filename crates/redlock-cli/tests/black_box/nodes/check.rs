@@ -7,7 +7,11 @@ use crate::support::{Finished, node_options, redlock, unhurried, urls};
 
 fn check(urls: &[String], options: &[&str]) -> Finished {
     let mut command = redlock();
-    command.arg("check").args(node_options(urls)).args(unhurried(options)).args(options);
+    command
+        .arg("check")
+        .args(node_options(urls))
+        .args(unhurried(options))
+        .args(options);
     Finished::of(&mut command)
 }
 
@@ -26,9 +30,17 @@ fn nodes_without_problems_exit_with_0() {
     let nodes = [durable(), durable(), durable()];
     std::thread::sleep(crate::support::ms(2_200));
     let finished = check(&urls(&nodes), OLD_ENOUGH);
-    assert_eq!((finished.code, finished.stdout.as_str()), (0, "all 3 nodes are sound\n"), "{finished:?}");
+    assert_eq!(
+        (finished.code, finished.stdout.as_str()),
+        (0, "all 3 nodes are sound\n"),
+        "{finished:?}"
+    );
     let alone = check(&urls(&nodes[..1]), OLD_ENOUGH);
-    assert_eq!((alone.code, alone.stdout.as_str()), (0, "the node is sound\n"), "{alone:?}");
+    assert_eq!(
+        (alone.code, alone.stdout.as_str()),
+        (0, "the node is sound\n"),
+        "{alone:?}"
+    );
 }
 
 #[test]
@@ -39,19 +51,34 @@ fn a_recent_start_of_a_sound_node_is_only_noted() {
     let nodes = [durable()];
     check(&urls(&nodes), &["--ttl", "1h"]).assert(0, "the node is sound\nnote: node ");
     let report: Value =
-        serde_json::from_str(&check(&urls(&nodes), &["--ttl", "1h", "--json"]).succeeded()).unwrap();
-    assert!(report["verdict"] == "sound" && report["findings"][0]["kind"] == "young", "{report}");
+        serde_json::from_str(&check(&urls(&nodes), &["--ttl", "1h", "--json"]).succeeded())
+            .unwrap();
+    assert!(
+        report["verdict"] == "sound" && report["findings"][0]["kind"] == "young",
+        "{report}"
+    );
 }
 
 #[test]
 fn a_node_without_persistence_is_a_warning() {
     let Some(nodes) = own_servers(1) else { return };
     let finished = check(&urls(&nodes), &[]);
-    assert_eq!((finished.code, finished.stderr.as_str()), (1, ""), "{finished:?}");
+    assert_eq!(
+        (finished.code, finished.stderr.as_str()),
+        (1, ""),
+        "{finished:?}"
+    );
     let lines: Vec<&str> = finished.stdout.lines().collect();
-    assert!(lines.iter().all(|line| line.starts_with("warning: node 127.0.0.1:")), "{lines:?}");
     assert!(
-        finished.stdout.contains("forgets all locks when it restarts; set appendonly yes"),
+        lines
+            .iter()
+            .all(|line| line.starts_with("warning: node 127.0.0.1:")),
+        "{lines:?}"
+    );
+    assert!(
+        finished
+            .stdout
+            .contains("forgets all locks when it restarts; set appendonly yes"),
         "{finished:?}"
     );
     assert!(!finished.stdout.contains('\u{1b}'), "{finished:?}");
@@ -79,9 +106,11 @@ fn replicas_and_duplicate_servers_are_errors() {
     assert_eq!(report["verdict"], "errors");
     let findings = report["findings"].as_array().unwrap();
     // One unreachable node of five is a warning: four are enough for a quorum.
-    for (kind, severity, count) in
-        [("same-server", "error", 2), ("replica", "error", 1), ("unreachable", "warning", 1)]
-    {
+    for (kind, severity, count) in [
+        ("same-server", "error", 2),
+        ("replica", "error", 1),
+        ("unreachable", "warning", 1),
+    ] {
         let nodes: usize = findings
             .iter()
             .filter(|finding| finding["kind"] == kind && finding["severity"] == severity)
@@ -89,13 +118,26 @@ fn replicas_and_duplicate_servers_are_errors() {
             .sum();
         assert_eq!(nodes, count, "{kind}: {findings:?}");
     }
-    assert!(findings.iter().all(|finding| !finding["remedy"].as_str().unwrap().is_empty()));
+    assert!(
+        findings
+            .iter()
+            .all(|finding| !finding["remedy"].as_str().unwrap().is_empty())
+    );
     assert_eq!(report["nodes"][2]["role"], "replica");
-    assert!(report["nodes"][3]["error"].as_str().unwrap().contains("refused"), "{report}");
+    assert!(
+        report["nodes"][3]["error"]
+            .as_str()
+            .unwrap()
+            .contains("refused"),
+        "{report}"
+    );
 
     let alone = check(&[format!("redis://{}/", unused_address())], &[]);
     assert_eq!(alone.code, 2, "{alone:?}");
-    assert!(alone.stdout.starts_with("error: node 127.0.0.1:"), "{alone:?}");
+    assert!(
+        alone.stdout.starts_with("error: node 127.0.0.1:"),
+        "{alone:?}"
+    );
 }
 
 #[test]
@@ -107,14 +149,28 @@ fn the_key_prefix_allows_a_test_lease_for_a_restricted_user() {
     let server = Server::builder().appendonly(true).config(user).start();
     let check = |options: &[&str]| {
         let mut command = redlock();
-        command.arg("check").args(["--node", &format!("redis://locker@{}", server.address()), "--json"]);
+        command.arg("check").args([
+            "--node",
+            &format!("redis://locker@{}", server.address()),
+            "--json",
+        ]);
         let finished = Finished::of(command.args(options).env("REDLOCK_PASSWORD", "hunter2"));
         let report: Value = serde_json::from_str(&finished.stdout).unwrap();
-        let kinds = report["findings"].as_array().unwrap().iter().map(|finding| finding["kind"].to_string());
+        let kinds = report["findings"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|finding| finding["kind"].to_string());
         (finished.code, kinds.collect::<Vec<_>>())
     };
-    assert_eq!(check(&[]), (1, vec!["\"untried\"".to_owned(), "\"young\"".to_owned()]));
-    for options in [&["--key-prefix", "lock:"][..], &["--key-prefix", "lock:", "--fencing"]] {
+    assert_eq!(
+        check(&[]),
+        (1, vec!["\"untried\"".to_owned(), "\"young\"".to_owned()])
+    );
+    for options in [
+        &["--key-prefix", "lock:"][..],
+        &["--key-prefix", "lock:", "--fencing"],
+    ] {
         assert_eq!(check(options), (0, vec!["\"young\"".to_owned()]));
     }
     assert_eq!(server.keys(), [""; 0]);

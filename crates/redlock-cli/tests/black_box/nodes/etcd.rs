@@ -3,30 +3,54 @@
 use redlock_tests::harness::{EtcdCluster, unused_address};
 
 use crate::support::{
-    Files, Finished, Running, call, find_and_end_a_stuck_job, node_options, redlock, run_script, unhurried,
+    Files, Finished, Running, call, find_and_end_a_stuck_job, node_options, redlock, run_script,
+    unhurried,
 };
 
 #[test]
 fn etcd_is_used_by_all_subcommands_but_fence_and_bench() {
     let servers = EtcdCluster::start(3);
-    let members =
-        servers.urls().iter().map(|url| url.trim_start_matches("http://").to_owned()).collect::<Vec<_>>();
+    let members = servers
+        .urls()
+        .iter()
+        .map(|url| url.trim_start_matches("http://").to_owned())
+        .collect::<Vec<_>>();
     let urls = [format!("etcd://{}", members.join(","))];
     let subcommand = |words: &[&str]| {
         let mut command = redlock();
-        command.arg(words[0]).args(node_options(&urls)).args(unhurried(&[])).args(&words[1..]);
+        command
+            .arg(words[0])
+            .args(node_options(&urls))
+            .args(unhurried(&[]))
+            .args(&words[1..]);
         Finished::of(&mut command)
     };
     let status = || subcommand(&["status", "--resource", "nightly"]).stdout;
     assert_eq!(status(), "nightly is free\n");
 
-    let options = format!("{} status --node {} --resource nightly", env!("CARGO_BIN_EXE_redlock"), urls[0]);
+    let options = format!(
+        "{} status --node {} --resource nightly",
+        env!("CARGO_BIN_EXE_redlock"),
+        urls[0]
+    );
     let script = format!("{options}; echo token $REDLOCK_FENCING_TOKEN");
     let finished = Finished::of(&mut run_script(&urls, "nightly", &[], &script));
     assert_eq!(finished.code, 0, "{}", finished.stderr);
-    assert!(finished.stdout.contains("nightly is locked by"), "{}", finished.stdout);
-    let token = finished.stdout.lines().last().and_then(|line| line.strip_prefix("token "));
-    assert!(token.is_some_and(|token| token.parse::<u64>().is_ok()), "{}", finished.stdout);
+    assert!(
+        finished.stdout.contains("nightly is locked by"),
+        "{}",
+        finished.stdout
+    );
+    let token = finished
+        .stdout
+        .lines()
+        .last()
+        .and_then(|line| line.strip_prefix("token "));
+    assert!(
+        token.is_some_and(|token| token.parse::<u64>().is_ok()),
+        "{}",
+        finished.stdout
+    );
     assert_eq!(status(), "nightly is free\n");
 
     let check = subcommand(&["check"]);
@@ -37,11 +61,31 @@ fn etcd_is_used_by_all_subcommands_but_fence_and_bench() {
     find_and_end_a_stuck_job(|words| crate::support::subcommand(&member, words));
 
     servers.ctl(&["put", "settings", "{}"]);
-    subcommand(&["release", "--force", "--resource", "settings"]).assert(1, "not a lock of redlock");
-    subcommand(&["run", "--resource", "a", "--resource", "b", "--any", "--", "true"]).succeeded();
+    subcommand(&["release", "--force", "--resource", "settings"])
+        .assert(1, "not a lock of redlock");
+    subcommand(&[
+        "run",
+        "--resource",
+        "a",
+        "--resource",
+        "b",
+        "--any",
+        "--",
+        "true",
+    ])
+    .succeeded();
     for words in [
         &["run", "--resource", "a", "--replicas", "1", "--", "true"][..],
-        &["run", "--resource", "a", "--fence", "f", "--fence-by-clock", "--", "true"],
+        &[
+            "run",
+            "--resource",
+            "a",
+            "--fence",
+            "f",
+            "--fence-by-clock",
+            "--",
+            "true",
+        ],
         &["fence", "--key", "k"],
         &["bench"],
     ] {
@@ -53,14 +97,16 @@ fn etcd_is_used_by_all_subcommands_but_fence_and_bench() {
 fn job_with_several_resources_ends_when_one_is_released_by_force() {
     let (servers, files) = (EtcdCluster::start(1), Files::new());
     let urls = [servers.urls()[0].replace("http://", "etcd://")];
-    let command = |line: &str| crate::support::subcommand(&urls, &line.split(' ').collect::<Vec<_>>());
+    let command =
+        |line: &str| crate::support::subcommand(&urls, &line.split(' ').collect::<Vec<_>>());
     let call = |line| Finished::of(&mut command(line));
     call("run --resource a -- true").succeeded();
     call("run --resource a --resource b -- printenv REDLOCK_FENCING_TOKEN").succeeded();
     assert!(servers.ctl(&["lease", "list"]).contains("found 0 leases"));
 
     let script = format!("echo >{}; exec sleep 600", files.text("runs"));
-    let mut job = command("run --resource a --resource b --label transfer --ttl 10m --renew 100ms -- sh -c");
+    let mut job =
+        command("run --resource a --resource b --label transfer --ttl 10m --renew 100ms -- sh -c");
     let mut job = Running::start(job.arg(script));
     files.await_line("runs");
     assert!(call("status --resource b").succeeded().contains("transfer"));

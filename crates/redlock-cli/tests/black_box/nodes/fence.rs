@@ -6,13 +6,20 @@ use crate::support::{Finished, node_options, redlock, run_script, shared, unhurr
 
 fn fence(urls: &[String], key: &str, options: &[&str]) -> Finished {
     let mut command = redlock();
-    command.arg("fence").args(node_options(urls)).args(unhurried(options));
+    command
+        .arg("fence")
+        .args(node_options(urls))
+        .args(unhurried(options));
     Finished::of(command.args(["--key", key]).args(options))
 }
 
 /// The second column of the output.
 fn counters(finished: &Finished) -> Vec<&str> {
-    finished.stdout.lines().map(|line| line.split_once("  ").unwrap().1.trim()).collect()
+    finished
+        .stdout
+        .lines()
+        .map(|line| line.split_once("  ").unwrap().1.trim())
+        .collect()
 }
 
 #[test]
@@ -22,8 +29,12 @@ fn tokens_by_the_clock_grow_after_the_counter_is_lost() {
         let (resource, key) = (unique("cli:flushed"), unique("cli:flushed:fence"));
         let token = |options: &[&str]| {
             let options = [&[option, &key], options].concat();
-            let run =
-                Finished::of(&mut run_script(&urls, &resource, &options, "echo $REDLOCK_FENCING_TOKEN"));
+            let run = Finished::of(&mut run_script(
+                &urls,
+                &resource,
+                &options,
+                "echo $REDLOCK_FENCING_TOKEN",
+            ));
             nodes[0].del(&key);
             run.succeeded().trim().parse::<u64>().unwrap()
         };
@@ -52,11 +63,18 @@ fn a_new_node_gets_the_largest_counter() {
     nodes[2].del(&key);
     nodes[1].set(&key, "5");
     let shown = fence(&urls, &key, &[]);
-    assert_eq!((shown.code, counters(&shown)), (0, vec![&*token.to_string(), "5", "none"]));
+    assert_eq!(
+        (shown.code, counters(&shown)),
+        (0, vec![&*token.to_string(), "5", "none"])
+    );
     let raised = fence(&urls, &key, &["--raise"]);
-    assert_eq!((raised.code, counters(&raised)), (0, vec![&*token.to_string(); 3]));
+    assert_eq!(
+        (raised.code, counters(&raised)),
+        (0, vec![&*token.to_string(); 3])
+    );
     assert!(run() > token);
-    let json: serde_json::Value = serde_json::from_str(&fence(&urls, &key, &["--json"]).stdout).unwrap();
+    let json: serde_json::Value =
+        serde_json::from_str(&fence(&urls, &key, &["--json"]).stdout).unwrap();
     assert_eq!(json["key"], key);
     assert!(json["nodes"][2]["counter"].as_u64().unwrap() > token);
     for node in nodes {
@@ -71,20 +89,33 @@ fn counters_are_raised_only_if_a_majority_has_one() {
     nodes[0].set(&key, "7");
     let refused = fence(&urls, &key, &["--raise"]);
     assert_eq!(refused.code, 69);
-    assert!(refused.stderr.contains("only 1 of 3 nodes have this counter"), "{}", refused.stderr);
+    assert!(
+        refused
+            .stderr
+            .contains("only 1 of 3 nodes have this counter"),
+        "{}",
+        refused.stderr
+    );
     assert_eq!(nodes[1].get(&key), None);
 
     // A node that is down leaves a majority, but cannot be raised.
     nodes[1].set(&key, "9");
     urls[2] = format!("redis://{}", unused_address());
     let raised = fence(&urls, &key, &["--raise"]);
-    assert_eq!((raised.code, counters(&raised)), (69, vec!["9", "9", "connection refused"]));
+    assert_eq!(
+        (raised.code, counters(&raised)),
+        (69, vec!["9", "9", "connection refused"])
+    );
     assert_eq!(fence(&urls, &key, &[]).code, 0);
 
     nodes[1].set(&key, "\u{1b}[2J");
     let shown = fence(&urls, &key, &[]);
     assert_eq!(shown.code, 69);
-    assert!(counters(&shown)[1].ends_with("is not a fencing counter"), "{}", shown.stdout);
+    assert!(
+        counters(&shown)[1].ends_with("is not a fencing counter"),
+        "{}",
+        shown.stdout
+    );
     assert!(!shown.stdout.contains('\u{1b}'));
     for node in nodes {
         node.del(&key);
@@ -94,10 +125,15 @@ fn counters_are_raised_only_if_a_majority_has_one() {
 #[test]
 fn wrong_use_is_explained() {
     let (_, urls) = shared(1);
-    for (key, options, advice) in [("", &[][..], "--key is empty"), ("k", &["--raise"], "needs other nodes")]
-    {
+    for (key, options, advice) in [
+        ("", &[][..], "--key is empty"),
+        ("k", &["--raise"], "needs other nodes"),
+    ] {
         let refused = fence(&urls, key, options);
-        assert!(refused.code == 64 && refused.stderr.contains(advice), "{refused:?}");
+        assert!(
+            refused.code == 64 && refused.stderr.contains(advice),
+            "{refused:?}"
+        );
     }
 }
 
@@ -105,7 +141,10 @@ fn wrong_use_is_explained() {
 fn a_counter_is_copied_to_new_nodes_unless_it_is_near_its_end() {
     let ((nodes, mut urls), key) = (shared(3), unique("cli:copied:fence"));
     nodes[0].set(&key, "9");
-    assert_eq!(counters(&fence(&urls, &key, &["--raise", "--to", "7"])), ["9", "7", "7"]);
+    assert_eq!(
+        counters(&fence(&urls, &key, &["--raise", "--to", "7"])),
+        ["9", "7", "7"]
+    );
     let large = (1_u64 << 53).to_string();
     nodes[0].set(&key, &large);
     fence(&urls, &key, &["--raise"]).assert(1, nodes[0].address());

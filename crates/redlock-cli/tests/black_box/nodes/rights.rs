@@ -10,8 +10,13 @@ fn documented_rights_are_sufficient_and_missing_ones_are_named() {
         return;
     }
     let page = include_str!("../../../../../docs/operations.md");
-    let line = page.lines().find(|line| line.starts_with("user locker ")).unwrap();
-    let server = Server::builder().config(&format!("{line} ~cli:*\n")).start();
+    let line = page
+        .lines()
+        .find(|line| line.starts_with("user locker "))
+        .unwrap();
+    let server = Server::builder()
+        .config(&format!("{line} ~cli:*\n"))
+        .start();
     let redlock = |words: &[&str]| {
         let mut command = subcommand(&[format!("redis://locker@{}", server.address())], words);
         command.env("REDLOCK_PASSWORD", "PASSWORD");
@@ -19,7 +24,12 @@ fn documented_rights_are_sufficient_and_missing_ones_are_named() {
     };
     let call = |words: &[&str]| Finished::of(&mut redlock(words));
     let change = |rules: &[&str]| {
-        redis::cmd("ACL").arg("SETUSER").arg("locker").arg(rules).exec(&mut server.connection()).unwrap();
+        redis::cmd("ACL")
+            .arg("SETUSER")
+            .arg("locker")
+            .arg(rules)
+            .exec(&mut server.connection())
+            .unwrap();
     };
     server.set("lock:endless", "1");
     server.set("other", "1");
@@ -43,7 +53,10 @@ fn leases_are_released_without_scripts_if_the_server_can_compare() {
     if !may_own_servers() {
         return;
     }
-    let server = Server::builder().direct().config("user locker on >PASSWORD ~* +@all -@scripting\n").start();
+    let server = Server::builder()
+        .direct()
+        .config("user locker on >PASSWORD ~* +@all -@scripting\n")
+        .start();
     let capabilities = Capabilities::detect(&server);
     let call = |line: &str| {
         let words: Vec<_> = line.split_whitespace().collect();
@@ -70,7 +83,10 @@ fn leases_are_released_without_scripts_if_the_server_can_compare() {
 
     // The rights that docs/operations.md gives for this server have no `GET`.
     let rights = ["SETUSER", "locker", "-@all", "+set", "+delifeq"];
-    redis::cmd("ACL").arg(&rights).exec(&mut server.connection()).unwrap();
+    redis::cmd("ACL")
+        .arg(&rights)
+        .exec(&mut server.connection())
+        .unwrap();
     let second = call("acquire --resource r --ttl 10m").succeeded();
     call(&format!("release --resource r --token {ticket}")).assert(69, "'get'");
     call(&format!("release --resource r --token {second}")).assert(0, "is released");

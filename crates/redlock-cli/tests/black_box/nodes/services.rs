@@ -15,7 +15,10 @@ const PAGE: &str = include_str!("../../../../../docs/servers.md");
 /// Each service is simulated by a relay that rejects the commands which the service rejects, according to its
 /// documentation or source.
 #[test]
-#[allow(clippy::needless_collect, reason = "all of them are started before the first one is waited for")]
+#[allow(
+    clippy::needless_collect,
+    reason = "all of them are started before the first one is waited for"
+)]
 fn simulated_services_match_the_documentation() {
     if !may_own_servers() {
         return;
@@ -25,14 +28,30 @@ fn simulated_services_match_the_documentation() {
         let seen = Outcome::of(&service.start(server.address()).url(), &server);
         println!("{}: {seen:#?}", service.name);
         let expected = seen.summary("expected to work", "not expected to work");
-        format!("| {} | [source]({}) | {expected} |", service.name, service.source)
+        format!(
+            "| {} | [source]({}) | {expected} |",
+            service.name, service.source
+        )
     };
     let lines: Vec<String> = thread::scope(|scope| {
-        let tries: Vec<_> = SERVICES.iter().map(|service| scope.spawn(|| try_service(service))).collect();
-        tries.into_iter().map(|tried| tried.join().unwrap()).collect()
+        let tries: Vec<_> = SERVICES
+            .iter()
+            .map(|service| scope.spawn(|| try_service(service)))
+            .collect();
+        tries
+            .into_iter()
+            .map(|tried| tried.join().unwrap())
+            .collect()
     });
-    let missing: Vec<_> = lines.into_iter().filter(|line| !PAGE.lines().any(|other| other == line)).collect();
-    assert!(missing.is_empty(), "docs/servers.md does not have:\n{}", missing.join("\n"));
+    let missing: Vec<_> = lines
+        .into_iter()
+        .filter(|line| !PAGE.lines().any(|other| other == line))
+        .collect();
+    assert!(
+        missing.is_empty(),
+        "docs/servers.md does not have:\n{}",
+        missing.join("\n")
+    );
 }
 
 /// If the tests run through a proxy, this tests the server behind the proxy.
@@ -46,27 +65,53 @@ fn the_server_under_test_matches_the_documentation() {
     // `cargo xtask test --servers` sets the name and version, such as `Redis 7.0.15`.
     let version = env::var("REDLOCK_SERVER_VERSION").unwrap_or_else(|_| "Redis".to_owned());
     let kind = version.split(' ').next().unwrap();
-    let line = PAGE.lines().find(|line| line.starts_with(&format!("| {kind} | ")));
+    let line = PAGE
+        .lines()
+        .find(|line| line.starts_with(&format!("| {kind} | ")));
     let line = line.unwrap_or_else(|| panic!("docs/servers.md has no {kind}"));
     // Advice may follow the first sentence of the cell.
-    let documented = line.split('|').nth(3).unwrap().trim().split(". ").next().unwrap();
-    assert_eq!(seen.summary("works", "does not work"), documented, "{version}: {seen:#?}");
+    let documented = line
+        .split('|')
+        .nth(3)
+        .unwrap()
+        .trim()
+        .split(". ")
+        .next()
+        .unwrap();
+    assert_eq!(
+        seen.summary("works", "does not work"),
+        documented,
+        "{version}: {seen:#?}"
+    );
 }
 
 /// Redis reports the role `slave`. Other servers have other names for it.
 #[test]
 fn check_recognises_replicas_of_other_servers() {
-    const READONLY: Refusal = Refusal::Error("READONLY You can't write against a read only replica.");
-    const WRITES: &[(Commands, Refusal)] = &[(Commands::These(&["SET", "EVAL", "EVALSHA"]), READONLY)];
-    static DRAGONFLY: Service =
-        Service { refuses: WRITES, info: &["run_id", "role:replica"], ..Service::REDIS };
-    static KEYDB: Service = Service { info: &["role:active-replica"], ..Service::REDIS };
+    const READONLY: Refusal =
+        Refusal::Error("READONLY You can't write against a read only replica.");
+    const WRITES: &[(Commands, Refusal)] =
+        &[(Commands::These(&["SET", "EVAL", "EVALSHA"]), READONLY)];
+    static DRAGONFLY: Service = Service {
+        refuses: WRITES,
+        info: &["run_id", "role:replica"],
+        ..Service::REDIS
+    };
+    static KEYDB: Service = Service {
+        info: &["role:active-replica"],
+        ..Service::REDIS
+    };
     let (nodes, _) = shared(1);
-    for (service, expected) in [(&DRAGONFLY, "is a replica"), (&KEYDB, "while it replicates another server")]
-    {
+    for (service, expected) in [
+        (&DRAGONFLY, "is a replica"),
+        (&KEYDB, "while it replicates another server"),
+    ] {
         let url = service.start(nodes[0].address()).url();
         let finished = check(&url);
-        assert!(finished.code == 2 && finished.stdout.contains(expected), "{expected}: {finished:?}");
+        assert!(
+            finished.code == 2 && finished.stdout.contains(expected),
+            "{expected}: {finished:?}"
+        );
     }
 }
 
@@ -90,18 +135,41 @@ struct Outcome {
 impl Outcome {
     /// Tries every feature at `url`. `server` is the server behind that address.
     fn of(url: &str, server: &Server) -> Self {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap();
         runtime.block_on(async {
             let key = unique("services");
             let (acquire, extend, release) = lease(url, server, &key).await;
             let lock_all = lock_all(url, &key).await;
             let fencing = fencing(url, &key).await;
             let waking = waking(url, server, &key).await;
-            let finished =
-                Finished::of(redlock().args(["check", "--ttl", "1s", "--timeout", "30s", "--node", url]));
-            let check = if finished.code < 2 { Ok(()) } else { Err(finished.stdout) };
+            let finished = Finished::of(redlock().args([
+                "check",
+                "--ttl",
+                "1s",
+                "--timeout",
+                "30s",
+                "--node",
+                url,
+            ]));
+            let check = if finished.code < 2 {
+                Ok(())
+            } else {
+                Err(finished.stdout)
+            };
             let restart_guard = restart_guard(url, server, &key).await;
-            Self { acquire, extend, release, lock_all, fencing, waking, check, restart_guard }
+            Self {
+                acquire,
+                extend,
+                release,
+                lock_all,
+                fencing,
+                waking,
+                check,
+                restart_guard,
+            }
         })
     }
 
@@ -117,7 +185,11 @@ impl Outcome {
             (&self.check, "`redlock check`"),
             (&self.restart_guard, "restart guard"),
         ];
-        let missing: Vec<_> = parts.iter().filter(|(part, _)| part.is_err()).map(|(_, name)| *name).collect();
+        let missing: Vec<_> = parts
+            .iter()
+            .filter(|(part, _)| part.is_err())
+            .map(|(_, name)| *name)
+            .collect();
         if missing.is_empty() {
             works.to_owned()
         } else {
@@ -172,10 +244,16 @@ async fn fencing(url: &str, key: &str) -> Tried {
     let mut tokens = Vec::new();
     for number in 0..2 {
         // A new key for each token, because the first lease is not released.
-        let lock = manager(url).lock(format!("{key}:{number}")).fencing(fence.as_str());
+        let lock = manager(url)
+            .lock(format!("{key}:{number}"))
+            .fencing(fence.as_str());
         tokens.push(lock.try_acquire().await.map_err(text)?.fencing_token());
     }
-    if tokens[0].is_some() && tokens[0] < tokens[1] { Ok(()) } else { Err(format!("{tokens:?}")) }
+    if tokens[0].is_some() && tokens[0] < tokens[1] {
+        Ok(())
+    } else {
+        Err(format!("{tokens:?}"))
+    }
 }
 
 async fn waking(url: &str, server: &Server, key: &str) -> Tried {
@@ -190,24 +268,43 @@ async fn waking(url: &str, server: &Server, key: &str) -> Tried {
     // A caller that is not notified retries once, at about 15 s: as late as leaves time for the reply within its 20 s.
     let (acquired, freed) = join(lock.acquire_within(ms(20_000)), free).await;
     drop(acquired.map_err(text)?);
-    if freed.elapsed() < ms(11_000) { Ok(()) } else { Err("not before the end of the pause".to_owned()) }
+    if freed.elapsed() < ms(11_000) {
+        Ok(())
+    } else {
+        Err("not before the end of the pause".to_owned())
+    }
 }
 
 /// Tests that a server that is old enough can grant a lease, and one that was just restarted cannot.
 async fn restart_guard(url: &str, server: &Server, key: &str) -> Tried {
     const GUARD: u64 = 8;
     wait_until("the server is old enough", ms(60_000), || {
-        server.info("uptime_in_seconds").is_some_and(|uptime| uptime.parse::<u64>().unwrap() > GUARD + 1)
+        server
+            .info("uptime_in_seconds")
+            .is_some_and(|uptime| uptime.parse::<u64>().unwrap() > GUARD + 1)
     });
-    let config = Config::builder().ttl(ms(6_000)).restart_guard(ms(1_000 * GUARD)).attempts(1);
+    let config = Config::builder()
+        .ttl(ms(6_000))
+        .restart_guard(ms(1_000 * GUARD))
+        .attempts(1);
     let manager = manager_with(url, config);
-    drop(manager.lock(format!("{key}:old")).try_acquire().await.map_err(text)?);
+    drop(
+        manager
+            .lock(format!("{key}:old"))
+            .try_acquire()
+            .await
+            .map_err(text)?,
+    );
     loop {
         server.restart();
         let watch = Stopwatch::start();
         let is_young = || watch.elapsed() < ms(1_000 * (GUARD - 2));
         for number in 0.. {
-            match manager.lock(format!("{key}:young:{number}")).try_acquire().await {
+            match manager
+                .lock(format!("{key}:young:{number}"))
+                .try_acquire()
+                .await
+            {
                 _ if !is_young() => break,
                 Ok(_) => return Err("a restart is not seen".to_owned()),
                 Err(error) if error.to_string().contains("in quarantine") => return Ok(()),

@@ -10,42 +10,77 @@ const OURS: &str = "0123456789abcdef0123456789abcdef01234567";
 
 fn status(urls: &[String], resource: &str, options: &[&str]) -> Finished {
     let mut command = redlock();
-    command.arg("status").args(node_options(urls)).args(unhurried(options));
+    command
+        .arg("status")
+        .args(node_options(urls))
+        .args(unhurried(options));
     command.args(["--resource", resource]).args(options);
     Finished::of(&mut command)
 }
 
 fn verdict(urls: &[String], resource: &str) -> (i32, String) {
     let finished = status(urls, resource, &[]);
-    (finished.code, finished.stdout.lines().last().unwrap_or_default().to_owned())
+    (
+        finished.code,
+        finished
+            .stdout
+            .lines()
+            .last()
+            .unwrap_or_default()
+            .to_owned(),
+    )
 }
 
 #[test]
 fn status_shows_held_free_split_and_unknown() {
     let (nodes, mut urls) = shared(3);
     let resource = unique("cli:status");
-    assert_eq!(verdict(&urls, &resource), (0, format!("{resource} is free")));
+    assert_eq!(
+        verdict(&urls, &resource),
+        (0, format!("{resource} is free"))
+    );
 
     nodes[0].set_px(&resource, OURS, ms(60_000));
-    assert_eq!(verdict(&urls, &resource), (0, format!("{resource} is free")));
+    assert_eq!(
+        verdict(&urls, &resource),
+        (0, format!("{resource} is free"))
+    );
     nodes[2].set_px(&resource, OURS, ms(50_000));
     let (code, held) = verdict(&urls, &resource);
     assert_eq!(code, 0);
     let (who, left) = held.split_once(" (for ").unwrap();
-    assert_eq!(who, format!("{resource} is locked by 01234567… at 2 of 3 nodes"));
+    assert_eq!(
+        who,
+        format!("{resource} is locked by 01234567… at 2 of 3 nodes")
+    );
     let left: f64 = left.strip_suffix(" s more)").unwrap().parse().unwrap();
     assert!(left <= 50.0, "{left}");
     let alone = verdict(&urls[..1], &resource).1;
-    assert!(alone.starts_with(&format!("{resource} is locked by 01234567… (for ")), "{alone}");
+    assert!(
+        alone.starts_with(&format!("{resource} is locked by 01234567… (for ")),
+        "{alone}"
+    );
 
     nodes[1].set_px(&resource, "another", ms(60_000));
     nodes[2].set_px(&resource, "a third", ms(60_000));
     let (code, split) = verdict(&urls, &resource);
-    assert_eq!((code, split), (0, format!("{resource} is split: no client holds a majority of the 3 nodes")));
+    assert_eq!(
+        (code, split),
+        (
+            0,
+            format!("{resource} is split: no client holds a majority of the 3 nodes")
+        )
+    );
 
     urls[1] = format!("redis://{}", unused_address());
     let (code, unknown) = verdict(&urls, &resource);
-    assert_eq!((code, unknown), (69, format!("{resource}: too few of the 3 nodes answer to tell")));
+    assert_eq!(
+        (code, unknown),
+        (
+            69,
+            format!("{resource}: too few of the 3 nodes answer to tell")
+        )
+    );
     for node in nodes {
         node.del(&resource);
     }
@@ -61,7 +96,10 @@ fn tokens_are_shortened_and_control_characters_escaped() {
     assert!(status(&urls, &resource, &["--full"]).stdout.contains(OURS));
     nodes[0].set(&resource, "\u{1b}[2J\n\u{7f}");
     let shown = status(&urls, &resource, &["--full"]).stdout;
-    assert!(shown.contains(r"\x1b[2J\n\x7f") && shown.contains("never expires"), "{shown}");
+    assert!(
+        shown.contains(r"\x1b[2J\n\x7f") && shown.contains("never expires"),
+        "{shown}"
+    );
     nodes[0].del(&resource);
 }
 
@@ -75,11 +113,23 @@ fn json_has_the_verdict_and_every_node() {
     }
     let text = status(&urls, &resource, &["--json", "--full"]).stdout;
     let view: serde_json::Value = serde_json::from_str(&text).unwrap();
-    assert_eq!((view["verdict"].as_str(), view["holder"].as_str()), (Some("held"), Some(OURS)));
-    assert_eq!((view["resource"].as_str(), view["held_at"].as_u64()), (Some(resource.as_str()), Some(2)));
-    assert!((1..=60_000).contains(&view["left_ms"].as_u64().unwrap()), "{text}");
+    assert_eq!(
+        (view["verdict"].as_str(), view["holder"].as_str()),
+        (Some("held"), Some(OURS))
+    );
+    assert_eq!(
+        (view["resource"].as_str(), view["held_at"].as_u64()),
+        (Some(resource.as_str()), Some(2))
+    );
+    assert!(
+        (1..=60_000).contains(&view["left_ms"].as_u64().unwrap()),
+        "{text}"
+    );
     assert_eq!(view["nodes"][0]["node"].as_str(), Some(nodes[0].address()));
-    assert_eq!(view["nodes"][2]["error"].as_str(), Some("connection refused"));
+    assert_eq!(
+        view["nodes"][2]["error"].as_str(),
+        Some("connection refused")
+    );
     for node in nodes {
         node.del(&resource);
     }
@@ -93,11 +143,18 @@ fn a_frozen_node_and_a_key_of_another_type_are_reported() {
     let finished = status(&urls(&nodes), "r", &["--timeout", "2s"]);
     assert_eq!(finished.code, 69, "{finished:?}");
     assert!(finished.stdout.contains("no answer in 2s"), "{finished:?}");
-    assert!(finished.stdout.contains("not a lock of redlock"), "{finished:?}");
+    assert!(
+        finished.stdout.contains("not a lock of redlock"),
+        "{finished:?}"
+    );
 }
 
 fn redis_list(node: &redlock_tests::harness::Primary, key: &str) {
-    redis::cmd("LPUSH").arg(key).arg("value").query::<i64>(&mut node.connection()).unwrap();
+    redis::cmd("LPUSH")
+        .arg(key)
+        .arg("value")
+        .query::<i64>(&mut node.connection())
+        .unwrap();
 }
 
 #[test]
@@ -105,20 +162,31 @@ fn watch_repeats_until_interrupted_or_until_the_reader_has_gone() {
     let (nodes, urls) = shared(1);
     let resource = unique("cli:watch");
     let mut command = redlock();
-    command.arg("status").args(node_options(&urls)).args(["--resource", &resource, "--json", "--watch"]);
+    command.arg("status").args(node_options(&urls)).args([
+        "--resource",
+        &resource,
+        "--json",
+        "--watch",
+    ]);
     let files = Files::new();
     let output = std::fs::File::create(files.path("output")).unwrap();
     let mut running = Running::start(command.args(["--interval", "100ms"]).stdout(output));
     let verdicts = || -> Vec<String> {
         let output = files.read("output");
         // The last line may be incomplete.
-        let lines = output.split_inclusive('\n').filter(|line| line.ends_with('\n'));
+        let lines = output
+            .split_inclusive('\n')
+            .filter(|line| line.ends_with('\n'));
         let views = lines.map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
-        views.map(|view| view["verdict"].as_str().unwrap().to_owned()).collect()
+        views
+            .map(|view| view["verdict"].as_str().unwrap().to_owned())
+            .collect()
     };
     wait_until("it is free twice", SLACK, || verdicts().len() >= 2);
     nodes[0].set_px(&resource, OURS, 2 * SLACK);
-    wait_until("it is held", SLACK, || verdicts().last().is_some_and(|verdict| verdict == "held"));
+    wait_until("it is held", SLACK, || {
+        verdicts().last().is_some_and(|verdict| verdict == "held")
+    });
     assert!(running.is_running());
     running.signal(rustix::process::Signal::INT);
     running.finish();
@@ -127,7 +195,10 @@ fn watch_repeats_until_interrupted_or_until_the_reader_has_gone() {
 
     // The reader closes the pipe.
     let mut command = redlock();
-    command.arg("status").args(node_options(&urls)).args(["--resource", &resource, "--watch"]);
+    command
+        .arg("status")
+        .args(node_options(&urls))
+        .args(["--resource", &resource, "--watch"]);
     let (reader, writer) = std::io::pipe().unwrap();
     let mut running = Running::start(command.args(["--interval", "50ms"]).stdout(writer));
     drop(command);
@@ -141,14 +212,34 @@ fn bench_prints_both_measurements_and_leaves_no_key() {
     for count in [1, 3] {
         let (nodes, urls) = shared(count);
         let mut command = redlock();
-        command.arg("bench").args(node_options(&urls)).args(["--cycles", "50"]).args(unhurried(&[]));
+        command
+            .arg("bench")
+            .args(node_options(&urls))
+            .args(["--cycles", "50"])
+            .args(unhurried(&[]));
         let finished = Finished::of(&mut command);
         assert_eq!((finished.code, finished.stderr.as_str()), (0, ""));
-        for word in ["50 cycles", "acquire", "release", "bare commands", "ratio", "p50", "p99", "per second"]
-        {
-            assert!(finished.stdout.contains(word), "{word}: {}", finished.stdout);
+        for word in [
+            "50 cycles",
+            "acquire",
+            "release",
+            "bare commands",
+            "ratio",
+            "p50",
+            "p99",
+            "per second",
+        ] {
+            assert!(
+                finished.stdout.contains(word),
+                "{word}: {}",
+                finished.stdout
+            );
         }
-        assert!(nodes.iter().all(|node| node.keys_matching("redlock-bench:*").is_empty()));
+        assert!(
+            nodes
+                .iter()
+                .all(|node| node.keys_matching("redlock-bench:*").is_empty())
+        );
     }
 }
 
@@ -157,10 +248,23 @@ fn bench_without_a_quorum_exits_with_69() {
     let (_, mut urls) = shared(1);
     urls.extend((0..2).map(|_| format!("redis://{}", unused_address())));
     let mut command = redlock();
-    let finished = Finished::of(command.arg("bench").args(node_options(&urls)).args(unhurried(&[])));
+    let finished = Finished::of(
+        command
+            .arg("bench")
+            .args(node_options(&urls))
+            .args(unhurried(&[])),
+    );
     assert_eq!(finished.code, 69, "{finished:?}");
-    assert!(finished.stderr.contains("1 of 3 nodes can be reached; 2 are needed: Redis at "), "{finished:?}");
-    assert!(finished.stderr.contains("connection refused; check"), "{finished:?}");
+    assert!(
+        finished
+            .stderr
+            .contains("1 of 3 nodes can be reached; 2 are needed: Redis at "),
+        "{finished:?}"
+    );
+    assert!(
+        finished.stderr.contains("connection refused; check"),
+        "{finished:?}"
+    );
 }
 
 #[test]
@@ -170,12 +274,17 @@ fn several_resources_are_shown_one_after_the_other() {
     let words = ["status", "--resource", &held, "--resource", &free];
     let text = call(&urls, &words).succeeded();
     assert!(
-        text.starts_with(&format!("{held} is locked")) && text.ends_with(&format!("\n{free} is free\n")),
+        text.starts_with(&format!("{held} is locked"))
+            && text.ends_with(&format!("\n{free} is free\n")),
         "{text}"
     );
     let json = call(&urls, &[&words[..], &["--json"]].concat()).succeeded();
-    let verdict = |line| serde_json::from_str::<serde_json::Value>(line).unwrap()["verdict"].clone();
-    assert_eq!(json.lines().map(verdict).collect::<Vec<_>>(), ["held", "free"]);
+    let verdict =
+        |line| serde_json::from_str::<serde_json::Value>(line).unwrap()["verdict"].clone();
+    assert_eq!(
+        json.lines().map(verdict).collect::<Vec<_>>(),
+        ["held", "free"]
+    );
     call(&[format!("redis://{}", unused_address())], &words).assert(69, &free);
     nodes[0].del(&held);
 }

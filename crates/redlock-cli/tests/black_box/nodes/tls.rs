@@ -14,7 +14,10 @@ const ALL: &str = "--tls-ca ca --tls-cert cert --tls-key key";
 /// Returns a function that makes a command from a URL, options and a subcommand. It runs in a folder with certificates.
 fn client(authority: &Authority) -> impl Fn(&str, &str, &[&str]) -> Command + use<> {
     let (files, own) = (Files::new(), authority.identity("locker"));
-    let pasted = format!("\u{feff}{}", authority.certificate().replace('\n', "\r\n  "));
+    let pasted = format!(
+        "\u{feff}{}",
+        authority.certificate().replace('\n', "\r\n  ")
+    );
     for (name, text) in [
         ("ca", pasted),
         ("cert", own.certificate),
@@ -25,9 +28,15 @@ fn client(authority: &Authority) -> impl Fn(&str, &str, &[&str]) -> Command + us
     }
     move |url, options, words| {
         let options: Vec<_> = options.split_whitespace().collect();
-        let mut command = subcommand(&[url.to_owned()], &[&words[..1], &options, &words[1..]].concat());
+        let mut command = subcommand(
+            &[url.to_owned()],
+            &[&words[..1], &options, &words[1..]].concat(),
+        );
         // The system's authorities are many, and are read for each connection.
-        command.current_dir(&files).env("SSL_CERT_FILE", "cert").env_remove("SSL_CERT_DIR");
+        command
+            .current_dir(&files)
+            .env("SSL_CERT_FILE", "cert")
+            .env_remove("SSL_CERT_DIR");
         command
     }
 }
@@ -38,25 +47,60 @@ fn redis_with_client_certificates() {
         return;
     }
     let authority = Authority::new();
-    let (server, redlock) =
-        (TlsServer::start(&authority, &authority.identity("127.0.0.1"), true), client(&authority));
+    let (server, redlock) = (
+        TlsServer::start(&authority, &authority.identity("127.0.0.1"), true),
+        client(&authority),
+    );
     let url = server.url();
     find_and_end_a_stuck_job(|words| redlock(&url, ALL, words));
 
     let plain = url.replace("rediss", "redis");
-    for words in [&["run", "--resource", "r", "--", "true"][..], &["status", "--resource", "r"]] {
+    for words in [
+        &["run", "--resource", "r", "--", "true"][..],
+        &["status", "--resource", "r"],
+    ] {
         for (url, options, code, advice) in [
             (&url, "", 69, "with --tls-ca"),
             (&url, "--tls-ca ca", 69, "--tls-cert and --tls-key"),
-            (&url.replace("127.0.0.1", "localhost"), ALL, 69, "subjectAltName"),
-            (&format!("{url}#insecure"), "", 69, "#insecure is not supported"),
+            (
+                &url.replace("127.0.0.1", "localhost"),
+                ALL,
+                69,
+                "subjectAltName",
+            ),
+            (
+                &format!("{url}#insecure"),
+                "",
+                69,
+                "#insecure is not supported",
+            ),
             (&plain, "", 69, "connection lost"),
-            (&format!("rediss://{}", server.server.address()), "--timeout 200ms", 69, "connecti"),
+            (
+                &format!("rediss://{}", server.server.address()),
+                "--timeout 200ms",
+                69,
+                "connecti",
+            ),
             (&plain, ALL, 64, "need URLs with TLS"),
-            (&url, "--tls-ca missing", 64, "--tls-ca missing: No such file"),
+            (
+                &url,
+                "--tls-ca missing",
+                64,
+                "--tls-ca missing: No such file",
+            ),
             (&url, "--tls-ca key", 64, "must have a certificate"),
-            (&url, "--tls-cert cert --tls-key cert", 64, "must have a private key"),
-            (&url, "--tls-cert cert --tls-key other-key", 64, "not the key of --tls-cert"),
+            (
+                &url,
+                "--tls-cert cert --tls-key cert",
+                64,
+                "must have a private key",
+            ),
+            (
+                &url,
+                "--tls-cert cert --tls-key other-key",
+                64,
+                "not the key of --tls-cert",
+            ),
         ] {
             Finished::of(&mut redlock(url, options, words)).assert(code, advice);
         }
@@ -71,14 +115,17 @@ fn check_finds_out_whether_the_port_speaks_tls_and_sends_no_password_for_that() 
         return;
     }
     let authority = Authority::new();
-    let (server, redlock) =
-        (TlsServer::start(&authority, &authority.identity("127.0.0.1"), false), client(&authority));
+    let (server, redlock) = (
+        TlsServer::start(&authority, &authority.identity("127.0.0.1"), false),
+        client(&authority),
+    );
     let check = |url: &str, options| {
         Finished::of(redlock(url, options, &["check"]).env("REDLOCK_PASSWORD", "sesame"))
     };
     let plain = format!("redis://{}", server.address());
     check(&plain, "").assert(2, "this port speaks TLS: write rediss");
-    Finished::of(&mut redlock(&plain, "", &["check"])).assert(2, "this port speaks TLS: write rediss");
+    Finished::of(&mut redlock(&plain, "", &["check"]))
+        .assert(2, "this port speaks TLS: write rediss");
     let not_tls = format!("rediss://{}", server.server.address());
     check(&not_tls, "--tls-ca ca --timeout 6s").assert(2, "this port speaks no TLS");
     assert_eq!(server.server.command_calls("auth"), 0);
@@ -92,9 +139,15 @@ fn cluster_whose_members_announce_addresses() {
     let authority = Authority::new();
     let (cluster, redlock) = (TlsCluster::start(&authority), client(&authority));
     find_and_end_a_stuck_job(|words| redlock(&cluster.url(), ALL, words));
-    cluster.primary.set_identity(&authority.identity("other.example"));
-    Finished::of(&mut redlock(&cluster.url(), ALL, &["run", "--resource", "r", "--", "true"]))
-        .assert(69, "also allowed: primary.example, localhost");
+    cluster
+        .primary
+        .set_identity(&authority.identity("other.example"));
+    Finished::of(&mut redlock(
+        &cluster.url(),
+        ALL,
+        &["run", "--resource", "r", "--", "true"],
+    ))
+    .assert(69, "also allowed: primary.example, localhost");
 }
 
 #[test]
@@ -111,14 +164,25 @@ fn run_follows_files_that_are_replaced() {
     write("key", &first.key);
     let run = format!("run {ALL} -v --resource r --ttl 10m --renew 100ms -- sh -c");
     let mut command = subcommand(&[server.url()], &run.split(' ').collect::<Vec<_>>());
-    command.arg("echo >runs; while [ ! -e go ]; do sleep 0.05; done").current_dir(&files);
-    let mut running = Running::start(command.env("SSL_CERT_FILE", "/dev/null").env_remove("SSL_CERT_DIR"));
+    command
+        .arg("echo >runs; while [ ! -e go ]; do sleep 0.05; done")
+        .current_dir(&files);
+    let mut running = Running::start(
+        command
+            .env("SSL_CERT_FILE", "/dev/null")
+            .env_remove("SSL_CERT_DIR"),
+    );
     files.await_line("runs");
     let mut admin = server.server.connection();
     let mut renews_on_a_new_connection = |what: &str| {
-        cmd("CLIENT").arg(&["KILL", "TYPE", "normal"]).exec(&mut admin).unwrap();
+        cmd("CLIENT")
+            .arg(&["KILL", "TYPE", "normal"])
+            .exec(&mut admin)
+            .unwrap();
         cmd("PEXPIRE").arg(("r", 300_000)).exec(&mut admin).unwrap();
-        wait_until(what, HANG_LIMIT, || cmd("PTTL").arg("r").query::<i64>(&mut admin).unwrap() > 300_000);
+        wait_until(what, HANG_LIMIT, || {
+            cmd("PTTL").arg("r").query::<i64>(&mut admin).unwrap() > 300_000
+        });
     };
 
     write("ca", "");
@@ -137,8 +201,19 @@ fn run_follows_files_that_are_replaced() {
 
     write("go", "");
     let finished = running.finish();
-    assert_eq!((finished.code, server.server.get("r")), (0, None), "{finished:?}");
-    assert_eq!(finished.stderr.matches("using the previous certificates").count(), 1, "{finished:?}");
+    assert_eq!(
+        (finished.code, server.server.get("r")),
+        (0, None),
+        "{finished:?}"
+    );
+    assert_eq!(
+        finished
+            .stderr
+            .matches("using the previous certificates")
+            .count(),
+        1,
+        "{finished:?}"
+    );
 }
 
 #[test]
@@ -147,7 +222,9 @@ fn etcd_with_client_certificates() {
     let authority = Authority::new();
     let (own, redlock) = (authority.identity("127.0.0.1"), client(&authority));
     let servers = redlock_tests::harness::EtcdCluster::builder();
-    let servers = servers.tls(&authority.certificate(), &own.certificate, &own.key).start(1);
+    let servers = servers
+        .tls(&authority.certificate(), &own.certificate, &own.key)
+        .start(1);
     let url = servers.urls()[0].replace("https", "etcds");
     find_and_end_a_stuck_job(|words| redlock(&url, ALL, words));
     Finished::of(&mut redlock(&url, "", &["list"])).assert(64, "needs --tls-ca");

@@ -13,7 +13,19 @@ use crate::support::{Files, Finished, Running, run_script, subcommand};
 /// Each subcommand that asks a node about the resource `a`, and its exit code if that fails.
 const ALL: [(&[&str], i32); 7] = [
     (&["run", "--resource", "a", "--", "true"], 69),
-    (&["run", "--resource", "a", "--wait", "1500ms", "-v", "--", "true"], 69),
+    (
+        &[
+            "run",
+            "--resource",
+            "a",
+            "--wait",
+            "1500ms",
+            "-v",
+            "--",
+            "true",
+        ],
+        69,
+    ),
     (&["acquire", "--resource", "a", "--ttl", "10m"], 69),
     (&["status", "--resource", "a"], 69),
     (&["release", "--force", "--resource", "a"], 69),
@@ -24,8 +36,10 @@ const ALL: [(&[&str], i32); 7] = [
 /// Runs [`ALL`] at the same time, and returns what each has printed.
 fn outputs(url: &str, timeout: &str, password: &str) -> Vec<String> {
     let running = ALL.map(|(words, code)| {
-        let mut command =
-            subcommand(&[url.to_owned()], &[&words[..1], &["--timeout", timeout], &words[1..]].concat());
+        let mut command = subcommand(
+            &[url.to_owned()],
+            &[&words[..1], &["--timeout", timeout], &words[1..]].concat(),
+        );
         if !password.is_empty() {
             command.env("REDLOCK_PASSWORD", password);
         }
@@ -45,7 +59,8 @@ fn all_name(url: &str, silent: &str) {
         assert!(output.contains(silent), "{silent}: {output}");
         let named_server = url.rsplit_once(':').unwrap().1.split('/').next().unwrap();
         assert!(
-            !output.contains("firewall") && !output.contains(&format!("{named_server} does not answer")),
+            !output.contains("firewall")
+                && !output.contains(&format!("{named_server} does not answer")),
             "{output}"
         );
     }
@@ -58,15 +73,22 @@ fn a_silent_primary_is_named_in_place_of_its_sentinel() {
     }
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = silent.local_addr().unwrap().port();
-    let config =
-        format!("sentinel monitor m 127.0.0.1 {port} 1\nsentinel down-after-milliseconds m 600000\n");
+    let config = format!(
+        "sentinel monitor m 127.0.0.1 {port} 1\nsentinel down-after-milliseconds m 600000\n"
+    );
     let sentinel = Server::builder().sentinel().config(&config).start();
     let url = format!("redis+sentinel://{}/m", sentinel.address());
-    all_name(&url, &format!("the sentinels name the primary 127.0.0.1:{port}"));
+    all_name(
+        &url,
+        &format!("the sentinels name the primary 127.0.0.1:{port}"),
+    );
 
     sentinel.freeze();
     for output in outputs(&url, "300ms", "") {
-        assert!(output.contains(sentinel.address()) && !output.contains("primary"), "{output}");
+        assert!(
+            output.contains(sentinel.address()) && !output.contains("primary"),
+            "{output}"
+        );
     }
 }
 
@@ -83,11 +105,17 @@ fn a_silent_shard_is_named_in_place_of_the_member_in_the_url() {
     owner.config_set("cluster-announce-port", &port.to_string());
     for shard in cluster.shards() {
         wait_until("the address is known", HANG_LIMIT, || {
-            let nodes: String = cmd("CLUSTER").arg("NODES").query(&mut shard.connection()).unwrap();
+            let nodes: String = cmd("CLUSTER")
+                .arg("NODES")
+                .query(&mut shard.connection())
+                .unwrap();
             nodes.contains(&format!(":{port}@"))
         });
     }
-    all_name(&format!("redis+cluster://{}", member.address()), &format!("shard 127.0.0.1:{port}"));
+    all_name(
+        &format!("redis+cluster://{}", member.address()),
+        &format!("shard 127.0.0.1:{port}"),
+    );
 }
 
 #[test]
@@ -97,15 +125,28 @@ fn maxclients_is_named_with_its_remedy() {
             return;
         }
         let builder = Server::builder().direct();
-        let server = if password.is_empty() { builder } else { builder.password(password) }.start();
+        let server = if password.is_empty() {
+            builder
+        } else {
+            builder.password(password)
+        }
+        .start();
         let mut only_client = server.connection();
-        cmd("CONFIG").arg(&["SET", "maxclients", "1"]).exec(&mut only_client).unwrap();
+        cmd("CONFIG")
+            .arg(&["SET", "maxclients", "1"])
+            .exec(&mut only_client)
+            .unwrap();
         for output in outputs(&format!("redis://{}", server.address()), "60s", password) {
             assert!(
                 output.contains("max number of clients") && output.contains("raise maxclients"),
                 "{output}"
             );
-            assert!(!["TLS", "password", "firewall"].iter().any(|word| output.contains(word)), "{output}");
+            assert!(
+                !["TLS", "password", "firewall"]
+                    .iter()
+                    .any(|word| output.contains(word)),
+                "{output}"
+            );
         }
     }
 }
@@ -115,7 +156,10 @@ fn silence_gets_no_advice() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = silent.local_addr().unwrap().to_string();
     for output in outputs(&format!("redis://{address}"), "200ms", "") {
-        assert!(output.contains(&address) && !output.contains("check that"), "{output}");
+        assert!(
+            output.contains(&address) && !output.contains("check that"),
+            "{output}"
+        );
     }
 }
 
@@ -129,7 +173,12 @@ fn a_missing_replica_is_named_also_with_a_short_timeout() {
     let mut named = 0;
     wait_until("five runs have connected in time", HANG_LIMIT, || {
         let options = ["--replicas", "1", "--timeout", "100ms"];
-        let finished = Finished::of(&mut run_script(&[server.url()], &format!("r{named}"), &options, "true"));
+        let finished = Finished::of(&mut run_script(
+            &[server.url()],
+            &format!("r{named}"),
+            &options,
+            "true",
+        ));
         if finished.code != 75 && !finished.stderr.contains("still connecting") {
             finished.assert(69, "replicas");
             named += 1;
@@ -147,10 +196,29 @@ fn a_release_that_succeeds_after_a_failover_is_not_reported() {
         let (deployment, files) = (SentinelDeployment::start(), Files::new());
         let new = &deployment.servers()[1];
         let script = format!("while [ ! -e {} ]; do sleep 0.01; done", files.text("go"));
-        let options =
-            [span, &["--ttl", "10m", "--timeout", "400ms", "--wait", "1m", "--label", "x"]].concat();
-        let mut job = Running::start(&mut run_script(&[deployment.url()], "job", &options, &script));
-        wait_until("the replica has the key", HANG_LIMIT, || new.get("job").is_some());
+        let options = [
+            span,
+            &[
+                "--ttl",
+                "10m",
+                "--timeout",
+                "400ms",
+                "--wait",
+                "1m",
+                "--label",
+                "x",
+            ],
+        ]
+        .concat();
+        let mut job = Running::start(&mut run_script(
+            &[deployment.url()],
+            "job",
+            &options,
+            &script,
+        ));
+        wait_until("the replica has the key", HANG_LIMIT, || {
+            new.get("job").is_some()
+        });
         deployment.begin_failover(0);
         fs::write(files.path("go"), "").unwrap();
         let finished = job.finish();

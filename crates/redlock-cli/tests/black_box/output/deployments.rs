@@ -53,7 +53,11 @@ const TABLE: [(Trouble, CauseKind, &str); 9] = [
     ),
     (Trouble::Busy, CauseKind::Server, "SCRIPT KILL"),
     (Trouble::Frozen, CauseKind::Timeout, ""),
-    (Trouble::Killed, CauseKind::Unreachable, "check that the server runs"),
+    (
+        Trouble::Killed,
+        CauseKind::Unreachable,
+        "check that the server runs",
+    ),
 ];
 
 #[test]
@@ -68,14 +72,26 @@ fn same_trouble_has_the_same_kind_and_advice_on_each_deployment() {
     );
     let sentinel = Server::builder().sentinel().config(&config).start();
     for server in cluster.shards().iter().chain([&primary]) {
-        send(&mut server.connection(), "ACL SETUSER locker on >sesame ~* +@all");
+        send(
+            &mut server.connection(),
+            "ACL SETUSER locker on >sesame ~* +@all",
+        );
         server.config_set("cluster-node-timeout", "600000");
     }
     let [shard, other] = ["a", "b"].map(|key| &cluster.shards()[cluster.shard_of(key)]);
     let url = |scheme, server: &Server| format!("{scheme}://locker:sesame@{}", server.address());
     let deployments = [
-        (&primary, [url("redis", &primary), url("redis+sentinel", &sentinel) + "/m"]),
-        (shard, [url("redis+cluster", other), url("redis+cluster", shard)]),
+        (
+            &primary,
+            [
+                url("redis", &primary),
+                url("redis+sentinel", &sentinel) + "/m",
+            ],
+        ),
+        (
+            shard,
+            [url("redis+cluster", other), url("redis+cluster", shard)],
+        ),
     ];
     for (trouble, kind, advice) in TABLE {
         let mut remedies = Vec::new();
@@ -87,10 +103,20 @@ fn same_trouble_has_the_same_kind_and_advice_on_each_deployment() {
                     } else {
                         url.clone()
                     };
-                    let (cause, printed) = fail(url, if trouble == Trouble::Frozen { 300 } else { 60_000 });
+                    let (cause, printed) = fail(
+                        url,
+                        if trouble == Trouble::Frozen {
+                            300
+                        } else {
+                            60_000
+                        },
+                    );
                     assert_eq!(cause.kind(), kind, "{trouble:?}, {url}: {cause}");
                     let has_advice = printed.contains(';') || printed.contains("remedy");
-                    assert!(printed.contains(advice) && has_advice != advice.is_empty(), "{url}: {printed}");
+                    assert!(
+                        printed.contains(advice) && has_advice != advice.is_empty(),
+                        "{url}: {printed}"
+                    );
                     remedies.push(remedy(&cause));
                 }
             });
@@ -108,16 +134,22 @@ impl Trouble {
                 check();
                 send(&mut admin, end);
             }
-            Self::NoPassword => Self::Command("ACL SETUSER default >sesame", "ACL SETUSER default nopass")
-                .during(server, check),
+            Self::NoPassword => {
+                Self::Command("ACL SETUSER default >sesame", "ACL SETUSER default nopass")
+                    .during(server, check)
+            }
             Self::Busy => {
                 send(&mut admin, "CONFIG SET lua-time-limit 1");
                 let mut script = TcpStream::connect(server.address()).unwrap();
                 script.write_all(b"EVAL 'while true do end' 0\r\n").unwrap();
-                wait_until("the script runs", HANG_LIMIT, || cmd("PING").exec(&mut admin).is_err());
+                wait_until("the script runs", HANG_LIMIT, || {
+                    cmd("PING").exec(&mut admin).is_err()
+                });
                 check();
                 send(&mut admin, "SCRIPT KILL");
-                wait_until("the script has ended", HANG_LIMIT, || cmd("PING").exec(&mut admin).is_ok());
+                wait_until("the script has ended", HANG_LIMIT, || {
+                    cmd("PING").exec(&mut admin).is_ok()
+                });
             }
             Self::Frozen => {
                 server.freeze();
@@ -134,18 +166,38 @@ impl Trouble {
 
 /// Returns the cause for which the library does not acquire the resource `a`, and what the program prints.
 fn fail(url: &str, timeout_ms: u64) -> (Cause, String) {
-    let config =
-        Config::builder().operation_timeout(Duration::from_millis(timeout_ms)).ttl(Duration::from_secs(600));
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let acquire = async { Manager::single(url, config.build()?)?.lock("a").try_acquire().await };
-    let Err(Error::NotAcquired(failure)) = runtime.block_on(acquire) else { panic!("{url} has no trouble") };
+    let config = Config::builder()
+        .operation_timeout(Duration::from_millis(timeout_ms))
+        .ttl(Duration::from_secs(600));
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
+    let acquire = async {
+        Manager::single(url, config.build()?)?
+            .lock("a")
+            .try_acquire()
+            .await
+    };
+    let Err(Error::NotAcquired(failure)) = runtime.block_on(acquire) else {
+        panic!("{url} has no trouble")
+    };
     let cause = match &failure.quorum.nodes[0].outcome {
         Outcome::Fault(fault) => fault.cause().clone(),
         Outcome::Silent { .. } => Cause::new(CauseKind::Timeout),
         other => panic!("{url}: {other:?}"),
     };
-    let words =
-        ["run", "--resource", "a", "--ttl", "10m", "--timeout", &format!("{timeout_ms}ms"), "--", "true"];
+    let words = [
+        "run",
+        "--resource",
+        "a",
+        "--ttl",
+        "10m",
+        "--timeout",
+        &format!("{timeout_ms}ms"),
+        "--",
+        "true",
+    ];
     let finished = Finished::of(subcommand(&[], &words).env("REDLOCK_NODES", url));
     assert_eq!(finished.code, 69, "{finished:?}");
     (cause, finished.stderr)

@@ -9,7 +9,10 @@ fn every_shell_has_completions() {
         assert_eq!((finished.code, finished.stderr.as_str()), (0, ""));
         assert!(finished.stdout.contains("on-lost"), "{shell}");
     }
-    assert_eq!(Finished::of(redlock().args(["completions", "tcsh"])).code, 64);
+    assert_eq!(
+        Finished::of(redlock().args(["completions", "tcsh"])).code,
+        64
+    );
 }
 
 #[test]
@@ -21,12 +24,23 @@ fn every_subcommand_has_a_manual_page() {
         page.stdout
     );
     let help = Finished::of(redlock().arg("--help")).succeeded();
-    for subcommand in "run acquire list check status release fence queue bench completions man".split(' ') {
+    for subcommand in
+        "run acquire list check status release fence queue bench completions man".split(' ')
+    {
         assert!(help.contains(&format!("\n  {subcommand}  ")), "{help}");
         let page = Finished::of(redlock().args(["man", subcommand])).succeeded();
-        assert!(page.contains(&format!(".TH redlock-{subcommand} 1")), "{page}");
-        assert!(page.contains("EXIT CODES") || ["completions", "man"].contains(&subcommand), "{page}");
-        assert!(!page.contains("\n  "), "`man` would wrap these columns: {page}");
+        assert!(
+            page.contains(&format!(".TH redlock-{subcommand} 1")),
+            "{page}"
+        );
+        assert!(
+            page.contains("EXIT CODES") || ["completions", "man"].contains(&subcommand),
+            "{page}"
+        );
+        assert!(
+            !page.contains("\n  "),
+            "`man` would wrap these columns: {page}"
+        );
     }
     assert_eq!(Finished::of(redlock().args(["man", "walk"])).code, 64);
 }
@@ -34,13 +48,19 @@ fn every_subcommand_has_a_manual_page() {
 #[test]
 fn manual_page_has_a_list_of_exit_codes() {
     let page = Finished::of(redlock().args(["man", "run"])).succeeded();
-    assert!(page.contains("\n.SH EXIT CODES\n") && page.contains("\n.TP\n\\fB75\\fR\n"), "{page}");
+    assert!(
+        page.contains("\n.SH EXIT CODES\n") && page.contains("\n.TP\n\\fB75\\fR\n"),
+        "{page}"
+    );
 }
 
 #[test]
 fn version_names_the_features() {
     let version = Finished::of(redlock().arg("--version")).succeeded();
-    assert!(version.starts_with(concat!("redlock ", env!("CARGO_PKG_VERSION"), " (")), "{version}");
+    assert!(
+        version.starts_with(concat!("redlock ", env!("CARGO_PKG_VERSION"), " (")),
+        "{version}"
+    );
     let features = version.split_once("features: ").unwrap().1;
     assert_eq!(
         ["etcd", "tls"].map(|it| features.contains(it)),
@@ -51,13 +71,24 @@ fn version_names_the_features() {
 #[test]
 fn help_says_why_a_scheduled_job_did_not_run() {
     let help = |words: &[&str]| {
-        Finished::of(redlock().args(words)).succeeded().split_whitespace().collect::<Vec<_>>().join(" ")
+        Finished::of(redlock().args(words))
+            .succeeded()
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ")
     };
     let (program, run) = (help(&["--help"]), help(&["run", "--help"]));
-    for words in
-        ["Why did a scheduled job not run?", "overruns", "redlock status", "--max-hold", "redlock check"]
-    {
+    for words in [
+        "Why did a scheduled job not run?",
+        "overruns",
+        "redlock status",
+        "--max-hold",
+        "redlock check",
+    ] {
         assert!(program.contains(words), "{words}: {program}");
     }
-    assert!(run.contains("well below the interval") && run.contains("--max-hold 2h"), "{run}");
+    assert!(
+        run.contains("well below the interval") && run.contains("--max-hold 2h"),
+        "{run}"
+    );
 }

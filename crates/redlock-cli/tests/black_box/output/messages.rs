@@ -1,10 +1,13 @@
 //! Tests of messages: who holds the resource, which node does not reply, and what to do. Text from outside must be
 //! escaped.
 
-use redlock_tests::harness::{FakeReply, FakeServer, own_servers, unique, unused_address, wait_until};
+use redlock_tests::harness::{
+    FakeReply, FakeServer, own_servers, unique, unused_address, wait_until,
+};
 
 use crate::support::{
-    Files, Finished, Running, SLACK, is_anywhere, ms, node_options, redlock, run, run_script, shared, urls,
+    Files, Finished, Running, SLACK, is_anywhere, ms, node_options, redlock, run, run_script,
+    shared, urls,
 };
 
 #[test]
@@ -29,8 +32,7 @@ fn a_locked_resource_is_reported_with_its_remaining_time() {
 #[test]
 fn without_permission_for_get_the_remaining_time_is_missing() {
     let Some(nodes) = own_servers(1) else { return };
-    let user =
-        "ACL SETUSER locker on >sesame ~* &* +set +eval +evalsha +script +del +pexpire +info +subscribe";
+    let user = "ACL SETUSER locker on >sesame ~* &* +set +eval +evalsha +script +del +pexpire +info +subscribe";
     let mut words = user.split(' ');
     redis::cmd(words.next().unwrap())
         .arg(words.collect::<Vec<_>>())
@@ -38,10 +40,18 @@ fn without_permission_for_get_the_remaining_time_is_missing() {
         .unwrap();
     nodes[0].set_px("r", "another", ms(60_000));
     let urls = [format!("redis://locker@{}", nodes[0].address())];
-    let finished =
-        Finished::of(run(&urls, "r", &["--verbose"]).arg("true").env("REDLOCK_PASSWORD", "sesame"));
+    let finished = Finished::of(
+        run(&urls, "r", &["--verbose"])
+            .arg("true")
+            .env("REDLOCK_PASSWORD", "sesame"),
+    );
     assert_eq!(finished.code, 75, "{finished:?}");
-    assert!(finished.stderr.contains("redlock: r is locked by another client\n"), "{finished:?}");
+    assert!(
+        finished
+            .stderr
+            .contains("redlock: r is locked by another client\n"),
+        "{finished:?}"
+    );
 }
 
 #[test]
@@ -49,11 +59,14 @@ fn a_key_that_never_expires_is_always_reported() {
     let (nodes, urls) = shared(3);
     for count in [1, 3] {
         let (resource, files) = (unique("cli:endless"), Files::new());
-        nodes[..count].iter().for_each(|node| node.set(&resource, "1"));
+        nodes[..count]
+            .iter()
+            .for_each(|node| node.set(&resource, "1"));
         let once = Finished::of(run(&urls[..count], &resource, &[]).arg("true"));
         assert_eq!(once.code, 75, "{once:?}");
         assert!(
-            once.stderr.contains(&format!("{resource} is locked by a key that never expires")),
+            once.stderr
+                .contains(&format!("{resource} is locked by a key that never expires")),
             "{once:?}"
         );
 
@@ -62,9 +75,13 @@ fn a_key_that_never_expires_is_always_reported() {
         let mut command = run(&urls[..count], &resource, &["--wait", "forever"]);
         let mut waiting = Running::start(command.arg("true").stderr(log));
         wait_until("it is said", SLACK, || {
-            files.read("log").contains("is locked by a key that never expires")
+            files
+                .read("log")
+                .contains("is locked by a key that never expires")
         });
-        nodes[..count].iter().for_each(|node| assert!(node.del(&resource)));
+        nodes[..count]
+            .iter()
+            .for_each(|node| assert!(node.del(&resource)));
         assert_eq!(waiting.finish().code, 0);
     }
 }
@@ -73,24 +90,44 @@ fn a_key_that_never_expires_is_always_reported() {
 fn a_key_of_another_type_counts_as_taken() {
     let (nodes, urls) = shared(1);
     let resource = unique("cli:foreign");
-    for (write, value) in [("HSET", &["field", "1"][..]), ("LPUSH", &["1"]), ("SADD", &["1"])] {
-        redis::cmd(write).arg(&resource).arg(value).exec(&mut nodes[0].connection()).unwrap();
+    for (write, value) in [
+        ("HSET", &["field", "1"][..]),
+        ("LPUSH", &["1"]),
+        ("SADD", &["1"]),
+    ] {
+        redis::cmd(write)
+            .arg(&resource)
+            .arg(value)
+            .exec(&mut nodes[0].connection())
+            .unwrap();
         let status = |options: &[&str]| {
             let mut command = redlock();
-            command.arg("status").args(node_options(&urls)).args(["--resource", &resource]).args(options);
+            command
+                .arg("status")
+                .args(node_options(&urls))
+                .args(["--resource", &resource])
+                .args(options);
             Finished::of(&mut command)
         };
         let text = status(&[]);
-        let expected =
-            format!("{resource} is locked by something that is not a lock of redlock (never expires)\n");
+        let expected = format!(
+            "{resource} is locked by something that is not a lock of redlock (never expires)\n"
+        );
         assert_eq!((text.code, text.stdout), (0, expected), "{write}");
-        let view: serde_json::Value = serde_json::from_str(&status(&["--json", "--full"]).stdout).unwrap();
+        let view: serde_json::Value =
+            serde_json::from_str(&status(&["--json", "--full"]).stdout).unwrap();
         assert_eq!(view["verdict"], "held", "{view}");
-        assert!(view["holder"].is_string() && view["nodes"][0]["holder"].is_string(), "{view}");
+        assert!(
+            view["holder"].is_string() && view["nodes"][0]["holder"].is_string(),
+            "{view}"
+        );
 
         let refused = Finished::of(run(&urls, &resource, &[]).arg("true"));
         assert_eq!(refused.code, 75, "{refused:?}");
-        assert!(refused.stderr.contains("that is not a lock of redlock"), "{refused:?}");
+        assert!(
+            refused.stderr.contains("that is not a lock of redlock"),
+            "{refused:?}"
+        );
         nodes[0].del(&resource);
     }
 }
@@ -137,7 +174,10 @@ fn a_standby_reports_an_outage_once() {
     let log = std::fs::File::create(files.path("log")).unwrap();
     let mut command = run(&urls(&nodes), "r", &["--wait", "forever"]);
     let mut waiting = Running::start(command.arg("true").stderr(log));
-    let line = format!("redlock: still waiting for r: Redis at {} does not answer: ", nodes[0].address());
+    let line = format!(
+        "redlock: still waiting for r: Redis at {} does not answer: ",
+        nodes[0].address()
+    );
     wait_until("it is said", SLACK, || files.read("log").starts_with(&line));
     nodes[0].restart();
     assert_eq!(waiting.finish().code, 0);
@@ -153,29 +193,69 @@ fn control_characters_in_names_are_escaped() {
     let resource = unique(ODD);
     let check = |finished: &Finished| {
         let all = format!("{}{}", finished.stdout, finished.stderr);
-        assert!(all.contains(r"\x1b[2J\nredlock: all is well"), "{finished:?}");
-        assert!(!all.contains(['\u{1b}', '\u{202e}']) && !all.contains("\nredlock: all"), "{finished:?}");
+        assert!(
+            all.contains(r"\x1b[2J\nredlock: all is well"),
+            "{finished:?}"
+        );
+        assert!(
+            !all.contains(['\u{1b}', '\u{202e}']) && !all.contains("\nredlock: all"),
+            "{finished:?}"
+        );
     };
-    check(&Finished::of(run(&urls, &resource, &["--verbose"]).arg("true")));
+    check(&Finished::of(
+        run(&urls, &resource, &["--verbose"]).arg("true"),
+    ));
     nodes[0].set_px(&resource, ODD, ms(60_000));
-    check(&Finished::of(run(&urls, &resource, &["--verbose"]).arg("true")));
-    check(&Finished::of(run(&urls, &resource, &["--verbose", "--wait", "600ms"]).arg("true")));
-    let status = Finished::of(redlock().args(["status", "--node", &urls[0], "--resource", &resource]));
+    check(&Finished::of(
+        run(&urls, &resource, &["--verbose"]).arg("true"),
+    ));
+    check(&Finished::of(
+        run(&urls, &resource, &["--verbose", "--wait", "600ms"]).arg("true"),
+    ));
+    let status =
+        Finished::of(redlock().args(["status", "--node", &urls[0], "--resource", &resource]));
     check(&status);
     nodes[0].del(&resource);
     // Errors about the command line repeat its arguments.
-    check(&Finished::of(redlock().args(["run", "--resource", "r", "--ttl", ODD, "--", "true"])));
-    check(&Finished::of(redlock().args(["run", "--resource", "r", ODD, "--", "true"])));
-    check(&Finished::of(run(&urls, &unique("cli:command"), &[]).arg(ODD)));
+    check(&Finished::of(redlock().args([
+        "run",
+        "--resource",
+        "r",
+        "--ttl",
+        ODD,
+        "--",
+        "true",
+    ])));
+    check(&Finished::of(redlock().args([
+        "run",
+        "--resource",
+        "r",
+        ODD,
+        "--",
+        "true",
+    ])));
+    check(&Finished::of(
+        run(&urls, &unique("cli:command"), &[]).arg(ODD),
+    ));
 }
 
 #[test]
 fn control_characters_in_server_errors_are_escaped() {
-    let server =
-        FakeServer::with_handler(|_, _| FakeReply::Bytes("-ERR \u{1b}[2J\u{9b}2J\u{7}\tno\r\n".into()));
+    let server = FakeServer::with_handler(|_, _| {
+        FakeReply::Bytes("-ERR \u{1b}[2J\u{9b}2J\u{7}\tno\r\n".into())
+    });
     for words in [
         &["run", "--verbose", "--resource", "r", "--", "true"][..],
-        &["run", "--wait", "600ms", "--verbose", "--resource", "r", "--", "true"],
+        &[
+            "run",
+            "--wait",
+            "600ms",
+            "--verbose",
+            "--resource",
+            "r",
+            "--",
+            "true",
+        ],
         &["check"],
         &["status", "--resource", "r"],
     ] {
@@ -188,7 +268,11 @@ fn control_characters_in_server_errors_are_escaped() {
         assert_ne!(finished.code, 0, "{words:?}");
         let all = format!("{}{}", finished.stdout, finished.stderr);
         assert!(all.contains(r"\x1b[2J"), "{words:?}: {finished:?}");
-        assert!(all.chars().all(|letter| letter == '\n' || !letter.is_control()), "{words:?}: {finished:?}");
+        assert!(
+            all.chars()
+                .all(|letter| letter == '\n' || !letter.is_control()),
+            "{words:?}: {finished:?}"
+        );
     }
 }
 
@@ -197,24 +281,55 @@ fn quotation_marks_in_environment_variables_are_reported() {
     let Some(nodes) = own_servers(1) else { return };
     let plain = urls(&nodes);
     let quoted = format!("\"{}\"", plain[0]);
-    for words in [&["run", "--resource", "r", "--", "true"][..], &["status", "--resource", "r"], &["check"]] {
+    for words in [
+        &["run", "--resource", "r", "--", "true"][..],
+        &["status", "--resource", "r"],
+        &["check"],
+    ] {
         let finished = Finished::of(redlock().args(words).env("REDLOCK_NODES", &quoted));
         assert_eq!(finished.code, 64, "{finished:?}");
-        assert!(finished.stderr.contains("REDLOCK_NODES has quotation marks"), "{finished:?}");
+        assert!(
+            finished
+                .stderr
+                .contains("REDLOCK_NODES has quotation marks"),
+            "{finished:?}"
+        );
     }
     nodes[0].config_set("requirepass", "sesame");
-    let finished = Finished::of(run(&plain, "r", &[]).arg("true").env("REDLOCK_PASSWORD", "'sesame'"));
+    let finished = Finished::of(
+        run(&plain, "r", &[])
+            .arg("true")
+            .env("REDLOCK_PASSWORD", "'sesame'"),
+    );
     assert_eq!(finished.code, 69, "{finished:?}");
-    assert!(finished.stderr.contains("the password has quotation marks around it"), "{finished:?}");
+    assert!(
+        finished
+            .stderr
+            .contains("the password has quotation marks around it"),
+        "{finished:?}"
+    );
     assert!(!finished.stderr.contains("sesame"), "{finished:?}");
 
     let mut check = redlock();
-    let check = check.arg("check").args(node_options(&plain)).env("REDLOCK_PASSWORD", "${REDIS_PASSWORD}");
+    let check = check
+        .arg("check")
+        .args(node_options(&plain))
+        .env("REDLOCK_PASSWORD", "${REDIS_PASSWORD}");
     let finished = Finished::of(check);
     assert_eq!(finished.code, 2, "{finished:?}");
-    assert!(finished.stdout.contains("looks like a variable that was not replaced"), "{finished:?}");
+    assert!(
+        finished
+            .stdout
+            .contains("looks like a variable that was not replaced"),
+        "{finished:?}"
+    );
 
     let finished = Finished::of(run(&plain, "r", &[]).arg("true"));
     assert_eq!(finished.code, 69, "{finished:?}");
-    assert!(finished.stderr.contains("put the password into REDLOCK_PASSWORD"), "{finished:?}");
+    assert!(
+        finished
+            .stderr
+            .contains("put the password into REDLOCK_PASSWORD"),
+        "{finished:?}"
+    );
 }

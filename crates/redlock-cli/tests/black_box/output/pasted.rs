@@ -12,7 +12,14 @@ fn names_and_commands() {
     let ((_nodes, urls), files, name) = (shared(1), Files::new(), unique("cli:pasted"));
     // Another process writes the files, because exec refuses one that a child of another test has open for writing.
     let script = r"printf '#!/bin/sh\r\n' >crlf; echo '#!/no/python' >old; chmod +x crlf old";
-    assert!(Command::new("sh").args(["-c", script]).current_dir(&files).status().unwrap().success());
+    assert!(
+        Command::new("sh")
+            .args(["-c", script])
+            .current_dir(&files)
+            .status()
+            .unwrap()
+            .success()
+    );
     for (resource, command, code, words) in [
         (&format!("{name}\r"), "true", 64, "ends with a line break"),
         (&format!("{name} "), "true", 0, "warning: --resource"),
@@ -20,9 +27,15 @@ fn names_and_commands() {
         (&name, "true\r", 127, "carriage return"),
         (&name, "./crlf", 127, "(CRLF)"),
         (&name, "crlf", 127, "write ./"),
-        (&name, "./old", 127, "its interpreter was not found: /no/python"),
+        (
+            &name,
+            "./old",
+            127,
+            "its interpreter was not found: /no/python",
+        ),
     ] {
-        Finished::of(run(&urls, resource, &[]).arg(command).current_dir(&files)).assert(code, words);
+        Finished::of(run(&urls, resource, &[]).arg(command).current_dir(&files))
+            .assert(code, words);
     }
     Finished::of(run(&urls, &name, &["--at-least", "5M"]).arg("true"))
         .assert(64, "5m for minutes, or 5months");
@@ -42,10 +55,20 @@ fn passwords() {
         (b"sesame\nsecond\n", 69, "several lines"),
     ] {
         fs::write(files.path("password"), content).unwrap();
-        for line in [&["status", "--resource", "r"][..], &["list"], &["fence", "--key", "k"], &["bench"]] {
-            call(&url, &[line, &["--password-file", &files.text("password")]].concat()).assert(code, words);
+        for line in [
+            &["status", "--resource", "r"][..],
+            &["list"],
+            &["fence", "--key", "k"],
+            &["bench"],
+        ] {
+            call(
+                &url,
+                &[line, &["--password-file", &files.text("password")]].concat(),
+            )
+            .assert(code, words);
         }
     }
     call(&url, &["list"]).assert(69, "put the password into REDLOCK_PASSWORD");
-    call(&[format!("redis://locker@{}", server.address())], &["list"]).assert(64, "no password is given");
+    call(&[format!("redis://locker@{}", server.address())], &["list"])
+        .assert(64, "no password is given");
 }

@@ -54,14 +54,19 @@ fn process_list_and_output_contain_no_password_and_no_token() {
         "-c",
         &script,
     ]);
-    command.env("REDLOCK_NODES", format!("redis://{}", node.address())).env("REDLOCK_PASSWORD", SECRET);
+    command
+        .env("REDLOCK_NODES", format!("redis://{}", node.address()))
+        .env("REDLOCK_PASSWORD", SECRET);
     let mut running = Running::start(&mut command);
     let pid = files.await_pid("pid");
     let token = files.await_line("token");
     for pid in [pid, running.pid()] {
         let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap();
         let line = String::from_utf8_lossy(&line);
-        assert!(line.contains("sh") && !line.contains(SECRET) && !line.contains(&token), "{line}");
+        assert!(
+            line.contains("sh") && !line.contains(SECRET) && !line.contains(&token),
+            "{line}"
+        );
     }
     let environment = fs::read(format!("/proc/{pid}/environ")).unwrap();
     assert!(!String::from_utf8_lossy(&environment).contains(SECRET));
@@ -70,7 +75,10 @@ fn process_list_and_output_contain_no_password_and_no_token() {
     let finished = running.finish();
     assert_eq!(finished.code, 0);
     assert!(finished.stderr.contains("renewed"), "{finished:?}");
-    assert!(!finished.stderr.contains(SECRET) && !finished.stderr.contains(&token), "{finished:?}");
+    assert!(
+        !finished.stderr.contains(SECRET) && !finished.stderr.contains(&token),
+        "{finished:?}"
+    );
 }
 
 #[test]
@@ -89,12 +97,18 @@ fn errors_do_not_contain_a_wrong_password() {
             &["bench"],
         ] {
             let finished = Finished::of(
-                redlock().args([words[0], "--timeout", "2s"]).args(&words[1..]).env("REDLOCK_NODES", &list),
+                redlock()
+                    .args([words[0], "--timeout", "2s"])
+                    .args(&words[1..])
+                    .env("REDLOCK_NODES", &list),
             );
             assert_ne!(finished.code, 0, "{words:?}");
             let all = format!("{}{}", finished.stdout, finished.stderr);
             assert!(!all.contains(SECRET), "{words:?}: {finished:?}");
-            assert!(words[0] == "bench" || all.contains(word), "{words:?}: {finished:?}");
+            assert!(
+                words[0] == "bench" || all.contains(word),
+                "{words:?}: {finished:?}"
+            );
         }
     }
 }

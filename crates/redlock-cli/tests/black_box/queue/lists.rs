@@ -13,17 +13,37 @@ async fn different_ids_look_different_and_a_cut_reason_is_marked() {
     let ((_nodes, urls), name) = (shared(1), unique("cli:alike"));
     let queue = worker(&urls[0], &name);
     for id in ["a\n", r"a\n", "a", "a "] {
-        fail(&queue, id, "", &"x".repeat(if id == "a" { 513 } else { 512 })).await;
+        fail(
+            &queue,
+            id,
+            "",
+            &"x".repeat(if id == "a" { 513 } else { 512 }),
+        )
+        .await;
     }
     let list = |format: &[&str]| {
-        call(&urls, &[&["queue", "--name", &name, "--failed"], format].concat()).succeeded()
+        call(
+            &urls,
+            &[&["queue", "--name", &name, "--failed"], format].concat(),
+        )
+        .succeeded()
     };
     let table = list(&[]);
-    let rows = table.lines().skip(1).map(|row| (row.split(' ').next().unwrap(), row.contains("x…")));
-    let expected = [(r"a\n", false), (r"a\\n", false), ("a", true), (r"a\u{20}", false)];
+    let rows = table
+        .lines()
+        .skip(1)
+        .map(|row| (row.split(' ').next().unwrap(), row.contains("x…")));
+    let expected = [
+        (r"a\n", false),
+        (r"a\\n", false),
+        ("a", true),
+        (r"a\u{20}", false),
+    ];
     assert_eq!(BTreeSet::from_iter(rows), expected.into());
     assert!(
-        objects(&list(&["--json"])).iter().all(|item| (item["is_reason_cut"] == true) == (item["id"] == "a"))
+        objects(&list(&["--json"]))
+            .iter()
+            .all(|item| (item["is_reason_cut"] == true) == (item["id"] == "a"))
     );
 }
 
@@ -38,6 +58,12 @@ pub(super) fn fill(server: &Server, count: usize, padding: usize, payload: usize
     for first in (0..count).step_by(5_000) {
         let numbers = [first, count.min(first + 5_000), padding, payload];
         let keys = ["{jobs}:items", "{jobs}:failed"];
-        cmd("EVAL").arg(script).arg(2).arg(&keys).arg(&numbers).exec(&mut connection).unwrap();
+        cmd("EVAL")
+            .arg(script)
+            .arg(2)
+            .arg(&keys)
+            .arg(&numbers)
+            .exec(&mut connection)
+            .unwrap();
     }
 }

@@ -13,9 +13,13 @@ async fn on_one_redis_with_the_rights_of_a_worker() {
     }
     let server = Server::builder().direct().start();
     let readme = include_str!("../../../../redlock-claims/README.md");
-    let rights = readme.lines().find_map(|line| line.strip_prefix("~lock:* ")).unwrap();
+    let rights = readme
+        .lines()
+        .find_map(|line| line.strip_prefix("~lock:* "))
+        .unwrap();
     let mut user = redis::cmd("ACL");
-    user.arg(&["SETUSER", "shop", "on", ">sesame", "~shop:*"]).arg(Vec::from_iter(rights.split(' ')));
+    user.arg(&["SETUSER", "shop", "on", ">sesame", "~shop:*"])
+        .arg(Vec::from_iter(rights.split(' ')));
     user.exec(&mut server.connection()).unwrap();
     let url = format!("redis://shop:sesame@{}", server.address());
     use_all_options(&url, "shop:{jobs}").await;
@@ -23,8 +27,12 @@ async fn on_one_redis_with_the_rights_of_a_worker() {
 
     queue(&url, "shop:{jobs}", &["--clear", "--yes"]).assert(69, "ACL permissions");
     let further = "+lrange +ltrim +hscan";
-    assert!(include_str!("../../../../../docs/cli.md").contains(&format!("`{further}` for `--clear`")));
-    user.arg(Vec::from_iter(further.split(' '))).exec(&mut server.connection()).unwrap();
+    assert!(
+        include_str!("../../../../../docs/cli.md").contains(&format!("`{further}` for `--clear`"))
+    );
+    user.arg(Vec::from_iter(further.split(' ')))
+        .exec(&mut server.connection())
+        .unwrap();
     revive_and_clear(&url, "shop:{jobs}").await;
 }
 
@@ -34,7 +42,11 @@ async fn on_sentinel() {
         return;
     }
     let servers = SentinelDeployment::start();
-    let url = format!("redis+sentinel://{}/{}", servers.sentinel().address(), SentinelDeployment::SERVICE);
+    let url = format!(
+        "redis+sentinel://{}/{}",
+        servers.sentinel().address(),
+        SentinelDeployment::SERVICE
+    );
     use_all_options(&url, "jobs").await;
     revive_and_clear(&url, "jobs").await;
 }
@@ -45,7 +57,10 @@ async fn on_each_shard_of_a_cluster() {
         return;
     }
     let cluster = Cluster::start();
-    assert_eq!(["b", "c", "a"].map(|name| cluster.shard_of(name)), [0, 1, 2]);
+    assert_eq!(
+        ["b", "c", "a"].map(|name| cluster.shard_of(name)),
+        [0, 1, 2]
+    );
     for name in ["b", "shop:{c}", "a"] {
         use_all_options(&cluster.url(), name).await;
         revive_and_clear(&cluster.url(), name).await;
@@ -55,7 +70,10 @@ async fn on_each_shard_of_a_cluster() {
 
 fn queue(url: &str, name: &str, options: &[&str]) -> Finished {
     Finished::of(
-        redlock().args(["queue", "--timeout", "60s", "--name", name]).args(options).env("REDLOCK_NODES", url),
+        redlock()
+            .args(["queue", "--timeout", "60s", "--name", name])
+            .args(options)
+            .env("REDLOCK_NODES", url),
     )
 }
 
@@ -63,11 +81,16 @@ async fn revive_and_clear(url: &str, name: &str) {
     fail(&worker(url, name), "a", "", "").await;
     let revived = objects(&queue(url, name, &["--revive-all", "--json"]).succeeded());
     assert_eq!(revived, [json!({ "queue": name, "revived": 1 })]);
-    assert_eq!(queue(url, name, &["--clear", "--yes"]).succeeded(), "deleted 1 item\n");
+    assert_eq!(
+        queue(url, name, &["--clear", "--yes"]).succeeded(),
+        "deleted 1 item\n"
+    );
 }
 
 async fn use_all_options(url: &str, name: &str) {
-    let (worker, call) = (worker(url, name), |options: &[&str]| queue(url, name, options).succeeded());
+    let (worker, call) = (worker(url, name), |options: &[&str]| {
+        queue(url, name, options).succeeded()
+    });
     fail(&worker, "-a", "first", "too large").await;
     fail(&worker, "b", "second", "").await;
     for id in ["c", "d"] {
@@ -76,22 +99,36 @@ async fn use_all_options(url: &str, name: &str) {
     let claim = worker.try_claim().await.unwrap().unwrap();
 
     let status = objects(&call(&["--json"])).remove(0);
-    let counts =
-        ["ready", "later", "claimed", "failed", "completed"].map(|state| status[state].as_u64().unwrap());
-    assert!(counts == [1, 0, 1, 2, 0] && status["oldest_age_ms"].as_u64().unwrap() < 600_000, "{status}");
+    let counts = ["ready", "later", "claimed", "failed", "completed"]
+        .map(|state| status[state].as_u64().unwrap());
+    assert!(
+        counts == [1, 0, 1, 2, 0] && status["oldest_age_ms"].as_u64().unwrap() < 600_000,
+        "{status}"
+    );
     let text = call(&[]);
-    assert!(text.contains("failed     2") && text.contains("has waited for a worker for "), "{text}");
+    assert!(
+        text.contains("failed     2") && text.contains("has waited for a worker for "),
+        "{text}"
+    );
 
     let failed = objects(&call(&["--failed", "--json"]));
     let at = &status["first_failed_at_ms"];
-    let first =
-        json!({ "id": "-a", "payload": "first", "attempt": 1, "reason": "too large", "failed_at_ms": at });
-    assert!(failed.len() == 2 && failed[0] == first && failed[1]["reason"].is_null(), "{failed:?}");
+    let first = json!({ "id": "-a", "payload": "first", "attempt": 1, "reason": "too large", "failed_at_ms": at });
+    assert!(
+        failed.len() == 2 && failed[0] == first && failed[1]["reason"].is_null(),
+        "{failed:?}"
+    );
     let claimed = objects(&call(&["--claimed", "--json"]));
     assert!(claimed.len() == 1 && claimed[0]["id"] == "c", "{claimed:?}");
-    assert!(claimed[0]["claimed_until_ms"].as_u64().unwrap() > at.as_u64().unwrap(), "{claimed:?}");
+    assert!(
+        claimed[0]["claimed_until_ms"].as_u64().unwrap() > at.as_u64().unwrap(),
+        "{claimed:?}"
+    );
     let text = call(&["--claimed"]);
-    assert!(text.contains("\nc   1  ") && text.ends_with(" min  third\n"), "{text}");
+    assert!(
+        text.contains("\nc   1  ") && text.ends_with(" min  third\n"),
+        "{text}"
+    );
 
     assert_eq!(call(&["--revive", "-a"]), "\"-a\" is revived\n");
     let removed = json!({ "queue": name, "id": "b", "state": "removed" });

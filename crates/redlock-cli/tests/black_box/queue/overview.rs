@@ -8,12 +8,17 @@ use crate::support::{call, urls};
 
 fn names(urls: &[String]) -> Vec<String> {
     let queues = objects(&call(urls, &["queue", "--json"]).succeeded());
-    queues.iter().map(|queue| queue["queue"].as_str().unwrap().to_owned()).collect()
+    queues
+        .iter()
+        .map(|queue| queue["queue"].as_str().unwrap().to_owned())
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn queues_are_listed_without_the_keys_of_an_application() {
-    let Some(servers) = own_servers(1) else { return };
+    let Some(servers) = own_servers(1) else {
+        return;
+    };
     let (server, urls) = (&servers[0], urls(&servers));
     call(&urls, &["queue"]).assert(0, "no queue was found");
     let all = ["a*\n", "mails", "shop:{jobs}", "{a}{b}"];
@@ -23,18 +28,33 @@ async fn queues_are_listed_without_the_keys_of_an_application() {
     fail(&worker(&urls[0], "zip"), "a", "", "").await;
     server.set("{text}:items", "data");
     server.set("{}:added", "1");
-    cmd("HSET").arg(&["{cart}:items", "apples", "3"]).exec(&mut server.connection()).unwrap();
-    assert_eq!(names(&urls), ["a*\n", "mails", "shop:{jobs}", "zip", "{a}{b}"]);
+    cmd("HSET")
+        .arg(&["{cart}:items", "apples", "3"])
+        .exec(&mut server.connection())
+        .unwrap();
+    assert_eq!(
+        names(&urls),
+        ["a*\n", "mails", "shop:{jobs}", "zip", "{a}{b}"]
+    );
     let table = call(&urls, &["queue"]).succeeded();
-    let row = |at| Vec::from_iter(table.lines().nth(at).unwrap().split_whitespace().take(7)).join(" ");
+    let row =
+        |at| Vec::from_iter(table.lines().nth(at).unwrap().split_whitespace().take(7)).join(" ");
     assert_eq!(
         [0, 1, 4].map(row),
-        ["queue due ready later claimed failed completed", r"a*\n 1 1 0 0 0 0", "zip 0 0 0 0 1 0"]
+        [
+            "queue due ready later claimed failed completed",
+            r"a*\n 1 1 0 0 0 0",
+            "zip 0 0 0 0 1 0"
+        ]
     );
     call(&urls, &["queue", "--failed"]).assert(64, "--name");
 
-    let rights =
-        |rights: &[&str]| cmd("ACL").arg(&["SETUSER", "default"]).arg(rights).exec(&mut server.connection());
+    let rights = |rights: &[&str]| {
+        cmd("ACL")
+            .arg(&["SETUSER", "default"])
+            .arg(rights)
+            .exec(&mut server.connection())
+    };
     rights(&["resetkeys", "~shop:*", "-hlen"]).unwrap();
     assert_eq!(names(&urls), ["shop:{jobs}"]);
     call(&urls, &["queue", "--json"]).assert(0, r#""keys_disagree":null"#);
@@ -59,7 +79,9 @@ async fn queues_of_all_shards_are_listed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_that_disagree_are_reported_until_the_queue_is_cleared() {
-    let Some(servers) = own_servers(1) else { return };
+    let Some(servers) = own_servers(1) else {
+        return;
+    };
     let (server, urls) = (&servers[0], urls(&servers));
     let queue = worker(&urls[0], "jobs");
     let items = Vec::from_iter((0..2_000).map(|id| (id.to_string(), "")));
@@ -77,6 +99,10 @@ async fn keys_that_disagree_are_reported_until_the_queue_is_cleared() {
         call(&urls, &["queue", "--name", "jobs", "--json"]).assert(0, r#""keys_disagree":true"#);
         call(&urls, &["queue", "--name", "jobs", "--clear", "--yes"])
             .assert(0, &format!("deleted {deleted} items"));
-        assert!(server.keys().iter().all(|key| key == "{jobs}:added"), "{:?}", server.keys());
+        assert!(
+            server.keys().iter().all(|key| key == "{jobs}:added"),
+            "{:?}",
+            server.keys()
+        );
     }
 }

@@ -29,9 +29,21 @@ fn command_that_cannot_start_leaves_the_resource_free() {
     let ((nodes, urls), files) = (shared(3), Files::new());
     // Another process writes the files. A child of another test could inherit them from this one, and exec refuses a
     // file that is open for writing.
-    let script = "echo \"#!$PWD/missing\" | tee not-executable >no-interpreter && chmod +x no-interpreter";
-    assert!(Command::new("sh").args(["-c", script]).current_dir(files.path("")).status().unwrap().success());
-    for (name, code) in [("missing", 127), ("not-executable", 126), ("no-interpreter", 127)] {
+    let script =
+        "echo \"#!$PWD/missing\" | tee not-executable >no-interpreter && chmod +x no-interpreter";
+    assert!(
+        Command::new("sh")
+            .args(["-c", script])
+            .current_dir(files.path(""))
+            .status()
+            .unwrap()
+            .success()
+    );
+    for (name, code) in [
+        ("missing", 127),
+        ("not-executable", 126),
+        ("no-interpreter", 127),
+    ] {
         let resource = unique("cli:not-started");
         let finished = Finished::of(run(&urls, &resource, SPAN).arg(files.path(name)));
         assert_eq!(finished.code, code, "{finished:?}");
@@ -42,8 +54,8 @@ fn command_that_cannot_start_leaves_the_resource_free() {
 #[test]
 fn command_inherits_no_further_descriptor() {
     let ((nodes, urls), resource) = (shared(1), unique("cli:descriptors"));
-    let [without, with] =
-        [&[], SPAN].map(|options| Finished::of(&mut run_script(&urls, &resource, options, "ls /dev/fd")));
+    let [without, with] = [&[], SPAN]
+        .map(|options| Finished::of(&mut run_script(&urls, &resource, options, "ls /dev/fd")));
     assert_eq!((with.code, with.stdout), (0, without.stdout));
     nodes[0].del(&resource);
 }
@@ -52,17 +64,30 @@ fn command_inherits_no_further_descriptor() {
 fn span_that_is_not_confirmed_is_reported() {
     let ((nodes, _), resource, files) = (shared(1), unique("cli:unconfirmed"), Files::new());
     let relay = Relay::start(nodes[0].address());
-    let script =
-        format!("echo ran >{}; while [ ! -e {} ]; do sleep 0.02; done", files.text("ran"), files.text("go"));
+    let script = format!(
+        "echo ran >{}; while [ ! -e {} ]; do sleep 0.02; done",
+        files.text("ran"),
+        files.text("go")
+    );
     let options = [SPAN, &["--timeout", "1s", "--wait", "1m"]].concat();
-    let mut running = Running::start(&mut run_script(&[relay.url()], &resource, &options, &script));
+    let mut running = Running::start(&mut run_script(
+        &[relay.url()],
+        &resource,
+        &options,
+        &script,
+    ));
     files.await_line("ran");
     relay.refuse(true);
     relay.reset_all();
     fs::write(files.path("go"), "").unwrap();
     let finished = running.finish();
     assert_eq!(finished.code, 0, "{finished:?}");
-    assert!(finished.stderr.contains("may be free before --at-least is over"), "{finished:?}");
+    assert!(
+        finished
+            .stderr
+            .contains("may be free before --at-least is over"),
+        "{finished:?}"
+    );
     nodes[0].del(&resource);
 }
 
@@ -77,7 +102,9 @@ fn only_a_holder_of_an_earlier_round_that_still_works_is_reported() {
     for count in [1, 3] {
         let ((nodes, urls), resource) = (shared(count), unique("cli:overrun"));
         let stderr = |value: String, options: &[&str]| {
-            nodes.iter().for_each(|node| node.set_px(&resource, &value, ms(600_000)));
+            nodes
+                .iter()
+                .for_each(|node| node.set_px(&resource, &value, ms(600_000)));
             let finished = Finished::of(run(&urls, &resource, options).arg("true"));
             assert_eq!(finished.code, 75, "{finished:?}");
             finished.stderr
@@ -98,11 +125,25 @@ fn only_a_holder_of_an_earlier_round_that_still_works_is_reported() {
 fn a_holder_that_gets_old_during_the_wait_is_not_reported() {
     let ((nodes, urls), resource, files) = (shared(1), unique("cli:same-round"), Files::new());
     nodes[0].set_px(&resource, "another client", ms(600_000));
-    let mut command = run(&urls, &resource, &["--at-least", "100ms", "--wait", "2s", "-v"]);
-    let mut late = Running::start(command.arg("true").stderr(fs::File::create(files.path("log")).unwrap()));
-    wait_until("it waits", HANG_LIMIT, || files.read("log").contains("attempt failed"));
+    let mut command = run(
+        &urls,
+        &resource,
+        &["--at-least", "100ms", "--wait", "2s", "-v"],
+    );
+    let mut late = Running::start(
+        command
+            .arg("true")
+            .stderr(fs::File::create(files.path("log")).unwrap()),
+    );
+    wait_until("it waits", HANG_LIMIT, || {
+        files.read("log").contains("attempt failed")
+    });
     nodes[0].set_px(&resource, &acquired_ago("v1", 0), ms(600_000));
     assert_eq!(late.finish().code, 75);
-    assert!(!files.read("log").contains("overruns"), "{}", files.read("log"));
+    assert!(
+        !files.read("log").contains("overruns"),
+        "{}",
+        files.read("log")
+    );
     nodes[0].del(&resource);
 }

@@ -15,7 +15,10 @@ fn the_command_has_the_standard_streams() {
     child.stdin.take().unwrap().write_all(b"one\n").unwrap();
     let output = child.wait_with_output().unwrap();
     assert!(output.status.success());
-    assert_eq!((output.stdout.as_slice(), output.stderr.as_slice()), (&b"one\n"[..], &b"two\n"[..]));
+    assert_eq!(
+        (output.stdout.as_slice(), output.stderr.as_slice()),
+        (&b"one\n"[..], &b"two\n"[..])
+    );
 }
 
 #[test]
@@ -24,7 +27,10 @@ fn arguments_are_passed_unchanged() {
     let mut command = run(&urls, &unique("cli:arguments"), &[]);
     command.args(["printf", "[%s]", "", "a b", "--wait", "-v", "*", "--", "ü"]);
     let finished = Finished::of(&mut command);
-    assert_eq!((finished.code, finished.stdout.as_str()), (0, "[][a b][--wait][-v][*][--][ü]"));
+    assert_eq!(
+        (finished.code, finished.stdout.as_str()),
+        (0, "[][a b][--wait][-v][*][--][ü]")
+    );
 }
 
 #[test]
@@ -39,7 +45,12 @@ fn the_environment_has_resource_token_and_fencing_token() {
         seen = files.text("seen"),
     );
     for round in 1..=2 {
-        let mut running = Running::start(&mut run_script(&urls, &resource, &["--fence", &fence], &script));
+        let mut running = Running::start(&mut run_script(
+            &urls,
+            &resource,
+            &["--fence", &fence],
+            &script,
+        ));
         let printed = files.await_line("environment");
         let held = nodes[0].get(&resource).unwrap();
         assert_eq!(printed, format!("{resource} {held} {round}"));
@@ -58,7 +69,12 @@ fn the_environment_has_resource_token_and_fencing_token() {
 #[test]
 fn an_inherited_fencing_token_is_removed() {
     let (_, urls) = shared(1);
-    let mut command = run_script(&urls, &unique("cli:stale"), &[], "echo [$REDLOCK_FENCING_TOKEN]");
+    let mut command = run_script(
+        &urls,
+        &unique("cli:stale"),
+        &[],
+        "echo [$REDLOCK_FENCING_TOKEN]",
+    );
     let finished = Finished::of(command.env("REDLOCK_FENCING_TOKEN", "41"));
     assert_eq!(finished.stdout, "[]\n");
 }
@@ -78,14 +94,32 @@ fn nodes_and_password_come_from_the_environment_or_a_file() {
     let script = ["sh", "-c", "echo [$REDLOCK_PASSWORD][$REDLOCK_NODES]"];
 
     let mut command = redlock();
-    command.args(["run", "--timeout=60s", "--resource", "r", "--"]).args(script);
-    let finished = Finished::of(command.env("REDLOCK_NODES", &plain).env("REDLOCK_PASSWORD", stored));
-    assert_eq!((finished.code, finished.stdout), (0, format!("[][{plain}]\n")), "{}", finished.stderr);
+    command
+        .args(["run", "--timeout=60s", "--resource", "r", "--"])
+        .args(script);
+    let finished = Finished::of(
+        command
+            .env("REDLOCK_NODES", &plain)
+            .env("REDLOCK_PASSWORD", stored),
+    );
+    assert_eq!(
+        (finished.code, finished.stdout),
+        (0, format!("[][{plain}]\n")),
+        "{}",
+        finished.stderr
+    );
 
     let mut command = redlock();
-    command.args(["run", "--timeout=60s", "--resource", "r", "--"]).args(script);
+    command
+        .args(["run", "--timeout=60s", "--resource", "r", "--"])
+        .args(script);
     let finished = Finished::of(command.env("REDLOCK_NODES", node.url()));
-    assert_eq!((finished.code, finished.stdout.as_str()), (0, "[][]\n"), "{}", finished.stderr);
+    assert_eq!(
+        (finished.code, finished.stdout.as_str()),
+        (0, "[][]\n"),
+        "{}",
+        finished.stderr
+    );
 
     for (file, code) in [("password", 0), ("wrong", 69)] {
         let mut command = redlock();
@@ -102,7 +136,10 @@ fn nodes_and_password_come_from_the_environment_or_a_file() {
         ]);
         let finished = Finished::of(command.args(script));
         assert_eq!(finished.code, code, "{finished:?}");
-        assert!(!finished.stderr.contains("open") && !finished.stderr.contains("sesame"), "{finished:?}");
+        assert!(
+            !finished.stderr.contains("open") && !finished.stderr.contains("sesame"),
+            "{finished:?}"
+        );
     }
 }
 
@@ -113,15 +150,24 @@ fn a_password_may_come_from_a_pipe() {
         return;
     }
     let node = Server::builder().password("sesame").start();
-    let options =
-        ["--node", &format!("redis://{}", node.address()), "--password-file", "/dev/stdin", "--timeout=60s"];
+    let options = [
+        "--node",
+        &format!("redis://{}", node.address()),
+        "--password-file",
+        "/dev/stdin",
+        "--timeout=60s",
+    ];
     for words in [
         &["run", "--resource", "r", "--", "true"][..],
         &["status", "--resource", "r"],
         &["fence", "--key", "f"],
     ] {
         let mut command = redlock();
-        command.arg(words[0]).args(options).args(&words[1..]).stdin(Stdio::piped());
+        command
+            .arg(words[0])
+            .args(options)
+            .args(&words[1..])
+            .stdin(Stdio::piped());
         let mut child = command.spawn().unwrap();
         child.stdin.take().unwrap().write_all(b"sesame\n").unwrap();
         let output = child.wait_with_output().unwrap();
@@ -134,12 +180,27 @@ fn verbose_prints_each_step() {
     let (_, urls) = shared(1);
     let resource = unique("cli:story");
     let options = ["--ttl", "60s", "--renew", "100ms", "--verbose"];
-    let finished = Finished::of(&mut run_script(&urls, &resource, &options, "sleep 2; exit 4"));
+    let finished = Finished::of(&mut run_script(
+        &urls,
+        &resource,
+        &options,
+        "sleep 2; exit 4",
+    ));
     assert_eq!(finished.code, 4);
     let acquired = format!("redlock: acquired {resource}, valid for ");
     let released = format!("redlock: released {resource}");
     let mut rest = finished.stderr.as_str();
-    for word in [&acquired, "as process", "renewed, valid for ", "renewed", "exit code is 4", &released] {
-        rest = rest.split_once(word).unwrap_or_else(|| panic!("{word}: {}", finished.stderr)).1;
+    for word in [
+        &acquired,
+        "as process",
+        "renewed, valid for ",
+        "renewed",
+        "exit code is 4",
+        &released,
+    ] {
+        rest = rest
+            .split_once(word)
+            .unwrap_or_else(|| panic!("{word}: {}", finished.stderr))
+            .1;
     }
 }

@@ -22,7 +22,8 @@ fn the_exit_code_of_the_command_is_returned() {
         let resource = unique("cli:own-end");
         let finished = Finished::of(&mut run_script(&urls, &resource, &[], script));
         assert_eq!(finished.code, code, "{script}: {finished:?}");
-        let line = signal.map(|name| format!("redlock: {resource}: the command was killed by {name}\n"));
+        let line =
+            signal.map(|name| format!("redlock: {resource}: the command was killed by {name}\n"));
         assert_eq!(finished.stderr, line.unwrap_or_default(), "{script}");
         assert!(!is_anywhere(&resource, &nodes), "{script}: the key is left");
     }
@@ -41,13 +42,25 @@ fn a_taken_resource_exits_with_75_and_does_not_run_the_command() {
 
         let once = Finished::of(&mut run_script(&urls, &resource, &[], &script));
         assert_eq!((once.code, once.stderr.as_str()), (75, ""));
-        let waiting = Finished::of(&mut run_script(&urls, &resource, &["--wait", "2s", "-v"], &script));
+        let waiting = Finished::of(&mut run_script(
+            &urls,
+            &resource,
+            &["--wait", "2s", "-v"],
+            &script,
+        ));
         assert_eq!(waiting.code, 75, "{waiting:?}");
         assert!(waiting.taken >= ms(1_000), "{waiting:?}");
-        assert!(waiting.stderr.contains("waiting for") && waiting.stderr.contains("other cl"), "{waiting:?}");
+        assert!(
+            waiting.stderr.contains("waiting for") && waiting.stderr.contains("other cl"),
+            "{waiting:?}"
+        );
         assert!(waiting.stderr.contains("waited in vain: "), "{waiting:?}");
         assert!(!files.exists("ran"));
-        assert!(nodes.iter().all(|node| node.get(&resource).as_deref() == Some("other client")));
+        assert!(
+            nodes
+                .iter()
+                .all(|node| node.get(&resource).as_deref() == Some("other client"))
+        );
     }
 }
 
@@ -75,8 +88,16 @@ fn too_few_reachable_nodes_exit_with_69() {
 
     let alone = Finished::of(&mut run_script(&[unreachable()], "r", &[], &script));
     assert_eq!(alone.code, 69);
-    assert!(alone.stderr.contains("does not answer: connection refused"), "{alone:?}");
-    let waited = Finished::of(&mut run_script(&[unreachable()], "r", &["--wait", "300ms"], &script));
+    assert!(
+        alone.stderr.contains("does not answer: connection refused"),
+        "{alone:?}"
+    );
+    let waited = Finished::of(&mut run_script(
+        &[unreachable()],
+        "r",
+        &["--wait", "300ms"],
+        &script,
+    ));
     assert_eq!(waited.code, 69);
     assert!(waited.taken >= ms(200), "{waited:?}");
 
@@ -105,38 +126,183 @@ fn usage_errors_exit_with_64_and_say_what_to_write() {
         (&[], "Usage:"),
         (&["walk"], "walk"),
         (&["run"], "--resource <NAME>"),
-        (&["run", "--resource", "r", "--", "true"], "--node redis://HOST:PORT"),
-        (&["run", "--resource", "r", "--node", "redis://a"], "<COMMAND>"),
-        (&["run", "--resource", "r", "--node", "redis://a", "true"], "-- <COMMAND>..."),
-        (&["run", "--resource", "", "--node", "redis://a", "--", "true"], "--resource is empty"),
-        (&["run", "--resource", "r", "--node", "a:6379", "--", "true"], "must begin with redis://"),
-        (&["run", "--resource", "r", "--node", "redis://a:b", "--", "true"], "did not parse"),
-        (&["run", "--resource", "r", "--node", "redis://:pw@a", "--", "true"], "--password-file"),
         (
-            &["run", "--resource", "r", "--node", "redis://a", "--node", "redis://b", "--", "true"],
+            &["run", "--resource", "r", "--", "true"],
+            "--node redis://HOST:PORT",
+        ),
+        (
+            &["run", "--resource", "r", "--node", "redis://a"],
+            "<COMMAND>",
+        ),
+        (
+            &["run", "--resource", "r", "--node", "redis://a", "true"],
+            "-- <COMMAND>...",
+        ),
+        (
+            &["run", "--resource", "", "--node", "redis://a", "--", "true"],
+            "--resource is empty",
+        ),
+        (
+            &["run", "--resource", "r", "--node", "a:6379", "--", "true"],
+            "must begin with redis://",
+        ),
+        (
+            &[
+                "run",
+                "--resource",
+                "r",
+                "--node",
+                "redis://a:b",
+                "--",
+                "true",
+            ],
+            "did not parse",
+        ),
+        (
+            &[
+                "run",
+                "--resource",
+                "r",
+                "--node",
+                "redis://:pw@a",
+                "--",
+                "true",
+            ],
+            "--password-file",
+        ),
+        (
+            &[
+                "run",
+                "--resource",
+                "r",
+                "--node",
+                "redis://a",
+                "--node",
+                "redis://b",
+                "--",
+                "true",
+            ],
             "odd number",
         ),
-        (&["run", "--resource", "r", "--node", "redis://a", "--ttl", "30", "--", "true"], "write 30s"),
-        (&["run", "--resource", "r", "--node", "redis://a", "--ttl", "2ms", "--", "true"], "at least 4ms"),
         (
-            &["run", "--resource", "r", "--node", "redis://a", "--renew", "30s", "--", "true"],
+            &[
+                "run",
+                "--resource",
+                "r",
+                "--node",
+                "redis://a",
+                "--ttl",
+                "30",
+                "--",
+                "true",
+            ],
+            "write 30s",
+        ),
+        (
+            &[
+                "run",
+                "--resource",
+                "r",
+                "--node",
+                "redis://a",
+                "--ttl",
+                "2ms",
+                "--",
+                "true",
+            ],
+            "at least 4ms",
+        ),
+        (
+            &[
+                "run",
+                "--resource",
+                "r",
+                "--node",
+                "redis://a",
+                "--renew",
+                "30s",
+                "--",
+                "true",
+            ],
             "--renew 30s is too long",
         ),
-        (&["run", "--resource", "r", "--node", "redis://a", "--wait", "ever", "--", "true"], "or forever"),
-        (&["run", "--resource", "r", "--node", "redis://a", "--fence", "r", "--", "true"], "another key"),
         (
-            &["run", "--resource", "r", "--node", "redis://a", "--on-lost", "stop", "--", "true"],
+            &[
+                "run",
+                "--resource",
+                "r",
+                "--node",
+                "redis://a",
+                "--wait",
+                "ever",
+                "--",
+                "true",
+            ],
+            "or forever",
+        ),
+        (
+            &[
+                "run",
+                "--resource",
+                "r",
+                "--node",
+                "redis://a",
+                "--fence",
+                "r",
+                "--",
+                "true",
+            ],
+            "another key",
+        ),
+        (
+            &[
+                "run",
+                "--resource",
+                "r",
+                "--node",
+                "redis://a",
+                "--on-lost",
+                "stop",
+                "--",
+                "true",
+            ],
             "term, kill, warn",
         ),
-        (&["run", "--resource", "r", "--node", "redis://a", "--timeout", "0", "--", "true"], "--timeout"),
         (
-            &["run", "--resource", "r", "--node", "redis://a", "--password-file", "/no/such", "--", "true"],
+            &[
+                "run",
+                "--resource",
+                "r",
+                "--node",
+                "redis://a",
+                "--timeout",
+                "0",
+                "--",
+                "true",
+            ],
+            "--timeout",
+        ),
+        (
+            &[
+                "run",
+                "--resource",
+                "r",
+                "--node",
+                "redis://a",
+                "--password-file",
+                "/no/such",
+                "--",
+                "true",
+            ],
             "readable",
         ),
         (&["status", "--node", "redis://a"], "--resource <NAME>"),
         (&["status", "--resource", "r"], "REDLOCK_NODES"),
         (&["check"], "REDLOCK_NODES"),
-        (&["bench", "--node", "redis://a", "--cycles", "0"], "1..=1000000"),
+        (
+            &["bench", "--node", "redis://a", "--cycles", "0"],
+            "1..=1000000",
+        ),
     ];
     for (words, advice) in mistakes {
         let finished = Finished::of(redlock().args(*words));
@@ -153,7 +319,11 @@ fn a_command_that_cannot_run_exits_with_126_or_127_and_leaves_no_key() {
     std::fs::write(files.path("text"), "not a program").unwrap();
     let text = files.text("text");
     for (command, code, says) in [
-        ("no-such-command-anywhere", 127, "no-such-command-anywhere: command not found"),
+        (
+            "no-such-command-anywhere",
+            127,
+            "no-such-command-anywhere: command not found",
+        ),
         ("/no/such/directory/command", 127, "command not found"),
         (text.as_str(), 126, "not executable"),
         ("/", 126, "not executable"),
@@ -163,8 +333,15 @@ fn a_command_that_cannot_run_exits_with_126_or_127_and_leaves_no_key() {
         let finished = Finished::of(run(&urls, &resource, &["--ttl", "60s"]).arg(command));
         assert_eq!(finished.code, code, "{command}: {finished:?}");
         assert!(finished.stderr.contains(says), "{command}: {finished:?}");
-        assert_eq!(finished.stderr.lines().count(), 1, "{command}: {finished:?}");
-        assert!(!is_anywhere(&resource, &nodes), "{command}: the key is left");
+        assert_eq!(
+            finished.stderr.lines().count(),
+            1,
+            "{command}: {finished:?}"
+        );
+        assert!(
+            !is_anywhere(&resource, &nodes),
+            "{command}: the key is left"
+        );
     }
 }
 
@@ -172,8 +349,15 @@ fn a_command_that_cannot_run_exits_with_126_or_127_and_leaves_no_key() {
 fn help_exits_with_0() {
     for words in [&["--help"][..], &["run", "--help"], &["-h"], &["--version"]] {
         let finished = Finished::of(redlock().args(words));
-        assert_eq!((finished.code, finished.stderr.as_str()), (0, ""), "{words:?}");
-        assert!(finished.stdout.contains("redlock") || finished.stdout.contains("lease"), "{words:?}");
+        assert_eq!(
+            (finished.code, finished.stderr.as_str()),
+            (0, ""),
+            "{words:?}"
+        );
+        assert!(
+            finished.stdout.contains("redlock") || finished.stdout.contains("lease"),
+            "{words:?}"
+        );
     }
     let help = Finished::of(redlock().args(["run", "--help"])).stdout;
     for code in ["64", "69", "70", "75", "76", "126", "127", "128"] {
@@ -189,9 +373,19 @@ fn conflict_exit_code_replaces_75_and_no_other_code() {
         Finished::of(&mut run_script(urls, &resource, &options, script)).code
     };
     assert_eq!(code(&urls, &["0"], "exit 75"), 75);
-    assert_eq!(code(&urls, &["0", "--max-hold", "1s", "--wait", "1m"], "exec sleep 600"), 76);
+    assert_eq!(
+        code(
+            &urls,
+            &["0", "--max-hold", "1s", "--wait", "1m"],
+            "exec sleep 600"
+        ),
+        76
+    );
     assert_eq!(code(&urls, &["256"], "true"), 64);
-    assert_eq!(code(&[format!("redis://{}", unused_address())], &["0"], "true"), 69);
+    assert_eq!(
+        code(&[format!("redis://{}", unused_address())], &["0"], "true"),
+        69
+    );
     nodes[0].set_px(&resource, "other client", ms(600_000));
     assert_eq!(code(&urls, &["0"], "exit 3"), 0);
     assert_eq!(code(&urls, &["9", "--wait", "1s"], "exit 3"), 9);

@@ -8,21 +8,34 @@ use crate::support::{ms, run};
 #[test]
 fn a_run_takes_three_round_trips() {
     let nodes = shared_primaries(3);
-    let relays: Vec<_> = nodes.iter().map(|node| Relay::start(node.address())).collect();
+    let relays: Vec<_> = nodes
+        .iter()
+        .map(|node| Relay::start(node.address()))
+        .collect();
     let urls: Vec<_> = relays.iter().map(Relay::url).collect();
     for relay in &relays {
         relay.delay_requests(ms(25));
         relay.delay_replies(ms(25));
     }
     let (resource, fence) = (unique("cli:far"), unique("cli:fence"));
-    for (urls, options) in [(&urls[..1], &[][..]), (&urls[..1], &["--fence", &fence]), (&urls[..], &[])] {
+    for (urls, options) in [
+        (&urls[..1], &[][..]),
+        (&urls[..1], &["--fence", &fence]),
+        (&urls[..], &[]),
+    ] {
         let before: Vec<_> = relays.iter().map(Relay::round_trips).collect();
         let status = run(urls, &resource, options).arg("true").status().unwrap();
         assert!(status.success(), "{status}");
         for (relay, before) in relays.iter().zip(before).take(urls.len()) {
             // Of several nodes, the slowest may get the delete before it has replied to the acquire.
-            let (count, least) = (relay.round_trips() - before, if urls.len() == 1 { 3 } else { 2 });
-            assert!((least..=3).contains(&count), "{count} round trips: {options:?}");
+            let (count, least) = (
+                relay.round_trips() - before,
+                if urls.len() == 1 { 3 } else { 2 },
+            );
+            assert!(
+                (least..=3).contains(&count),
+                "{count} round trips: {options:?}"
+            );
         }
     }
 }
@@ -34,12 +47,17 @@ fn servers_without_compare_commands_need_two_scripts_and_keep_no_key() {
         None,
         Some(Refusal::Error("ERR Command is not available: '{}'")),
         Some(Refusal::Error("unsupported command '{}'")),
-        Some(Refusal::Error("ERR command {} not support for your account")),
+        Some(Refusal::Error(
+            "ERR command {} not support for your account",
+        )),
         Some(Refusal::Close),
     ] {
         let server = FakeRedis::refusing(Capabilities::OLD, refuses);
         for _ in 0..3 {
-            let status = run(&[server.url()], "lock", &["--ttl", "60s"]).arg("true").status().unwrap();
+            let status = run(&[server.url()], "lock", &["--ttl", "60s"])
+                .arg("true")
+                .status()
+                .unwrap();
             assert!(status.success(), "{refuses:?}: {status}");
             assert_eq!(server.keys(), [""; 0], "{refuses:?}");
             assert_eq!(server.calls(), ["EVAL", "EVAL"], "{refuses:?}");

@@ -19,7 +19,9 @@ fn redlock_delays_the_command_by_less_than_150_ms() {
         for _ in 0..ROUNDS {
             let mut command = Command::new("date");
             direct.push(until_it_runs(command.arg("+%s%N")));
-            held.push(until_it_runs(run(&urls, &unique("cli:startup"), &[]).args(["date", "+%s%N"])));
+            held.push(until_it_runs(
+                run(&urls, &unique("cli:startup"), &[]).args(["date", "+%s%N"]),
+            ));
             pings.push(round_trip(&nodes[0]));
         }
         // Load on the machine makes some runs slower and none faster, so the fastest ones are compared.
@@ -27,7 +29,11 @@ fn redlock_delays_the_command_by_less_than_150_ms() {
         let at_best = fastest(&held).saturating_sub(fastest(&direct));
         let [direct, held, ping] = [direct, held, pings].map(median);
         let added = held.saturating_sub(direct);
-        let build = if cfg!(debug_assertions) { "debug" } else { "release" };
+        let build = if cfg!(debug_assertions) {
+            "debug"
+        } else {
+            "release"
+        };
         println!(
             "{build} build, {count} nodes: the command runs {added:?} later than without redlock \
              ({held:?} against {direct:?}), connecting and acquiring included; PING takes {ping:?}"
@@ -40,7 +46,10 @@ fn redlock_delays_the_command_by_less_than_150_ms() {
 fn until_it_runs(command: &mut Command) -> Duration {
     let started = wall_clock();
     let output = command.stderr(Stdio::inherit()).output().unwrap();
-    let at: u64 = String::from_utf8_lossy(&output.stdout).trim().parse().unwrap();
+    let at: u64 = String::from_utf8_lossy(&output.stdout)
+        .trim()
+        .parse()
+        .unwrap();
     Duration::from_nanos(at).saturating_sub(started)
 }
 
@@ -58,7 +67,10 @@ fn median(mut durations: Vec<Duration>) -> Duration {
     durations[durations.len() / 2]
 }
 
-#[allow(clippy::disallowed_methods, reason = "the command prints the time of this clock")]
+#[allow(
+    clippy::disallowed_methods,
+    reason = "the command prints the time of this clock"
+)]
 fn wall_clock() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap()
 }

@@ -8,7 +8,8 @@ use redlock_tests::harness::unique;
 use crate::support::{Finished, run, shared};
 
 /// Starts processes that sleep until their standard input is closed, and waits for them.
-const SLEEPERS: &str = "exec 3<&0; for n in $(seq 10000); do read line <&3 & done; echo ready; wait";
+const SLEEPERS: &str =
+    "exec 3<&0; for n in $(seq 10000); do read line <&3 & done; echo ready; wait";
 
 #[test]
 #[ignore = "part of the long job `program`"]
@@ -29,16 +30,28 @@ fn job_costs_under_twice_as_much_beside_10000_processes() {
 }
 
 fn first_line(child: &mut Child) -> String {
-    BufReader::new(child.stdout.take().unwrap()).lines().next().unwrap().unwrap()
+    BufReader::new(child.stdout.take().unwrap())
+        .lines()
+        .next()
+        .unwrap()
+        .unwrap()
 }
 
 /// Returns the processor time in seconds of `redlock`, its guardian and a job that is stopped after 10 s.
 fn cost() -> f64 {
     let redlock = run(&shared(1).1, &unique("cli:cost"), &[]);
     let mut command = Command::new("bash");
-    command.args(["-c", "TIMEFORMAT='%3U %3S'; time \"$@\"", "sh", "env"]).args(redlock.get_args());
-    command.args(["sh", "-c", "sleep 10; kill $PPID; exec sleep 600"]).env("LC_ALL", "C");
+    command
+        .args(["-c", "TIMEFORMAT='%3U %3S'; time \"$@\"", "sh", "env"])
+        .args(redlock.get_args());
+    command
+        .args(["sh", "-c", "sleep 10; kill $PPID; exec sleep 600"])
+        .env("LC_ALL", "C");
     let finished = Finished::of(command.stderr(Stdio::piped()));
     assert_eq!(finished.code, 143, "{finished:?}");
-    finished.stderr.split_whitespace().map(|seconds| seconds.parse::<f64>().unwrap()).sum()
+    finished
+        .stderr
+        .split_whitespace()
+        .map(|seconds| seconds.parse::<f64>().unwrap())
+        .sum()
 }

@@ -24,12 +24,16 @@ fn busy_job() -> Job {
 
 #[track_caller]
 fn await_three_tasks(job: &Job) {
-    wait_until("three tasks run", HANG_LIMIT, || job.files.read("events") == "begun\n".repeat(3));
+    wait_until("three tasks run", HANG_LIMIT, || {
+        job.files.read("events") == "begun\n".repeat(3)
+    });
 }
 
 /// Connects to the socket of the job, and sends `text`.
 fn send(job: &Job, text: &str) -> UnixStream {
-    wait_until("the server listens", HANG_LIMIT, || UnixStream::connect(job.files.path("socket")).is_ok());
+    wait_until("the server listens", HANG_LIMIT, || {
+        UnixStream::connect(job.files.path("socket")).is_ok()
+    });
     let mut stream = UnixStream::connect(job.files.path("socket")).unwrap();
     stream.set_read_timeout(Some(HANG_LIMIT)).unwrap();
     stream.write_all(text.as_bytes()).unwrap();
@@ -49,13 +53,25 @@ const REQUEST: &str = "GET / HTTP/1.0\r\n\r\n";
 fn celery_finishes_its_tasks_before_the_standby_begins() {
     for form in ["exec WORKER", "WORKER; exit 3"] {
         let Some(broker) = own_servers(1) else { return };
-        let (job, celery) = (busy_job(), format!("env BROKER={} {} -A app", broker[0].url(), path("celery")));
-        let script = form.replace("WORKER", &format!("{celery} worker -c 3 --without-mingle >&2"));
+        let (job, celery) = (
+            busy_job(),
+            format!("env BROKER={} {} -A app", broker[0].url(), path("celery")),
+        );
+        let script = form.replace(
+            "WORKER",
+            &format!("{celery} worker -c 3 --without-mingle >&2"),
+        );
         let mut leader = job.start(&mut job.command(&[], &script));
         let calls = format!("for n in 1 2 3; do {celery} call work >/dev/null; done");
-        Finished::of(Command::new("sh").args(["-ec", &calls]).current_dir(&job.files)).succeeded();
+        Finished::of(
+            Command::new("sh")
+                .args(["-ec", &calls])
+                .current_dir(&job.files),
+        )
+        .succeeded();
         await_three_tasks(&job);
-        let mut standby = Running::start(&mut job.command(&["--wait", "forever"], "echo standby >>events"));
+        let mut standby =
+            Running::start(&mut job.command(&["--wait", "forever"], "echo standby >>events"));
         leader.signal(Signal::TERM);
         // A task that the signal ends would be over by then.
         thread::sleep(ms(2_000));
@@ -75,15 +91,23 @@ fn celery_finishes_its_tasks_before_the_standby_begins() {
 #[ignore = "part of the long job `program`"]
 fn gunicorn_reloads_without_dropping_a_request() {
     let job = busy_job();
-    let script = format!("exec {} -w 3 --timeout 600 -b unix:socket app:page", path("gunicorn"));
+    let script = format!(
+        "exec {} -w 3 --timeout 600 -b unix:socket app:page",
+        path("gunicorn")
+    );
     let mut leader = job.start(&mut job.command(&[], &script));
     let requests = [(); 3].map(|()| send(&job, REQUEST));
     await_three_tasks(&job);
     leader.signal(Signal::HUP);
-    wait_until("new workers run", HANG_LIMIT, || job.messages().matches("Booting worker").count() >= 6);
+    wait_until("new workers run", HANG_LIMIT, || {
+        job.messages().matches("Booting worker").count() >= 6
+    });
     fs::remove_file(job.files.path("busy")).unwrap();
     assert_eq!(requests.map(body), ["served"; 3]);
-    assert_eq!((body(send(&job, REQUEST)).as_str(), job.is_locked()), ("served", true));
+    assert_eq!(
+        (body(send(&job, REQUEST)).as_str(), job.is_locked()),
+        ("served", true)
+    );
     leader.signal(Signal::TERM);
     assert_eq!((leader.finish().code, job.is_locked()), (0, false));
 }
@@ -95,7 +119,10 @@ fn nginx_reloads_without_dropping_a_request() {
     let configure = |text: &str| {
         let folders = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
             .map(|name| format!("{name}_temp_path temp;"));
-        let server = format!("server {{ listen unix:{}; return 200 {text}; }}", job.files.text("socket"));
+        let server = format!(
+            "server {{ listen unix:{}; return 200 {text}; }}",
+            job.files.text("socket")
+        );
         let http = format!("http {{ access_log off; {} {server} }}", folders.concat());
         fs::write(
             job.files.path("conf"),
@@ -104,17 +131,27 @@ fn nginx_reloads_without_dropping_a_request() {
         .unwrap();
     };
     configure("old");
-    let mut leader = job.start(&mut job.command(&[], &format!("exec {} -p $PWD -c conf", path("nginx"))));
+    let mut leader =
+        job.start(&mut job.command(&[], &format!("exec {} -p $PWD -c conf", path("nginx"))));
     let mut requests = [(); 3].map(|()| send(&job, "GET / HTTP/1.0\r\n"));
     // The one worker has taken the three connections before this one.
     assert_eq!(body(send(&job, REQUEST)), "old");
     configure("new");
     leader.signal(Signal::HUP);
     job.await_message("gracefully shutting down");
-    wait_until("a new worker replies", HANG_LIMIT, || body(send(&job, REQUEST)) == "new");
-    requests.iter_mut().for_each(|stream| stream.write_all(b"\r\n").unwrap());
+    wait_until("a new worker replies", HANG_LIMIT, || {
+        body(send(&job, REQUEST)) == "new"
+    });
+    requests
+        .iter_mut()
+        .for_each(|stream| stream.write_all(b"\r\n").unwrap());
     assert_eq!(requests.map(body), ["old"; 3]);
-    assert_eq!(job.messages().matches("(SIGHUP) received").count(), 1, "{}", job.messages());
+    assert_eq!(
+        job.messages().matches("(SIGHUP) received").count(),
+        1,
+        "{}",
+        job.messages()
+    );
     leader.signal(Signal::QUIT);
     assert_eq!((leader.finish().code, job.is_locked()), (0, false));
 }
@@ -130,14 +167,29 @@ select undef, undef, undef, 0.02 while -e 'counter' && $left--"#;
 #[test]
 #[ignore = "part of the long job `program`"]
 fn process_gets_sigterm_once_under_tini_and_dumb_init() {
-    for (name, option) in [("tini", "-s"), ("tini", "-sg"), ("dumb-init", ""), ("dumb-init", "-c")] {
-        for command in
-            ["perl counter", "sh -c 'trap : TERM; perl counter; exit 3'", "sh -c 'perl counter; exit 3'"]
-        {
+    for (name, option) in [
+        ("tini", "-s"),
+        ("tini", "-sg"),
+        ("dumb-init", ""),
+        ("dumb-init", "-c"),
+    ] {
+        for command in [
+            "perl counter",
+            "sh -c 'trap : TERM; perl counter; exit 3'",
+            "sh -c 'perl counter; exit 3'",
+        ] {
             let script = format!("exec {} {option} -- {command}", path(name));
             // When its child has died, dumb-init itself signals the group again.
-            let most = if option.is_empty() && command.starts_with("sh -c 'perl") { 2 } else { 1 };
-            for options in [&[][..], &["--signal-all"], &["--renew", "100ms", "--grace", "10m"]] {
+            let most = if option.is_empty() && command.starts_with("sh -c 'perl") {
+                2
+            } else {
+                1
+            };
+            for options in [
+                &[][..],
+                &["--signal-all"],
+                &["--renew", "100ms", "--grace", "10m"],
+            ] {
                 let job = Job::new();
                 fs::write(job.files.path("counter"), COUNTER).unwrap();
                 let mut leader = job.start(&mut job.command(options, &script));

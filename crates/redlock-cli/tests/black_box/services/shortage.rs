@@ -11,14 +11,26 @@ fn assert_runs_or_explains(lowest: u32, caller: impl Fn(u32) -> String) {
     let redlock = job.command(&["--wait", "0", "--at-least", "1m"], "kill -KILL $$");
     for limit in lowest..64 {
         let mut command = Command::new("bash");
-        command.args(["-c", &caller(limit), "sh"]).args(redlock.get_args().skip(1));
-        let Finished { code, stderr, .. } = Finished::of(command.stdin(Stdio::null()).stderr(Stdio::piped()));
-        assert!(stderr.starts_with("redlock: ") && !stderr.contains("panicked"), "{limit}: {code}, {stderr}");
+        command
+            .args(["-c", &caller(limit), "sh"])
+            .args(redlock.get_args().skip(1));
+        let Finished { code, stderr, .. } =
+            Finished::of(command.stdin(Stdio::null()).stderr(Stdio::piped()));
+        assert!(
+            stderr.starts_with("redlock: ") && !stderr.contains("panicked"),
+            "{limit}: {code}, {stderr}"
+        );
         if code == 137 {
-            assert!(limit > lowest && stderr.contains("killed by SIGKILL"), "{limit}: {stderr}");
+            assert!(
+                limit > lowest && stderr.contains("killed by SIGKILL"),
+                "{limit}: {stderr}"
+            );
             return;
         }
-        assert!([69, 70, 126].contains(&code) && !job.is_locked(), "{limit}: {code}, {stderr}");
+        assert!(
+            [69, 70, 126].contains(&code) && !job.is_locked(),
+            "{limit}: {code}, {stderr}"
+        );
     }
     panic!("the job has never run");
 }
@@ -40,6 +52,8 @@ fn lack_of_threads_and_processes_is_explained() {
         1_000_000_000 + process::id()
     );
     if can_run(&format!("{as_user} prlimit --nproc=1 true")) {
-        assert_runs_or_explains(1, |limit| format!("exec {as_user} prlimit --nproc={limit} \"$@\""));
+        assert_runs_or_explains(1, |limit| {
+            format!("exec {as_user} prlimit --nproc={limit} \"$@\"")
+        });
     }
 }

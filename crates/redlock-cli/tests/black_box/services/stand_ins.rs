@@ -41,16 +41,25 @@ fn start(options: &[&str], script: &str) -> Option<(Job, Running)> {
 
 fn status(pid: impl Display, field: &str) -> String {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-    status.lines().find_map(|line| line.strip_prefix(field)).unwrap().trim().to_owned()
+    status
+        .lines()
+        .find_map(|line| line.strip_prefix(field))
+        .unwrap()
+        .trim()
+        .to_owned()
 }
 
 /// Checks that the service has got these signals, and that its worker has got none and still writes.
 #[track_caller]
 fn assert_only_the_service_got(job: &Job, signals: &str) {
-    wait_until(signals, HANG_LIMIT, || job.files.read("got").len() >= signals.len());
+    wait_until(signals, HANG_LIMIT, || {
+        job.files.read("got").len() >= signals.len()
+    });
     let lines = || job.files.read("log").lines().count();
     let before = lines();
-    wait_until("the worker writes", HANG_LIMIT, || lines() > before + 6 || !job.has_workers());
+    wait_until("the worker writes", HANG_LIMIT, || {
+        lines() > before + 6 || !job.has_workers()
+    });
     assert!(job.has_workers() && !job.files.exists("signals") && job.is_locked());
     assert_eq!(job.files.read("got"), signals);
 }
@@ -69,17 +78,27 @@ fn worker_gets_sigterm_only_when_its_service_leaves_it() {
             "exec perl service -c 'trap : TERM; sh worker; exit 3'",
         ] {
             let test = move || {
-                let Some((job, mut leader)) = start(&[], script) else { return };
+                let Some((job, mut leader)) = start(&[], script) else {
+                    return;
+                };
                 // A shell that has just started its command goes to sleep, which looks as if a signal had woken it.
                 let parent = status(job.await_workers(1)[0], "PPid:");
-                wait_until("its parent waits", HANG_LIMIT, || status(&parent, "State:").starts_with('S'));
+                wait_until("its parent waits", HANG_LIMIT, || {
+                    status(&parent, "State:").starts_with('S')
+                });
                 leader.signal(Signal::TERM);
                 assert_only_the_service_got(&job, "TERM\n");
                 fs::write(job.files.path("exit"), "").unwrap();
                 leader.finish();
-                assert_eq!((job.files.read("signals").as_str(), job.has_workers()), ("worker\n", false));
+                assert_eq!(
+                    (job.files.read("signals").as_str(), job.has_workers()),
+                    ("worker\n", false)
+                );
             };
-            thread::Builder::new().name(script.to_owned()).spawn_scoped(scope, test).unwrap();
+            thread::Builder::new()
+                .name(script.to_owned())
+                .spawn_scoped(scope, test)
+                .unwrap();
         }
     });
 }
@@ -90,7 +109,9 @@ fn recipe_of_make_gets_a_signal_that_make_does_not_forward() {
         return;
     }
     let script = "printf 'all:\\n\\tsh worker; true\\n' >Makefile; MAKEFLAGS= exec make";
-    let Some((job, mut leader)) = start(&[], script) else { return };
+    let Some((job, mut leader)) = start(&[], script) else {
+        return;
+    };
     leader.signal(Signal::HUP);
     leader.finish();
     assert!(!job.has_workers());
@@ -98,22 +119,37 @@ fn recipe_of_make_gets_a_signal_that_make_does_not_forward() {
 
 #[test]
 fn service_that_has_reloaded_and_then_fails_leaves_its_helper_without_the_lease() {
-    let Some((job, mut leader)) = start(&["--grace", "1s"], "exec perl service") else { return };
+    let Some((job, mut leader)) = start(&["--grace", "1s"], "exec perl service") else {
+        return;
+    };
     let mut got = String::new();
-    for (signal, name) in [(Signal::HUP, "HUP\n"), (Signal::USR1, "USR1\n"), (Signal::TSTP, "TSTP\n")] {
+    for (signal, name) in [
+        (Signal::HUP, "HUP\n"),
+        (Signal::USR1, "USR1\n"),
+        (Signal::TSTP, "TSTP\n"),
+    ] {
         leader.signal(signal);
         got += name;
         assert_only_the_service_got(&job, &got);
     }
     thread::sleep(ms(1_000));
     fs::write(job.files.path("exit"), "").unwrap();
-    assert_eq!((leader.finish().code, job.is_locked(), job.messages().as_str()), (1, false, ""));
+    assert_eq!(
+        (
+            leader.finish().code,
+            job.is_locked(),
+            job.messages().as_str()
+        ),
+        (1, false, "")
+    );
     assert!(job.has_workers() && !job.files.exists("signals"));
 }
 
 #[test]
 fn service_that_exits_after_sighup_has_stopped() {
-    let Some((job, mut leader)) = start(&["--grace", "10m"], "exec perl service") else { return };
+    let Some((job, mut leader)) = start(&["--grace", "10m"], "exec perl service") else {
+        return;
+    };
     leader.signal(Signal::HUP);
     job.files.await_line("got");
     fs::write(job.files.path("exit"), "").unwrap();
@@ -122,14 +158,22 @@ fn service_that_exits_after_sighup_has_stopped() {
 
 #[test]
 fn worker_gets_sigterm_at_once_with_signal_all_and_after_a_loss() {
-    for options in [&["--signal-all"][..], &["--renew", "100ms", "--grace", "10m"]] {
-        let Some((job, mut leader)) = start(options, "exec perl service") else { return };
+    for options in [
+        &["--signal-all"][..],
+        &["--renew", "100ms", "--grace", "10m"],
+    ] {
+        let Some((job, mut leader)) = start(options, "exec perl service") else {
+            return;
+        };
         if options.len() == 1 {
             leader.signal(Signal::TERM);
         } else {
             job.delete_key();
         }
-        assert_eq!([job.files.await_line("signals"), job.files.await_line("got")], ["worker", "TERM"]);
+        assert_eq!(
+            [job.files.await_line("signals"), job.files.await_line("got")],
+            ["worker", "TERM"]
+        );
         fs::write(job.files.path("exit"), "").unwrap();
         leader.finish();
     }
@@ -141,10 +185,17 @@ fn ctrl_c_reaches_the_worker_too() {
     for line in ["exec \"$@\"", "exec \"$@\" >/dev/null"] {
         let Some(job) = job() else { return };
         let (redlock, mut shell) = (job.command(&[], "exec perl service"), Command::new("sh"));
-        let mut terminal = Pty::start(shell.args(["-c", line, "sh", "env"]).args(redlock.get_args()));
+        let mut terminal = Pty::start(
+            shell
+                .args(["-c", line, "sh", "env"])
+                .args(redlock.get_args()),
+        );
         job.await_workers(1);
         terminal.type_in("\x03");
-        assert_eq!([job.files.await_line("signals"), job.files.await_line("got")], ["worker", "INT"]);
+        assert_eq!(
+            [job.files.await_line("signals"), job.files.await_line("got")],
+            ["worker", "INT"]
+        );
         fs::write(job.files.path("exit"), "").unwrap();
         assert_eq!(terminal.finish(), 1);
     }
@@ -166,10 +217,15 @@ fn script_below_a_wrapper_stops_and_its_worker_gets_the_signal_once() {
             "perl relay sh -c 'exec ./j?b'",
         ),
     ] {
-        let script =
-            format!("printf '#!/bin/sh\\n{trap} sh worker; echo >next' >job; chmod +x job; exec {command}");
-        let Some((job, mut leader)) = can_run(probe).then(|| start(&[], &script)).flatten() else { continue };
-        wait_until("the script waits", HANG_LIMIT, || job.files.read("log").lines().count() > 2);
+        let script = format!(
+            "printf '#!/bin/sh\\n{trap} sh worker; echo >next' >job; chmod +x job; exec {command}"
+        );
+        let Some((job, mut leader)) = can_run(probe).then(|| start(&[], &script)).flatten() else {
+            continue;
+        };
+        wait_until("the script waits", HANG_LIMIT, || {
+            job.files.read("log").lines().count() > 2
+        });
         leader.signal(signal);
         leader.finish();
         assert_eq!(job.files.read("signals"), "worker\n", "{script}");
@@ -179,7 +235,13 @@ fn script_below_a_wrapper_stops_and_its_worker_gets_the_signal_once() {
 
 #[test]
 fn script_can_signal_its_group_by_its_own_id() {
-    let script = "trap : TERM; sh worker & until [ -s pids ]; do sleep 0.02; done; kill -TERM -$$ && wait";
-    let Some((job, mut leader)) = start(&[], script) else { return };
-    assert_eq!((leader.finish().code, job.files.read("signals").as_str()), (0, "worker\n"));
+    let script =
+        "trap : TERM; sh worker & until [ -s pids ]; do sleep 0.02; done; kill -TERM -$$ && wait";
+    let Some((job, mut leader)) = start(&[], script) else {
+        return;
+    };
+    assert_eq!(
+        (leader.finish().code, job.files.read("signals").as_str()),
+        (0, "worker\n")
+    );
 }

@@ -3,13 +3,19 @@
 use redlock_tests::harness::{own_servers, unique, wait_until};
 use rustix::process::Signal;
 
-use crate::support::{Files, Running, SLACK, is_alive, is_anywhere, ms, run, run_script, shared, urls};
+use crate::support::{
+    Files, Running, SLACK, is_alive, is_anywhere, ms, run, run_script, shared, urls,
+};
 
 #[test]
 fn signals_go_to_the_whole_group_of_the_command() {
     let (nodes, urls) = shared(1);
     // SIGINT and SIGQUIT are left out: shells start background processes with these two ignored.
-    for (name, signal) in [("TERM", Signal::TERM), ("HUP", Signal::HUP), ("USR1", Signal::USR1)] {
+    for (name, signal) in [
+        ("TERM", Signal::TERM),
+        ("HUP", Signal::HUP),
+        ("USR1", Signal::USR1),
+    ] {
         let resource = unique("cli:signals");
         let files = Files::new();
         // The first process waits for the second one, so it ends only if both get the signal.
@@ -35,8 +41,12 @@ fn signals_go_to_the_whole_group_of_the_command() {
 #[test]
 fn the_command_may_handle_a_signal() {
     let (nodes, urls) = shared(1);
-    let signals =
-        [("INT", Signal::INT), ("QUIT", Signal::QUIT), ("TERM", Signal::TERM), ("WINCH", Signal::WINCH)];
+    let signals = [
+        ("INT", Signal::INT),
+        ("QUIT", Signal::QUIT),
+        ("TERM", Signal::TERM),
+        ("WINCH", Signal::WINCH),
+    ];
     for (name, signal) in signals {
         let resource = unique("cli:handled");
         let files = Files::new();
@@ -46,7 +56,11 @@ fn the_command_may_handle_a_signal() {
         files.await_pid("pid");
         running.signal(signal);
         let finished = running.finish();
-        assert_eq!((finished.code, finished.stderr.contains("redlock")), (11, false), "{name}: {finished:?}");
+        assert_eq!(
+            (finished.code, finished.stderr.contains("redlock")),
+            (11, false),
+            "{name}: {finished:?}"
+        );
         assert!(!is_anywhere(&resource, &nodes), "{name}");
     }
 }
@@ -54,11 +68,21 @@ fn the_command_may_handle_a_signal() {
 #[test]
 fn a_command_killed_by_a_signal_exits_with_128_plus_n_and_leaves_no_key() {
     let (nodes, urls) = shared(3);
-    for (signal, code) in [(Signal::TERM, 143), (Signal::INT, 130), (Signal::HUP, 129), (Signal::USR1, 138)] {
+    for (signal, code) in [
+        (Signal::TERM, 143),
+        (Signal::INT, 130),
+        (Signal::HUP, 129),
+        (Signal::USR1, 138),
+    ] {
         let resource = unique("cli:dies");
         let files = Files::new();
         let script = format!("echo $$ >{}; exec sleep 60", files.text("pid"));
-        let mut running = Running::start(&mut run_script(&urls, &resource, &["--ttl", "60s"], &script));
+        let mut running = Running::start(&mut run_script(
+            &urls,
+            &resource,
+            &["--ttl", "60s"],
+            &script,
+        ));
         files.await_pid("pid");
         running.signal(signal);
         assert_eq!(running.finish().code, code);
@@ -114,7 +138,9 @@ fn a_signal_that_redlock_inherits_as_ignored_is_ignored_by_the_command() {
     let inner = run_script(&urls, &unique("cli:nohup"), &[], &script);
     let mut command = std::process::Command::new("sh");
     // Skips the `env` of `redlock()`, which would restore the default action.
-    command.args(["-c", "trap '' HUP; exec \"$@\"", "sh"]).args(inner.get_args().skip(1));
+    command
+        .args(["-c", "trap '' HUP; exec \"$@\"", "sh"])
+        .args(inner.get_args().skip(1));
     let mut running = Running::start(&mut command);
     let child = files.await_pid("pid");
     running.signal(Signal::HUP);

@@ -12,7 +12,14 @@ use crate::support::{Running, is_alive, is_anywhere, ms, run, run_script, send, 
 fn a_standby_starts_only_when_the_worker_of_a_stopped_script_has_ended() {
     thread::scope(|scope| {
         for shell in ["sh", "bash"] {
-            for signal in [Signal::TERM, Signal::HUP, Signal::USR1, Signal::USR2, Signal::INT, Signal::QUIT] {
+            for signal in [
+                Signal::TERM,
+                Signal::HUP,
+                Signal::USR1,
+                Signal::USR2,
+                Signal::INT,
+                Signal::QUIT,
+            ] {
                 scope.spawn(move || stop_script(shell, signal));
             }
         }
@@ -36,8 +43,17 @@ fn stop_script(shell: &str, signal: Signal) {
     worker.await_message(&mut leader);
     assert!(standby.is_running(), "{shell}, {signal:?}");
     worker.end();
-    assert_eq!((leader.finish().code, standby.finish().code), (128 + signal.as_raw(), 0), "{shell}");
-    assert_eq!(worker.messages().matches("redlock:").count(), 1, "{}", worker.messages());
+    assert_eq!(
+        (leader.finish().code, standby.finish().code),
+        (128 + signal.as_raw(), 0),
+        "{shell}"
+    );
+    assert_eq!(
+        worker.messages().matches("redlock:").count(),
+        1,
+        "{}",
+        worker.messages()
+    );
     assert!(!is_anywhere(&resource, &nodes));
 }
 
@@ -50,14 +66,28 @@ fn the_lease_is_renewed_and_signals_are_forwarded_until_the_group_is_empty() {
     running.signal(Signal::TERM);
     worker.await_message(&mut running);
     nodes[0].set_px(&resource, &nodes[0].get(&resource).unwrap(), ms(100_000));
-    wait_until("a renewal", HANG_LIMIT, || nodes[0].pttl(&resource) > 100_000);
+    wait_until("a renewal", HANG_LIMIT, || {
+        nodes[0].pttl(&resource) > 100_000
+    });
     running.signal(Signal::TERM);
-    wait_until("the worker has both signals", HANG_LIMIT, || worker.0.read("got-TERM") == "\n\n");
+    wait_until("the worker has both signals", HANG_LIMIT, || {
+        worker.0.read("got-TERM") == "\n\n"
+    });
 
     // The message says how to end the wait.
     let messages = worker.messages();
-    let (_, advice) = messages.lines().find_map(|line| line.split_once("To kill them: ")).unwrap();
-    assert!(std::process::Command::new("sh").args(["-c", advice]).status().unwrap().success(), "{messages}");
+    let (_, advice) = messages
+        .lines()
+        .find_map(|line| line.split_once("To kill them: "))
+        .unwrap();
+    assert!(
+        std::process::Command::new("sh")
+            .args(["-c", advice])
+            .status()
+            .unwrap()
+            .success(),
+        "{messages}"
+    );
     assert_eq!(running.finish().code, 0);
     assert!(!worker.0.exists("ended") && !is_anywhere(&resource, &nodes));
 }
@@ -68,11 +98,18 @@ fn a_loss_during_the_wait_is_handled_as_on_lost_says() {
     for (on_lost, code) in [("term", 76), ("kill", 76), ("warn", 143)] {
         let (resource, worker) = (unique("cli:group-lost"), Worker::new());
         let options = ["--renew", "50ms", "--grace", "100ms", "--on-lost", on_lost];
-        let mut running = worker.start(&mut run_script(&urls, &resource, &options, &worker.script()));
+        let mut running = worker.start(&mut run_script(
+            &urls,
+            &resource,
+            &options,
+            &worker.script(),
+        ));
         running.signal(Signal::TERM);
         worker.await_message(&mut running);
         nodes[0].del(&resource);
-        wait_until("the loss is reported", HANG_LIMIT, || worker.messages().contains("is lost"));
+        wait_until("the loss is reported", HANG_LIMIT, || {
+            worker.messages().contains("is lost")
+        });
         let pid = worker.0.await_pid("pid");
         if on_lost == "warn" {
             worker.end();
@@ -87,11 +124,18 @@ fn a_loss_during_the_wait_is_handled_as_on_lost_says() {
 fn max_hold_ends_the_wait() {
     let ((nodes, urls), resource, worker) = (shared(1), unique("cli:group-hung"), Worker::new());
     let options = ["--max-hold", "3s", "--grace", "100ms", "--wait", "1m"];
-    let mut running = worker.start(&mut run_script(&urls, &resource, &options, &worker.script()));
+    let mut running = worker.start(&mut run_script(
+        &urls,
+        &resource,
+        &options,
+        &worker.script(),
+    ));
     running.signal(Signal::TERM);
     assert_eq!(running.finish().code, 76);
     assert!(worker.messages().contains("--max-hold is over") && !is_anywhere(&resource, &nodes));
-    wait_until("the worker is gone", HANG_LIMIT, || !is_alive(worker.0.await_pid("pid")));
+    wait_until("the worker is gone", HANG_LIMIT, || {
+        !is_alive(worker.0.await_pid("pid"))
+    });
 }
 
 /// A terminal, or systemd with its default `KillMode`, sends signals to the script itself.

@@ -21,17 +21,25 @@ fn cleans_up(files: &Files) -> String {
 #[test]
 fn a_repeated_signal_does_not_interrupt_the_clean_up() {
     let (nodes, urls) = shared(1);
-    let pairs = [(Signal::INT, Signal::INT), (Signal::TERM, Signal::TERM), (Signal::TERM, Signal::INT)];
+    let pairs = [
+        (Signal::INT, Signal::INT),
+        (Signal::TERM, Signal::TERM),
+        (Signal::TERM, Signal::INT),
+    ];
     for (first, second) in pairs {
         for between in [0, 2, 20] {
             let (resource, files) = (unique("cli:twice"), Files::new());
-            let mut running = Running::start(&mut run_script(&urls, &resource, &[], &cleans_up(&files)));
+            let mut running =
+                Running::start(&mut run_script(&urls, &resource, &[], &cleans_up(&files)));
             files.await_pid("pid");
             running.signal(first);
             thread::sleep(ms(between));
             running.signal(second);
             let finished = running.finish();
-            assert_eq!(finished.code, 7, "{first:?}, {second:?} after {between} ms: {finished:?}");
+            assert_eq!(
+                finished.code, 7,
+                "{first:?}, {second:?} after {between} ms: {finished:?}"
+            );
             assert!(files.exists("tidied"));
             assert!(!is_anywhere(&resource, &nodes));
         }
@@ -51,7 +59,9 @@ fn a_stop_right_after_a_reload_is_forwarded() {
     let mut running = Running::start(&mut run_script(&urls, &resource, &[], &script));
     files.await_pid("pid");
     running.signal(Signal::HUP);
-    wait_until("the command has seen it", ms(30_000), || files.exists("reloaded"));
+    wait_until("the command has seen it", ms(30_000), || {
+        files.exists("reloaded")
+    });
     running.signal(Signal::INT);
     assert_eq!(running.finish().code, 7);
     assert!(!is_anywhere(&resource, &nodes));
@@ -82,7 +92,12 @@ fn a_repeated_signal_while_waiting_leaves_no_key() {
     for node in &nodes[..2] {
         node.set_px(&resource, "another", ms(60_000));
     }
-    let mut running = Running::start(&mut run_script(&urls, &resource, &["--wait", "forever"], "true"));
+    let mut running = Running::start(&mut run_script(
+        &urls,
+        &resource,
+        &["--wait", "forever"],
+        "true",
+    ));
     running.await_handler(Signal::TERM);
     thread::sleep(ms(300));
     running.signal(Signal::TERM);
@@ -96,18 +111,34 @@ fn a_repeated_signal_while_waiting_leaves_no_key() {
 fn the_documented_unit_exits_with_a_success_status() {
     let manual = include_str!("../../../../../docs/cli.md");
     let (_, unit) = manual.split_once("[Service]\n").unwrap();
-    let setting = |name: &str| unit.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
+    let setting = |name: &str| {
+        unit.lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix('='))
+    };
     // systemd then signals `redlock` only, as this test does.
     assert_eq!(setting("KillMode"), Some("mixed"));
-    let clean: Vec<i32> =
-        setting("SuccessExitStatus").unwrap().split(' ').map(|code| code.parse().unwrap()).collect();
+    let clean: Vec<i32> = setting("SuccessExitStatus")
+        .unwrap()
+        .split(' ')
+        .map(|code| code.parse().unwrap())
+        .collect();
 
     let (nodes, urls) = shared(1);
     let (resource, files) = (unique("cli:unit"), Files::new());
     let script = format!("echo $$ >{}; exec sleep 60", files.text("pid"));
-    let mut running = Running::start(&mut run_script(&urls, &resource, &["--wait", "forever"], &script));
+    let mut running = Running::start(&mut run_script(
+        &urls,
+        &resource,
+        &["--wait", "forever"],
+        &script,
+    ));
     files.await_pid("pid");
-    let mut standby = Running::start(&mut run_script(&urls, &resource, &["--wait", "forever"], &script));
+    let mut standby = Running::start(&mut run_script(
+        &urls,
+        &resource,
+        &["--wait", "forever"],
+        &script,
+    ));
     standby.await_handler(Signal::TERM);
     for one in [&mut standby, &mut running] {
         one.signal(Signal::TERM);
@@ -125,9 +156,13 @@ fn sigpipe_ends_the_command_as_documented() {
     let (_, urls) = shared(1);
     for (before, code) in [(&[][..], 141), (&["env", "--ignore-signal=PIPE"], 7)] {
         let mut inner = crate::support::run(&urls, &unique("cli:pipe"), &[]);
-        inner.args(before).args(["sh", "-c", "kill -PIPE $$; exit 7"]);
+        inner
+            .args(before)
+            .args(["sh", "-c", "kill -PIPE $$; exit 7"]);
         let mut command = Command::new("env");
-        command.arg("--ignore-signal=PIPE").args(inner.get_args().skip(1));
+        command
+            .arg("--ignore-signal=PIPE")
+            .args(inner.get_args().skip(1));
         assert_eq!(Finished::of(&mut command).code, code, "{before:?}");
     }
 }
@@ -139,9 +174,15 @@ fn systemd_variables_name_the_command() {
     let script = "[ $LISTEN_PID = $$ ] && [ $WATCHDOG_PID = 1 ] && echo mine";
     let inner = run_script(&urls, &unique("cli:handed"), &[], script);
     let mut command = Command::new("sh");
-    command.args(["-c", "LISTEN_PID=$$ WATCHDOG_PID=1 exec \"$@\"", "sh"]).args(inner.get_args().skip(1));
+    command
+        .args(["-c", "LISTEN_PID=$$ WATCHDOG_PID=1 exec \"$@\"", "sh"])
+        .args(inner.get_args().skip(1));
     let output = command.output().unwrap();
-    assert_eq!(String::from_utf8_lossy(&output.stdout), "mine\n", "{output:?}");
+    assert_eq!(
+        String::from_utf8_lossy(&output.stdout),
+        "mine\n",
+        "{output:?}"
+    );
 }
 
 #[test]
@@ -152,11 +193,15 @@ fn a_second_ctrl_c_on_a_terminal_kills() {
     let (nodes, urls) = shared(1);
     let (resource, files) = (unique("cli:second"), Files::new());
     let mut command = Command::new("bash");
-    command.args(["--norc", "--noprofile", "--noediting", "-i"]).env("PS1", "ready> ");
+    command
+        .args(["--norc", "--noprofile", "--noediting", "-i"])
+        .env("PS1", "ready> ");
     let mut shell = Pty::start(&command);
     shell.expect("ready> ");
-    let script =
-        format!("trap \"echo >>{}\" INT; echo begun; while :; do sleep 0.05; done", files.text("int"));
+    let script = format!(
+        "trap \"echo >>{}\" INT; echo begun; while :; do sleep 0.05; done",
+        files.text("int")
+    );
     let program = env!("CARGO_BIN_EXE_redlock");
     shell.type_in(&format!(
         "{program} run --node {} --timeout 60s --resource {resource} -- sh -c '{script}' | \
@@ -165,9 +210,13 @@ fn a_second_ctrl_c_on_a_terminal_kills() {
     ));
     shell.expect("begun\r");
     shell.type_in("\x03");
-    wait_until("the command has seen it", ms(30_000), || files.exists("int"));
+    wait_until("the command has seen it", ms(30_000), || {
+        files.exists("int")
+    });
     thread::sleep(ms(700));
     shell.type_in("\x03");
     shell.expect("code=137\r");
-    wait_until("the key is gone", ms(30_000), || !is_anywhere(&resource, &nodes));
+    wait_until("the key is gone", ms(30_000), || {
+        !is_anywhere(&resource, &nodes)
+    });
 }

@@ -16,7 +16,9 @@ use crate::support::{Files, Pty, SLACK, is_anywhere, ms, run, run_script, shared
 fn shell() -> Pty {
     let mut command = Command::new("bash");
     command.args(["--norc", "--noprofile", "--noediting", "-i"]);
-    command.env("PS1", "ready> ").env("REDLOCK", env!("CARGO_BIN_EXE_redlock"));
+    command
+        .env("PS1", "ready> ")
+        .env("REDLOCK", env!("CARGO_BIN_EXE_redlock"));
     let shell = Pty::start(&command);
     shell.expect("ready> ");
     shell
@@ -55,7 +57,10 @@ fn ctrl_z_stops_the_job_and_fg_continues_it() {
     let (_, urls) = shared(1);
     let mut shell = shell();
     let script = "sh -c 'echo begun; read line; echo got:$line; exit 7'";
-    shell.type_in(&format!("{}\n", redlock_line(&urls[0], &unique("cli:job"), "", script)));
+    shell.type_in(&format!(
+        "{}\n",
+        redlock_line(&urls[0], &unique("cli:job"), "", script)
+    ));
     shell.expect("begun\r");
     shell.type_in("\x1a");
     shell.expect("Stopped");
@@ -76,13 +81,20 @@ fn a_job_stopped_beyond_the_ttl_is_ended_when_it_continues() {
     let (nodes, urls) = shared(1);
     let (resource, files) = (unique("cli:stopped-job"), Files::new());
     let mut shell = shell();
-    let script =
-        format!("sh -c 'trap \"echo >{}; exit 9\" TERM; sleep 60 & echo begun; wait'", files.text("term"));
-    shell.type_in(&format!("{}\n", redlock_line(&urls[0], &resource, "--ttl 2s", &script)));
+    let script = format!(
+        "sh -c 'trap \"echo >{}; exit 9\" TERM; sleep 60 & echo begun; wait'",
+        files.text("term")
+    );
+    shell.type_in(&format!(
+        "{}\n",
+        redlock_line(&urls[0], &resource, "--ttl 2s", &script)
+    ));
     shell.expect("begun\r");
     shell.type_in("\x1a");
     shell.expect("ready> ");
-    wait_until("the lease is over", SLACK, || !is_anywhere(&resource, &nodes));
+    wait_until("the lease is over", SLACK, || {
+        !is_anywhere(&resource, &nodes)
+    });
     thread::sleep(ms(50));
     assert!(!files.exists("term"), "it is stopped");
     shell.type_in("fg\n");
@@ -98,11 +110,16 @@ fn with_on_lost_warn_a_job_stopped_beyond_the_ttl_continues() {
     let ((nodes, urls), resource) = (shared(1), unique("cli:warned-job"));
     let mut shell = shell();
     let script = "sh -c 'echo begun; read line; echo got:$line; exit 7'";
-    shell.type_in(&format!("{}\n", redlock_line(&urls[0], &resource, "--ttl 2s --on-lost warn", script)));
+    shell.type_in(&format!(
+        "{}\n",
+        redlock_line(&urls[0], &resource, "--ttl 2s --on-lost warn", script)
+    ));
     shell.expect("begun\r");
     shell.type_in("\x1a");
     shell.expect("ready> ");
-    wait_until("the lease is over", SLACK, || !is_anywhere(&resource, &nodes));
+    wait_until("the lease is over", SLACK, || {
+        !is_anywhere(&resource, &nodes)
+    });
     shell.type_in("fg\n");
     shell.expect("goes on without it");
     shell.type_in("again\n");
@@ -118,7 +135,10 @@ fn workers_that_outlive_ctrl_c_keep_the_lease_and_get_ctrl_z_and_a_second_ctrl_c
     let ((nodes, urls), resource) = (shared(1), unique("cli:left"));
     let mut shell = shell();
     let script = "sh -c '(echo begun; exec sleep 100) & (echo begun; exec sleep 100) & wait'";
-    shell.type_in(&format!("{}\n", redlock_line(&urls[0], &resource, "--ttl 10m", script)));
+    shell.type_in(&format!(
+        "{}\n",
+        redlock_line(&urls[0], &resource, "--ttl 10m", script)
+    ));
     shell.expect("begun\r");
     shell.expect("begun\r");
     shell.type_in("\x03");
@@ -140,7 +160,10 @@ fn workers_that_outlive_ctrl_c_keep_the_lease_and_get_ctrl_z_and_a_second_ctrl_c
 #[test]
 fn a_worker_that_outlives_the_command_can_read_from_the_terminal() {
     let ((_, urls), worker) = (shared(1), Worker::new());
-    let script = format!("(trap '' TERM; {}; read line; echo got:$line); exit 3", worker.command());
+    let script = format!(
+        "(trap '' TERM; {}; read line; echo got:$line); exit 3",
+        worker.command()
+    );
     let mut session = Pty::start(&run_script(&urls, &unique("cli:asks"), &[], &script));
     worker.0.await_pid("pid");
     crate::support::send(session.pid(), Signal::TERM);
@@ -157,7 +180,10 @@ fn a_command_in_a_pipeline_gets_the_terminal_when_it_reads() {
     let (_, urls) = shared(1);
     let mut shell = shell();
     let script = "sh -c 'echo begun; read line </dev/tty; echo got:$line'";
-    shell.type_in(&format!("{} | cat\n", redlock_line(&urls[0], &unique("cli:pipeline"), "", script)));
+    shell.type_in(&format!(
+        "{} | cat\n",
+        redlock_line(&urls[0], &unique("cli:pipeline"), "", script)
+    ));
     shell.expect("begun\r");
     shell.type_in("piped\n");
     shell.expect("got:piped");
@@ -177,7 +203,10 @@ fn ctrl_c_in_a_pipeline_reaches_the_command() {
         "sh -c 'trap \"echo >{}; exit 1\" INT; echo begun; while :; do sleep 0.02; done'",
         files.text("int")
     );
-    shell.type_in(&format!("{} | (trap '' INT; cat)\n", redlock_line(&urls[0], &resource, "", &script)));
+    shell.type_in(&format!(
+        "{} | (trap '' INT; cat)\n",
+        redlock_line(&urls[0], &resource, "", &script)
+    ));
     shell.expect("begun\r");
     shell.type_in("\x03");
     shell.expect("ready> ");
@@ -190,7 +219,10 @@ fn a_background_job_stops_when_it_reads() {
     let (_, urls) = shared(1);
     let mut shell = shell();
     let script = "sh -c 'echo begun; read line; echo got:$line'";
-    shell.type_in(&format!("{} &\n", redlock_line(&urls[0], &unique("cli:background"), "", script)));
+    shell.type_in(&format!(
+        "{} &\n",
+        redlock_line(&urls[0], &unique("cli:background"), "", script)
+    ));
     shell.expect("begun\r");
     loop {
         shell.type_in("jobs; echo $((6*7))\n");
@@ -219,10 +251,17 @@ fn ctrl_z_is_ignored_without_a_shell() {
 
 #[test]
 fn ctrl_c_after_a_lost_lease_kills() {
-    let Some(nodes) = redlock_tests::harness::own_servers(1) else { return };
+    let Some(nodes) = redlock_tests::harness::own_servers(1) else {
+        return;
+    };
     let script = "trap '' TERM INT; echo begun; while :; do sleep 0.05; done";
     let options = ["--ttl", "2s", "--grace", "10m"];
-    let mut session = Pty::start(&run_script(&crate::support::urls(&nodes), "r", &options, script));
+    let mut session = Pty::start(&run_script(
+        &crate::support::urls(&nodes),
+        "r",
+        &options,
+        script,
+    ));
     session.expect("begun\r");
     nodes[0].kill();
     session.expect("is lost");
@@ -235,7 +274,8 @@ fn the_progress_line_is_erased_before_the_command_starts() {
     let (nodes, urls) = shared(1);
     let resource = unique("cli:shown");
     nodes[0].set_px(&resource, "0123456789abcdef", ms(60_000));
-    let mut session = Pty::start(run(&urls, &resource, &["--wait", "forever"]).args(["echo", "my turn"]));
+    let mut session =
+        Pty::start(run(&urls, &resource, &["--wait", "forever"]).args(["echo", "my turn"]));
     let line = format!("redlock: waiting for {resource} since 0s: locked by 01234567… (for ");
     session.expect(&line);
     session.expect("since 1s");
@@ -259,8 +299,10 @@ fn a_taken_resource_is_reported_on_a_terminal() {
 fn a_hang_up_is_forwarded_to_the_command() {
     let (nodes, urls) = shared(1);
     let (resource, files) = (unique("cli:hangup"), Files::new());
-    let script =
-        format!("trap 'echo >{}; exit 1' HUP; echo begun; while :; do sleep 0.02; done", files.text("hup"));
+    let script = format!(
+        "trap 'echo >{}; exit 1' HUP; echo begun; while :; do sleep 0.02; done",
+        files.text("hup")
+    );
     let mut session = Pty::start(&run_script(&urls, &resource, &[], &script));
     session.expect("begun\r");
     crate::support::send(session.pid(), Signal::HUP);
@@ -273,7 +315,10 @@ fn status_watch_overwrites_the_screen() {
     let (nodes, urls) = shared(1);
     let resource = unique("cli:live");
     let mut command = crate::support::redlock();
-    command.arg("status").args(crate::support::node_options(&urls)).args(["--resource", &resource]);
+    command
+        .arg("status")
+        .args(crate::support::node_options(&urls))
+        .args(["--resource", &resource]);
     let mut session = Pty::start(command.args(["--watch", "--interval", "50ms"]));
     session.expect(&format!("\u{1b}[H{resource}"));
     session.expect("is free");

@@ -53,7 +53,11 @@ impl Worker {
     #[track_caller]
     pub(super) fn await_message(&self, redlock: &mut Running) {
         wait_until("redlock says why it waits", HANG_LIMIT, || {
-            assert!(redlock.is_running(), "redlock has ended before the worker: {}", self.messages());
+            assert!(
+                redlock.is_running(),
+                "redlock has ended before the worker: {}",
+                self.messages()
+            );
             self.messages().contains(WAITS)
         });
     }

@@ -6,7 +6,11 @@ use super::running::Finished;
 
 /// An option for `env` that restores the default action of signals. The tests may be started with signals ignored, such
 /// as in the background of a script, and processes inherit that. Only GNU `env` has it.
-pub(super) const DEFAULT_SIGNALS: &str = if cfg!(target_os = "linux") { "--default-signal" } else { "--" };
+pub(super) const DEFAULT_SIGNALS: &str = if cfg!(target_os = "linux") {
+    "--default-signal"
+} else {
+    "--"
+};
 
 /// Returns the built program, without nodes and passwords in its environment.
 pub(crate) fn redlock() -> Command {
@@ -22,20 +26,34 @@ pub(crate) fn redlock() -> Command {
     ] {
         command.env_remove(name);
     }
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
     command
 }
 
 /// Returns `redlock run` on these nodes. The caller adds the command to run.
 pub(crate) fn run(urls: &[String], resource: &str, options: &[&str]) -> Command {
     let mut command = redlock();
-    command.arg("run").args(node_options(urls)).args(unhurried(options));
-    command.args(["--resource", resource]).args(options).arg("--");
+    command
+        .arg("run")
+        .args(node_options(urls))
+        .args(unhurried(options));
+    command
+        .args(["--resource", resource])
+        .args(options)
+        .arg("--");
     command
 }
 
 /// Returns `redlock run` with a shell script as the command.
-pub(crate) fn run_script(urls: &[String], resource: &str, options: &[&str], script: &str) -> Command {
+pub(crate) fn run_script(
+    urls: &[String],
+    resource: &str,
+    options: &[&str],
+    script: &str,
+) -> Command {
     let mut command = run(urls, resource, options);
     command.args(["sh", "-c", script]);
     command
@@ -43,7 +61,11 @@ pub(crate) fn run_script(urls: &[String], resource: &str, options: &[&str], scri
 
 /// Returns a `--timeout` that suits a busy machine, unless `options` has one.
 pub(crate) fn unhurried(options: &[&str]) -> &'static [&'static str] {
-    if options.contains(&"--timeout") { &[] } else { &["--timeout", "60s"] }
+    if options.contains(&"--timeout") {
+        &[]
+    } else {
+        &["--timeout", "60s"]
+    }
 }
 
 pub(crate) fn node_options(urls: &[String]) -> impl Iterator<Item = &str> {
@@ -53,7 +75,11 @@ pub(crate) fn node_options(urls: &[String]) -> impl Iterator<Item = &str> {
 /// Returns the program on these nodes. `words` are a subcommand and its arguments.
 pub(crate) fn subcommand(urls: &[String], words: &[&str]) -> Command {
     let mut command = redlock();
-    command.arg(words[0]).args(node_options(urls)).args(unhurried(words)).args(&words[1..]);
+    command
+        .arg(words[0])
+        .args(node_options(urls))
+        .args(unhurried(words))
+        .args(&words[1..]);
     command
 }
 

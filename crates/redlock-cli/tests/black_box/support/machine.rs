@@ -7,7 +7,11 @@ use redlock_tests::harness::report_not_run;
 
 /// Returns whether a shell command succeeds. If not, the test is reported as not run.
 pub(crate) fn can_run(line: &str) -> bool {
-    let output = Command::new("sh").args(["-c", line]).stdin(Stdio::null()).output().unwrap();
+    let output = Command::new("sh")
+        .args(["-c", line])
+        .stdin(Stdio::null())
+        .output()
+        .unwrap();
     if !output.status.success() {
         report_not_run(&format!("`{line}` fails"));
     }
@@ -18,9 +22,18 @@ pub(crate) fn can_run(line: &str) -> bool {
 pub(crate) fn children(parent: i32) -> Vec<i32> {
     let child = |entry: fs::DirEntry| {
         let status = fs::read_to_string(entry.path().join("status")).ok()?;
-        entry.file_name().to_str()?.parse().ok().filter(|_| status.contains(&format!("\nPPid:\t{parent}\n")))
+        entry
+            .file_name()
+            .to_str()?
+            .parse()
+            .ok()
+            .filter(|_| status.contains(&format!("\nPPid:\t{parent}\n")))
     };
-    fs::read_dir("/proc").unwrap().flatten().filter_map(child).collect()
+    fs::read_dir("/proc")
+        .unwrap()
+        .flatten()
+        .filter_map(child)
+        .collect()
 }
 
 #[track_caller]

@@ -21,11 +21,16 @@ impl Pty {
     /// Starts a program with the terminal as its standard input, output and error.
     pub(crate) fn start(command: &Command) -> Self {
         // Other tests start programs meanwhile, which must not inherit the descriptor.
-        let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap();
+        let master =
+            openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap();
         grantpt(&master).unwrap();
         unlockpt(&master).unwrap();
         let name = ptsname(&master, Vec::new()).unwrap().into_string().unwrap();
-        let terminal = OpenOptions::new().read(true).write(true).open(name).unwrap();
+        let terminal = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .open(name)
+            .unwrap();
 
         let mut session = Command::new("env");
         session
@@ -40,7 +45,12 @@ impl Pty {
             };
         }
         let copy = || terminal.try_clone().unwrap();
-        let child = session.stdin(copy()).stdout(copy()).stderr(copy()).spawn().unwrap();
+        let child = session
+            .stdin(copy())
+            .stdout(copy())
+            .stderr(copy())
+            .spawn()
+            .unwrap();
 
         let keyboard = File::from(master);
         let screen = Arc::new(Mutex::new(String::new()));
@@ -50,10 +60,17 @@ impl Pty {
             let mut bytes = [0; 4096];
             // The read fails when the session has ended.
             while let Ok(count @ 1..) = output.read(&mut bytes) {
-                shown.lock().unwrap().push_str(&String::from_utf8_lossy(&bytes[..count]));
+                shown
+                    .lock()
+                    .unwrap()
+                    .push_str(&String::from_utf8_lossy(&bytes[..count]));
             }
         });
-        Self { keyboard, screen, child }
+        Self {
+            keyboard,
+            screen,
+            child,
+        }
     }
 
     /// Types keys. `\x03` is Ctrl-C, `\x1a` is Ctrl-Z.
@@ -70,7 +87,10 @@ impl Pty {
             if let Some(found) = seen.find(text) {
                 break found;
             }
-            assert!(watch.elapsed() < HANG_LIMIT, "{text:?} did not appear; what did: {seen:?}");
+            assert!(
+                watch.elapsed() < HANG_LIMIT,
+                "{text:?} did not appear; what did: {seen:?}"
+            );
             thread::sleep(Duration::from_millis(10));
         };
         let mut screen = self.screen.lock().unwrap();

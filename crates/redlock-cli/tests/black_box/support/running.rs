@@ -33,7 +33,12 @@ impl Running {
         let mut child = command.spawn().unwrap();
         let stdout = child.stdout.take().map(collect);
         let stderr = child.stderr.take().map(collect);
-        Self { child, stdout, stderr, watch }
+        Self {
+            child,
+            stdout,
+            stderr,
+            watch,
+        }
     }
 
     pub(crate) fn pid(&self) -> i32 {
@@ -52,8 +57,12 @@ impl Running {
             return thread::sleep(Duration::from_secs(2));
         }
         wait_until("it listens to signals", HANG_LIMIT, || {
-            let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap_or_default();
-            let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:")).unwrap_or_default();
+            let status =
+                std::fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap_or_default();
+            let caught = status
+                .lines()
+                .find_map(|line| line.strip_prefix("SigCgt:"))
+                .unwrap_or_default();
             let caught = u64::from_str_radix(caught.trim(), 16).unwrap_or_default();
             caught & (1 << (signal.as_raw() - 1)) != 0
         });
@@ -78,10 +87,17 @@ impl Running {
         });
         let taken = self.watch.elapsed();
         let text = |output: &mut Option<JoinHandle<String>>| {
-            output.take().map_or_else(String::new, |output| output.join().unwrap())
+            output
+                .take()
+                .map_or_else(String::new, |output| output.join().unwrap())
         };
         let (stdout, stderr) = (text(&mut self.stdout), text(&mut self.stderr));
-        Finished { code: code(status.unwrap()), stdout, stderr, taken }
+        Finished {
+            code: code(status.unwrap()),
+            stdout,
+            stderr,
+            taken,
+        }
     }
 }
 
@@ -103,7 +119,10 @@ impl Finished {
     #[track_caller]
     pub(crate) fn assert(&self, code: i32, words: &str) {
         let has_words = self.stdout.contains(words) || self.stderr.contains(words);
-        assert!(self.code == code && has_words, "expected {code} and {words:?}: {self:?}");
+        assert!(
+            self.code == code && has_words,
+            "expected {code} and {words:?}: {self:?}"
+        );
     }
 
     /// Checks that the exit code is 0, and returns standard output.
@@ -134,6 +153,8 @@ pub(crate) fn send(pid: i32, signal: Signal) {
 /// Returns whether the process exists and is not a zombie.
 pub(crate) fn is_alive(pid: i32) -> bool {
     let state = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    let zombie = state.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with('Z'));
+    let zombie = state
+        .rsplit_once(") ")
+        .is_some_and(|(_, rest)| rest.starts_with('Z'));
     test_kill_process(Pid::from_raw(pid).unwrap()).is_ok() && !zombie
 }

@@ -18,7 +18,12 @@ fn assert_only_the_daemon_is_left(job: &Job) {
 
 #[test]
 fn daemon_outlives_a_script_that_redlock_stops() {
-    for signal in [Some(Signal::TERM), Some(Signal::KILL), Some(Signal::STOP), None] {
+    for signal in [
+        Some(Signal::TERM),
+        Some(Signal::KILL),
+        Some(Signal::STOP),
+        None,
+    ] {
         let job = Job::new();
         let mut leader = job.start(&mut job.command(&["--ttl", "3s", "--renew", "100ms"], SCRIPT));
         job.await_workers(1);
@@ -64,7 +69,8 @@ fn zombie_that_a_daemon_leaves_in_the_group_of_the_command_is_not_waited_for() {
 fn daemon_outlives_ctrl_c_and_a_signal_for_the_script_itself() {
     for keys in ["\x03", "\n"] {
         let job = Job::new();
-        let script = "(setsid sh daemon &); setsid env --default-signal sh worker & read line; kill $$";
+        let script =
+            "(setsid sh daemon &); setsid env --default-signal sh worker & read line; kill $$";
         let mut terminal = Pty::start(&job.command(&[], script));
         job.await_workers(1);
         job.files.await_pid("daemons");
@@ -82,19 +88,30 @@ fn what_a_daemon_starts_later_is_no_work_but_what_the_work_starts_is() {
     let starter = "echo >detached
         until [ -e signals ]; do [ -e starter ] || exit; sleep 0.02; done; (sh daemon &); sh daemon";
     fs::write(job.files.path("starter"), starter).unwrap();
-    let script = "(setsid sh starter &); trap '(setsid sh stubborn &)' TERM; sh worker; sh stubborn";
+    let script =
+        "(setsid sh starter &); trap '(setsid sh stubborn &)' TERM; sh worker; sh stubborn";
     let mut leader = job.start(&mut job.command(&["--renew", "100ms", "--grace", "100ms"], script));
     job.await_workers(1);
     // Until it has called `setsid`, the starter is in the group of the command, and so a part of the work.
     job.files.await_line("detached");
     leader.signal(Signal::TERM);
     job.await_workers(3);
-    wait_until("both daemons run", HANG_LIMIT, || job.files.read("daemons").matches('\n').count() == 2);
+    wait_until("both daemons run", HANG_LIMIT, || {
+        job.files.read("daemons").matches('\n').count() == 2
+    });
     job.delete_key();
     assert_eq!(leader.finish().code, 76);
     let signals = job.files.read("signals");
-    assert!(!job.has_workers() && !signals.contains("daemon"), "{signals}");
-    assert!(job.files.read("daemons").lines().all(|pid| is_alive(pid.parse().unwrap())));
+    assert!(
+        !job.has_workers() && !signals.contains("daemon"),
+        "{signals}"
+    );
+    assert!(
+        job.files
+            .read("daemons")
+            .lines()
+            .all(|pid| is_alive(pid.parse().unwrap()))
+    );
 }
 
 #[test]
@@ -102,12 +119,20 @@ fn what_a_command_leaves_in_another_session_goes_on_and_is_named_if_the_command_
     for (end, code) in [("exit 5", 5), ("kill -KILL $$", 137)] {
         let job = Job::new();
         let script = format!("setsid sh stubborn & until [ -s pids ]; do sleep 0.02; done; {end}");
-        assert_eq!(job.start(&mut job.command(&[], &script)).finish().code, code);
+        assert_eq!(
+            job.start(&mut job.command(&[], &script)).finish().code,
+            code
+        );
         assert!(job.has_workers() && !job.is_locked() && !job.files.exists("signals"));
         let (messages, name) = (job.messages(), format!(" {} (sh)", job.await_workers(1)[0]));
-        let is_named = messages.contains("killed by SIGKILL; it leaves process") && messages.contains(&name);
+        let is_named =
+            messages.contains("killed by SIGKILL; it leaves process") && messages.contains(&name);
         assert!(
-            if code == 137 { is_named && messages.lines().count() == 1 } else { messages.is_empty() },
+            if code == 137 {
+                is_named && messages.lines().count() == 1
+            } else {
+                messages.is_empty()
+            },
             "{messages}"
         );
     }

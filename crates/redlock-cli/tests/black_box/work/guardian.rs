@@ -11,8 +11,10 @@ use crate::support::{is_alive, ms, only_child, send};
 #[test]
 fn grace_time_ends_with_the_lease_of_a_killed_redlock() {
     let job = Job::new();
-    let leader =
-        job.start(&mut job.command(&["--ttl", "3s", "--grace", "10m"], "setsid sh stubborn; exit 3"));
+    let leader = job.start(&mut job.command(
+        &["--ttl", "3s", "--grace", "10m"],
+        "setsid sh stubborn; exit 3",
+    ));
     job.await_workers(1);
     let guardian = only_child(leader.pid());
     leader.signal(Signal::KILL);
@@ -31,7 +33,10 @@ fn with_on_lost_warn_the_work_outlives_a_frozen_or_killed_redlock() {
         leader.signal(signal);
         wait_until("the lease is over", HANG_LIMIT, || !job.is_locked());
         thread::sleep(ms(200));
-        assert!(job.has_workers() && !job.files.exists("signals"), "{signal:?}");
+        assert!(
+            job.has_workers() && !job.files.exists("signals"),
+            "{signal:?}"
+        );
     }
 }
 
@@ -51,14 +56,24 @@ fn with_on_lost_kill_the_work_of_a_frozen_or_killed_redlock_gets_no_sigterm() {
 #[test]
 fn signal_for_the_parent_of_the_command_is_forwarded() {
     let job = Job::new();
-    let finished = job.start(&mut job.command(&[], "kill $PPID; exec sleep 60")).finish();
-    assert_eq!((finished.code, job.messages().as_str(), job.is_locked()), (143, "", false));
+    let finished = job
+        .start(&mut job.command(&[], "kill $PPID; exec sleep 60"))
+        .finish();
+    assert_eq!(
+        (finished.code, job.messages().as_str(), job.is_locked()),
+        (143, "", false)
+    );
 }
 
 #[test]
 fn stopped_guardian_is_continued() {
     let job = Job::new();
-    assert_eq!(job.start(&mut job.command(&[], "kill -STOP $PPID; exit 4")).finish().code, 4);
+    assert_eq!(
+        job.start(&mut job.command(&[], "kill -STOP $PPID; exit 4"))
+            .finish()
+            .code,
+        4
+    );
 }
 
 #[test]

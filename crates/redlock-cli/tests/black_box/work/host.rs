@@ -25,7 +25,9 @@ impl Host {
     pub(crate) fn is_available(self) -> bool {
         match self {
             Self::Ordinary => true,
-            Self::Hidepid => can_run(&format!("unshare --mount sh -c '{HIDEPID} && {AS_USER} true'")),
+            Self::Hidepid => can_run(&format!(
+                "unshare --mount sh -c '{HIDEPID} && {AS_USER} true'"
+            )),
             Self::NoProc => can_run(&format!("unshare --mount {NO_PROC}")),
             Self::NoSubreaper => can_run("grep -q Seccomp /proc/self/status && perl -e 1"),
         }
@@ -39,7 +41,8 @@ impl Host {
         fs::set_permissions(files, Permissions::from_mode(0o777)).unwrap();
         fs::write(files.path("redlock"), "").unwrap();
         // A process is hidden from a user who may not read its program.
-        Finished::of(Command::new("install").args(["-m", "711", "/bin/sh", &files.text("sh")])).succeeded();
+        Finished::of(Command::new("install").args(["-m", "711", "/bin/sh", &files.text("sh")]))
+            .succeeded();
         files.text("sh")
     }
 
@@ -47,18 +50,27 @@ impl Host {
     pub(crate) fn wrap(self, redlock: Command, files: &Files) -> Command {
         // The other user may lack the permission for the folder of the build.
         let (built, mounted) = (env!("CARGO_BIN_EXE_redlock"), files.text("redlock"));
-        let mut command = Command::new(if self == Self::NoSubreaper { "perl" } else { "unshare" });
+        let mut command = Command::new(if self == Self::NoSubreaper {
+            "perl"
+        } else {
+            "unshare"
+        });
         let shell = |script: String| ["--mount", "sh", "-ec", &script, "sh"].map(str::to_owned);
         match self {
             Self::Ordinary => return redlock,
-            Self::Hidepid => command
-                .args(shell(format!("mount --bind '{built}' {mounted}; {HIDEPID}; exec {AS_USER} \"$@\""))),
+            Self::Hidepid => command.args(shell(format!(
+                "mount --bind '{built}' {mounted}; {HIDEPID}; exec {AS_USER} \"$@\""
+            ))),
             Self::NoProc => command.args(shell(format!("{NO_PROC}; exec \"$@\""))),
             Self::NoSubreaper => command.args(["-e", &refuse_subreaper()]),
         };
-        let words = redlock
-            .get_args()
-            .map(|word| if self == Self::Hidepid && word == built { mounted.as_ref() } else { word });
+        let words = redlock.get_args().map(|word| {
+            if self == Self::Hidepid && word == built {
+                mounted.as_ref()
+            } else {
+                word
+            }
+        });
         command
             .arg(redlock.get_program())
             .args(words)
@@ -79,8 +91,15 @@ const AS_USER: &str = "setpriv --reuid 65534 --regid 65534 --clear-groups";
 /// Returns a Perl program that installs the filter, checks it, and runs its arguments.
 fn refuse_subreaper() -> String {
     let (prctl, subreaper) = (libc::SYS_prctl, libc::PR_SET_CHILD_SUBREAPER);
-    let (load, equals, end) = (libc::BPF_LD | libc::BPF_ABS, libc::BPF_JMP | libc::BPF_JEQ, libc::BPF_RET);
-    let (refuse, allow) = (libc::SECCOMP_RET_ERRNO | libc::EPERM.unsigned_abs(), libc::SECCOMP_RET_ALLOW);
+    let (load, equals, end) = (
+        libc::BPF_LD | libc::BPF_ABS,
+        libc::BPF_JMP | libc::BPF_JEQ,
+        libc::BPF_RET,
+    );
+    let (refuse, allow) = (
+        libc::SECCOMP_RET_ERRNO | libc::EPERM.unsigned_abs(),
+        libc::SECCOMP_RET_ALLOW,
+    );
     // In `seccomp_data`, the number of the call is at offset 0, and its first argument at 16.
     format!(
         "my $code = pack '(SCCL)*', {load},0,0,0, {equals},0,3,{prctl}, {load},0,0,16, {equals},0,1,{subreaper},

@@ -39,19 +39,30 @@ impl Job {
             );
             fs::write(files.path(name), script).unwrap();
         }
-        Self { files, resource: unique("cli:work"), host: Host::Ordinary, nodes, urls }
+        Self {
+            files,
+            resource: unique("cli:work"),
+            host: Host::Ordinary,
+            nodes,
+            urls,
+        }
     }
 
     /// Returns `redlock run` for a script that runs in the folder.
     pub(crate) fn command(&self, options: &[&str], script: &str) -> Command {
         let script = format!("cd {} || exit; {script}", self.files.text(""));
-        self.host.wrap(run_script(&self.urls, &self.resource, options, &script), &self.files)
+        self.host.wrap(
+            run_script(&self.urls, &self.resource, options, &script),
+            &self.files,
+        )
     }
 
     /// Starts a command with its messages in a file. A pipe would stay open for as long as any of its processes lives.
     pub(crate) fn start(&self, command: &mut Command) -> Running {
         Running::start(
-            command.stdout(Stdio::null()).stderr(File::create(self.files.path("messages")).unwrap()),
+            command
+                .stdout(Stdio::null())
+                .stderr(File::create(self.files.path("messages")).unwrap()),
         )
     }
 
@@ -67,12 +78,21 @@ impl Job {
     /// Waits until `count` workers run, and returns their ids.
     #[track_caller]
     pub(crate) fn await_workers(&self, count: usize) -> Vec<i32> {
-        wait_until("the workers run", HANG_LIMIT, || self.files.read("pids").matches('\n').count() == count);
-        self.files.read("pids").lines().map(|line| line.parse().unwrap()).collect()
+        wait_until("the workers run", HANG_LIMIT, || {
+            self.files.read("pids").matches('\n').count() == count
+        });
+        self.files
+            .read("pids")
+            .lines()
+            .map(|line| line.parse().unwrap())
+            .collect()
     }
 
     pub(crate) fn has_workers(&self) -> bool {
-        self.files.read("pids").lines().any(|line| is_alive(line.parse().unwrap()))
+        self.files
+            .read("pids")
+            .lines()
+            .any(|line| is_alive(line.parse().unwrap()))
     }
 
     #[track_caller]

@@ -33,7 +33,9 @@ fn assert_nothing_is_left(script: &str, signal: Signal, options: &[&str]) {
         ours.push(only_child(ours[0]));
     }
     crate::support::send(ours[0], signal);
-    wait_until("redlock has ended", HANG_LIMIT, || !ours.iter().copied().any(crate::support::is_alive));
+    wait_until("redlock has ended", HANG_LIMIT, || {
+        !ours.iter().copied().any(crate::support::is_alive)
+    });
     let mut left = children(first);
     left.sort_unstable();
     ours.sort_unstable();
@@ -52,9 +54,12 @@ fn tree_of_1000_processes_is_stopped() {
 
 #[test]
 fn tree_that_keeps_forking_is_stopped() {
-    let forks =
-        "for n in $(seq 2000); do setsid sleep 600 & sleep 600 & [ $n != 30 ] || echo >ready; done; wait";
-    assert_nothing_is_left(&format!("setsid sh -c '{forks}'; exit 3"), Signal::TERM, &[]);
+    let forks = "for n in $(seq 2000); do setsid sleep 600 & sleep 600 & [ $n != 30 ] || echo >ready; done; wait";
+    assert_nothing_is_left(
+        &format!("setsid sh -c '{forks}'; exit 3"),
+        Signal::TERM,
+        &[],
+    );
     let script = format!("trap '' TERM; setsid sh -c '{forks}'; exit 3");
     assert_nothing_is_left(&script, Signal::KILL, &["--grace", "100ms"]);
 }
@@ -74,7 +79,9 @@ fn command_inherits_no_descriptor_of_redlock() {
     let job = Job::new();
     let script = "exec ls /proc/self/fd";
     let direct = Finished::of(
-        Command::new("sh").args(["-c", script]).stdout(fs::File::create(job.files.path("direct")).unwrap()),
+        Command::new("sh")
+            .args(["-c", script])
+            .stdout(fs::File::create(job.files.path("direct")).unwrap()),
     );
     direct.succeeded();
     let held = Finished::of(&mut job.command(&[], script)).succeeded();

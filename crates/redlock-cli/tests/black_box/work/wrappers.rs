@@ -21,13 +21,29 @@ const WRAPPERS: [Wrapper; 14] = [
     ("timeout 1h true", "timeout 1h WORK; exit 3", 1),
     ("setsid --wait true", "exec setsid --wait WORK", 1),
     ("setsid true", "setsid WORK; exit 3", 1),
-    ("[ $(id -u) = 0 ] && su -c true", "su -c 'WORK; exit 3'; exit 3", 1),
+    (
+        "[ $(id -u) = 0 ] && su -c true",
+        "su -c 'WORK; exit 3'; exit 3",
+        1,
+    ),
     ("[ $(id -u) = 0 ] && sudo -n true", "exec sudo -n WORK", 1),
-    ("[ $(id -u) = 0 ] && sudo -n true", "sudo -n WORK; exit 3", 1),
+    (
+        "[ $(id -u) = 0 ] && sudo -n true",
+        "sudo -n WORK; exit 3",
+        1,
+    ),
     ("nohup true", "nohup WORK >/dev/null 2>&1; exit 3", 1),
     ("flock --version", "exec flock lock WORK", 1),
-    ("echo 1 | xargs -P 2 true", "echo 1 2 | xargs -n 1 -P 2 WORK", 2),
-    ("make --version", "printf 'all: a b\\na b:\\n\\tWORK; true\\n' >Makefile; MAKEFLAGS= exec make -j 2", 2),
+    (
+        "echo 1 | xargs -P 2 true",
+        "echo 1 2 | xargs -n 1 -P 2 WORK",
+        2,
+    ),
+    (
+        "make --version",
+        "printf 'all: a b\\na b:\\n\\tWORK; true\\n' >Makefile; MAKEFLAGS= exec make -j 2",
+        2,
+    ),
     ("true", "WORK | WORK | cat", 2),
 ];
 
@@ -55,7 +71,9 @@ fn ctrl_c_at_a_terminal() {
         }
         terminal.type_in("\x03");
         if cell.job.host == Host::NoProc
-            && ["timeout", "setsid"].iter().any(|name| cell.script.starts_with(name))
+            && ["timeout", "setsid"]
+                .iter()
+                .any(|name| cell.script.starts_with(name))
         {
             // As without `redlock`, the key does not reach another group, and the script waits for that.
             thread::sleep(ms(500));
@@ -72,7 +90,9 @@ fn ctrl_c_at_a_terminal() {
 fn lost_lease() {
     for_each_wrapper("stubborn", |cell| {
         let options = ["--renew", "100ms", "--grace", "300ms"];
-        let mut leader = cell.job.start(&mut cell.job.command(&options, &cell.script));
+        let mut leader = cell
+            .job
+            .start(&mut cell.job.command(&options, &cell.script));
         let standby = cell.start_standby();
         cell.job.delete_key();
         assert_eq!(leader.finish().code, 76);
@@ -85,7 +105,9 @@ fn lost_lease() {
 fn max_hold() {
     for_each_wrapper("stubborn", |cell| {
         let options = ["--ttl", "10m", "--max-hold", "4s", "--grace", "300ms"];
-        let mut leader = cell.job.start(&mut cell.job.command(&options, &cell.script));
+        let mut leader = cell
+            .job
+            .start(&mut cell.job.command(&options, &cell.script));
         cell.assert_no_overlap(cell.start_standby());
         assert_eq!(leader.finish().code, 76);
     });
@@ -94,7 +116,9 @@ fn max_hold() {
 #[test]
 fn sigkill_for_redlock() {
     for_each_wrapper("stubborn", |cell| {
-        let leader = cell.job.start(&mut cell.job.command(&SHORT_LEASE, &cell.script));
+        let leader = cell
+            .job
+            .start(&mut cell.job.command(&SHORT_LEASE, &cell.script));
         let standby = cell.start_standby();
         leader.signal(Signal::KILL);
         cell.assert_no_overlap(standby);
@@ -106,7 +130,11 @@ fn sigkill_for_redlock() {
 #[test]
 fn sigterm_and_sigkill_for_the_group_of_the_job() {
     for_each_wrapper("stubborn", |cell| {
-        let leader = cell.job.start(cell.job.command(&SHORT_LEASE, &cell.script).process_group(0));
+        let leader = cell.job.start(
+            cell.job
+                .command(&SHORT_LEASE, &cell.script)
+                .process_group(0),
+        );
         let (standby, group) = (cell.start_standby(), Pid::from_raw(leader.pid()).unwrap());
         kill_process_group(group, Signal::TERM).unwrap();
         cell.job.files.await_line("signals");
@@ -119,7 +147,9 @@ fn sigterm_and_sigkill_for_the_group_of_the_job() {
 #[test]
 fn sigstop_for_redlock() {
     for_each_wrapper("stubborn", |cell| {
-        let mut leader = cell.job.start(&mut cell.job.command(&SHORT_LEASE, &cell.script));
+        let mut leader = cell
+            .job
+            .start(&mut cell.job.command(&SHORT_LEASE, &cell.script));
         let standby = cell.start_standby();
         leader.signal(Signal::STOP);
         cell.assert_short_overlap(standby);
@@ -150,7 +180,11 @@ fn worker_gets_a_signal_once_whether_or_not_its_wrapper_forwards_it() {
         job.await_workers(1);
         leader.signal(Signal::TERM);
         leader.finish();
-        assert_eq!((job.files.read("signals").as_str(), job.has_workers()), ("worker\n", false), "{wrapper}");
+        assert_eq!(
+            (job.files.read("signals").as_str(), job.has_workers()),
+            ("worker\n", false),
+            "{wrapper}"
+        );
     }
 }
 
@@ -162,14 +196,25 @@ fn worker_behind_setsid_keeps_the_lease_and_gives_its_exit_code() {
         (Host::Ordinary, &["nice", "setsid"]),
         (Host::Hidepid, &["nice", "setsid"]),
     ];
-    for (host, words) in direct.into_iter().chain(others).filter(|(host, _)| host.is_available()) {
+    for (host, words) in direct
+        .into_iter()
+        .chain(others)
+        .filter(|(host, _)| host.is_available())
+    {
         let job = Job::new();
-        let script =
-            format!("trap : TERM; {} {}; exit 7", host.prepare(&job.files), job.files.text("worker"));
+        let script = format!(
+            "trap : TERM; {} {}; exit 7",
+            host.prepare(&job.files),
+            job.files.text("worker")
+        );
         let mut redlock = run(&job.urls, &job.resource, &[]);
         redlock.args(words).args(["sh", "-c", &script]);
         let mut leader = job.start(&mut host.wrap(redlock, &job.files));
-        let cell = Cell { job, script, workers: 1 };
+        let cell = Cell {
+            job,
+            script,
+            workers: 1,
+        };
         let standby = cell.start_standby();
         leader.signal(Signal::TERM);
         cell.assert_no_overlap(standby);
@@ -180,7 +225,12 @@ fn worker_behind_setsid_keeps_the_lease_and_gives_its_exit_code() {
 #[test]
 fn setsid_with_fork_leaves_a_daemon() {
     let job = Job::new();
-    assert_eq!(job.start(&mut job.command(&[], "exec setsid -f sh stubborn")).finish().code, 0);
+    assert_eq!(
+        job.start(&mut job.command(&[], "exec setsid -f sh stubborn"))
+            .finish()
+            .code,
+        0
+    );
     job.await_workers(1);
     assert!(job.has_workers() && !job.is_locked());
 }
@@ -199,14 +249,24 @@ fn for_each_wrapper(worker: &str, test: impl Fn(&Cell) + Sync) {
     let on = |host| WRAPPERS.into_iter().map(move |wrapper| (host, wrapper));
     let limited = Host::LIMITED.into_iter().filter(|host| host.is_available());
     if env::var_os("REDLOCK_LONG").is_some() {
-        limited.chain([Host::Ordinary]).for_each(|host| run_cells(on(host), worker, &test));
+        limited
+            .chain([Host::Ordinary])
+            .for_each(|host| run_cells(on(host), worker, &test));
     } else {
-        run_cells(on(Host::Ordinary).chain(limited.flat_map(|host| on(host).take(2))), worker, &test);
+        run_cells(
+            on(Host::Ordinary).chain(limited.flat_map(|host| on(host).take(2))),
+            worker,
+            &test,
+        );
     }
 }
 
 /// Runs the cells at the same time, each in a thread that is named after its host and script.
-fn run_cells(cells: impl Iterator<Item = (Host, Wrapper)>, worker: &str, test: &(impl Fn(&Cell) + Sync)) {
+fn run_cells(
+    cells: impl Iterator<Item = (Host, Wrapper)>,
+    worker: &str,
+    test: &(impl Fn(&Cell) + Sync),
+) {
     thread::scope(|scope| {
         for (host, (probe, script, workers)) in cells {
             let is_for_root = probe.contains("id -u");
@@ -215,10 +275,20 @@ fn run_cells(cells: impl Iterator<Item = (Host, Wrapper)>, worker: &str, test: &
             }
             let mut job = Job::new();
             job.host = host;
-            let script =
-                script.replace("WORK", &format!("{} {}", host.prepare(&job.files), job.files.text(worker)));
+            let script = script.replace(
+                "WORK",
+                &format!("{} {}", host.prepare(&job.files), job.files.text(worker)),
+            );
             let thread = thread::Builder::new().name(format!("{host:?}: {script}"));
-            thread.spawn_scoped(scope, move || test(&Cell { job, script, workers })).unwrap();
+            thread
+                .spawn_scoped(scope, move || {
+                    test(&Cell {
+                        job,
+                        script,
+                        workers,
+                    })
+                })
+                .unwrap();
         }
     });
 }
@@ -227,7 +297,11 @@ impl Cell {
     /// Waits for the workers, and starts a standby that writes to their log.
     fn start_standby(&self) -> Running {
         self.job.await_workers(self.workers);
-        Running::start(&mut self.job.command(&["--wait", "forever"], "echo standby >>log"))
+        Running::start(
+            &mut self
+                .job
+                .command(&["--wait", "forever"], "echo standby >>log"),
+        )
     }
 
     /// Counts lines instead of time, because a busy machine slows the workers down too. A worker writes up to 6 lines in
@@ -237,7 +311,11 @@ impl Cell {
         self.job.await_end_of_workers();
         let log = self.job.files.read("log");
         let late = log.split_once("standby\n").unwrap().1.lines().count();
-        assert!(late <= 40 * self.workers, "{late} lines after the standby: {}", self.job.messages());
+        assert!(
+            late <= 40 * self.workers,
+            "{late} lines after the standby: {}",
+            self.job.messages()
+        );
     }
 
     fn assert_no_overlap(&self, mut standby: Running) {
@@ -246,6 +324,11 @@ impl Cell {
         wait_until("the workers have ended or written", HANG_LIMIT, || {
             !self.job.has_workers() || !log().ends_with("standby\n")
         });
-        assert!(log().ends_with("work\nstandby\n"), "{}{}", log(), self.job.messages());
+        assert!(
+            log().ends_with("work\nstandby\n"),
+            "{}{}",
+            log(),
+            self.job.messages()
+        );
     }
 }

@@ -40,7 +40,10 @@ impl AttemptReport {
         if self.is_explained() {
             return self;
         }
-        let Self { failure, mut quorum } = earlier.clone();
+        let Self {
+            failure,
+            mut quorum,
+        } = earlier.clone();
         for (old, new) in quorum.nodes.iter_mut().zip(self.quorum.nodes) {
             if new.outcome == Outcome::No || has_failed(&new.outcome) {
                 *old = new;
@@ -55,14 +58,20 @@ impl AttemptReport {
             // The earlier quorum has lost a vote, but nodes that were not awaited could have replaced it.
             return earlier.clone();
         }
-        let failure = if quorum.succeeded < quorum.required { AttemptFailure::NoQuorum } else { failure };
+        let failure = if quorum.succeeded < quorum.required {
+            AttemptFailure::NoQuorum
+        } else {
+            failure
+        };
         Self { failure, quorum }
     }
 
     /// Whether the replies explain the failure without the nodes that ran out of time.
     fn is_explained(&self) -> bool {
         let (nodes, failed) = (self.quorum.nodes.len(), count(&self.quorum, has_failed));
-        let voted = count(&self.quorum, |outcome| matches!(outcome, Outcome::Yes | Outcome::No));
+        let voted = count(&self.quorum, |outcome| {
+            matches!(outcome, Outcome::Yes | Outcome::No)
+        });
         self.failure != AttemptFailure::NoQuorum
             || self.quorum.obstacle() == Obstacle::Taken
             || voted + failed == nodes
@@ -77,7 +86,11 @@ fn has_failed(outcome: &Outcome) -> bool {
 }
 
 fn count(quorum: &QuorumError, matches: impl Fn(&Outcome) -> bool) -> usize {
-    quorum.nodes.iter().filter(|report| matches(&report.outcome)).count()
+    quorum
+        .nodes
+        .iter()
+        .filter(|report| matches(&report.outcome))
+        .count()
 }
 
 #[cfg(test)]
@@ -89,19 +102,39 @@ mod tests {
     use crate::id::NodeId;
 
     fn report(failure: AttemptFailure, succeeded: usize, outcomes: [Outcome; 3]) -> AttemptReport {
-        let node = |(outcome, id)| NodeReport { node: NodeId::new(id), name: "node".into(), outcome };
+        let node = |(outcome, id)| NodeReport {
+            node: NodeId::new(id),
+            name: "node".into(),
+            outcome,
+        };
         let nodes = outcomes.into_iter().zip(0..).map(node).collect();
         AttemptReport {
             failure,
-            quorum: QuorumError { operation: Operation::Acquire, succeeded, required: 2, nodes },
+            quorum: QuorumError {
+                operation: Operation::Acquire,
+                succeeded,
+                required: 2,
+                nodes,
+            },
         }
     }
 
     #[test]
     fn one_fault_in_a_short_attempt_does_not_turn_a_disagreement_into_unreachable() {
         let fault = |kind| Outcome::Fault(Fault::Unknown(Cause::new(kind)));
-        let earlier = report(AttemptFailure::Disagreed, 2, [Outcome::Yes, Outcome::Yes, Outcome::NotAwaited]);
-        let outcomes = [fault(CauseKind::Disconnected), Outcome::Yes, fault(CauseKind::Timeout)];
-        assert_eq!(report(AttemptFailure::NoQuorum, 1, outcomes).or_earlier(&earlier), earlier);
+        let earlier = report(
+            AttemptFailure::Disagreed,
+            2,
+            [Outcome::Yes, Outcome::Yes, Outcome::NotAwaited],
+        );
+        let outcomes = [
+            fault(CauseKind::Disconnected),
+            Outcome::Yes,
+            fault(CauseKind::Timeout),
+        ];
+        assert_eq!(
+            report(AttemptFailure::NoQuorum, 1, outcomes).or_earlier(&earlier),
+            earlier
+        );
     }
 }

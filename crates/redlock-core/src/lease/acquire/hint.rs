@@ -50,9 +50,10 @@ impl LeaseMachine {
     #[doc(hidden)]
     pub fn handle_hint_with_full_timeout(&mut self, now: Instant, node: NodeId) {
         let end = match self.phase {
-            Phase::Acquiring(Acquiring { patience: Patience::Until(end), .. }) if self.spec.quorum() == 1 => {
-                end
-            }
+            Phase::Acquiring(Acquiring {
+                patience: Patience::Until(end),
+                ..
+            }) if self.spec.quorum() == 1 => end,
             _ => Instant::EPOCH,
         };
         self.input(now, |machine| machine.apply_hint(node, end));
@@ -63,8 +64,8 @@ impl LeaseMachine {
     ///
     /// Each pause follows an attempt of its own, so [`token`](Self::token) tells one pause from another.
     pub fn watched(&self) -> impl Iterator<Item = NodeId> + '_ {
-        let useful =
-            self.pause().is_some() && self.taken_nodes().count() + self.possibly_free() >= self.spec.quorum();
+        let useful = self.pause().is_some()
+            && self.taken_nodes().count() + self.possibly_free() >= self.spec.quorum();
         self.taken_nodes().filter(move |_| useful)
     }
 }
@@ -82,8 +83,16 @@ impl LeaseMachine {
         }
         let in_time = pause.retry_at.saturating_since(self.now) >= MIN_PAUSE;
         if in_time && self.possibly_free() >= self.spec.quorum() {
-            let Pause { retry_at, split_votes, .. } = pause;
-            self.begin_attempt(Attempt::Hinted { retry_at, end: end.max(retry_at), split_votes });
+            let Pause {
+                retry_at,
+                split_votes,
+                ..
+            } = pause;
+            self.begin_attempt(Attempt::Hinted {
+                retry_at,
+                end: end.max(retry_at),
+                split_votes,
+            });
         }
     }
 
@@ -102,12 +111,17 @@ impl LeaseMachine {
             return pause.since;
         }
         let half = pause.retry_at.saturating_since(pause.since) / 2;
-        let doubled = 1_u32.checked_shl(pause.split_votes.into()).unwrap_or(u32::MAX);
+        let doubled = 1_u32
+            .checked_shl(pause.split_votes.into())
+            .unwrap_or(u32::MAX);
         let longest = HINT_HOLDOFF.saturating_mul(doubled).min(half);
         let longest = u64::try_from(longest.as_nanos()).unwrap_or(u64::MAX);
         // The seed differs from attempt to attempt, but each call in the same pause gives the same result.
-        let mut random = SmallRng::seed_from_u64(self.seed ^ u64::from(self.attempt).rotate_left(48));
-        pause.since.saturating_add(Duration::from_nanos(random.random_range(0..=longest)))
+        let mut random =
+            SmallRng::seed_from_u64(self.seed ^ u64::from(self.attempt).rotate_left(48));
+        pause
+            .since
+            .saturating_add(Duration::from_nanos(random.random_range(0..=longest)))
     }
 
     /// Counts the nodes that may be free: they said yes, so our key is being deleted there, or have a hint.
@@ -120,7 +134,9 @@ impl LeaseMachine {
     fn taken_nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
         let taken = |node: &NodeState| matches!(node.vote, VoteState::No) && !node.hinted;
         let nodes = self.nodes.iter().zip(0_u8..);
-        nodes.filter(move |(node, _)| taken(node)).map(|(_, number)| NodeId::new(number))
+        nodes
+            .filter(move |(node, _)| taken(node))
+            .map(|(_, number)| NodeId::new(number))
     }
 
     /// Lets the nodes be watched again if a late yes has completed a quorum that may be free. Only a hint starts an
@@ -158,10 +174,14 @@ mod tests {
 
     /// Returns a machine in the pause after an attempt that every node refused.
     fn pausing(nodes: u64) -> LeaseMachine {
-        let names: Vec<Arc<str>> = (0..nodes).map(|node| alloc::format!("n{node}").into()).collect();
+        let names: Vec<Arc<str>> = (0..nodes)
+            .map(|node| alloc::format!("n{node}").into())
+            .collect();
         let spec = LeaseSpec::new("lock", names, Config::default()).unwrap();
         let mut machine = LeaseMachine::new(spec, Token::from_bytes([7; Token::LEN]), 1);
-        machine.acquire(Instant::EPOCH, Patience::Attempts(2)).unwrap();
+        machine
+            .acquire(Instant::EPOCH, Patience::Attempts(2))
+            .unwrap();
         drain(&mut machine);
         for id in 0..nodes {
             machine.handle_reply(Instant::EPOCH, CommandId::new(id), Ok(Reply::Nil));
@@ -177,7 +197,11 @@ mod tests {
         for node in (0..127).chain(0..127) {
             machine.handle_hint(LATER, NodeId::new(node));
         }
-        assert_eq!((machine.token(), machine.watched().count()), (before, 128), "one is missing");
+        assert_eq!(
+            (machine.token(), machine.watched().count()),
+            (before, 128),
+            "one is missing"
+        );
         machine.handle_hint(LATER, NodeId::new(254));
         assert_eq!(machine.token(), before.for_attempt(1));
         assert_eq!(machine.watched().count(), 0);
@@ -186,15 +210,23 @@ mod tests {
     #[test]
     fn node_is_watched_again_if_its_hint_came_before_a_late_yes() {
         for (late, watched) in [(Reply::Ok, [0, 1]), (Reply::Nil, [0, 2])] {
-            let spec = LeaseSpec::new("lock", ["a", "b", "c"].map(Into::into), Config::default()).unwrap();
+            let spec =
+                LeaseSpec::new("lock", ["a", "b", "c"].map(Into::into), Config::default()).unwrap();
             let mut machine = LeaseMachine::new(spec, Token::from_bytes([7; Token::LEN]), 1);
-            machine.acquire(Instant::EPOCH, Patience::Attempts(2)).unwrap();
+            machine
+                .acquire(Instant::EPOCH, Patience::Attempts(2))
+                .unwrap();
             drain(&mut machine);
-            (0..2).for_each(|id| machine.handle_reply(Instant::EPOCH, CommandId::new(id), Ok(Reply::Nil)));
+            (0..2).for_each(|id| {
+                machine.handle_reply(Instant::EPOCH, CommandId::new(id), Ok(Reply::Nil))
+            });
             drain(&mut machine);
             machine.handle_hint(LATER, NodeId::new(1));
             machine.handle_reply(LATER, CommandId::new(2), Ok(late));
-            assert!(machine.watched().eq(watched.map(NodeId::new)), "{machine:?}");
+            assert!(
+                machine.watched().eq(watched.map(NodeId::new)),
+                "{machine:?}"
+            );
         }
     }
 
@@ -207,10 +239,17 @@ mod tests {
         for millis in 1..retry_at.since_epoch().as_millis() as u64 {
             let now = Instant::from_epoch(Duration::from_millis(millis));
             (0..3).for_each(|node| machine.handle_hint(now, NodeId::new(node)));
-            while let Output::Send(Command { id, node, intent, .. }) = machine.poll_output() {
+            while let Output::Send(Command {
+                id, node, intent, ..
+            }) = machine.poll_output()
+            {
                 if intent.acquires() {
                     attempts += u32::from(node == NodeId::new(0));
-                    let vote = if node == NodeId::new(0) { Reply::Ok } else { Reply::Nil };
+                    let vote = if node == NodeId::new(0) {
+                        Reply::Ok
+                    } else {
+                        Reply::Nil
+                    };
                     machine.handle_reply(now, id, Ok(vote));
                 }
             }
@@ -226,12 +265,16 @@ mod tests {
         for (patience, deadline) in [(60_000, 690), (400, 400)] {
             let spec = LeaseSpec::new("lock", ["a".into()], Config::default()).unwrap();
             let mut machine = LeaseMachine::new(spec, Token::from_bytes([7; Token::LEN]), 1);
-            machine.acquire(Instant::EPOCH, Patience::Until(at(patience))).unwrap();
+            machine
+                .acquire(Instant::EPOCH, Patience::Until(at(patience)))
+                .unwrap();
             drain(&mut machine);
             machine.handle_reply(Instant::EPOCH, CommandId::new(0), Ok(Reply::Nil));
             drain(&mut machine);
             machine.handle_hint_with_full_timeout(at(190), NodeId::new(0));
-            let Output::Send(command) = machine.poll_output() else { panic!("{machine:?}") };
+            let Output::Send(command) = machine.poll_output() else {
+                panic!("{machine:?}")
+            };
             assert_eq!(command.deadline, at(deadline));
             machine.handle_reply(at(350), command.id, Ok(Reply::Ok));
             assert!(matches!(machine.phase, Phase::Held(_)), "{machine:?}");
@@ -251,7 +294,8 @@ mod tests {
     #[test]
     fn nodes_are_watched_until_they_have_a_hint() {
         let mut machine = pausing(3);
-        let watched = |machine: &LeaseMachine| machine.watched().map(NodeId::index).collect::<Vec<_>>();
+        let watched =
+            |machine: &LeaseMachine| machine.watched().map(NodeId::index).collect::<Vec<_>>();
         // The attempt had failed before the third node replied. Its reply counts all the same.
         assert_eq!(watched(&machine), [0, 1, 2]);
         machine.handle_hint(LATER, NodeId::new(1));

@@ -50,7 +50,10 @@ impl LeaseMachine {
                     machine.start_cleanup(false);
                 }
                 let quorum = machine.attempt_report().quorum;
-                machine.fail_acquire(NotAcquired { reason: NotAcquiredReason::Cancelled, quorum });
+                machine.fail_acquire(NotAcquired {
+                    reason: NotAcquiredReason::Cancelled,
+                    quorum,
+                });
             }
             Phase::Held(_) => {
                 machine.lose(LossReason::Closed);
@@ -90,7 +93,9 @@ impl LeaseMachine {
     }
 
     pub(super) fn begin_attempt(&mut self, attempt: Attempt) {
-        let Phase::Acquiring(acquiring) = &mut self.phase else { return };
+        let Phase::Acquiring(acquiring) = &mut self.phase else {
+            return;
+        };
         acquiring.was_stale = false;
         acquiring.stage = Stage::Attempting(attempt);
         acquiring.repetitions = 0;
@@ -110,7 +115,9 @@ impl LeaseMachine {
     /// Repeats the current attempt, in which the nodes gave different fencing numbers. Returns `false` if it must not
     /// be repeated.
     fn repeat_attempt(&mut self) -> bool {
-        let Phase::Acquiring(acquiring) = &mut self.phase else { return false };
+        let Phase::Acquiring(acquiring) = &mut self.phase else {
+            return false;
+        };
         let end = match (acquiring.stage, acquiring.patience) {
             (Stage::Attempting(Attempt::Hinted { end, .. }), _) => Some(end),
             // The first attempt may last longer than the patience, and so may its repetitions.
@@ -130,10 +137,15 @@ impl LeaseMachine {
     pub(super) fn send_acquires(&mut self, end: Option<Instant>) {
         // A reply is useless after the validity would have ended.
         let valid_until = self.spec.valid_until(self.now, self.spec.config().ttl());
-        let deadline = self.now.saturating_add(self.spec.operation_timeout()).min(valid_until);
+        let deadline = self
+            .now
+            .saturating_add(self.spec.operation_timeout())
+            .min(valid_until);
         let is_cut_short = end.is_some_and(|end| end < deadline) && self.may_be_last();
         let earlier = is_cut_short.then(|| Box::new(self.final_report()));
-        let Phase::Acquiring(acquiring) = &mut self.phase else { return };
+        let Phase::Acquiring(acquiring) = &mut self.phase else {
+            return;
+        };
         acquiring.attempts = acquiring.attempts.saturating_add(1);
         acquiring.earlier = earlier;
         let deadline = end.map_or(deadline, |end| end.min(deadline));
@@ -142,7 +154,11 @@ impl LeaseMachine {
         self.fencing = None;
         self.proposer.begin_attempt(self.now);
         self.round.begin(Operation::Acquire, self.now, deadline);
-        let acquire = Broadcast { deadline, kind: self.acquire_kind(), ..self.broadcast() };
+        let acquire = Broadcast {
+            deadline,
+            kind: self.acquire_kind(),
+            ..self.broadcast()
+        };
         let first = self.outbox.push_commands(acquire);
         self.extensions.clear();
         for (node, number) in self.nodes.iter_mut().zip(0_u8..) {
@@ -153,7 +169,9 @@ impl LeaseMachine {
     /// Takes in a reply to the acquire of the current attempt, or to a repair. Once the lease is held, the reply only
     /// shows whether this node holds our key too.
     pub(super) fn on_acquire_reply(&mut self, index: usize, id: CommandId, vote: Vote) {
-        let Some(node) = self.nodes.get_mut(index) else { return };
+        let Some(node) = self.nodes.get_mut(index) else {
+            return;
+        };
         node.on_acquire_reply(&vote);
         self.proposer.observe(&vote);
         if !matches!(self.phase, Phase::Acquiring(_)) {
@@ -165,7 +183,9 @@ impl LeaseMachine {
     }
 
     pub(super) fn acquire_timeout(&mut self) {
-        let Phase::Acquiring(acquiring) = &self.phase else { return };
+        let Phase::Acquiring(acquiring) = &self.phase else {
+            return;
+        };
         match acquiring.stage {
             Stage::Attempting(_) => self.decide_acquire(),
             Stage::Pausing(pause) if self.now >= pause.retry_at => match acquiring.patience {
@@ -193,7 +213,9 @@ impl LeaseMachine {
             Verdict::Failed => self.fail_attempt(AttemptFailure::NoQuorum),
             Verdict::Disagreed => self.fail_attempt(AttemptFailure::Disagreed),
             Verdict::Won => {
-                let valid_until = self.spec.valid_until(self.round.started, self.spec.config().ttl());
+                let valid_until = self
+                    .spec
+                    .valid_until(self.round.started, self.spec.config().ttl());
                 if self.now < valid_until {
                     let number = match &self.phase {
                         Phase::Acquiring(acquiring) => acquiring.attempts,
@@ -224,20 +246,37 @@ impl LeaseMachine {
         }
         let pause = self.jittered(self.spec.config().retry_delay());
         let operation_timeout = self.spec.operation_timeout();
-        let (now, split_vote) = (self.now, (1..self.spec.quorum()).contains(&Tally::of(&self.nodes).yes));
-        let Phase::Acquiring(acquiring) = &mut self.phase else { return };
+        let (now, split_vote) = (
+            self.now,
+            (1..self.spec.quorum()).contains(&Tally::of(&self.nodes).yes),
+        );
+        let Phase::Acquiring(acquiring) = &mut self.phase else {
+            return;
+        };
         let hinted_in = match acquiring.stage {
-            Stage::Attempting(Attempt::Hinted { retry_at, split_votes, .. }) => Some((retry_at, split_votes)),
+            Stage::Attempting(Attempt::Hinted {
+                retry_at,
+                split_votes,
+                ..
+            }) => Some((retry_at, split_votes)),
             Stage::Attempting(Attempt::Scheduled) | Stage::Pausing(_) | Stage::Reporting(_) => None,
         };
         let pause = match hinted_in {
             Some((retry_at, split_votes)) => {
                 let split_votes = split_votes.saturating_add(u8::from(split_vote));
-                Some(Pause { since: now, retry_at, split_votes })
+                Some(Pause {
+                    since: now,
+                    retry_at,
+                    split_votes,
+                })
             }
             None => {
                 let retry_at = acquiring.next_attempt(now, pause, operation_timeout);
-                retry_at.map(|retry_at| Pause { since: now, retry_at, split_votes: 0 })
+                retry_at.map(|retry_at| Pause {
+                    since: now,
+                    retry_at,
+                    split_votes: 0,
+                })
             }
         };
         if let Some(pause) = pause {
@@ -253,7 +292,9 @@ impl LeaseMachine {
         }
         // The failure is certain, but its reason may not be: one missing reply can make the difference between
         // "unreachable" and "taken at some nodes". Wait for it for a tenth of the operation timeout.
-        let report_at = now.saturating_add(operation_timeout / 10).min(self.round.deadline);
+        let report_at = now
+            .saturating_add(operation_timeout / 10)
+            .min(self.round.deadline);
         acquiring.stage = Stage::Reporting(report_at);
         self.report_when_explained();
     }
@@ -271,13 +312,22 @@ impl LeaseMachine {
     }
 
     fn report_when_explained(&mut self) {
-        let Phase::Acquiring(Acquiring { stage: Stage::Reporting(at), failure, .. }) = &self.phase else {
+        let Phase::Acquiring(Acquiring {
+            stage: Stage::Reporting(at),
+            failure,
+            ..
+        }) = &self.phase
+        else {
             return;
         };
         let explained = *failure != AttemptFailure::NoQuorum
             || self.now >= *at
             || Tally::of(&self.nodes).pending == 0
-            || self.round.failure(&self.spec, &self.nodes, self.now).obstacle() == Obstacle::Taken;
+            || self
+                .round
+                .failure(&self.spec, &self.nodes, self.now)
+                .obstacle()
+                == Obstacle::Taken;
         if explained {
             self.report_failure();
         }
@@ -286,9 +336,18 @@ impl LeaseMachine {
     /// Reports a failed attempt that another one follows.
     fn report_attempt(&mut self, attempt: u32, retry_at: Instant) {
         let report = self.attempt_report();
-        let reason = report.obstacle().map_or(NotAcquiredReason::FencingDisagreement, Into::into);
-        let cause = NotAcquired { reason, quorum: report.quorum };
-        self.outbox.push_event(Event::AttemptFailed { attempt, retry_at, cause });
+        let reason = report
+            .obstacle()
+            .map_or(NotAcquiredReason::FencingDisagreement, Into::into);
+        let cause = NotAcquired {
+            reason,
+            quorum: report.quorum,
+        };
+        self.outbox.push_event(Event::AttemptFailed {
+            attempt,
+            retry_at,
+            cause,
+        });
     }
 
     fn report_failure(&mut self) {
@@ -298,7 +357,10 @@ impl LeaseMachine {
             Some(seen) => seen.into(),
             None => NotAcquiredReason::FencingDisagreement,
         };
-        self.fail_acquire(NotAcquired { reason, quorum: report.quorum });
+        self.fail_acquire(NotAcquired {
+            reason,
+            quorum: report.quorum,
+        });
     }
 
     fn fail_acquire(&mut self, failure: NotAcquired) {
@@ -310,11 +372,24 @@ impl LeaseMachine {
 
     /// Whether the acquire may end with a round that has less than its operation timeout.
     const fn may_be_last(&self) -> bool {
-        self.has_time_limit() || matches!(&self.phase, Phase::Acquiring(Acquiring { repetitions: 1.., .. }))
+        self.has_time_limit()
+            || matches!(
+                &self.phase,
+                Phase::Acquiring(Acquiring {
+                    repetitions: 1..,
+                    ..
+                })
+            )
     }
 
     const fn has_time_limit(&self) -> bool {
-        matches!(&self.phase, Phase::Acquiring(Acquiring { patience: Patience::Until(_), .. }))
+        matches!(
+            &self.phase,
+            Phase::Acquiring(Acquiring {
+                patience: Patience::Until(_),
+                ..
+            })
+        )
     }
 
     /// Returns the report of the last attempt alone.
@@ -335,7 +410,10 @@ impl LeaseMachine {
     fn final_report(&self) -> AttemptReport {
         let report = self.attempt_report();
         match &self.phase {
-            Phase::Acquiring(Acquiring { earlier: Some(earlier), .. }) => report.or_earlier(earlier),
+            Phase::Acquiring(Acquiring {
+                earlier: Some(earlier),
+                ..
+            }) => report.or_earlier(earlier),
             _ => report,
         }
     }

@@ -15,16 +15,26 @@ impl LeaseMachine {
     /// # Errors
     /// As for `acquire`.
     #[doc(hidden)]
-    pub fn acquire_after_pause(&mut self, now: Instant, patience: Patience) -> Result<(), AlreadyHeld> {
+    pub fn acquire_after_pause(
+        &mut self,
+        now: Instant,
+        patience: Patience,
+    ) -> Result<(), AlreadyHeld> {
         self.input(now, |machine| {
             machine.begin_acquire(patience)?;
             let (now, timeout) = (machine.now, machine.spec.operation_timeout());
             let pause = machine.jittered(machine.spec.config().retry_delay());
-            let Phase::Acquiring(acquiring) = &mut machine.phase else { return Ok(()) };
+            let Phase::Acquiring(acquiring) = &mut machine.phase else {
+                return Ok(());
+            };
             acquiring.scheduled_attempts = 1;
             match acquiring.next_attempt(now, pause, timeout) {
                 Some(retry_at) => {
-                    acquiring.stage = Stage::Pausing(Pause { since: now, retry_at, split_votes: 0 });
+                    acquiring.stage = Stage::Pausing(Pause {
+                        since: now,
+                        retry_at,
+                        split_votes: 0,
+                    });
                     // If the acquire is cancelled, no node counts as silent.
                     machine.round.deadline = now.saturating_add(Duration::MAX);
                 }
@@ -47,9 +57,14 @@ impl LeaseMachine {
 impl LeaseMachine {
     /// Goes on with a pause that has ended, if its attempt is to be left out.
     pub(in crate::lease) fn skip_attempt(&mut self, pause: Pause) -> bool {
-        let retry_at = self.now.saturating_add(self.jittered(self.spec.config().retry_delay()));
-        let replies_at = retry_at.saturating_add(self.spec.operation_timeout().min(TIME_FOR_LAST_ATTEMPT));
-        let Phase::Acquiring(acquiring) = &mut self.phase else { return false };
+        let retry_at = self
+            .now
+            .saturating_add(self.jittered(self.spec.config().retry_delay()));
+        let replies_at =
+            retry_at.saturating_add(self.spec.operation_timeout().min(TIME_FOR_LAST_ATTEMPT));
+        let Phase::Acquiring(acquiring) = &mut self.phase else {
+            return false;
+        };
         let attempts = acquiring.scheduled_attempts.saturating_add(1);
         let another_follows = match acquiring.patience {
             Patience::Attempts(allowed) => attempts < allowed,
@@ -122,7 +137,10 @@ mod tests {
             let mut machine = paused(patience);
             machine.skip_attempts_until(at(100_000));
             let times = attempts(machine);
-            assert!(times[0] >= at(first) && times[times.len() - 1] <= at(last), "{patience:?}: {times:?}");
+            assert!(
+                times[0] >= at(first) && times[times.len() - 1] <= at(last),
+                "{patience:?}: {times:?}"
+            );
         }
     }
 

@@ -19,8 +19,14 @@ impl LeaseMachine {
         };
         let may_help = self.nodes.iter().any(is_stale)
             && self.round.deadline.saturating_since(self.now) >= MIN_PAUSE
-            && self.round.failure(&self.spec, &self.nodes, self.now).obstacle() != Obstacle::Taken;
-        let Phase::Acquiring(acquiring) = &mut self.phase else { return false };
+            && self
+                .round
+                .failure(&self.spec, &self.nodes, self.now)
+                .obstacle()
+                != Obstacle::Taken;
+        let Phase::Acquiring(acquiring) = &mut self.phase else {
+            return false;
+        };
         if !may_help || mem::replace(&mut acquiring.was_stale, true) {
             return false;
         }

@@ -45,7 +45,9 @@ impl LeaseMachine {
     /// a repetition has the rest. After half of the time, that node is the better chance.
     pub(in crate::lease) fn repetition_due(&self) -> Option<Instant> {
         self.proposer.proposal?;
-        let Phase::Acquiring(acquiring) = &self.phase else { return None };
+        let Phase::Acquiring(acquiring) = &self.phase else {
+            return None;
+        };
         let differs = self.round.live && Tally::of(&self.nodes).yes >= self.spec.quorum();
         if !differs || acquiring.repetitions >= MAX_REPETITIONS || self.takes_second_step() {
             return None;
@@ -57,32 +59,54 @@ impl LeaseMachine {
 
     /// Returns the node at which the current attempt waits for the reply to this command of its second step.
     pub(in crate::lease) fn awaits_raise(&self, id: CommandId) -> Option<usize> {
-        self.second_step().filter(|step| self.round.live && step.ids.contains(&id.get()))?;
-        self.nodes.iter().position(|node| node.vote == VoteState::Pending(id))
+        self.second_step()
+            .filter(|step| self.round.live && step.ids.contains(&id.get()))?;
+        self.nodes
+            .iter()
+            .position(|node| node.vote == VoteState::Pending(id))
     }
 
     pub(in crate::lease) fn on_raise_reply(&mut self, index: usize, vote: Vote) {
         let number = self.second_step().map(|step| step.number);
-        let (Some(number), Some(node)) = (number, self.nodes.get_mut(index)) else { return };
+        let (Some(number), Some(node)) = (number, self.nodes.get_mut(index)) else {
+            return;
+        };
         node.vote = match vote {
             Vote::Yes(_) => VoteState::Fenced(number),
-            Vote::No => VoteState::not_counted("the key was gone before the fencing counter could be raised"),
+            Vote::No => VoteState::not_counted(
+                "the key was gone before the fencing counter could be raised",
+            ),
             Vote::Fault(fault) => VoteState::Fault(fault.into()),
         };
         self.decide_acquire();
     }
 
     fn second_step(&self) -> Option<&SecondStep> {
-        self.overrides.as_ref()?.second_step.as_ref().filter(|step| step.attempt == self.attempt)
+        self.overrides
+            .as_ref()?
+            .second_step
+            .as_ref()
+            .filter(|step| step.attempt == self.attempt)
     }
 
     /// Asks each node that gave less than the chosen number to raise its counter. Its vote is pending again.
     fn raise_counters(&mut self) {
-        let Some(mut step) = self.second_step().cloned().or_else(|| self.begin_second_step()) else { return };
-        let raise =
-            Broadcast { deadline: self.round.deadline, kind: Kind::FencedAcquire, ..self.broadcast() };
+        let Some(mut step) = self
+            .second_step()
+            .cloned()
+            .or_else(|| self.begin_second_step())
+        else {
+            return;
+        };
+        let raise = Broadcast {
+            deadline: self.round.deadline,
+            kind: Kind::FencedAcquire,
+            ..self.broadcast()
+        };
         for (node, next) in self.nodes.iter_mut().zip(0_u8..) {
-            let Some(given) = node.vote.number().filter(|given| *given != step.number) else { continue };
+            let Some(given) = node.vote.number().filter(|given| *given != step.number) else {
+                continue;
+            };
             node.vote = if given > step.number {
                 // An earlier holder may have got the chosen number from this node.
                 VoteState::not_counted("its fencing number is larger than the one that was chosen")
@@ -103,9 +127,20 @@ impl LeaseMachine {
     /// Chooses the largest number, if a quorum has given one.
     fn begin_second_step(&self) -> Option<SecondStep> {
         let usable = |number: &FencingToken| number.get() <= LARGEST_RAISE;
-        let numbers = || self.nodes.iter().filter_map(|node| node.vote.number()).filter(usable);
-        let number = numbers().max().filter(|_| numbers().count() >= self.spec.quorum())?;
+        let numbers = || {
+            self.nodes
+                .iter()
+                .filter_map(|node| node.vote.number())
+                .filter(usable)
+        };
+        let number = numbers()
+            .max()
+            .filter(|_| numbers().count() >= self.spec.quorum())?;
         let first = self.outbox.next_id();
-        Some(SecondStep { attempt: self.attempt, number, ids: first..first })
+        Some(SecondStep {
+            attempt: self.attempt,
+            number,
+            ids: first..first,
+        })
     }
 }

@@ -36,12 +36,18 @@ impl LeaseMachine {
         let resources = self.spec.several().cloned();
         let proposal = match &command.intent {
             Intent::FencedAcquire { token, .. } => {
-                let proposal = self.proposer.proposal.or_else(|| resources.as_ref().map(|_| 0));
+                let proposal = self
+                    .proposer
+                    .proposal
+                    .or_else(|| resources.as_ref().map(|_| 0));
                 proposal.map(|proposal| if *token == self.token() { proposal } else { 0 })
             }
             _ => None,
         };
-        CommandExtras { proposal, resources }
+        CommandExtras {
+            proposal,
+            resources,
+        }
     }
 
     /// Returns what the node must do in place of this command. Call it when the command is taken from the machine. For
@@ -73,8 +79,13 @@ mod tests {
     }
 
     fn machine() -> LeaseMachine {
-        let spec = LeaseSpec::new("lock", ["a", "b", "c"].map(Into::into), Config::default()).unwrap();
-        LeaseMachine::new(spec.with_fencing("fence").unwrap(), Token::from_bytes([7; Token::LEN]), 1)
+        let spec =
+            LeaseSpec::new("lock", ["a", "b", "c"].map(Into::into), Config::default()).unwrap();
+        LeaseMachine::new(
+            spec.with_fencing("fence").unwrap(),
+            Token::from_bytes([7; Token::LEN]),
+            1,
+        )
     }
 
     fn acquires(machine: &mut LeaseMachine) -> Vec<Command> {
@@ -91,15 +102,29 @@ mod tests {
     #[test]
     fn proposal_follows_the_clock_and_the_largest_number() {
         let usable = [0, 1, 41, CLOCK, LARGEST_PROPOSAL - 1];
-        for clock in usable.into_iter().chain([LARGEST_PROPOSAL + 1, 1 << 53, u64::MAX]) {
-            for largest in usable.into_iter().chain([LARGEST_PROPOSAL, (1 << 53) - 1, i64::MAX as u64]) {
+        for clock in usable
+            .into_iter()
+            .chain([LARGEST_PROPOSAL + 1, 1 << 53, u64::MAX])
+        {
+            for largest in
+                usable
+                    .into_iter()
+                    .chain([LARGEST_PROPOSAL, (1 << 53) - 1, i64::MAX as u64])
+            {
                 let mut proposer = machine().proposer;
                 proposer.wall_clock = Some((at(0), clock));
                 proposer.observe(&Vote::Yes(FencingToken::new(largest)));
                 proposer.begin_attempt(at(0));
                 let candidates = [clock, largest + 1];
-                let expected = candidates.into_iter().filter(|number| *number <= LARGEST_PROPOSAL).max();
-                assert_eq!(proposer.proposal, Some(expected.unwrap_or_default()), "{clock} {largest}");
+                let expected = candidates
+                    .into_iter()
+                    .filter(|number| *number <= LARGEST_PROPOSAL)
+                    .max();
+                assert_eq!(
+                    proposer.proposal,
+                    Some(expected.unwrap_or_default()),
+                    "{clock} {largest}"
+                );
             }
         }
     }
@@ -111,17 +136,28 @@ mod tests {
         machine.acquire(at(12), Patience::Attempts(1)).unwrap();
         let first = acquires(&mut machine);
         machine.set_wall_clock(at(13), 5);
-        let proposals =
-            |machine: &LeaseMachine| first.iter().map(|one| machine.extras(one).proposal).collect::<Vec<_>>();
+        let proposals = |machine: &LeaseMachine| {
+            first
+                .iter()
+                .map(|one| machine.extras(one).proposal)
+                .collect::<Vec<_>>()
+        };
         assert_eq!(proposals(&machine), [Some(CLOCK + 2_000); 3]);
         machine.abandon(at(14));
         machine.acquire(at(14), Patience::Attempts(1)).unwrap();
         let second = acquires(&mut machine);
         assert_eq!(
-            second.iter().map(|one| machine.extras(one).proposal).collect::<Vec<_>>(),
+            second
+                .iter()
+                .map(|one| machine.extras(one).proposal)
+                .collect::<Vec<_>>(),
             [Some(1_005); 3]
         );
-        assert_eq!(proposals(&machine), [Some(0); 3], "the next number of the node");
+        assert_eq!(
+            proposals(&machine),
+            [Some(0); 3],
+            "the next number of the node"
+        );
     }
 
     #[test]
@@ -134,7 +170,10 @@ mod tests {
             assert_eq!(machine, unchanged);
             machine.acquire(at(0), Patience::Attempts(1)).unwrap();
             assert_eq!(
-                acquires(&mut machine).iter().map(|one| machine.extras(one).proposal).collect::<Vec<_>>(),
+                acquires(&mut machine)
+                    .iter()
+                    .map(|one| machine.extras(one).proposal)
+                    .collect::<Vec<_>>(),
                 [None]
             );
         }

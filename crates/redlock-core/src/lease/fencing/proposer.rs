@@ -28,7 +28,11 @@ pub(in crate::lease) struct Proposer {
 
 impl Proposer {
     pub(in crate::lease) fn for_lease(spec: &LeaseSpec) -> Self {
-        Self { wall_clock: None, largest: 0, proposal: spec.proposes_fencing().then_some(0) }
+        Self {
+            wall_clock: None,
+            largest: 0,
+            proposal: spec.proposes_fencing().then_some(0),
+        }
     }
 
     /// Chooses the proposal of a new attempt.
@@ -37,7 +41,13 @@ impl Proposer {
             let clock = self.wall_clock.map_or(0, |(read_at, reading)| {
                 reading.saturating_add(micros(now.saturating_since(read_at)))
             });
-            let usable = |number: u64| if number <= LARGEST_PROPOSAL { number } else { 0 };
+            let usable = |number: u64| {
+                if number <= LARGEST_PROPOSAL {
+                    number
+                } else {
+                    0
+                }
+            };
             *proposal = usable(clock).max(usable(self.largest.saturating_add(1)));
         }
     }

@@ -33,7 +33,9 @@ pub(crate) struct Extension {
 impl Extensions {
     /// Creates an empty list with room for one extension per node. Only silent nodes need more.
     pub(crate) fn for_nodes(nodes: usize) -> Self {
-        Self { pending: Vec::with_capacity(nodes) }
+        Self {
+            pending: Vec::with_capacity(nodes),
+        }
     }
 
     pub(crate) fn clear(&mut self) {
@@ -45,15 +47,27 @@ impl Extensions {
         if self.pending.len() < MAX_PENDING || self.at(node).count() < MAX_PENDING {
             return None;
         }
-        let oldest = self.pending.iter().position(|extension| extension.node == node)?;
+        let oldest = self
+            .pending
+            .iter()
+            .position(|extension| extension.node == node)?;
         Some(self.pending.remove(oldest).ttl)
     }
 
     /// Adds an extension that was sent. `uncertain` is the shortest ttl that the node may set at any time.
     pub(crate) fn add(&mut self, node: NodeId, id: CommandId, ttl: Ttl, uncertain: Option<Ttl>) {
-        let guaranteed_ttl =
-            self.at(node).map(|extension| extension.ttl).chain(uncertain).fold(ttl, Ttl::min);
-        self.pending.push(Extension { id, ttl, guaranteed_ttl, node, answered_out_of_order: false });
+        let guaranteed_ttl = self
+            .at(node)
+            .map(|extension| extension.ttl)
+            .chain(uncertain)
+            .fold(ttl, Ttl::min);
+        self.pending.push(Extension {
+            id,
+            ttl,
+            guaranteed_ttl,
+            node,
+            answered_out_of_order: false,
+        });
     }
 
     /// Returns the position of the extension with this id.
@@ -66,14 +80,18 @@ impl Extensions {
         let (earlier, rest) = self.pending.split_at_mut_checked(position)?;
         let node = rest.first()?.node;
         if matches!(vote, Vote::Yes(_)) {
-            let earlier = earlier.iter_mut().filter(|extension| extension.node == node);
+            let earlier = earlier
+                .iter_mut()
+                .filter(|extension| extension.node == node);
             earlier.for_each(|extension| extension.answered_out_of_order = true);
         }
         Some(self.pending.remove(position))
     }
 
     fn at(&self, node: NodeId) -> impl Iterator<Item = &Extension> {
-        self.pending.iter().filter(move |extension| extension.node == node)
+        self.pending
+            .iter()
+            .filter(move |extension| extension.node == node)
     }
 }
 
@@ -97,10 +115,21 @@ mod tests {
         }
         assert_eq!(extensions.make_room(quick), None);
         extensions.add(quick, CommandId::new(9), long, None);
-        let answered = extensions.on_reply(extensions.find(CommandId::new(9)).unwrap(), &Vote::Yes(None));
-        assert_eq!(answered.map(|answered| (answered.node, answered.guaranteed_ttl)), Some((quick, long)));
+        let answered = extensions.on_reply(
+            extensions.find(CommandId::new(9)).unwrap(),
+            &Vote::Yes(None),
+        );
+        assert_eq!(
+            answered.map(|answered| (answered.node, answered.guaranteed_ttl)),
+            Some((quick, long))
+        );
         assert_eq!(extensions.make_room(silent), Some(short), "the oldest");
-        let next = extensions.on_reply(extensions.find(CommandId::new(1)).unwrap(), &Vote::No).unwrap();
-        assert!(!next.answered_out_of_order, "the yes came from another node");
+        let next = extensions
+            .on_reply(extensions.find(CommandId::new(1)).unwrap(), &Vote::No)
+            .unwrap();
+        assert!(
+            !next.answered_out_of_order,
+            "the yes came from another node"
+        );
     }
 }

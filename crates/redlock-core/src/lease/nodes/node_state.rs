@@ -93,7 +93,9 @@ impl NodeState {
 
     /// Whether a repair is of use: our key is not there, and no command may still put it there.
     pub(crate) fn needs_repair(&self) -> bool {
-        !self.may_hold() && matches!(self.key, KeyState::Absent | KeyState::Granted) && !self.repairing
+        !self.may_hold()
+            && matches!(self.key, KeyState::Absent | KeyState::Granted)
+            && !self.repairing
     }
 
     /// Starts a new attempt, whose acquire was sent as `id`.
@@ -164,8 +166,10 @@ impl NodeState {
     }
 
     fn add_uncertain(&mut self, ttl: Ttl) {
-        self.shortest_uncertain_ttl =
-            Some(self.shortest_uncertain_ttl.map_or(ttl, |shortest| shortest.min(ttl)));
+        self.shortest_uncertain_ttl = Some(
+            self.shortest_uncertain_ttl
+                .map_or(ttl, |shortest| shortest.min(ttl)),
+        );
     }
 }
 
@@ -183,7 +187,10 @@ mod tests {
 
     impl Node {
         fn new() -> Self {
-            Self { state: NodeState::new(), extensions: Extensions::for_nodes(1) }
+            Self {
+                state: NodeState::new(),
+                extensions: Extensions::for_nodes(1),
+            }
         }
 
         fn with_acquire_sent() -> Self {
@@ -193,11 +200,18 @@ mod tests {
         }
 
         fn extend(&mut self, id: u64, ttl: Ttl) {
-            self.state.on_extension_sent(&mut self.extensions, NodeId::new(0), CommandId::new(id), ttl);
+            self.state.on_extension_sent(
+                &mut self.extensions,
+                NodeId::new(0),
+                CommandId::new(id),
+                ttl,
+            );
         }
 
         fn reply(&mut self, id: u64, vote: &Vote) -> Option<Ttl> {
-            let answered = self.extensions.on_reply(self.extensions.find(CommandId::new(id))?, vote)?;
+            let answered = self
+                .extensions
+                .on_reply(self.extensions.find(CommandId::new(id))?, vote)?;
             self.state.on_extension_reply(&answered, vote);
             Some(answered.guaranteed_ttl)
         }
@@ -258,7 +272,11 @@ mod tests {
             let mut node = Node::with_acquire_sent();
             node.extend(earlier, ttl(9));
             node.extend(later, ttl(9));
-            let (yes, no) = if out_of_order { (later, earlier) } else { (earlier, later) };
+            let (yes, no) = if out_of_order {
+                (later, earlier)
+            } else {
+                (earlier, later)
+            };
             let _ = node.reply(yes, &Vote::Yes(None));
             let _ = node.reply(no, &Vote::No);
             assert_eq!(node.state.may_hold(), out_of_order);

@@ -59,12 +59,27 @@ impl Tally {
 
 impl Round {
     pub(crate) const fn new() -> Self {
-        Self { operation: Operation::Acquire, started: Instant::EPOCH, deadline: Instant::EPOCH, live: false }
+        Self {
+            operation: Operation::Acquire,
+            started: Instant::EPOCH,
+            deadline: Instant::EPOCH,
+            live: false,
+        }
     }
 
     /// Starts a round. The caller sends the commands and sets the vote of each node to pending.
-    pub(crate) const fn begin(&mut self, operation: Operation, started: Instant, deadline: Instant) {
-        *self = Self { operation, started, deadline, live: true };
+    pub(crate) const fn begin(
+        &mut self,
+        operation: Operation,
+        started: Instant,
+        deadline: Instant,
+    ) {
+        *self = Self {
+            operation,
+            started,
+            deadline,
+            live: true,
+        };
     }
 
     /// Decides as soon as the outcome is certain. After the deadline, missing replies no longer count.
@@ -73,7 +88,11 @@ impl Round {
         let Tally { yes, pending } = Tally::of(nodes);
         let pending = if now < self.deadline { pending } else { 0 };
         if yes < required {
-            return if yes + pending < required { Verdict::Failed } else { Verdict::Pending };
+            return if yes + pending < required {
+                Verdict::Failed
+            } else {
+                Verdict::Pending
+            };
         }
         let agreeing = common_number(nodes).map_or(yes, |(_, agreeing)| agreeing);
         if agreeing >= required {
@@ -109,11 +128,21 @@ impl Round {
                 outcome: outcome(&node.vote),
             })
             .collect();
-        QuorumError { operation: self.operation, succeeded, required: spec.quorum(), nodes }
+        QuorumError {
+            operation: self.operation,
+            succeeded,
+            required: spec.quorum(),
+            nodes,
+        }
     }
 
     /// Reports a round in which every yes is a success. (In a release, "not there" may be one too.)
-    pub(crate) fn failure(&self, spec: &LeaseSpec, nodes: &[NodeState], now: Instant) -> QuorumError {
+    pub(crate) fn failure(
+        &self,
+        spec: &LeaseSpec,
+        nodes: &[NodeState],
+        now: Instant,
+    ) -> QuorumError {
         self.report(spec, nodes, Tally::of(nodes).yes, now)
     }
 }
@@ -122,7 +151,9 @@ impl Round {
 pub(crate) fn common_number(nodes: &[NodeState]) -> Option<(FencingToken, usize)> {
     let numbers = || nodes.iter().filter_map(|node| node.vote.number());
     let count = |number: FencingToken| numbers().filter(|other| *other == number).count();
-    numbers().map(|number| (number, count(number))).max_by_key(|(_, count)| *count)
+    numbers()
+        .map(|number| (number, count(number)))
+        .max_by_key(|(_, count)| *count)
 }
 
 /// Returns the longest ttl that a quorum of nodes guarantees: the quorum-th largest of theirs.
@@ -130,11 +161,15 @@ pub(crate) fn quorum_ttl(nodes: &[NodeState]) -> Option<Ttl> {
     let granted = || {
         nodes.iter().filter_map(|node| match &node.vote {
             VoteState::Yes(ttl) => Some(*ttl),
-            VoteState::Pending(_) | VoteState::Fenced(_) | VoteState::No | VoteState::Fault(_) => None,
+            VoteState::Pending(_) | VoteState::Fenced(_) | VoteState::No | VoteState::Fault(_) => {
+                None
+            }
         })
     };
     let required = quorum(nodes.len());
-    granted().filter(|ttl| granted().filter(|other| other >= ttl).count() >= required).max()
+    granted()
+        .filter(|ttl| granted().filter(|other| other >= ttl).count() >= required)
+        .max()
 }
 
 #[cfg(test)]
@@ -145,7 +180,11 @@ mod tests {
 
     fn round(votes: &[Option<VoteState>]) -> (Round, Vec<NodeState>) {
         let mut round = Round::new();
-        round.begin(Operation::Acquire, Instant::EPOCH, Instant::from_epoch(Duration::from_secs(1)));
+        round.begin(
+            Operation::Acquire,
+            Instant::EPOCH,
+            Instant::from_epoch(Duration::from_secs(1)),
+        );
         let node = |(vote, number): (&Option<VoteState>, u64)| {
             let mut node = NodeState::new();
             node.on_acquire_sent(CommandId::new(number));
@@ -174,8 +213,14 @@ mod tests {
                     })
                     .collect();
                 let required = nodes as usize / 2 + 1;
-                let yes = votes.iter().filter(|vote| matches!(vote, Some(VoteState::Yes(_)))).count();
-                let no = votes.iter().filter(|vote| matches!(vote, Some(VoteState::No))).count();
+                let yes = votes
+                    .iter()
+                    .filter(|vote| matches!(vote, Some(VoteState::Yes(_))))
+                    .count();
+                let no = votes
+                    .iter()
+                    .filter(|vote| matches!(vote, Some(VoteState::No)))
+                    .count();
                 let expected = if yes >= required {
                     Verdict::Won
                 } else if nodes as usize - no < required {
@@ -217,13 +262,24 @@ mod tests {
                     })
                     .collect();
                 let (round, nodes) = round(&votes);
-                assert_eq!(round.verdict(&nodes, Instant::EPOCH), expected, "{replies:?}");
+                assert_eq!(
+                    round.verdict(&nodes, Instant::EPOCH),
+                    expected,
+                    "{replies:?}"
+                );
                 let last = round.verdict(&nodes, round.deadline);
                 assert_ne!(last, Verdict::Pending);
-                assert_eq!(last == Verdict::Won, expected == Verdict::Won, "{replies:?}");
+                assert_eq!(
+                    last == Verdict::Won,
+                    expected == Verdict::Won,
+                    "{replies:?}"
+                );
                 if last == Verdict::Won {
                     let number = common_number(&nodes).map(|(number, _)| number.get());
-                    assert!(number.is_some_and(|number| count(number as u32) >= required), "{replies:?}");
+                    assert!(
+                        number.is_some_and(|number| count(number as u32) >= required),
+                        "{replies:?}"
+                    );
                 }
             }
         }

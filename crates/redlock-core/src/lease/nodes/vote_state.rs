@@ -37,12 +37,19 @@ impl VoteState {
     /// Returns the vote of a node whose yes cannot count.
     #[cold]
     pub(crate) fn not_counted(why: &str) -> Self {
-        Self::Fault(Box::new(Fault::Unknown(Cause::described(CauseKind::NotCounted, why))))
+        Self::Fault(Box::new(Fault::Unknown(Cause::described(
+            CauseKind::NotCounted,
+            why,
+        ))))
     }
 
     /// Returns the fencing number for which the node counts.
     pub(crate) const fn number(&self) -> Option<FencingToken> {
-        if let Self::Fenced(number) = self { Some(*number) } else { None }
+        if let Self::Fenced(number) = self {
+            Some(*number)
+        } else {
+            None
+        }
     }
 
     /// Whether the node said yes, with or without a fencing number.

@@ -86,7 +86,9 @@ impl From<PendingWrite> for AcquireState {
 impl CleanupLog {
     /// Creates an empty log with room for a release. It grows only when attempts fail.
     pub(in crate::lease) fn for_nodes(nodes: usize) -> Self {
-        Self { entries: VecDeque::with_capacity(nodes) }
+        Self {
+            entries: VecDeque::with_capacity(nodes),
+        }
     }
 
     pub(in crate::lease) fn is_empty(&self) -> bool {
@@ -96,7 +98,11 @@ impl CleanupLog {
     /// Adds an entry, which must not be forgotten sooner than those before it. Returns whether the node had too many,
     /// so that its oldest entry was dropped.
     pub(in crate::lease) fn add(&mut self, entry: CleanupEntry) -> bool {
-        debug_assert!(self.entries.back().is_none_or(|last| last.forget_at <= entry.forget_at));
+        debug_assert!(
+            self.entries
+                .back()
+                .is_none_or(|last| last.forget_at <= entry.forget_at)
+        );
         let same_node = |other: &CleanupEntry| other.node == entry.node;
         let full = self.entries.len() >= MAX_PER_NODE
             && self.entries.iter().filter(|other| same_node(other)).count() >= MAX_PER_NODE;
@@ -109,7 +115,9 @@ impl CleanupLog {
 
     /// Returns the position of the entry that waits for a reply to `id`.
     pub(in crate::lease) fn find(&self, id: CommandId) -> Option<usize> {
-        self.entries.iter().position(|entry| entry.awaits_delete(id) || entry.awaits_acquire(id))
+        self.entries
+            .iter()
+            .position(|entry| entry.awaits_delete(id) || entry.awaits_acquire(id))
     }
 
     /// Returns which command of the entry at `position` has this id.
@@ -147,8 +155,12 @@ impl CleanupLog {
             entry.delete_id = NO_COMMAND;
             entry.delete = DeleteState::MayHaveMissed;
         }
-        let mut reply =
-            CleanupReply { node: entry.node, attempt: entry.attempt, command, second_delete: None };
+        let mut reply = CleanupReply {
+            node: entry.node,
+            attempt: entry.attempt,
+            command,
+            second_delete: None,
+        };
         match (entry.delete, entry.acquire) {
             (DeleteState::MayHaveMissed, AcquireState::MayBeLate) if !resent && !done => {
                 let id = resend(entry.node, entry.attempt);
@@ -156,7 +168,9 @@ impl CleanupLog {
                 entry.delete = DeleteState::Resent;
                 reply.second_delete = Some(id);
             }
-            (DeleteState::MayHaveMissed, AcquireState::MayBeLate | AcquireState::Settled) => done = true,
+            (DeleteState::MayHaveMissed, AcquireState::MayBeLate | AcquireState::Settled) => {
+                done = true
+            }
             (DeleteState::MayHaveMissed, AcquireState::Pending)
             | (DeleteState::Pending | DeleteState::Resent, _) => {}
         }
@@ -222,7 +236,10 @@ mod tests {
     /// Returns whether the reply made a second delete necessary.
     fn reply(log: &mut CleanupLog, id: CommandId, vote: &Vote) -> bool {
         let position = log.find(id).unwrap();
-        log.on_reply(position, id, vote, |_, _| SECOND_DELETE).unwrap().second_delete.is_some()
+        log.on_reply(position, id, vote, |_, _| SECOND_DELETE)
+            .unwrap()
+            .second_delete
+            .is_some()
     }
 
     fn unknown() -> Vote {
@@ -236,14 +253,19 @@ mod tests {
 
     #[test]
     fn late_yes_after_a_missed_delete_sends_one_more_delete() {
-        for (late, missed) in
-            [(Vote::Yes(None), Vote::No), (unknown(), Vote::No), (Vote::Yes(None), unknown())]
-        {
+        for (late, missed) in [
+            (Vote::Yes(None), Vote::No),
+            (unknown(), Vote::No),
+            (Vote::Yes(None), unknown()),
+        ] {
             let mut log = log(PendingWrite::Acquire);
             assert!(!reply(&mut log, DELETE, &missed));
             assert!(!log.is_empty());
             assert!(reply(&mut log, ACQUIRE, &late));
-            assert!(!reply(&mut log, SECOND_DELETE, &Vote::No), "one more, not two");
+            assert!(
+                !reply(&mut log, SECOND_DELETE, &Vote::No),
+                "one more, not two"
+            );
             assert!(log.is_empty());
         }
     }

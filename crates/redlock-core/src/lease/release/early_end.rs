@@ -28,9 +28,20 @@ impl EarlyEnd {
 }
 
 /// Turns a delete into a delayed release, if it is for the lease that ended early and the span is not over.
-pub(in crate::lease) fn delay(delete: Broadcast, end: Option<&EarlyEnd>, now: Instant) -> Broadcast {
-    match end.filter(|end| end.attempt == delete.attempt).and_then(|end| end.release.ttl(now)) {
-        Some(ttl) => Broadcast { kind: Kind::CompareAndPexpire, ttl, ..delete },
+pub(in crate::lease) fn delay(
+    delete: Broadcast,
+    end: Option<&EarlyEnd>,
+    now: Instant,
+) -> Broadcast {
+    match end
+        .filter(|end| end.attempt == delete.attempt)
+        .and_then(|end| end.release.ttl(now))
+    {
+        Some(ttl) => Broadcast {
+            kind: Kind::CompareAndPexpire,
+            ttl,
+            ..delete
+        },
         None => delete,
     }
 }

@@ -61,7 +61,10 @@ impl LeaseMachine {
         self.check_transferable("take_over")?;
         let ids = self.outbox.next_id()..u64::MAX;
         self.acquire(now, Patience::Attempts(1))?;
-        self.overrides.get_or_insert_default().take_over = Some(TakeOver { ticket: ticket.token(), ids });
+        self.overrides.get_or_insert_default().take_over = Some(TakeOver {
+            ticket: ticket.token(),
+            ids,
+        });
         Ok(())
     }
 }
@@ -69,13 +72,20 @@ impl LeaseMachine {
 impl LeaseMachine {
     /// Whether the next acquire would be that of a take-over.
     pub(in crate::lease) fn is_taking_over(&self) -> bool {
-        let take_over = self.overrides.as_ref().and_then(|overrides| overrides.take_over.as_ref());
+        let take_over = self
+            .overrides
+            .as_ref()
+            .and_then(|overrides| overrides.take_over.as_ref());
         take_over.is_some_and(|take_over| take_over.ids.contains(&self.outbox.next_id()))
     }
 
     /// Makes the acquires that follow ordinary ones.
     pub(in crate::lease) fn end_take_over(&mut self) {
-        if let Some(take_over) = self.overrides.as_mut().and_then(|overrides| overrides.take_over.as_mut()) {
+        if let Some(take_over) = self
+            .overrides
+            .as_mut()
+            .and_then(|overrides| overrides.take_over.as_mut())
+        {
             take_over.ids.end = take_over.ids.end.min(self.outbox.next_id());
         }
     }
@@ -89,7 +99,9 @@ impl LeaseMachine {
     /// Forgets the keys. Extensions without a reply are awaited as deletes are: the driver cancels the commands of a
     /// machine that is settled, and the slower nodes would not keep the ticket.
     fn leave_keys(&mut self) {
-        let forget_at = self.operation_deadline().saturating_add(self.spec.longest_life());
+        let forget_at = self
+            .operation_deadline()
+            .saturating_add(self.spec.longest_life());
         for (node, number) in self.nodes.iter_mut().zip(0_u8..) {
             if let VoteState::Pending(extension) = node.vote {
                 let entry = CleanupEntry {

@@ -17,7 +17,9 @@ impl LeaseMachine {
     #[must_use]
     pub fn delayed_release(&self, command: &Command) -> Option<DelayedRelease> {
         let end = self.early_end.as_deref()?;
-        let Intent::CompareAndPexpire { token, .. } = command.intent else { return None };
+        let Intent::CompareAndPexpire { token, .. } = command.intent else {
+            return None;
+        };
         (command.id.get() >= end.first_id && token == self.base.for_attempt(end.attempt))
             .then_some(end.release)
     }
@@ -39,7 +41,9 @@ impl LeaseMachine {
             };
             // Other nodes than the holders may get a second release. If it finds its work done, it writes nothing
             // that replicas could confirm.
-            let valid_until = self.valid_until().filter(|_| self.spec.config().replicas() == 0);
+            let valid_until = self
+                .valid_until()
+                .filter(|_| self.spec.config().replicas() == 0);
             let end = EarlyEnd {
                 attempt: self.attempt,
                 first_id: self.outbox.next_id(),

@@ -44,8 +44,15 @@ impl LeaseMachine {
         self.input(now, |machine| match machine.phase {
             Phase::Held(_) => {
                 machine.end_extension(ExtendError::NotHeld(NotHeld));
-                machine.nodes.iter_mut().for_each(|node| node.release_view = ReleaseView::from(&*node));
-                machine.round.begin(Operation::Release, machine.now, machine.operation_deadline());
+                machine
+                    .nodes
+                    .iter_mut()
+                    .for_each(|node| node.release_view = ReleaseView::from(&*node));
+                machine.round.begin(
+                    Operation::Release,
+                    machine.now,
+                    machine.operation_deadline(),
+                );
                 machine.start_cleanup(true);
                 machine.phase = Phase::Releasing;
                 Ok(())
@@ -93,7 +100,12 @@ impl LeaseMachine {
     }
 
     /// Takes in a reply that the log entry at `position` waits for, and passes it on if it concerns this lease.
-    pub(super) fn on_cleanup_reply(&mut self, position: usize, id: CommandId, reply: Result<Reply, Fault>) {
+    pub(super) fn on_cleanup_reply(
+        &mut self,
+        position: usize,
+        id: CommandId,
+        reply: Result<Reply, Fault>,
+    ) {
         let vote = match self.cleanup.command(position, id) {
             AnsweredCommand::Acquire => self.interpret_acquire(false, reply),
             AnsweredCommand::Repair => self.interpret_acquire(true, reply),
@@ -104,8 +116,16 @@ impl LeaseMachine {
             let deadline = self.now.saturating_add(self.spec.operation_timeout());
             let (kind, ttl) = (Kind::CompareAndDelete, self.spec.config().ttl());
             let (next, end) = (node.number(), node.number().saturating_add(1));
-            let delete = Broadcast { deadline, ttl, attempt, kind, next, end };
-            self.outbox.push_commands(delay(delete, self.early_end.as_deref(), self.now))
+            let delete = Broadcast {
+                deadline,
+                ttl,
+                attempt,
+                kind,
+                next,
+                end,
+            };
+            self.outbox
+                .push_commands(delay(delete, self.early_end.as_deref(), self.now))
         });
         match (answered, &self.phase) {
             // Late replies to earlier attempts say nothing about this lease.
@@ -144,7 +164,11 @@ impl LeaseMachine {
         }
         let in_time = self.now < self.round.deadline;
         let mut tally = ReleaseTally::of(&self.nodes, in_time);
-        if let Some(end) = self.early_end.as_deref().filter(|end| end.attempt == self.attempt) {
+        if let Some(end) = self
+            .early_end
+            .as_deref()
+            .filter(|end| end.attempt == self.attempt)
+        {
             tally.count_only_confirmed(&self.nodes, in_time, end, self.now);
         }
         let required = self.spec.quorum();
@@ -155,7 +179,10 @@ impl LeaseMachine {
         } else if tally.done >= required && no_loss_expected {
             Event::Released(ReleaseOutcome::Released)
         } else if tally.done + tally.pending < required {
-            Event::ReleaseFailed(self.round.report(&self.spec, &self.nodes, tally.done, self.now))
+            Event::ReleaseFailed(
+                self.round
+                    .report(&self.spec, &self.nodes, tally.done, self.now),
+            )
         } else {
             return;
         };
@@ -164,7 +191,9 @@ impl LeaseMachine {
 
     fn end_release(&mut self, event: Event) {
         self.round.live = false;
-        self.nodes.iter_mut().for_each(|node| node.release_view = ReleaseView::NONE);
+        self.nodes
+            .iter_mut()
+            .for_each(|node| node.release_view = ReleaseView::NONE);
         self.phase = Phase::Idle;
         self.outbox.push_event(event);
     }
@@ -198,8 +227,17 @@ struct ReleaseTally {
 
 impl ReleaseTally {
     fn of(nodes: &[NodeState], in_time: bool) -> Self {
-        let mut tally = Self { deleted: 0, done: 0, possible_holders: 0, pending: 0, lost_some: false };
-        for NodeState { vote, release_view, .. } in nodes {
+        let mut tally = Self {
+            deleted: 0,
+            done: 0,
+            possible_holders: 0,
+            pending: 0,
+            lost_some: false,
+        };
+        for NodeState {
+            vote, release_view, ..
+        } in nodes
+        {
             let (free, missing) = (release_view.is_free(vote), matches!(vote, VoteState::No));
             let before = release_view.before();
             let may_have_held = matches!(before, KeyBefore::Unknown | KeyBefore::Granted);
@@ -213,11 +251,24 @@ impl ReleaseTally {
     }
 
     /// Counts again for a delayed release, to which only a yes contributes.
-    fn count_only_confirmed(&mut self, nodes: &[NodeState], in_time: bool, end: &EarlyEnd, now: Instant) {
+    fn count_only_confirmed(
+        &mut self,
+        nodes: &[NodeState],
+        in_time: bool,
+        end: &EarlyEnd,
+        now: Instant,
+    ) {
         (self.done, self.pending) = (0, 0);
-        for (index, NodeState { vote, release_view, .. }) in nodes.iter().enumerate() {
+        for (
+            index,
+            NodeState {
+                vote, release_view, ..
+            },
+        ) in nodes.iter().enumerate()
+        {
             // A repair without a reply may arrive after the span, and store our token again.
-            let confirmed = vote.is_yes() && release_view.is_free(vote) && end.counts_yes_of(index, now);
+            let confirmed =
+                vote.is_yes() && release_view.is_free(vote) && end.counts_yes_of(index, now);
             self.done += usize::from(confirmed);
             // A node that never had our key cannot confirm, so its reply is not awaited.
             let may_confirm = *release_view != ReleaseView::NONE && release_view.awaits_reply(vote);

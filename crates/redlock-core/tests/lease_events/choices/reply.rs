@@ -15,12 +15,16 @@ pub(crate) fn meaning(intent: &Intent, reply: &Result<Reply, Fault>) -> Meaning 
     };
     match (intent, reply) {
         (_, Reply::Error(error)) if error.code() == "READONLY" => Meaning::NotExecuted,
-        (Intent::SetNxPx { .. }, Reply::Error(error)) if error.code() == "OOM" => Meaning::NotExecuted,
+        (Intent::SetNxPx { .. }, Reply::Error(error)) if error.code() == "OOM" => {
+            Meaning::NotExecuted
+        }
         (Intent::SetNxPx { .. }, Reply::Ok) => Meaning::Yes(None),
         (Intent::SetNxPx { .. }, Reply::Nil) => Meaning::No,
         (Intent::SetNxPx { .. }, _) => Meaning::Unknown,
         (_, Reply::Int(0)) => Meaning::No,
-        (Intent::FencedAcquire { .. }, Reply::Int(number @ 1..)) => Meaning::Yes(Some(number.unsigned_abs())),
+        (Intent::FencedAcquire { .. }, Reply::Int(number @ 1..)) => {
+            Meaning::Yes(Some(number.unsigned_abs()))
+        }
         (Intent::FencedAcquire { .. }, Reply::Text(text)) => {
             let number = str::from_utf8(text).ok().and_then(|text| text.parse().ok());
             number.map_or(Meaning::Unknown, |number| Meaning::Yes(Some(number)))

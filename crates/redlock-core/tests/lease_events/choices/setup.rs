@@ -63,11 +63,21 @@ pub(crate) fn decode(bytes: &mut Bytes<'_>) -> Setup {
     let twins = bytes.flag();
     let count = [1, 3, 5][usize::from(bytes.below(3))];
     let clock = [NodeClock::Exact, NodeClock::Fast, NodeClock::Slow];
-    let nodes = (0..count).map(|_| clock[usize::from(bytes.below(3))]).collect();
+    let nodes = (0..count)
+        .map(|_| clock[usize::from(bytes.below(3))])
+        .collect();
     let drift = Drift([0, 10_000, 100_000, 333_333][usize::from(bytes.below(4))]);
     let fenced = count == 1 && bytes.flag();
-    let clients = (0..=bytes.below(3)).map(|_| settings(bytes, count, drift, fenced)).collect();
-    Setup { honest, twins, nodes, clients, drift }
+    let clients = (0..=bytes.below(3))
+        .map(|_| settings(bytes, count, drift, fenced))
+        .collect();
+    Setup {
+        honest,
+        twins,
+        nodes,
+        clients,
+        drift,
+    }
 }
 
 fn settings(bytes: &mut Bytes<'_>, nodes: usize, drift: Drift, fenced: bool) -> Settings {
@@ -76,12 +86,13 @@ fn settings(bytes: &mut Bytes<'_>, nodes: usize, drift: Drift, fenced: bool) -> 
     let pauses = bytes.byte();
     builder = builder.retry_delay(ms(u64::from(pauses % 32)));
     if pauses >= 128 {
-        builder =
-            builder.hold_at_least([ms(5), ms(300), ms(5_000), ms(1 << 40)][usize::from(pauses / 32 % 4)]);
+        builder = builder
+            .hold_at_least([ms(5), ms(300), ms(5_000), ms(1 << 40)][usize::from(pauses / 32 % 4)]);
     }
     let timeout = bytes.byte();
     if timeout != 0 {
-        builder = builder.operation_timeout(Duration::from_micros(1_000 + 333 * u64::from(timeout)));
+        builder =
+            builder.operation_timeout(Duration::from_micros(1_000 + 333 * u64::from(timeout)));
     }
     let (switches, amount) = (bytes.byte(), bytes.byte());
     let renewal = match switches & 3 {
@@ -104,13 +115,23 @@ fn settings(bytes: &mut Bytes<'_>, nodes: usize, drift: Drift, fenced: bool) -> 
     // Leases with and without fencing tokens exclude each other, so not all clients need them.
     let fenced = fenced || (nodes > 1 && switches & 64 != 0);
     let wall_clock = (switches & 128 != 0).then(|| ms(u64::from(amount)));
-    let config = builder.repair(switches & 16 != 0).build().expect("settings within their bounds");
-    let names = (0..nodes).map(|number| format!("n{number}").into()).collect::<Vec<_>>();
+    let config = builder
+        .repair(switches & 16 != 0)
+        .build()
+        .expect("settings within their bounds");
+    let names = (0..nodes)
+        .map(|number| format!("n{number}").into())
+        .collect::<Vec<_>>();
     let mut spec = LeaseSpec::new("lock", names, config).expect("an odd number of nodes");
     if fenced {
         spec = spec.with_fencing("fence").expect("another key");
     }
-    Settings { spec, renews: renewal != Renewal::Off, renew_attempts, wall_clock }
+    Settings {
+        spec,
+        renews: renewal != Renewal::Off,
+        renew_attempts,
+        wall_clock,
+    }
 }
 
 /// Decodes a ttl from 8 ms to about a second, or the longest there is. 8 ms leave some validity with any drift factor

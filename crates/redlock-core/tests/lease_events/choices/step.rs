@@ -88,7 +88,11 @@ fn acquire(world: &mut World, client: usize, bytes: &mut Bytes<'_>) {
         eighths => {
             let config = world.clients[client].machine().spec().config();
             let attempt = config.operation_timeout() + config.retry_delay();
-            Patience::Until(world.now.saturating_add(attempt * u32::from(eighths % 32) / 8))
+            Patience::Until(
+                world
+                    .now
+                    .saturating_add(attempt * u32::from(eighths % 32) / 8),
+            )
         }
     };
     world.clients[client].acquire(world.now, patience);
@@ -111,7 +115,9 @@ fn reply_to_oldest(world: &mut World, client: usize, bytes: &mut Bytes<'_>) {
     let nodes = bytes.byte();
     let limit = 1 + nodes / 32;
     for _ in 0..limit {
-        let Some(position) = world.clients[client].sent.oldest(nodes) else { return };
+        let Some(position) = world.clients[client].sent.oldest(nodes) else {
+            return;
+        };
         reply_to(world, client, position, bytes);
     }
 }
@@ -161,7 +167,9 @@ fn carry_out(world: &mut World, client: usize, position: usize) {
         let node = &mut nodes[sent.command.node.index()].node;
         let Command { key, intent, .. } = &sent.command;
         sent.reply = Some(match sent.delayed_release {
-            Some(release) => node.execute_delayed_release(world.now, &sent.command, &sent.extras, release),
+            Some(release) => {
+                node.execute_delayed_release(world.now, &sent.command, &sent.extras, release)
+            }
             None => node.execute_with_extras(world.now, key, intent, &sent.extras),
         });
     }
@@ -169,7 +177,9 @@ fn carry_out(world: &mut World, client: usize, position: usize) {
 
 /// Loses a command. The client may get an error.
 fn lose_request(world: &mut World, client: usize, bytes: &mut Bytes<'_>) {
-    let Some(position) = world.clients[client].sent.pick(bytes.byte()) else { return };
+    let Some(position) = world.clients[client].sent.pick(bytes.byte()) else {
+        return;
+    };
     let sent = world.clients[client].sent.get(position);
     if sent.reply.is_none() {
         let id = sent.command.id;
@@ -183,7 +193,9 @@ fn lose_request(world: &mut World, client: usize, bytes: &mut Bytes<'_>) {
 
 /// Loses a reply, or fails a command as unknown before its reply has come. The command may still be executed.
 fn lose_reply(world: &mut World, client: usize, bytes: &mut Bytes<'_>) {
-    let Some(position) = world.clients[client].sent.pick(bytes.byte()) else { return };
+    let Some(position) = world.clients[client].sent.pick(bytes.byte()) else {
+        return;
+    };
     let sent = world.clients[client].sent.get(position);
     let (id, report, executed) = (sent.command.id, bytes.flag(), sent.reply.is_some());
     world.lossy = true;
@@ -229,7 +241,9 @@ fn jump_clock(world: &mut World, client: usize, bytes: &mut Bytes<'_>) {
         0 => world.advance(ms(u64::from(byte)) * 64),
         1 => world.advance(ms(1) * (1 << (byte % 31)) * (1 << (byte / 16))),
         2 if world.nodes.is_none() => world.now = world.now.saturating_sub(ms(u64::from(byte))),
-        3 if byte >= 192 => world.clients[client].set_wall_clock(world.now, u64::MAX >> (byte - 192)),
+        3 if byte >= 192 => {
+            world.clients[client].set_wall_clock(world.now, u64::MAX >> (byte - 192))
+        }
         3 if world.nodes.is_none() => world.now = Instant::EPOCH,
         _ => world.advance(Duration::from_nanos(1)),
     }

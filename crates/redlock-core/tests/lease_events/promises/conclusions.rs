@@ -24,13 +24,17 @@ impl Promises {
 
     pub(super) fn cap_hold(&self, end: Instant) -> Instant {
         let max_hold = self.settings.spec.config().max_hold();
-        max_hold.map_or(end, |max_hold| self.acquired_at.saturating_add(max_hold).min(end))
+        max_hold.map_or(end, |max_hold| {
+            self.acquired_at.saturating_add(max_hold).min(end)
+        })
     }
 
     /// Checks that a quorum is free of the token or, if the lease had ended before the release, that too few nodes can
     /// have held it.
     pub(super) fn check_released(&self, outcome: ReleaseOutcome, sent: &SentLog) {
-        let denied = self.nodes_that(sent, |meaning| matches!(meaning, Meaning::No | Meaning::NotExecuted));
+        let denied = self.nodes_that(sent, |meaning| {
+            matches!(meaning, Meaning::No | Meaning::NotExecuted)
+        });
         match outcome {
             ReleaseOutcome::Released => {
                 let free = self.nodes_that(sent, |meaning| meaning != Meaning::Unknown);
@@ -49,22 +53,33 @@ impl Promises {
     /// Returns the number of nodes that have refused the last attempt. A repetition has less time, so the machine adds
     /// the refusals of the attempts that it repeats.
     pub(super) fn nodes_that_refused(&self, sent: &SentLog) -> usize {
-        let tokens = self.tokens.iter().rev().take(1 + self.repeated_in_a_row as usize);
+        let tokens = self
+            .tokens
+            .iter()
+            .rev()
+            .take(1 + self.repeated_in_a_row as usize);
         let refusals = sent.all().iter().filter(|sent| {
             let intent = &sent.command.intent;
             intent.acquires()
                 && sent.meaning == Some(Meaning::No)
                 && tokens.clone().any(|(token, _)| *token == intent.token())
         });
-        refusals.fold(0_u8, |nodes, sent| nodes | 1 << sent.command.node.index()).count_ones() as usize
+        refusals
+            .fold(0_u8, |nodes, sent| nodes | 1 << sent.command.node.index())
+            .count_ones() as usize
     }
 
     /// Returns the number of nodes with such a reply to any command with the current token.
     pub(super) fn nodes_that(&self, sent: &SentLog, matches: impl Fn(Meaning) -> bool) -> usize {
         let token = self.tokens.last().map(|(token, _)| *token);
         let fits = |index: &usize| {
-            let mut here = sent.all().iter().filter(|sent| sent.command.node.index() == *index);
-            here.any(|sent| Some(sent.command.intent.token()) == token && sent.meaning.is_some_and(&matches))
+            let mut here = sent
+                .all()
+                .iter()
+                .filter(|sent| sent.command.node.index() == *index);
+            here.any(|sent| {
+                Some(sent.command.intent.token()) == token && sent.meaning.is_some_and(&matches)
+            })
         };
         (0..self.nodes()).filter(fits).count()
     }

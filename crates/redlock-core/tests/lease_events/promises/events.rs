@@ -1,6 +1,8 @@
 //! Checks each event against the requests and the replies, and the state of the machine against its events.
 
-use redlock_core::{Event, Instant, LeaseMachine, LeaseState, LossReason, NotAcquiredReason, Patience};
+use redlock_core::{
+    Event, Instant, LeaseMachine, LeaseState, LossReason, NotAcquiredReason, Patience,
+};
 
 use super::Promises;
 use crate::lease_events::meaning::Meaning;
@@ -9,16 +11,30 @@ use crate::lease_events::sent::SentLog;
 impl Promises {
     pub(crate) fn event(&mut self, event: &Event, sent: &mut SentLog) {
         match event {
-            Event::Acquired { valid_until, fencing, attempt } => {
-                assert!(self.acquiring.take().is_some(), "acquired without a request");
+            Event::Acquired {
+                valid_until,
+                fencing,
+                attempt,
+            } => {
+                assert!(
+                    self.acquiring.take().is_some(),
+                    "acquired without a request"
+                );
                 assert_eq!((self.valid_until, *attempt), (None, self.attempts));
                 self.check_quorum(&self.attempt, sent);
                 let longest = self.max_valid_until(&self.attempt);
-                assert!(self.now < longest, "acquired at {:?}, after {longest:?}", self.now);
+                assert!(
+                    self.now < longest,
+                    "acquired at {:?}, after {longest:?}",
+                    self.now
+                );
                 self.acquired_at = self.now;
                 self.begin_span();
                 let capped = self.cap_hold(longest);
-                assert!(*valid_until <= capped, "acquired until {valid_until:?}, not {capped:?}");
+                assert!(
+                    *valid_until <= capped,
+                    "acquired until {valid_until:?}, not {capped:?}"
+                );
                 self.check_fencing(*fencing, sent);
                 self.fencing = *fencing;
                 self.valid_until = Some(*valid_until);
@@ -40,11 +56,21 @@ impl Promises {
                 }
                 if failed.reason == NotAcquiredReason::Taken {
                     let refused = self.nodes_that_refused(sent);
-                    assert!(refused > self.nodes() - self.quorum(), "taken at {refused} nodes");
+                    assert!(
+                        refused > self.nodes() - self.quorum(),
+                        "taken at {refused} nodes"
+                    );
                 }
-                assert_eq!(failed.reason == NotAcquiredReason::Cancelled, self.abandoned);
+                assert_eq!(
+                    failed.reason == NotAcquiredReason::Cancelled,
+                    self.abandoned
+                );
             }
-            Event::AttemptFailed { attempt, retry_at, cause } => {
+            Event::AttemptFailed {
+                attempt,
+                retry_at,
+                cause,
+            } => {
                 assert!(self.acquiring.is_some() && *attempt == self.attempts);
                 let disagreed = cause.reason == NotAcquiredReason::FencingDisagreement;
                 if disagreed {
@@ -58,13 +84,19 @@ impl Promises {
                     return;
                 }
                 match self.attempt_pause.take() {
-                    Some(planned) => assert_eq!(*retry_at, planned, "a hint has moved the next attempt"),
+                    Some(planned) => {
+                        assert_eq!(*retry_at, planned, "a hint has moved the next attempt")
+                    }
                     None => assert!(*retry_at > self.now),
                 }
                 self.pause_until = Some(*retry_at);
-                let yes = self.attempt.count(sent, |meaning| matches!(meaning, Meaning::Yes(_)));
+                let yes = self
+                    .attempt
+                    .count(sent, |meaning| matches!(meaning, Meaning::Yes(_)));
                 assert!(
-                    disagreed || yes < self.quorum() || self.now >= self.max_valid_until(&self.attempt),
+                    disagreed
+                        || yes < self.quorum()
+                        || self.now >= self.max_valid_until(&self.attempt),
                     "given up too early"
                 );
             }
@@ -79,7 +111,10 @@ impl Promises {
             }
             Event::ExtendFailed(_) => {
                 assert!(self.extending, "extension failed without a request");
-                assert!(self.valid_until.is_some() || self.releasing, "extension failed after the loss");
+                assert!(
+                    self.valid_until.is_some() || self.releasing,
+                    "extension failed after the loss"
+                );
                 self.extending = false;
             }
             Event::RenewFailed { retry_at, .. } => {
@@ -103,9 +138,18 @@ impl Promises {
     fn extended(&mut self, valid_until: Instant, sent: &mut SentLog) {
         self.check_quorum(&self.extension, sent);
         let end = self.valid_until.expect("a lease to extend");
-        let longest = self.cap_hold(self.max_valid_until(&self.extension)).max(end);
-        assert!(valid_until <= longest, "extended until {valid_until:?}, not {longest:?}");
-        assert!(valid_until > self.now, "extended until {valid_until:?}, at {:?}", self.now);
+        let longest = self
+            .cap_hold(self.max_valid_until(&self.extension))
+            .max(end);
+        assert!(
+            valid_until <= longest,
+            "extended until {valid_until:?}, not {longest:?}"
+        );
+        assert!(
+            valid_until > self.now,
+            "extended until {valid_until:?}, at {:?}",
+            self.now
+        );
         self.valid_until = Some(valid_until);
     }
 
@@ -113,15 +157,21 @@ impl Promises {
         let end = self.valid_until.take().expect("a lease to lose");
         let config = self.settings.spec.config();
         match reason {
-            LossReason::Expired => assert!(self.now >= end, "expired at {:?}, not {end:?}", self.now),
+            LossReason::Expired => {
+                assert!(self.now >= end, "expired at {:?}, not {end:?}", self.now)
+            }
             LossReason::MaxHold => assert!(self.now >= end && config.max_hold().is_some()),
             LossReason::RenewalFailed => {
                 assert!(self.settings.renews && self.settings.renew_attempts.is_some());
             }
             LossReason::Refused => {
-                let without =
-                    self.nodes_that(sent, |meaning| matches!(meaning, Meaning::No | Meaning::NotExecuted));
-                assert!(without > self.nodes() - self.quorum(), "refused by {without} nodes");
+                let without = self.nodes_that(sent, |meaning| {
+                    matches!(meaning, Meaning::No | Meaning::NotExecuted)
+                });
+                assert!(
+                    without > self.nodes() - self.quorum(),
+                    "refused by {without} nodes"
+                );
             }
             LossReason::Closed => assert!(self.abandoned, "closed, but not abandoned"),
             other => panic!("unknown: {other:?}"),
@@ -132,14 +182,31 @@ impl Promises {
     pub(crate) fn end_input(&mut self, machine: &LeaseMachine) {
         let state = machine.state();
         self.hint_pause = None;
-        assert!(self.hinted_attempts <= self.hints, "more attempts than hints");
+        assert!(
+            self.hinted_attempts <= self.hints,
+            "more attempts than hints"
+        );
         if let Some(Patience::Attempts(attempts)) = self.acquiring {
-            assert!(self.scheduled_attempts() <= attempts.max(1), "more attempts than were asked for");
+            assert!(
+                self.scheduled_attempts() <= attempts.max(1),
+                "more attempts than were asked for"
+            );
         }
-        assert_eq!(state == LeaseState::Acquiring, self.acquiring.is_some(), "{state:?}");
+        assert_eq!(
+            state == LeaseState::Acquiring,
+            self.acquiring.is_some(),
+            "{state:?}"
+        );
         assert_eq!(state == LeaseState::Releasing, self.releasing, "{state:?}");
-        assert_eq!(state == LeaseState::Held, self.valid_until.is_some(), "{state:?}");
-        assert!(!self.extending || state == LeaseState::Held, "an open extension without a lease");
+        assert_eq!(
+            state == LeaseState::Held,
+            self.valid_until.is_some(),
+            "{state:?}"
+        );
+        assert!(
+            !self.extending || state == LeaseState::Held,
+            "an open extension without a lease"
+        );
         for broadcast in [&self.attempt, &self.extension] {
             assert!(
                 broadcast.ids.is_empty() || broadcast.ids.len() == self.nodes(),
@@ -148,8 +215,14 @@ impl Promises {
         }
         let end = machine.valid_until();
         assert!(end <= self.valid_until, "{end:?} is later than reported");
-        assert!(end.is_none_or(|end| self.now < end), "expired, but not reported as lost");
-        assert_eq!(machine.fencing_token(), self.fencing.filter(|_| end.is_some()));
+        assert!(
+            end.is_none_or(|end| self.now < end),
+            "expired, but not reported as lost"
+        );
+        assert_eq!(
+            machine.fencing_token(),
+            self.fencing.filter(|_| end.is_some())
+        );
         self.valid_until = end;
     }
 }

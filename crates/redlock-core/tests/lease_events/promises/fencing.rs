@@ -11,8 +11,13 @@ impl Promises {
         let number = fencing.map(FencingToken::get);
         assert_eq!(number.is_some(), self.settings.spec.fencing_key().is_some());
         if number.is_some() {
-            let agreeing = self.attempt.count(sent, |meaning| meaning == Meaning::Yes(number));
-            assert!(agreeing >= self.quorum(), "{agreeing} nodes gave {number:?}");
+            let agreeing = self
+                .attempt
+                .count(sent, |meaning| meaning == Meaning::Yes(number));
+            assert!(
+                agreeing >= self.quorum(),
+                "{agreeing} nodes gave {number:?}"
+            );
         }
     }
 
@@ -24,9 +29,19 @@ impl Promises {
                 numbers.push(number);
             }
         }
-        assert!(numbers.len() >= self.quorum(), "only {} nodes said yes", numbers.len());
-        let most = numbers.iter().map(|one| numbers.iter().filter(|other| *other == one).count()).max();
-        assert!(most < Some(self.quorum()), "a majority gave the same number: {numbers:?}");
+        assert!(
+            numbers.len() >= self.quorum(),
+            "only {} nodes said yes",
+            numbers.len()
+        );
+        let most = numbers
+            .iter()
+            .map(|one| numbers.iter().filter(|other| *other == one).count())
+            .max();
+        assert!(
+            most < Some(self.quorum()),
+            "a majority gave the same number: {numbers:?}"
+        );
     }
 
     /// Returns what the wall clock of the client shows.
@@ -40,6 +55,9 @@ impl Promises {
         let proposes = self.nodes() > 1 || self.settings.spec.config().fencing_by_clock();
         let fenced = matches!(command.intent, Intent::FencedAcquire { .. });
         assert_eq!(proposal.is_some(), fenced && proposes);
-        assert!(proposal.is_none_or(|proposal| proposal <= 1 << 52), "{proposal:?}");
+        assert!(
+            proposal.is_none_or(|proposal| proposal <= 1 << 52),
+            "{proposal:?}"
+        );
     }
 }

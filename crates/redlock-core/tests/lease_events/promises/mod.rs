@@ -170,16 +170,34 @@ impl Promises {
     }
 
     pub(crate) fn command(&mut self, command: &Command) {
-        let Command { id, node, deadline, key, intent } = command;
+        let Command {
+            id,
+            node,
+            deadline,
+            key,
+            intent,
+        } = command;
         assert!(node.index() < self.nodes() && **key == **self.settings.spec.resource());
-        assert!(*deadline > self.now, "{intent:?} has a deadline in the past");
-        let known = self.tokens.iter().any(|(token, _)| *token == intent.token());
+        assert!(
+            *deadline > self.now,
+            "{intent:?} has a deadline in the past"
+        );
+        let known = self
+            .tokens
+            .iter()
+            .any(|(token, _)| *token == intent.token());
         match intent {
             Intent::SetNxPx { token, ttl } | Intent::FencedAcquire { token, ttl, .. } => {
                 let current = self.is_current(*token);
                 if current && self.valid_until.is_some() {
-                    assert!(self.settings.spec.config().repair(), "a repair although `repair` is off");
-                    assert!(matches!(intent, Intent::SetNxPx { .. }), "a repair with a fencing token");
+                    assert!(
+                        self.settings.spec.config().repair(),
+                        "a repair although `repair` is off"
+                    );
+                    assert!(
+                        matches!(intent, Intent::SetNxPx { .. }),
+                        "a repair with a fencing token"
+                    );
                     return;
                 }
                 assert!(self.acquiring.is_some(), "an attempt without an acquire");
@@ -199,7 +217,10 @@ impl Promises {
                         self.repeated_in_a_row = 0;
                         self.pause_until = None;
                         self.attempt_pause = self.hint_pause;
-                        assert!(self.hint_pause.is_none_or(|end| end > self.now), "a hint after the pause");
+                        assert!(
+                            self.hint_pause.is_none_or(|end| end > self.now),
+                            "a hint after the pause"
+                        );
                         self.hinted_attempts += u32::from(self.hint_pause.is_some());
                     }
                 }
@@ -238,7 +259,10 @@ impl Promises {
     pub(crate) fn check_all_deleted(&self) {
         let all = (1 << self.nodes()) - 1;
         let left = self.tokens.iter().find(|(_, told)| *told != all);
-        assert!(left.is_none(), "not every node was told to delete the token: {left:?}");
+        assert!(
+            left.is_none(),
+            "not every node was told to delete the token: {left:?}"
+        );
     }
 
     fn nodes(&self) -> usize {
@@ -249,7 +273,11 @@ impl Promises {
 impl Broadcast {
     fn add(&mut self, node: usize, id: CommandId, now: Instant, ttl: Ttl) {
         if node == 0 {
-            *self = Self { started: now, ttl: Some(ttl), ids: Vec::new() };
+            *self = Self {
+                started: now,
+                ttl: Some(ttl),
+                ids: Vec::new(),
+            };
         }
         assert_eq!(
             (self.ids.len(), self.started, self.ttl),
@@ -263,7 +291,11 @@ impl Broadcast {
     fn count(&self, sent: &mut SentLog, matches: impl Fn(Meaning) -> bool) -> usize {
         self.ids
             .iter()
-            .filter(|id| sent.find(**id).and_then(|sent| sent.meaning).is_some_and(&matches))
+            .filter(|id| {
+                sent.find(**id)
+                    .and_then(|sent| sent.meaning)
+                    .is_some_and(&matches)
+            })
             .count()
     }
 }

@@ -47,7 +47,10 @@ impl Holder {
     /// The name of the holder's machine or container.
     #[must_use]
     pub fn host(&self) -> Option<&str> {
-        self.info.as_ref().map(|info| &*info.host).filter(|host| !host.is_empty())
+        self.info
+            .as_ref()
+            .map(|info| &*info.host)
+            .filter(|host| !host.is_empty())
     }
 
     /// The id of the holder's process.
@@ -73,7 +76,9 @@ impl Holder {
 /// Writes `process 4711 on web-3 (label)`.
 impl fmt::Display for Holder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Some(info) = &self.info else { return f.write_str("a client without a label") };
+        let Some(info) = &self.info else {
+            return f.write_str("a client without a label");
+        };
         write!(f, "process {}", info.pid)?;
         if !info.host.is_empty() {
             write!(f, " on {}", printable(&info.host))?;

@@ -18,19 +18,29 @@ use crate::runtime::{Runtime, fork, timeout};
 impl<R: Runtime> HolderReader<R> {
     /// Reads the key and makes a trial at each node, and waits for all of them.
     pub(crate) async fn probe(&self) {
-        let Context { nodes, refusals, .. } = &*self.context;
+        let Context {
+            nodes, refusals, ..
+        } = &*self.context;
         let read = Request::read(Arc::clone(&self.key), self.deadline());
-        let trials = (0..nodes.len()).map(|index| self.start_trial(index, Arc::clone(&self.key), false));
+        let trials =
+            (0..nodes.len()).map(|index| self.start_trial(index, Arc::clone(&self.key), false));
         // A read is all that etcd gets, and a cluster passes it on to its shards that are down.
         let reads = nodes.iter().map(|node| self.read_at(node, &read));
         // A refused key may be on another shard, or have other access rules than this one.
-        join3(join_all(trials), join_all(reads), self.retry(refusals.open())).await;
+        join3(
+            join_all(trials),
+            join_all(reads),
+            self.retry(refusals.open()),
+        )
+        .await;
     }
 
     /// Does what [`read`](Self::read) does, and makes a trial at the nodes that refuse leases. A service that reports
     /// an outage may get no more requests. If its health check only reads, it would never learn that the outage is over.
     pub(crate) async fn read_and_retry(self) -> HolderResult {
-        join(self.retry(self.context.refusals.open()), self.read()).await.1
+        join(self.retry(self.context.refusals.open()), self.read())
+            .await
+            .1
     }
 
     /// Makes a trial for each of these nodes and refused keys. Waits only for nodes that reply.
@@ -39,7 +49,10 @@ impl<R: Runtime> HolderReader<R> {
         let mut awaited = Vec::new();
         for (index, key) in refused {
             let trial = self.start_trial(index, key, true);
-            if !matches!(nodes[index].health(runtime.now()), Some((NodeState::Down { .. }, _))) {
+            if !matches!(
+                nodes[index].health(runtime.now()),
+                Some((NodeState::Down { .. }, _))
+            ) {
                 awaited.push(trial);
             }
         }
@@ -48,15 +61,24 @@ impl<R: Runtime> HolderReader<R> {
 
     /// Starts a trial in a task, and returns a future that waits for it for one operation timeout. If its two round trips take
     /// longer, the next report of the health has its result.
-    fn start_trial(&self, node: usize, resource: Arc<str>, was_refused: bool) -> impl Future<Output = ()> {
-        let (this, deadline, (running, ended)) = (self.clone(), self.deadline(), oneshot::channel::<()>());
+    fn start_trial(
+        &self,
+        node: usize,
+        resource: Arc<str>,
+        was_refused: bool,
+    ) -> impl Future<Output = ()> {
+        let (this, deadline, (running, ended)) =
+            (self.clone(), self.deadline(), oneshot::channel::<()>());
         // Without a runtime there is no health to report.
         let _ = fork::spawn(&self.context.runtime, async move {
             this.trial(node, &resource, was_refused, deadline).await;
             drop(running);
         });
         async move {
-            if timeout::timeout_at(&self.context.runtime, deadline, ended).await.is_none() {
+            if timeout::timeout_at(&self.context.runtime, deadline, ended)
+                .await
+                .is_none()
+            {
                 self.context.nodes[node].handle_timeout();
             }
         }
@@ -70,14 +92,30 @@ impl<R: Runtime> HolderReader<R> {
         was_refused: bool,
         deadline: Instant,
     ) -> Option<()> {
-        let Context { runtime, nodes, refusals, leases, .. } = &*self.context;
-        let node = nodes.get(index).filter(|node| node.abilities().supports_trials && !leases.is_closed())?;
+        let Context {
+            runtime,
+            nodes,
+            refusals,
+            leases,
+            ..
+        } = &*self.context;
+        let node = nodes
+            .get(index)
+            .filter(|node| node.abilities().supports_trials && !leases.is_closed())?;
         let mut token = [0; Token::LEN];
         runtime.fill_with_random(&mut token).ok()?;
-        let intent = Intent::SetNxPx { token: Token::from_bytes(token), ttl: Ttl::from_millis(1)? };
+        let intent = Intent::SetNxPx {
+            token: Token::from_bytes(token),
+            ttl: Ttl::from_millis(1)?,
+        };
         let key = trial_key(resource).into();
-        let set =
-            Request::from(Command { id: CommandId::new(0), node: NodeId::new(0), deadline, key, intent });
+        let set = Request::from(Command {
+            id: CommandId::new(0),
+            node: NodeId::new(0),
+            deadline,
+            key,
+            intent,
+        });
         let record = |asked, reply: &_| {
             if was_refused {
                 refusals.on_retrial(runtime.now(), index, resource, asked, reply);
@@ -98,8 +136,13 @@ impl<R: Runtime> HolderReader<R> {
             }
         };
         // In the role of a release it would be repeated until it succeeds.
-        let script =
-            Request { role: Role::Extend, description: &TRIAL, key, deadline: self.deadline(), ..set };
+        let script = Request {
+            role: Role::Extend,
+            description: &TRIAL,
+            key,
+            deadline: self.deadline(),
+            ..set
+        };
         record(Asked::Trial, &self.send(node, &script).await?);
         Some(())
     }
@@ -108,6 +151,10 @@ impl<R: Runtime> HolderReader<R> {
 /// Returns the key of a trial. It begins with the resource, so the same access rules cover it. On a Cluster it has the slot
 /// of the resource, unless that has braces that are no tag.
 fn trial_key(resource: &str) -> String {
-    let tag = if resource.contains(['{', '}']) { "probe" } else { resource };
+    let tag = if resource.contains(['{', '}']) {
+        "probe"
+    } else {
+        resource
+    };
     format!("{resource}:redlock-probe:{{{tag}}}")
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use redlock_core::{
-    Cause, CauseKind, ConfigError, Error, Fault, HolderUnknown, Instant, KeyReading, LeaseSpec, Reply,
-    Verdict,
+    Cause, CauseKind, ConfigError, Error, Fault, HolderUnknown, Instant, KeyReading, LeaseSpec,
+    Reply, Verdict,
 };
 
 use super::Holder;
@@ -37,10 +37,16 @@ impl<R: Runtime> HolderReader<R> {
         if self.key.is_empty() {
             return Err(ConfigError::Empty { field: "resource" }.into());
         }
-        self.context.nodes.iter().try_for_each(|node| node.abilities().require_holders("holder"))?;
+        self.context
+            .nodes
+            .iter()
+            .try_for_each(|node| node.abilities().require_holders("holder"))?;
         let (runtime, read) = (self.context.runtime.clone(), read(self));
         let result = fork::spawn_until_dropped(&runtime, read).map_err(|_| Error::NoRuntime)?;
-        fork::in_this_process(result).await.and_then(Result::ok).unwrap_or(Err(Error::NoRuntime))
+        fork::in_this_process(result)
+            .await
+            .and_then(Result::ok)
+            .unwrap_or(Err(Error::NoRuntime))
     }
 
     /// Asks all nodes, and returns as soon as the missing replies cannot change the result.
@@ -53,15 +59,25 @@ impl<R: Runtime> HolderReader<R> {
             let (this, node, request) = (self.clone(), node.clone(), request.clone());
             replies.push(async move { (index, this.read_at(&node, &request).await) });
         }
-        let (mut readings, mut causes) = (vec![KeyReading::Unknown; nodes.len()], vec![None; nodes.len()]);
+        let (mut readings, mut causes) = (
+            vec![KeyReading::Unknown; nodes.len()],
+            vec![None; nodes.len()],
+        );
         while let Some((index, reply)) = replies.next().await {
             match reply {
-                Ok(Some(value)) => readings[index] = KeyReading::Held { value, expires_in: None },
+                Ok(Some(value)) => {
+                    readings[index] = KeyReading::Held {
+                        value,
+                        expires_in: None,
+                    }
+                }
                 Ok(None) => readings[index] = KeyReading::Free,
                 Err(cause) => {
                     let node = &nodes[index];
-                    causes[index] =
-                        Some((Arc::clone(node.name()), node.explain_timeout(Some(&self.key), cause)));
+                    causes[index] = Some((
+                        Arc::clone(node.name()),
+                        node.explain_timeout(Some(&self.key), cause),
+                    ));
                 }
             }
             let holder = match Verdict::of(&readings) {
@@ -82,21 +98,37 @@ impl<R: Runtime> HolderReader<R> {
     }
 
     pub(super) fn deadline(&self) -> Instant {
-        self.context.runtime.now().saturating_add(self.defaults.config().operation_timeout())
+        self.context
+            .runtime
+            .now()
+            .saturating_add(self.defaults.config().operation_timeout())
     }
 
     /// Sends a request. Returns `None` if there is no reply by its deadline.
-    pub(super) async fn send(&self, node: &Node, request: &Request) -> Option<Result<Reply, Fault>> {
+    pub(super) async fn send(
+        &self,
+        node: &Node,
+        request: &Request,
+    ) -> Option<Result<Reply, Fault>> {
         let mut reply = pin!(node.send_and_wait(request));
-        timeout::timeout_at(&self.context.runtime, request.deadline, &mut reply).await.or_else(|| {
-            node.handle_timeout();
-            reply.now_or_never()
-        })
+        timeout::timeout_at(&self.context.runtime, request.deadline, &mut reply)
+            .await
+            .or_else(|| {
+                node.handle_timeout();
+                reply.now_or_never()
+            })
     }
 
-    pub(super) async fn read_at(&self, node: &Node, request: &Request) -> Result<Option<Holder>, Cause> {
+    pub(super) async fn read_at(
+        &self,
+        node: &Node,
+        request: &Request,
+    ) -> Result<Option<Holder>, Cause> {
         let reply = self.send(node, request).await;
-        match reply.ok_or_else(|| Cause::new(CauseKind::Timeout))?.map_err(|fault| fault.cause().clone())? {
+        match reply
+            .ok_or_else(|| Cause::new(CauseKind::Timeout))?
+            .map_err(|fault| fault.cause().clone())?
+        {
             Reply::Nil => Ok(None),
             Reply::Text(value) => Ok(Some(Holder::from_value(&value))),
             // Some libraries lock with a hash, which excludes leases as any key does.
@@ -107,6 +139,10 @@ impl<R: Runtime> HolderReader<R> {
     }
 
     fn check_open(&self) -> Result<(), Error> {
-        if self.context.leases.is_closed() { Err(Error::Closed) } else { Ok(()) }
+        if self.context.leases.is_closed() {
+            Err(Error::Closed)
+        } else {
+            Ok(())
+        }
     }
 }

@@ -61,7 +61,10 @@ impl fmt::Debug for HolderWatch {
 }
 
 /// Reads until the result is not `last`. The nodes are watched only meanwhile, so that no events pile up for a slow caller.
-async fn next_change<R: Runtime>(reader: HolderReader<R>, last: Option<HolderResult>) -> HolderResult {
+async fn next_change<R: Runtime>(
+    reader: HolderReader<R>,
+    last: Option<HolderResult>,
+) -> HolderResult {
     let (runtime, nodes) = (&reader.context.runtime, &reader.context.nodes);
     let mut hints: Vec<_> = nodes.iter().map(|_| Hints::default()).collect();
     loop {
@@ -71,14 +74,23 @@ async fn next_change<R: Runtime>(reader: HolderReader<R>, last: Option<HolderRes
             (state, _) => return state,
         }
         if reader.defaults.config().wake_on_release() {
-            for (hints, node) in hints.iter_mut().zip(nodes.iter()).filter(|(hints, _)| hints.watch.is_none())
+            for (hints, node) in hints
+                .iter_mut()
+                .zip(nodes.iter())
+                .filter(|(hints, _)| hints.watch.is_none())
             {
                 hints.watch = node.watch(&reader.key);
             }
         }
         let changed = poll_fn(|cx| {
-            let changed = hints.iter_mut().fold(false, |changed, hints| changed | hints.poll_changed(cx));
-            if changed { Poll::Ready(()) } else { Poll::Pending }
+            let changed = hints
+                .iter_mut()
+                .fold(false, |changed, hints| changed | hints.poll_changed(cx));
+            if changed {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
         });
         timeout::timeout_at(runtime, runtime.now().saturating_add(INTERVAL), changed).await;
     }

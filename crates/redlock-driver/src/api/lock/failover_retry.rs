@@ -23,20 +23,32 @@ pub(crate) async fn across_failover<R: Runtime, T, E, F: Future<Output = Result<
         else {
             return result;
         };
-        let (runtime, mut nodes) =
-            (first.runtime(), locks.iter().flat_map(|it| it.acquirer.context().nodes.iter()));
+        let (runtime, mut nodes) = (
+            first.runtime(),
+            locks
+                .iter()
+                .flat_map(|it| it.acquirer.context().nodes.iter()),
+        );
         let now = runtime.now();
         let waited = now.saturating_since(*failed_at.get_or_insert(now));
         // The last attempt may have begun one timeout ago.
         let span = match first.config() {
             Ok(config) if config.replicas() > 0 => LONGEST_COPY.max(config.operation_timeout()),
-            config => config.map(|config| config.operation_timeout()).unwrap_or_default(),
+            config => config
+                .map(|config| config.operation_timeout())
+                .unwrap_or_default(),
         };
-        if failure.is_taken() || waited >= LONGEST_COPY || !nodes.any(|node| node.had_failover(span)) {
+        if failure.is_taken()
+            || waited >= LONGEST_COPY
+            || !nodes.any(|node| node.had_failover(span))
+        {
             return result;
         }
         // With `replicas`, or without a runtime, the next call may fail at once.
-        if timeout::sleep_in_task(runtime, now.saturating_add(PAUSE)).await.is_err() {
+        if timeout::sleep_in_task(runtime, now.saturating_add(PAUSE))
+            .await
+            .is_err()
+        {
             return result;
         }
     }

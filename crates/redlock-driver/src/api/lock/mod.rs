@@ -43,7 +43,9 @@ pub struct Lock<R> {
 impl<R: Runtime> Lock<R> {
     pub(crate) fn new(acquirer: Arc<Acquirer<R>>, defaults: LeaseSpec, resource: Arc<str>) -> Self {
         let builder = defaults.config().to_builder();
-        let spec = defaults.for_resource(Arc::clone(&resource)).map_err(Error::from);
+        let spec = defaults
+            .for_resource(Arc::clone(&resource))
+            .map_err(Error::from);
         let spec = if acquirer.always_fences() {
             spec.and_then(|spec| always_fenced(spec, &acquirer))
         } else {
@@ -75,7 +77,11 @@ impl<R: Runtime> Lock<R> {
         if resources.len() == 1 {
             return lock;
         }
-        Self { several: Some(resources.into()), ..lock }.rebuild_spec()
+        Self {
+            several: Some(resources.into()),
+            ..lock
+        }
+        .rebuild_spec()
     }
 
     /// Sets the time after which a lease expires if it is not renewed.
@@ -190,7 +196,9 @@ impl<R: Runtime> Lock<R> {
     /// All resources of the lock, in the order of their names.
     #[must_use]
     pub fn resources(&self) -> &[Arc<str>] {
-        self.several.as_deref().unwrap_or_else(|| slice::from_ref(&self.resource))
+        self.several
+            .as_deref()
+            .unwrap_or_else(|| slice::from_ref(&self.resource))
     }
 }
 
@@ -230,9 +238,14 @@ impl<R: Runtime> Lock<R> {
     /// - [`Error::NoRuntime`] if no async runtime runs here, or it shuts down.
     /// - [`Error::NoRandomness`] if the operating system has no random bytes for the token.
     pub async fn acquire(&self) -> Result<Lease<R>, Error> {
-        let acquire =
-            || async { self.acquirer.acquire(self.spec.clone()?, AcquireMode::Attempts, None).await };
-        self.end_call(failover_retry::across_failover(slice::from_ref(self), |error| error, acquire).await)
+        let acquire = || async {
+            self.acquirer
+                .acquire(self.spec.clone()?, AcquireMode::Attempts, None)
+                .await
+        };
+        self.end_call(
+            failover_retry::across_failover(slice::from_ref(self), |error| error, acquire).await,
+        )
     }
 
     /// Acquires a lease with one attempt, without waiting behind other callers.
@@ -259,7 +272,11 @@ impl<R: Runtime> Lock<R> {
     /// # Errors
     /// As for [`acquire`](Self::acquire).
     pub async fn try_acquire(&self) -> Result<Lease<R>, Error> {
-        self.end_call(self.acquirer.acquire(self.spec.clone()?, AcquireMode::Once, None).await)
+        self.end_call(
+            self.acquirer
+                .acquire(self.spec.clone()?, AcquireMode::Once, None)
+                .await,
+        )
     }
 
     /// Acquires a lease with as many attempts as fit into this time, whatever the failures: nodes that are down may
@@ -275,7 +292,11 @@ impl<R: Runtime> Lock<R> {
     /// to reply to the last attempt does not count as unreachable. Behind a key that is seen to have no expiry, it is
     /// [`NeverExpires`](redlock_core::NotAcquiredReason::NeverExpires).
     pub async fn acquire_within(&self, patience: Duration) -> Result<Lease<R>, Error> {
-        self.end_call(self.acquirer.acquire(self.spec.clone()?, AcquireMode::Within(patience), None).await)
+        self.end_call(
+            self.acquirer
+                .acquire(self.spec.clone()?, AcquireMode::Within(patience), None)
+                .await,
+        )
     }
 
     /// Takes over a lease that was [handed over](Lease::hand_over), with one attempt. The new lease has the settings of
@@ -349,7 +370,10 @@ impl<R: Runtime> Lock<R> {
         patience: Duration,
         work: impl AsyncFnOnce(&Lease<R>) -> T,
     ) -> Result<T, RunError<T>> {
-        self.acquire_within(patience).await?.run_and_release(work).await
+        self.acquire_within(patience)
+            .await?
+            .run_and_release(work)
+            .await
     }
 
     /// The settings, if they are valid.
@@ -357,13 +381,21 @@ impl<R: Runtime> Lock<R> {
     /// # Errors
     /// Those of an acquire for invalid settings.
     pub fn config(&self) -> Result<&Config, Error> {
-        self.spec.as_ref().map(LeaseSpec::config).map_err(Clone::clone)
+        self.spec
+            .as_ref()
+            .map(LeaseSpec::config)
+            .map_err(Clone::clone)
     }
 
     /// Gives a lease to the caller, or counts its error.
     #[inline]
     fn end_call(&self, acquired: Result<Lease<R>, Error>) -> Result<Lease<R>, Error> {
-        let count = |error: &Error| self.acquirer.context().counters.count_failed_call(error, true);
+        let count = |error: &Error| {
+            self.acquirer
+                .context()
+                .counters
+                .count_failed_call(error, true)
+        };
         acquired.map(Lease::into_use).inspect_err(count)
     }
 }

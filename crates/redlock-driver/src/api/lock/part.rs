@@ -13,8 +13,14 @@ use crate::wait::AcquireMode;
 impl<R: Runtime> Lock<R> {
     /// Acquires a lease that the caller does not get yet, so that `hold_at_least` does not apply to it.
     /// `begun` is when its call began.
-    pub(crate) async fn acquire_part(&self, mode: AcquireMode, begun: Instant) -> Result<Lease<R>, Error> {
-        self.acquirer.acquire(self.spec.clone()?, mode, Some(begun)).await
+    pub(crate) async fn acquire_part(
+        &self,
+        mode: AcquireMode,
+        begun: Instant,
+    ) -> Result<Lease<R>, Error> {
+        self.acquirer
+            .acquire(self.spec.clone()?, mode, Some(begun))
+            .await
     }
 
     /// Counts the time of a call that has acquired parts, and ends with this error or with none.
@@ -31,12 +37,17 @@ impl<R: Runtime> Lock<R> {
 
     /// Counts the error that a call returns which has tried parts.
     pub(crate) fn count_error(&self, error: &Error) {
-        self.acquirer.context().counters.count_failed_call(error, false);
+        self.acquirer
+            .context()
+            .counters
+            .count_failed_call(error, false);
     }
 
     /// Whether a caller would have to wait, as far as the manager knows.
     pub(crate) fn is_contended(&self, now: Instant) -> bool {
-        self.spec.as_ref().is_ok_and(|spec| self.acquirer.is_contended(spec, now))
+        self.spec
+            .as_ref()
+            .is_ok_and(|spec| self.acquirer.is_contended(spec, now))
     }
 
     pub(crate) fn acquirer(&self) -> &Acquirer<R> {
@@ -45,7 +56,9 @@ impl<R: Runtime> Lock<R> {
 
     /// The key of the fencing counter. A node that always fences stores none.
     pub(crate) fn counter(&self) -> Option<&str> {
-        self.fencing.as_deref().filter(|_| !self.acquirer.always_fences())
+        self.fencing
+            .as_deref()
+            .filter(|_| !self.acquirer.always_fences())
     }
 
     /// Sorts locks alike in all clients, if they use the same names.

@@ -12,17 +12,31 @@ use crate::runtime::Runtime;
 impl<R: Runtime> Lock<R> {
     pub(super) fn build_spec(&self) -> Result<LeaseSpec, Error> {
         let config = self.builder.clone().build()?;
-        if self.several.as_ref().is_some_and(|resources| resources.is_empty()) {
-            return Err(ConfigError::Zero { field: "the number of resources" }.into());
+        if self
+            .several
+            .as_ref()
+            .is_some_and(|resources| resources.is_empty())
+        {
+            return Err(ConfigError::Zero {
+                field: "the number of resources",
+            }
+            .into());
         }
         // These belong to the nodes, which all locks of the manager share.
         if config.restart_guard() != self.defaults.config().restart_guard() {
-            return Err(ConfigError::PerManager { field: "restart_guard" }.into());
+            return Err(ConfigError::PerManager {
+                field: "restart_guard",
+            }
+            .into());
         }
         if config.replicas() != self.defaults.config().replicas() {
             return Err(ConfigError::PerManager { field: "replicas" }.into());
         }
-        let mut spec = LeaseSpec::new(Arc::clone(&self.resource), Arc::clone(self.defaults.nodes()), config)?;
+        let mut spec = LeaseSpec::new(
+            Arc::clone(&self.resource),
+            Arc::clone(self.defaults.nodes()),
+            config,
+        )?;
         if let Some(resources) = &self.several {
             spec = spec.for_resources(&**resources)?;
             self.check_several(resources)?;
@@ -43,7 +57,8 @@ impl<R: Runtime> Lock<R> {
             return Err(FencingUnsupported { nodes }.into());
         }
         if self.shares_counter && nodes > 1 {
-            self.acquirer.require_redis("shared_fencing on several nodes")?;
+            self.acquirer
+                .require_redis("shared_fencing on several nodes")?;
             spec = spec.with_shared_counter();
         }
         let spec = spec.with_fencing(Arc::clone(fencing))?;
@@ -51,7 +66,13 @@ impl<R: Runtime> Lock<R> {
         let fencing_slot = hash_slot(fencing.as_bytes());
         if self.acquirer.is_cluster() && resource_slot != fencing_slot {
             let (resource, fencing_key) = (self.resource.as_ref().into(), fencing.as_ref().into());
-            return Err(ConfigError::CrossSlot { resource, resource_slot, fencing_key, fencing_slot }.into());
+            return Err(ConfigError::CrossSlot {
+                resource,
+                resource_slot,
+                fencing_key,
+                fencing_slot,
+            }
+            .into());
         }
         Ok(spec)
     }
@@ -62,7 +83,9 @@ impl<R: Runtime> Lock<R> {
             return Err(ConfigError::SeveralResourcesUnsupported);
         }
         let slot = hash_slot(self.resource.as_bytes());
-        let elsewhere = resources.iter().find(|resource| hash_slot(resource.as_bytes()) != slot);
+        let elsewhere = resources
+            .iter()
+            .find(|resource| hash_slot(resource.as_bytes()) != slot);
         match elsewhere.filter(|_| self.acquirer.is_cluster()) {
             None => Ok(()),
             Some(other) => Err(ConfigError::ResourcesCrossSlot {
@@ -75,11 +98,21 @@ impl<R: Runtime> Lock<R> {
 
 /// Adds a fencing token that the node makes without a counter. The name of the counter only has to differ from
 /// all resources.
-pub(super) fn always_fenced(spec: LeaseSpec, acquirer: &Acquirer<impl Runtime>) -> Result<LeaseSpec, Error> {
+pub(super) fn always_fenced(
+    spec: LeaseSpec,
+    acquirer: &Acquirer<impl Runtime>,
+) -> Result<LeaseSpec, Error> {
     if spec.config().fencing_by_clock() {
-        let is_refused =
-            acquirer.context().nodes.iter().any(|node| node.abilities().refuses_fencing_by_clock);
-        return if is_refused { Err(FencingUnsupported { nodes: 1 }.into()) } else { Ok(spec) };
+        let is_refused = acquirer
+            .context()
+            .nodes
+            .iter()
+            .any(|node| node.abilities().refuses_fencing_by_clock);
+        return if is_refused {
+            Err(FencingUnsupported { nodes: 1 }.into())
+        } else {
+            Ok(spec)
+        };
     }
     let unused = spec.resources().concat() + ":fence";
     spec.with_fencing(unused)

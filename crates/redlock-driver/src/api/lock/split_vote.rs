@@ -31,11 +31,19 @@ pub(crate) async fn settle_split_vote<R: Runtime, T, F: Future<Output = Result<T
     };
     let end = runtime.now().saturating_add(timeout.saturating_mul(4));
     for repetition in 0.. {
-        if !matches!(failure.reason, NotAcquiredReason::Taken | NotAcquiredReason::Mixed) {
+        if !matches!(
+            failure.reason,
+            NotAcquiredReason::Taken | NotAcquiredReason::Mixed
+        ) {
             break;
         }
         // A node that has restarted may have forgotten the key of a holder.
-        if failure.quorum.nodes.iter().any(|node| is_quarantined(&node.outcome)) {
+        if failure
+            .quorum
+            .nodes
+            .iter()
+            .any(|node| is_quarantined(&node.outcome))
+        {
             break;
         }
         let asked = runtime.now();
@@ -57,7 +65,9 @@ pub(crate) async fn settle_split_vote<R: Runtime, T, F: Future<Output = Result<T
             .min(timeout.min(LONGEST_PAUSE))
             .min(end.saturating_since(now));
         let pause = random_pause(random_seed(runtime)?, now, longest);
-        timeout::sleep_in_task(runtime, now.saturating_add(pause)).await.map_err(|_| Error::NoRuntime)?;
+        timeout::sleep_in_task(runtime, now.saturating_add(pause))
+            .await
+            .map_err(|_| Error::NoRuntime)?;
         match attempt().await {
             Err(Error::NotAcquired(next)) => failure = next,
             other => return other,
@@ -74,7 +84,10 @@ fn is_quarantined(outcome: &Outcome) -> bool {
 async fn any_holder<R: Runtime>(reader: HolderReader<R>) -> HolderResult {
     let mut reads = FuturesUnordered::new();
     for key in reader.defaults.resources() {
-        let reader = HolderReader { key: Arc::clone(key), ..reader.clone() };
+        let reader = HolderReader {
+            key: Arc::clone(key),
+            ..reader.clone()
+        };
         reads.push(async move { reader.read().await });
     }
     let mut result = Ok(None);

@@ -35,7 +35,10 @@ impl<R: Runtime> Choice<'_, R> {
             // Locks whose resource is known to be in use are tried last.
             let mut locks = self.shuffled();
             locks.sort_by_cached_key(|lock| lock.is_contended(self.begun));
-            return self.try_each(locks).await.map_err(|error| error.unwrap_or_else(no_resource));
+            return self
+                .try_each(locks)
+                .await
+                .map_err(|error| error.unwrap_or_else(no_resource));
         }
         let acquired = if self.locks.len() <= MAX_LINES {
             self.wait_for_each().await
@@ -54,9 +57,14 @@ impl<R: Runtime> Choice<'_, R> {
     async fn try_each(&self, locks: Vec<&Lock<R>>) -> Result<Lease<R>, Option<Error>> {
         let (mut failures, patience) = (Failures::default(), self.patience());
         // Among many resources, a split vote on one leaves enough others.
-        let settles =
-            patience.is_zero() && matches!(self.mode, AcquireMode::Attempts) && locks.len() <= MAX_LINES;
-        let mode = if settles { self.mode } else { AcquireMode::Once };
+        let settles = patience.is_zero()
+            && matches!(self.mode, AcquireMode::Attempts)
+            && locks.len() <= MAX_LINES;
+        let mode = if settles {
+            self.mode
+        } else {
+            AcquireMode::Once
+        };
         for lock in locks {
             if !patience.is_zero() && lock.is_contended(self.begun) {
                 continue;
@@ -87,11 +95,16 @@ impl<R: Runtime> Choice<'_, R> {
         // callers at the front do, and the others search when their time is nearly over.
         let member = self.join();
         let timeout = timeout::sleep_in_task(self.runtime, self.last_attempt_at());
-        if matches!(select(pin!(member.reach_front()), pin!(timeout)).await, Either::Right(_)) {
+        if matches!(
+            select(pin!(member.reach_front()), pin!(timeout)).await,
+            Either::Right(_)
+        ) {
             return self.search(member).await;
         }
         let mode = match self.mode {
-            AcquireMode::Within(patience) => AcquireMode::Within(patience.saturating_sub(self.elapsed())),
+            AcquireMode::Within(patience) => {
+                AcquireMode::Within(patience.saturating_sub(self.elapsed()))
+            }
             mode => mode,
         };
         let mut acquires = FuturesUnordered::new();
@@ -110,7 +123,9 @@ impl<R: Runtime> Choice<'_, R> {
         };
         // If the first attempts have used up the caller's time, these acquires could overrun it, so `limit` ends them.
         // Otherwise they end in time by themselves.
-        let Some(earlier) = earlier.filter(|_| self.elapsed() > self.patience()) else { return first.await };
+        let Some(earlier) = earlier.filter(|_| self.elapsed() > self.patience()) else {
+            return first.await;
+        };
         match select(pin!(self.limit()), pin!(first)).await {
             Either::Left(_) => Err(earlier),
             Either::Right((acquired, _)) => acquired,
@@ -147,7 +162,11 @@ impl<R: Runtime> Choice<'_, R> {
                     };
                 }
                 // The more attempts have `failed`, the less likely several attempts at the same time win more than one lease.
-                let most = if is_over && failed > 1 { usize::MAX } else { failed.saturating_mul(failed) };
+                let most = if is_over && failed > 1 {
+                    usize::MAX
+                } else {
+                    failed.saturating_mul(failed)
+                };
                 let attempt = match attempts.len() {
                     0 => member.poll_attempt(self.runtime, cx)?,
                     running if running < most => member.further_attempt(),
@@ -167,9 +186,10 @@ impl<R: Runtime> Choice<'_, R> {
                             attempt.on_failed(failure, is_common);
                             None
                         }
-                        acquired => {
-                            Some(acquired.inspect(|lease| attempt.on_acquired(lease.lost().or_released())))
-                        }
+                        acquired => Some(
+                            acquired
+                                .inspect(|lease| attempt.on_acquired(lease.lost().or_released())),
+                        ),
                     }
                 });
             }
@@ -178,7 +198,10 @@ impl<R: Runtime> Choice<'_, R> {
     }
 
     fn join(&self) -> PoolMember<'_> {
-        self.locks[0].acquirer().pools().join(self.key, self.config, self.seed)
+        self.locks[0]
+            .acquirer()
+            .pools()
+            .join(self.key, self.config, self.seed)
     }
 
     /// How long the caller waits.
@@ -191,13 +214,19 @@ impl<R: Runtime> Choice<'_, R> {
 
     /// Returns the last instant at which an attempt has time for its replies.
     fn last_attempt_at(&self) -> Instant {
-        self.begun.saturating_add(AcquireMode::Within(self.patience()).max_permit_wait(self.config))
+        self.begun
+            .saturating_add(AcquireMode::Within(self.patience()).max_permit_wait(self.config))
     }
 
     /// Resolves when a call with a time limit must end, even if it has not tried each resource.
     async fn limit(&self) {
-        let AcquireMode::Within(patience) = self.mode else { return pending().await };
-        let limit = self.begun.saturating_add(patience).saturating_add(self.config.operation_timeout());
+        let AcquireMode::Within(patience) = self.mode else {
+            return pending().await;
+        };
+        let limit = self
+            .begun
+            .saturating_add(patience)
+            .saturating_add(self.config.operation_timeout());
         // Without a runtime, the acquires fail too.
         let _ = timeout::sleep_in_task(self.runtime, limit).await;
     }
@@ -238,14 +267,21 @@ impl Failures {
     fn add(&mut self, failure: NotAcquired) {
         // Another resource may become free, unless all keys are without an expiry.
         let says_less = failure.reason == NotAcquiredReason::NeverExpires;
-        if self.reported.as_ref().is_none_or(|reported| reported.is_taken() && !says_less) {
+        if self
+            .reported
+            .as_ref()
+            .is_none_or(|reported| reported.is_taken() && !says_less)
+        {
             self.reported = Some(failure);
         }
     }
 }
 
 pub(super) fn no_resource() -> Error {
-    ConfigError::Zero { field: "the number of resources" }.into()
+    ConfigError::Zero {
+        field: "the number of resources",
+    }
+    .into()
 }
 
 /// The most resources in whose lines one caller waits.

@@ -59,11 +59,20 @@ impl<R: Runtime> AnyLock<R> {
         let mut locks: Vec<_> = locks.filter(|lock| names.insert(name(lock))).collect();
         let resources = locks.iter().map(name).collect();
         locks.sort_by_cached_key(name);
-        Self::with_locks(resources, PoolKey::new(names.into_iter().collect()), locks.into())
+        Self::with_locks(
+            resources,
+            PoolKey::new(names.into_iter().collect()),
+            locks.into(),
+        )
     }
 
     fn with_locks(resources: Arc<[Arc<str>]>, key: PoolKey, locks: Arc<[Lock<R>]>) -> Self {
-        Self { resources, invalid: locks.iter().position(|lock| lock.config().is_err()), locks, key }
+        Self {
+            resources,
+            invalid: locks.iter().position(|lock| lock.config().is_err()),
+            locks,
+            key,
+        }
     }
 
     /// Sets the time after which a lease expires if it is not renewed.
@@ -113,14 +122,22 @@ impl<R: Runtime> AnyLock<R> {
     /// Changes any of the settings.
     #[must_use]
     pub fn configure(self, change: impl FnOnce(ConfigBuilder) -> ConfigBuilder) -> Self {
-        let Some(settings) = self.locks.first().map(|lock| change(lock.settings().clone())) else {
+        let Some(settings) = self
+            .locks
+            .first()
+            .map(|lock| change(lock.settings().clone()))
+        else {
             return self;
         };
         self.map(|lock| lock.configure(|_| settings.clone()))
     }
 
     fn map(self, change: impl FnMut(Lock<R>) -> Lock<R>) -> Self {
-        Self::with_locks(self.resources, self.key, self.locks.iter().cloned().map(change).collect())
+        Self::with_locks(
+            self.resources,
+            self.key,
+            self.locks.iter().cloned().map(change).collect(),
+        )
     }
 }
 
@@ -137,7 +154,12 @@ impl<R: Runtime> AnyLock<R> {
     /// [`is_taken`](redlock_core::NotAcquired::is_taken) is true only if all resources are taken.
     pub async fn acquire(&self) -> Result<Lease<R>, Error> {
         self.counted(
-            across_failover(&self.locks, |error| error, || self.acquire_in(AcquireMode::Attempts)).await,
+            across_failover(
+                &self.locks,
+                |error| error,
+                || self.acquire_in(AcquireMode::Attempts),
+            )
+            .await,
         )
     }
 
@@ -192,7 +214,10 @@ impl<R: Runtime> AnyLock<R> {
         patience: Duration,
         work: impl AsyncFnOnce(&Lease<R>) -> T,
     ) -> Result<T, RunError<T>> {
-        self.acquire_within(patience).await?.run_and_release(work).await
+        self.acquire_within(patience)
+            .await?
+            .run_and_release(work)
+            .await
     }
 
     /// The resources, without those that were given twice.
@@ -205,11 +230,15 @@ impl<R: Runtime> AnyLock<R> {
     /// # Errors
     /// Those of an acquire for invalid settings.
     pub fn config(&self) -> Result<&Config, Error> {
-        self.locks.get(self.invalid.unwrap_or(0)).ok_or_else(no_resource)?.config()
+        self.locks
+            .get(self.invalid.unwrap_or(0))
+            .ok_or_else(no_resource)?
+            .config()
     }
 
     fn counted(&self, acquired: Result<Lease<R>, Error>) -> Result<Lease<R>, Error> {
-        acquired.inspect_err(|error| _ = self.locks.first().inspect(|first| first.count_error(error)))
+        acquired
+            .inspect_err(|error| _ = self.locks.first().inspect(|first| first.count_error(error)))
     }
 
     async fn acquire_in(&self, mode: AcquireMode) -> Result<Lease<R>, Error> {
@@ -217,7 +246,17 @@ impl<R: Runtime> AnyLock<R> {
         first.acquirer().context().check_process()?;
         let (locks, key, runtime) = (&*self.locks, &self.key, first.runtime());
         let (begun, seed) = (runtime.now(), random_seed(runtime)?);
-        let acquired = Choice { locks, key, config, runtime, mode, begun, seed }.acquire().await;
+        let acquired = Choice {
+            locks,
+            key,
+            config,
+            runtime,
+            mode,
+            begun,
+            seed,
+        }
+        .acquire()
+        .await;
         first.count_wait(begun, acquired.as_ref().err());
         acquired.map(Lease::part_into_use)
     }
@@ -226,7 +265,12 @@ impl<R: Runtime> AnyLock<R> {
 impl<R> Clone for AnyLock<R> {
     fn clone(&self) -> Self {
         let (resources, locks) = (Arc::clone(&self.resources), Arc::clone(&self.locks));
-        Self { resources, locks, invalid: self.invalid, key: self.key.clone() }
+        Self {
+            resources,
+            locks,
+            invalid: self.invalid,
+            key: self.key.clone(),
+        }
     }
 }
 

@@ -63,8 +63,11 @@ impl<R: Runtime> Leases<R> {
     ///
     /// [`Error::LockLost`]: redlock_core::Error::LockLost
     pub fn lost(&self) -> impl Future<Output = PartError> + Send + 'static + use<R> {
-        let mut parts: Vec<_> =
-            self.parts.iter().map(|lease| (Box::<str>::from(lease.resource()), lease.lost())).collect();
+        let mut parts: Vec<_> = self
+            .parts
+            .iter()
+            .map(|lease| (Box::<str>::from(lease.resource()), lease.lost()))
+            .collect();
         poll_fn(move |cx| {
             for (part, (resource, lost)) in parts.iter_mut().enumerate() {
                 if let Poll::Ready(reason) = lost.poll_unpin(cx) {

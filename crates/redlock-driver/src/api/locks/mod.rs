@@ -54,7 +54,9 @@ pub struct Locks<R> {
 impl<R: Runtime> Locks<R> {
     /// Combines these locks. Nothing is sent yet. Locks that cannot be combined are reported by the acquire.
     pub fn new(locks: impl IntoIterator<Item = Lock<R>>) -> Self {
-        Self { parts: locks.into_iter().collect() }
+        Self {
+            parts: locks.into_iter().collect(),
+        }
     }
 
     /// Acquires all leases. It waits for about as long as the most patient lock would alone, with its configured
@@ -82,12 +84,25 @@ impl<R: Runtime> Locks<R> {
             let pause = config.retry_delay().saturating_mul(3) / 2;
             Some(pause.saturating_mul(config.attempts().get() - 1))
         };
-        let patience = self.parts.iter().filter_map(patience).max().unwrap_or_default();
+        let patience = self
+            .parts
+            .iter()
+            .filter_map(patience)
+            .max()
+            .unwrap_or_default();
         // Without time to wait in a line, each part settles a split vote by itself.
-        let mode = if patience.is_zero() { AcquireMode::Attempts } else { AcquireMode::Once };
-        across_failover(&self.parts, |failed: &PartError| &failed.error, || self.acquire_in(patience, mode))
-            .await
-            .inspect_err(|failed| self.count_error(failed))
+        let mode = if patience.is_zero() {
+            AcquireMode::Attempts
+        } else {
+            AcquireMode::Once
+        };
+        across_failover(
+            &self.parts,
+            |failed: &PartError| &failed.error,
+            || self.acquire_in(patience, mode),
+        )
+        .await
+        .inspect_err(|failed| self.count_error(failed))
     }
 
     /// Acquires all leases with one attempt for each.
@@ -112,11 +127,15 @@ impl<R: Runtime> Locks<R> {
     /// # Errors
     /// As for [`acquire`](Self::acquire).
     pub async fn acquire_within(&self, patience: Duration) -> Result<Leases<R>, PartError> {
-        self.acquire_in(patience, AcquireMode::Once).await.inspect_err(|failed| self.count_error(failed))
+        self.acquire_in(patience, AcquireMode::Once)
+            .await
+            .inspect_err(|failed| self.count_error(failed))
     }
 
     fn count_error(&self, failed: &PartError) {
-        self.parts.first().inspect(|first| first.count_error(&failed.error));
+        self.parts
+            .first()
+            .inspect(|first| first.count_error(&failed.error));
     }
 
     async fn acquire_in(
@@ -148,7 +167,10 @@ impl<R: Runtime> Locks<R> {
     ///   lost.
     ///
     /// [`Error::LockLost`]: redlock_core::Error::LockLost
-    pub async fn run<T>(&self, work: impl AsyncFnOnce(&Leases<R>) -> T) -> Result<T, LocksRunError<T>> {
+    pub async fn run<T>(
+        &self,
+        work: impl AsyncFnOnce(&Leases<R>) -> T,
+    ) -> Result<T, LocksRunError<T>> {
         self.acquire().await?.run_and_release(work).await
     }
 
@@ -165,30 +187,47 @@ impl<R: Runtime> Locks<R> {
         patience: Duration,
         work: impl AsyncFnOnce(&Leases<R>) -> T,
     ) -> Result<T, LocksRunError<T>> {
-        self.acquire_within(patience).await?.run_and_release(work).await
+        self.acquire_within(patience)
+            .await?
+            .run_and_release(work)
+            .await
     }
 
     /// Refuses what cannot work, before anything is sent.
     fn check(&self) -> Result<(), PartError> {
         if self.parts.is_empty() {
-            let error = ConfigError::Zero { field: "the number of locks" };
+            let error = ConfigError::Zero {
+                field: "the number of locks",
+            };
             return Err(parts::common_error(error.into()));
         }
         let manager = |lock: &Lock<R>| std::ptr::from_ref(lock.acquirer());
         // The first part that has each resource of each manager.
         let mut first = BTreeMap::new();
         for (part, lock) in self.parts.iter().enumerate().rev() {
-            first.extend(lock.resources().iter().map(|resource| ((manager(lock), &**resource), part)));
+            first.extend(
+                lock.resources()
+                    .iter()
+                    .map(|resource| ((manager(lock), &**resource), part)),
+            );
         }
         for (part, lock) in self.parts.iter().enumerate() {
             let refused = |error| PartError::new(part, lock.resource(), error);
             lock.config().map_err(refused)?;
             // If a fencing counter had the key of a resource, that resource would stay locked, because a counter never
             // expires.
-            if let Some(key) = lock.counter().filter(|key| first.contains_key(&(manager(lock), *key))) {
-                return Err(refused(ConfigError::FencingKeyIsResource { key: key.into() }.into()));
+            if let Some(key) = lock
+                .counter()
+                .filter(|key| first.contains_key(&(manager(lock), *key)))
+            {
+                return Err(refused(
+                    ConfigError::FencingKeyIsResource { key: key.into() }.into(),
+                ));
             }
-            if lock.resources().iter().any(|resource| first.get(&(manager(lock), &**resource)) != Some(&part))
+            if lock
+                .resources()
+                .iter()
+                .any(|resource| first.get(&(manager(lock), &**resource)) != Some(&part))
             {
                 return Err(refused(AlreadyHeld.into()));
             }
@@ -199,7 +238,9 @@ impl<R: Runtime> Locks<R> {
 
 impl<R> Clone for Locks<R> {
     fn clone(&self) -> Self {
-        Self { parts: Arc::clone(&self.parts) }
+        Self {
+            parts: Arc::clone(&self.parts),
+        }
     }
 }
 
@@ -224,12 +265,20 @@ pub struct PartError {
 
 impl PartError {
     fn new(part: usize, resource: &str, error: Error) -> Self {
-        Self { part, resource: resource.into(), error }
+        Self {
+            part,
+            resource: resource.into(),
+            error,
+        }
     }
 }
 
 fn prefix(resource: &str) -> String {
-    if resource.is_empty() { String::new() } else { format!("{}: ", printable(resource)) }
+    if resource.is_empty() {
+        String::new()
+    } else {
+        format!("{}: ", printable(resource))
+    }
 }
 
 impl From<PartError> for Error {
@@ -263,9 +312,10 @@ impl<T> fmt::Debug for LocksRunError<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Lease(error) => f.debug_tuple("Lease").field(error).finish(),
-            Self::LostMeanwhile { lost, .. } => {
-                f.debug_struct("LostMeanwhile").field("lost", lost).finish_non_exhaustive()
-            }
+            Self::LostMeanwhile { lost, .. } => f
+                .debug_struct("LostMeanwhile")
+                .field("lost", lost)
+                .finish_non_exhaustive(),
         }
     }
 }

@@ -17,9 +17,13 @@ pub fn valid_for<'a, R: Runtime>(leases: impl IntoIterator<Item = &'a Lease<R>>)
 }
 
 /// Fails for the first lease that is lost.
-pub fn check<'a, R: Runtime>(leases: impl IntoIterator<Item = &'a Lease<R>>) -> Result<(), PartError> {
+pub fn check<'a, R: Runtime>(
+    leases: impl IntoIterator<Item = &'a Lease<R>>,
+) -> Result<(), PartError> {
     for (part, lease) in leases.into_iter().enumerate() {
-        lease.check().map_err(|lost| PartError::new(part, lease.resource(), lost.into()))?;
+        lease
+            .check()
+            .map_err(|lost| PartError::new(part, lease.resource(), lost.into()))?;
     }
     Ok(())
 }
@@ -27,17 +31,28 @@ pub fn check<'a, R: Runtime>(leases: impl IntoIterator<Item = &'a Lease<R>>) -> 
 /// Extends all leases, or none if the ttl is out of bounds for one.
 pub async fn extend<R: Runtime>(leases: Vec<&Lease<R>>, ttl: Duration) -> Result<(), PartError> {
     for (part, lease) in leases.iter().enumerate() {
-        lease.check_ttl(ttl).map_err(|error| PartError::new(part, lease.resource(), error.into()))?;
+        lease
+            .check_ttl(ttl)
+            .map_err(|error| PartError::new(part, lease.resource(), error.into()))?;
     }
     let extended = join_all(leases.iter().map(|lease| lease.extend(ttl))).await;
-    worst(extended.into_iter().zip(leases).map(|(result, lease)| (result, lease.resource())))
+    worst(
+        extended
+            .into_iter()
+            .zip(leases)
+            .map(|(result, lease)| (result, lease.resource())),
+    )
 }
 
 /// Releases all leases.
 pub async fn release<R: Runtime>(leases: Vec<Lease<R>>) -> Result<(), PartError> {
     let resources: Vec<Box<str>> = leases.iter().map(|lease| lease.resource().into()).collect();
     let released = join_all(leases.into_iter().map(Lease::release)).await;
-    worst(released.into_iter().zip(resources.iter().map(AsRef::as_ref)))
+    worst(
+        released
+            .into_iter()
+            .zip(resources.iter().map(AsRef::as_ref)),
+    )
 }
 
 /// Combines the value of finished work with the result of the release.
@@ -63,10 +78,16 @@ pub(super) fn first_end<'a, R: Runtime>(
     let mut leases = leases.into_iter().peekable();
     let clock = leases.peek()?.runtime();
     let begun = clock.now();
-    let (part, left) = leases.map(Lease::valid_for).enumerate().min_by_key(|(_, left)| *left)?;
+    let (part, left) = leases
+        .map(Lease::valid_for)
+        .enumerate()
+        .min_by_key(|(_, left)| *left)?;
     // Each manager has a clock of its own, so they are read one after the other. Without this, a part could end
     // before the last one is looked at, and still count.
-    Some((part, left.saturating_sub(clock.now().saturating_since(begun))))
+    Some((
+        part,
+        left.saturating_sub(clock.now().saturating_since(begun)),
+    ))
 }
 
 /// Returns the worst result: a loss, or else any error. Of two that are equally bad, the first.
@@ -76,7 +97,10 @@ fn worst<'a>(results: impl Iterator<Item = (Result<(), Error>, &'a str)>) -> Res
         let Err(error) = result else { continue };
         let is_worse = match &worst {
             Ok(()) => true,
-            Err(PartError { error: Error::LockLost(_), .. }) => false,
+            Err(PartError {
+                error: Error::LockLost(_),
+                ..
+            }) => false,
             Err(_) => matches!(error, Error::LockLost(_)),
         };
         if is_worse {

@@ -22,11 +22,20 @@ pub(crate) async fn while_confirmed<R: Runtime>(
     let nodes = || contexts.iter().flat_map(|context| context.nodes.iter());
     let count_all = || nodes().map(|node| open_at(node).len()).sum::<usize>();
     let (mut settled, begun) = (pin!(settled), runtime.now());
-    let count_confirmed = || nodes().map(|node| node.open_releases().confirmed).sum::<u64>();
-    let (mut open, mut confirmed, mut end) = (count_all(), count_confirmed(), begun.saturating_add(limit));
-    while timeout::timeout_at(runtime, end.min(runtime.now().saturating_add(limit / 10)), &mut settled)
-        .await
-        .is_none()
+    let count_confirmed = || {
+        nodes()
+            .map(|node| node.open_releases().confirmed)
+            .sum::<u64>()
+    };
+    let (mut open, mut confirmed, mut end) =
+        (count_all(), count_confirmed(), begun.saturating_add(limit));
+    while timeout::timeout_at(
+        runtime,
+        end.min(runtime.now().saturating_add(limit / 10)),
+        &mut settled,
+    )
+    .await
+    .is_none()
     {
         let (now, before) = (runtime.now(), std::mem::replace(&mut open, count_all()));
         // The number of open releases also falls when one is given up, because its key has expired.
@@ -48,11 +57,17 @@ pub(crate) async fn while_confirmed<R: Runtime>(
 pub(crate) fn count_unreleased(nodes: &[Node]) -> usize {
     let mut unconfirmed = BTreeMap::<_, usize>::new();
     for node in nodes {
-        for release in open_at(node).into_iter().filter(|release| release.is_abandoned) {
+        for release in open_at(node)
+            .into_iter()
+            .filter(|release| release.is_abandoned)
+        {
             *unconfirmed.entry(release.token).or_default() += 1;
         }
     }
-    unconfirmed.values().filter(|count| nodes.len() - **count < quorum(nodes.len())).count()
+    unconfirmed
+        .values()
+        .filter(|count| nodes.len() - **count < quorum(nodes.len()))
+        .count()
 }
 
 /// Returns each release once, although it may be on several connections.

@@ -37,32 +37,54 @@ impl<R: Runtime> Manager<R> {
     /// Returns why the node with this index connects with its previous credentials, if it does.
     #[must_use]
     pub fn credentials_failure(&self, node: usize) -> Option<Cause> {
-        self.nodes().get(node)?.usable_endpoint()?.settings().login.as_ref()?.failure()
+        self.nodes()
+            .get(node)?
+            .usable_endpoint()?
+            .settings()
+            .login
+            .as_ref()?
+            .failure()
     }
 
     /// Returns why the node with this index connects with its previous certificates, if it does.
     #[cfg(feature = "certificates")]
     #[must_use]
     pub fn certificates_failure(&self, node: usize) -> Option<String> {
-        self.nodes().get(node)?.usable_endpoint()?.settings().certificates.as_ref()?.failure()
+        self.nodes()
+            .get(node)?
+            .usable_endpoint()?
+            .settings()
+            .certificates
+            .as_ref()?
+            .failure()
     }
 
     /// Returns the replies of each node to `GET` and `PTTL`, within the operation timeout. It uses the connections of the
     /// leases, so a program that waits needs no further one. All nodes must be Redis servers.
     pub async fn read_key(&self, key: &str) -> Vec<(Result<Reply, Cause>, Result<Reply, Cause>)> {
         let (runtime, key) = (self.runtime(), Arc::<str>::from(key));
-        let deadline = runtime.now().saturating_add(self.config().operation_timeout());
-        let requests = [Request::read, Request::time_left].map(|request| request(Arc::clone(&key), deadline));
+        let deadline = runtime
+            .now()
+            .saturating_add(self.config().operation_timeout());
+        let requests =
+            [Request::read, Request::time_left].map(|request| request(Arc::clone(&key), deadline));
         let ask = async |node: &Node, request| {
             let mut reply = pin!(node.send_and_wait(request));
-            let reply = timeout::timeout_at(runtime, deadline, &mut reply).await.or_else(|| {
-                node.handle_timeout();
-                reply.now_or_never()
-            });
+            let reply = timeout::timeout_at(runtime, deadline, &mut reply)
+                .await
+                .or_else(|| {
+                    node.handle_timeout();
+                    reply.now_or_never()
+                });
             let reply = reply.map(|reply| reply.map_err(|fault| fault.cause().clone()));
             let reply = reply.unwrap_or_else(|| Err(Cause::new(CauseKind::Timeout)));
             reply.map_err(|cause| node.explain_timeout(Some(&key), cause))
         };
-        join_all(self.nodes().iter().map(|node| join(ask(node, &requests[0]), ask(node, &requests[1])))).await
+        join_all(
+            self.nodes()
+                .iter()
+                .map(|node| join(ask(node, &requests[0]), ask(node, &requests[1]))),
+        )
+        .await
     }
 }

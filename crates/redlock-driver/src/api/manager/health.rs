@@ -24,19 +24,36 @@ impl<R: Runtime> Manager<R> {
             if matches!(state, NodeState::Down { .. }) {
                 return Some((state, primary));
             }
-            Some((self.acquirer().context().refusals.state(now, index).unwrap_or(state), primary))
+            Some((
+                self.acquirer()
+                    .context()
+                    .refusals
+                    .state(now, index)
+                    .unwrap_or(state),
+                primary,
+            ))
         };
         let states: Option<Vec<_>> = self.nodes().iter().enumerate().map(state).collect();
         let states = states.filter(|_| !self.is_closed());
         let is_open = states.is_some();
-        let states = states.into_iter().flatten().chain(iter::repeat((NodeState::Unused, None)));
-        let nodes = self.nodes().iter().zip(states).map(|(node, (state, primary))| NodeHealth {
-            name: Arc::clone(node.name()),
-            state,
-            primary,
-            missing_sentinels: node.missing_sentinels().filter(|_| is_open),
-        });
-        Health { nodes: nodes.collect(), is_open }
+        let states = states
+            .into_iter()
+            .flatten()
+            .chain(iter::repeat((NodeState::Unused, None)));
+        let nodes = self
+            .nodes()
+            .iter()
+            .zip(states)
+            .map(|(node, (state, primary))| NodeHealth {
+                name: Arc::clone(node.name()),
+                state,
+                primary,
+                missing_sentinels: node.missing_sentinels().filter(|_| is_open),
+            });
+        Health {
+            nodes: nodes.collect(),
+            is_open,
+        }
     }
 
     /// Asks each node whether it would grant and release a lease, and then returns [`health`](Self::health). Takes at most one
@@ -89,7 +106,11 @@ impl Health {
     /// False if the manager is closed, and in a forked child of the process that has used it. All nodes are unused then.
     #[must_use]
     pub fn is_usable(&self) -> bool {
-        let down = self.nodes.iter().filter(|node| matches!(node.state, NodeState::Down { .. })).count();
+        let down = self
+            .nodes
+            .iter()
+            .filter(|node| matches!(node.state, NodeState::Down { .. }))
+            .count();
         self.is_open && 2 * down < self.nodes.len()
     }
 
@@ -110,7 +131,12 @@ impl fmt::Display for Health {
         })?;
         for NodeHealth { name, state, .. } in &self.nodes {
             if let NodeState::Down { duration, cause } = state {
-                write!(f, "; {} is down for {} s: {cause}", printable(name), duration.as_secs())?;
+                write!(
+                    f,
+                    "; {} is down for {} s: {cause}",
+                    printable(name),
+                    duration.as_secs()
+                )?;
             }
         }
         Ok(())

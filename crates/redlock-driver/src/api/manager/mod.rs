@@ -74,8 +74,15 @@ impl<R: Runtime> Manager<R> {
     ///
     /// # Errors
     /// As for [`single`](Self::single).
-    pub fn single_on(runtime: R, node: impl IntoNode<R>, config: Config) -> Result<Self, ConfigError> {
-        let node = node.into_node(&runtime)?.check_replicas(&config)?.build(&runtime, &config)?;
+    pub fn single_on(
+        runtime: R,
+        node: impl IntoNode<R>,
+        config: Config,
+    ) -> Result<Self, ConfigError> {
+        let node = node
+            .into_node(&runtime)?
+            .check_replicas(&config)?
+            .build(&runtime, &config)?;
         Self::new(runtime, [node].into(), config)
     }
 
@@ -95,7 +102,10 @@ impl<R: Runtime> Manager<R> {
         if nodes.len() < 3 {
             return Err(ConfigError::NodeCount { given: nodes.len() });
         }
-        let nodes = nodes.iter().map(|node| node.build(&runtime, &config)).collect::<Result<_, _>>()?;
+        let nodes = nodes
+            .iter()
+            .map(|node| node.build(&runtime, &config))
+            .collect::<Result<_, _>>()?;
         Self::new(runtime, nodes, config)
     }
 
@@ -114,7 +124,14 @@ impl<R: Runtime> Manager<R> {
         let spec = LeaseSpec::new("resource", names, config)?;
         let context = Arc::new(Context::new(runtime, nodes, counters));
         let acquirer = Arc::new(Acquirer::new(Arc::clone(&context)));
-        Ok(Self { inner: Arc::new(ManagerInner { context, spec, acquirer, dependents: Mutex::default() }) })
+        Ok(Self {
+            inner: Arc::new(ManagerInner {
+                context,
+                spec,
+                acquirer,
+                dependents: Mutex::default(),
+            }),
+        })
     }
 
     /// Makes a lock for `resource`, which is the key in Redis. Nothing is sent yet. An invalid name is reported by the
@@ -131,7 +148,11 @@ impl<R: Runtime> Manager<R> {
     /// ```
     // With any bound that accepts `&String` too, the compiler cannot infer the type of `lock(name.as_ref())`.
     pub fn lock(&self, resource: impl Into<Arc<str>>) -> Lock<R> {
-        Lock::new(Arc::clone(&self.inner.acquirer), self.inner.spec.clone(), resource.into())
+        Lock::new(
+            Arc::clone(&self.inner.acquirer),
+            self.inner.spec.clone(),
+            resource.into(),
+        )
     }
 
     /// Makes a lock for all of these resources together: one lease, and one step at each node. Nothing is sent yet.
@@ -156,7 +177,11 @@ impl<R: Runtime> Manager<R> {
     /// of several managers or slots, hold their locks together with [`Locks`](crate::Locks).
     pub fn lock_all<M>(&self, resources: impl IntoResources<M>) -> Lock<R> {
         let resources = IntoResources::into_resources(resources);
-        Lock::for_all(Arc::clone(&self.inner.acquirer), self.inner.spec.clone(), resources)
+        Lock::for_all(
+            Arc::clone(&self.inner.acquirer),
+            self.inner.spec.clone(),
+            resources,
+        )
     }
 
     /// Makes a lock for one of these resources, whichever is free. Nothing is sent yet.
@@ -170,7 +195,11 @@ impl<R: Runtime> Manager<R> {
     /// # }
     /// ```
     pub fn lock_any<M>(&self, resources: impl IntoResources<M>) -> AnyLock<R> {
-        AnyLock::new(IntoResources::into_resources(resources).into_iter().map(|resource| self.lock(resource)))
+        AnyLock::new(
+            IntoResources::into_resources(resources)
+                .into_iter()
+                .map(|resource| self.lock(resource)),
+        )
     }
 
     /// Reads who holds `resource`, with one `GET` at each node. Returns `None` if no value has a majority. Takes at most
@@ -201,7 +230,9 @@ impl<R: Runtime> Manager<R> {
     /// - [`Error::Config`] for an empty resource, and for a transport of your own.
     /// - [`Error::Closed`] and [`Error::NoRuntime`], as for [`Lock::acquire`].
     pub async fn holder(&self, resource: impl Into<Arc<str>>) -> Result<Option<Holder>, Error> {
-        self.holder_reader(resource.into()).in_task(HolderReader::read_and_retry).await
+        self.holder_reader(resource.into())
+            .in_task(HolderReader::read_and_retry)
+            .await
     }
 
     /// Reports what [`holder`](Self::holder) returns: first the present state, and then each change. Nothing is sent yet.
@@ -224,7 +255,11 @@ impl<R: Runtime> Manager<R> {
     }
 
     pub(crate) fn holder_reader(&self, key: Arc<str>) -> HolderReader<R> {
-        HolderReader { context: Arc::clone(&self.inner.context), defaults: self.inner.spec.clone(), key }
+        HolderReader {
+            context: Arc::clone(&self.inner.context),
+            defaults: self.inner.spec.clone(),
+            key,
+        }
     }
 
     /// The settings with which locks start.
@@ -236,7 +271,10 @@ impl<R: Runtime> Manager<R> {
     /// Counters of all operations so far.
     #[must_use]
     pub fn stats(&self) -> Stats {
-        self.inner.context.counters.snapshot(self.inner.context.leases.count())
+        self.inner
+            .context
+            .counters
+            .snapshot(self.inner.context.leases.count())
     }
 
     /// Calls `listener` with the resource and each [`Event`] of this manager's leases, such as a renewal or a failed attempt.
@@ -293,11 +331,18 @@ impl<R: Runtime> Manager<R> {
         let mut contexts: Vec<_> = dependents.iter().rev().filter_map(Weak::upgrade).collect();
         idle.extend(contexts.iter().map(|context| context.leases.close()));
         contexts.push(Arc::clone(&self.inner.context));
-        let nodes: Vec<_> = contexts.iter().flat_map(|context| context.nodes.iter().cloned()).collect();
-        let lines: Vec<_> = contexts.iter().map(|context| Arc::clone(&context.lines)).collect();
+        let nodes: Vec<_> = contexts
+            .iter()
+            .flat_map(|context| context.nodes.iter().cloned())
+            .collect();
+        let lines: Vec<_> = contexts
+            .iter()
+            .map(|context| Arc::clone(&context.lines))
+            .collect();
         let (own, stopped) = (Arc::clone(&self.inner.context), contexts.clone());
         let stop = OnDrop::new(move || {
-            own.counters.count_unreleased(close::count_unreleased(&own.nodes));
+            own.counters
+                .count_unreleased(close::count_unreleased(&own.nodes));
             stopped.iter().for_each(|context| stop(context));
         });
         let runtime = self.runtime().clone();
@@ -305,7 +350,9 @@ impl<R: Runtime> Manager<R> {
         let finish = async move {
             let settled = async {
                 // The first poll ends the pause of a node that is down. The end of a claim may wait for that.
-                nodes.iter().for_each(|node| _ = node.settled().now_or_never());
+                nodes
+                    .iter()
+                    .for_each(|node| _ = node.settled().now_or_never());
                 // In this order: the last deletes are known when the last lease has ended.
                 join_all(idle).await;
                 join_all(nodes.iter().map(Node::settled)).await;
@@ -330,8 +377,12 @@ impl<R: Runtime> Manager<R> {
 
     /// Makes a manager for a queue, on the same runtime. It is closed together with this one.
     pub(crate) fn dependent(&self, node: Node, config: Config) -> Result<Self, ConfigError> {
-        let manager =
-            Self::with_counters(self.runtime().clone(), [node].into(), config, self.counters().for_claims())?;
+        let manager = Self::with_counters(
+            self.runtime().clone(),
+            [node].into(),
+            config,
+            self.counters().for_claims(),
+        )?;
         self.add_dependent(&manager);
         Ok(manager)
     }
@@ -392,7 +443,9 @@ fn stop<R: Runtime>(context: &Context<R>) {
 
 impl<R> Clone for Manager<R> {
     fn clone(&self) -> Self {
-        Self { inner: Arc::clone(&self.inner) }
+        Self {
+            inner: Arc::clone(&self.inner),
+        }
     }
 }
 

@@ -54,10 +54,19 @@ impl CallBatch {
         }
         let first = waiting.front()?;
         let mut bytes = first.items.first().map_or(0, size);
-        let mut flight = window.take(first.script.request.argument_bytes() + bytes, first.script.timeout)?;
-        let (script, expected) = (first.script.clone(), waiting.len().min(ScriptCall::MOST_ITEMS));
-        let (mut arguments, mut callers, mut items) =
-            (Vec::with_capacity(2 * expected + 4), Vec::with_capacity(expected), 0);
+        let mut flight = window.take(
+            first.script.request.argument_bytes() + bytes,
+            first.script.timeout,
+        )?;
+        let (script, expected) = (
+            first.script.clone(),
+            waiting.len().min(ScriptCall::MOST_ITEMS),
+        );
+        let (mut arguments, mut callers, mut items) = (
+            Vec::with_capacity(2 * expected + 4),
+            Vec::with_capacity(expected),
+            0,
+        );
         // The first item has its room already.
         let mut fits = |item: &&[Vec<u8>; 2]| {
             items += 1;
@@ -89,7 +98,12 @@ impl CallBatch {
                 break;
             }
         }
-        Some(Self { request: script.to_request(arguments), timeout: script.timeout, flight, callers })
+        Some(Self {
+            request: script.to_request(arguments),
+            timeout: script.timeout,
+            flight,
+            callers,
+        })
     }
 
     pub(super) const fn calls(&self) -> usize {

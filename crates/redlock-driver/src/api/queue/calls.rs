@@ -54,9 +54,17 @@ impl QueueCalls {
         items: Vec<[Vec<u8>; 2]>,
     ) -> oneshot::Receiver<CallReply> {
         let (here, (result, receiver)) = (runtime.here(), oneshot::channel());
-        let call = QueueCall { script, items, begun: runtime.now(), result };
+        let call = QueueCall {
+            script,
+            items,
+            begun: runtime.now(),
+            result,
+        };
         let mut all = lock(&self.0);
-        if let Some(backlog) = all.list.iter().find(|backlog| is_same(backlog.here.as_deref(), here.as_ref()))
+        if let Some(backlog) = all
+            .list
+            .iter()
+            .find(|backlog| is_same(backlog.here.as_deref(), here.as_ref()))
         {
             let mut waiting = lock(&backlog.waiting);
             waiting.0.push_back(call);
@@ -67,12 +75,19 @@ impl QueueCalls {
             return receiver;
         }
         let waiting = Mutex::new(([call].into(), None));
-        let backlog = Arc::new(Backlog { here: here.map(|here| Box::new(here) as _), waiting });
+        let backlog = Arc::new(Backlog {
+            here: here.map(|here| Box::new(here) as _),
+            waiting,
+        });
         all.list.push(Arc::clone(&backlog));
         drop(all);
         // A runtime that stops drops the task, and with it the calls.
         let (calls, own) = (Arc::clone(self), Arc::clone(&backlog));
-        let remove = OnDrop::new(move || lock(&calls.0).list.retain(|other| !Arc::ptr_eq(other, &own)));
+        let remove = OnDrop::new(move || {
+            lock(&calls.0)
+                .list
+                .retain(|other| !Arc::ptr_eq(other, &own))
+        });
         let (calls, clock, node) = (Arc::clone(self), runtime.clone(), node.clone());
         let _ = fork::spawn(runtime, async move {
             calls.send_all(&backlog, &clock, &node).await;
@@ -82,8 +97,13 @@ impl QueueCalls {
     }
 
     async fn send_all(&self, backlog: &Arc<Backlog>, runtime: &impl Runtime, node: &Node) {
-        let Backlogs { link, mut is_crowded, .. } = *lock(&self.0);
-        let (mut window, mut in_flight, mut replied_at) = (Window::new(link), FuturesUnordered::new(), None);
+        let Backlogs {
+            link,
+            mut is_crowded,
+            ..
+        } = *lock(&self.0);
+        let (mut window, mut in_flight, mut replied_at) =
+            (Window::new(link), FuturesUnordered::new(), None);
         // `calls` counts those in `in_flight` and in `ended`.
         let (mut ended, mut calls, mut has_yielded) = (VecDeque::new(), 0, false);
         poll_fn(|cx| {
@@ -114,7 +134,9 @@ impl QueueCalls {
                         replied_at = Some(now);
                     }
                     // Slow failures, one window after the other, would keep the last call waiting for many timeouts.
-                    Err(cause) if cause.kind() == CauseKind::Timeout || took >= batch.timeout / 4 => {
+                    Err(cause)
+                        if cause.kind() == CauseKind::Timeout || took >= batch.timeout / 4 =>
+                    {
                         window.link = LinkEstimate::default();
                         if replied_at <= Some(sent_at) {
                             backlog.fail_late(now, cause);
@@ -145,10 +167,16 @@ impl QueueCalls {
     }
 
     /// Returns false if a call has come meanwhile.
-    fn remove_if_empty(&self, backlog: &Arc<Backlog>, link: LinkEstimate, is_crowded: bool) -> bool {
+    fn remove_if_empty(
+        &self,
+        backlog: &Arc<Backlog>,
+        link: LinkEstimate,
+        is_crowded: bool,
+    ) -> bool {
         let mut all = lock(&self.0);
         let is_empty = lock(&backlog.waiting).0.is_empty();
-        all.list.retain(|other| !is_empty || !Arc::ptr_eq(other, backlog));
+        all.list
+            .retain(|other| !is_empty || !Arc::ptr_eq(other, backlog));
         (all.link, all.is_crowded) = (link, is_crowded);
         is_empty
     }
@@ -168,7 +196,9 @@ impl Backlog {
         };
         // A caller may have gone away.
         late.into_iter().for_each(|call| {
-            _ = call.result.send((call.items.len(), Err(Fault::NotExecuted(cause.clone()))));
+            _ = call
+                .result
+                .send((call.items.len(), Err(Fault::NotExecuted(cause.clone()))));
         });
     }
 }

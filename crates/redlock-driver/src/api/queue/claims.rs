@@ -31,7 +31,8 @@ pub trait ClaimScripts: Send + Sync + 'static {
     ///
     /// # Errors
     /// The fault in `reply`, or one for a reply that the script cannot have.
-    fn on_reply(&self, pending: Self::Pending, reply: Result<Reply, Fault>) -> Result<Reply, Fault>;
+    fn on_reply(&self, pending: Self::Pending, reply: Result<Reply, Fault>)
+    -> Result<Reply, Fault>;
 }
 
 /// A script with its keys and arguments. Cheap to clone.
@@ -46,10 +47,22 @@ impl ClaimCall {
     /// Makes a call. The token and the ttl of the command come before `arguments`. An `urgent` call does not wait for the
     /// test of an idle connection, because the program may be about to end.
     #[must_use]
-    pub fn new(script: &'static LuaScript, keys: &[&str], arguments: &[&[u8]], urgent: bool) -> Self {
-        let options = SendOptions { urgent, ..SendOptions::default() };
+    pub fn new(
+        script: &'static LuaScript,
+        keys: &[&str],
+        arguments: &[&[u8]],
+        urgent: bool,
+    ) -> Self {
+        let options = SendOptions {
+            urgent,
+            ..SendOptions::default()
+        };
         let request = Request::script(&script.0, keys, arguments, Instant::EPOCH, options);
-        Self { request, kind: script.kind(), options }
+        Self {
+            request,
+            kind: script.kind(),
+            options,
+        }
     }
 }
 
@@ -62,9 +75,16 @@ pub(super) struct ClaimSender<S> {
 
 impl<S: ClaimScripts> ClaimSender<S> {
     fn call_for(&self, request: &Request) -> Option<(ClaimCall, S::Pending)> {
-        let proposal = request.details.as_ref().and_then(|details| details.extras.proposal);
+        let proposal = request
+            .details
+            .as_ref()
+            .and_then(|details| details.extras.proposal);
         match request.role {
-            Role::Acquire => Some(self.scripts.claim(request.token?, request.ttl?, proposal.unwrap_or(0))),
+            Role::Acquire => Some(self.scripts.claim(
+                request.token?,
+                request.ttl?,
+                proposal.unwrap_or(0),
+            )),
             Role::Extend => Some(self.scripts.prolong()),
             Role::Release => self.scripts.end(request.token?),
             Role::Other => None,
@@ -79,19 +99,40 @@ impl<S: ClaimScripts> SendAsScript for ClaimSender<S> {
         request: Request,
         lease: Arc<dyn ReplySink>,
     ) -> Result<RequestId, Box<Request>> {
-        let Some((ClaimCall { request: script, kind, options }, pending)) = self.call_for(&request) else {
+        let Some((
+            ClaimCall {
+                request: script,
+                kind,
+                options,
+            },
+            pending,
+        )) = self.call_for(&request)
+        else {
             // A request that has its reply is never cancelled, so it needs no id.
             lease.on_reply(now, request.id, Ok(Reply::Int(0)));
             return Ok(RequestId::default());
         };
         let (scripts, counters) = (Arc::clone(&self.scripts), Arc::clone(&self.counters));
-        let sink = Arc::new(ClaimSink { scripts, counters, kind, lease, pending: Mutex::new(Some(pending)) });
-        self.node.send(now, script.in_place_of(&request), Arc::clone(&sink) as _, options).map_err(|_| {
-            if let Some(pending) = sink.take_pending() {
-                self.scripts.on_unsent(pending);
-            }
-            request.into()
-        })
+        let sink = Arc::new(ClaimSink {
+            scripts,
+            counters,
+            kind,
+            lease,
+            pending: Mutex::new(Some(pending)),
+        });
+        self.node
+            .send(
+                now,
+                script.in_place_of(&request),
+                Arc::clone(&sink) as _,
+                options,
+            )
+            .map_err(|_| {
+                if let Some(pending) = sink.take_pending() {
+                    self.scripts.on_unsent(pending);
+                }
+                request.into()
+            })
     }
 
     fn cancel(&self, request: RequestId) {
@@ -115,11 +156,19 @@ impl<S: ClaimScripts> ClaimSink<S> {
 }
 
 impl<S: ClaimScripts> ReplySink for ClaimSink<S> {
-    fn on_reply(self: Arc<Self>, now: Instant, id: CommandId, reply: Result<Reply, Fault>) -> usize {
-        let Some(pending) = self.take_pending() else { return 0 };
+    fn on_reply(
+        self: Arc<Self>,
+        now: Instant,
+        id: CommandId,
+        reply: Result<Reply, Fault>,
+    ) -> usize {
+        let Some(pending) = self.take_pending() else {
+            return 0;
+        };
         // Failures are counted by the lease, which also sees the calls that never get a reply.
         let reply = error_as_fault(reply).inspect(|reply| self.counters.count(self.kind, reply));
-        WAKE_FACTOR * Arc::clone(&self.lease).on_reply(now, id, self.scripts.on_reply(pending, reply))
+        WAKE_FACTOR
+            * Arc::clone(&self.lease).on_reply(now, id, self.scripts.on_reply(pending, reply))
     }
 }
 

@@ -39,14 +39,25 @@ pub(super) struct Flight {
 
 impl Window {
     pub(super) const fn new(link: LinkEstimate) -> Self {
-        Self { link, bytes: 0, work: 0 }
+        Self {
+            link,
+            bytes: 0,
+            work: 0,
+        }
     }
 
     /// Takes room for a script with this many bytes of arguments. Returns `None` if it has to wait.
     pub(super) fn take(&mut self, bytes: usize, timeout: Duration) -> Option<Flight> {
         let size = self.link.size.max(smallest(timeout));
-        let mut flight = Flight { bytes: 0, work: 0, ahead: self.bytes, size, timeout };
-        self.reserve(&mut flight, bytes + SCRIPT_BYTES, SCRIPT_WORK).then_some(flight)
+        let mut flight = Flight {
+            bytes: 0,
+            work: 0,
+            ahead: self.bytes,
+            size,
+            timeout,
+        };
+        self.reserve(&mut flight, bytes + SCRIPT_BYTES, SCRIPT_WORK)
+            .then_some(flight)
     }
 
     /// Takes room for one more item in the last script. Returns false if it has to wait.
@@ -60,7 +71,8 @@ impl Window {
     }
 
     fn reserve(&mut self, flight: &mut Flight, bytes: usize, work: usize) -> bool {
-        let fits = self.bytes < flight.size && self.bytes + bytes <= self.link.limit.max(flight.size);
+        let fits =
+            self.bytes < flight.size && self.bytes + bytes <= self.link.limit.max(flight.size);
         let has_room = self.bytes == 0 || (fits && self.work + work <= MOST_WORK);
         if has_room {
             (self.bytes, self.work) = (self.bytes + bytes, self.work + work);
@@ -75,26 +87,38 @@ impl LinkEstimate {
     pub(super) fn on_reply(&mut self, flight: Flight, took: Duration) {
         let (carried, timeout) = (flight.ahead + flight.bytes, flight.timeout);
         let round_trip = self.round_trip.map_or(took, |known| known.min(took));
-        let target = round_trip + round_trip.max(timeout / 16).min(timeout.saturating_sub(round_trip) / 4);
-        let within =
-            |time: Duration, bytes: usize| (bytes as f64 * time.div_duration_f64(took).min(1e3)) as usize;
+        let target = round_trip
+            + round_trip
+                .max(timeout / 16)
+                .min(timeout.saturating_sub(round_trip) / 4);
+        let within = |time: Duration, bytes: usize| {
+            (bytes as f64 * time.div_duration_f64(took).min(1e3)) as usize
+        };
         if took <= target {
             // A traffic shaper lets a short burst pass at full speed, so the window doubles at most.
-            self.size = self.size.max(within(target, carried).min(2 * carried)).min(LARGEST);
-            self.limit = self.limit.max(within(timeout / 4 * 3, carried) + SMALLEST / 2);
+            self.size = self
+                .size
+                .max(within(target, carried).min(2 * carried))
+                .min(LARGEST);
+            self.limit = self
+                .limit
+                .max(within(timeout / 4 * 3, carried) + SMALLEST / 2);
         } else {
             self.size = self.size.min(within(target, flight.size));
             self.limit = 0;
         }
         // If the least that can be in flight is late, the cause is a slow disk, replica or client, which a small window does not cure.
-        let is_least = carried <= smallest(timeout) || (flight.ahead == 0 && flight.work == SCRIPT_WORK);
+        let is_least =
+            carried <= smallest(timeout) || (flight.ahead == 0 && flight.work == SCRIPT_WORK);
         self.round_trip = Some(if is_least { took } else { round_trip });
     }
 }
 
 /// Returns the window for a link that has shown nothing. At 8 kB/s it takes half of the timeout.
 fn smallest(timeout: Duration) -> usize {
-    usize::try_from(timeout.as_millis() * 4).unwrap_or(LARGEST).clamp(SMALLEST, LARGEST / 64)
+    usize::try_from(timeout.as_millis() * 4)
+        .unwrap_or(LARGEST)
+        .clamp(SMALLEST, LARGEST / 64)
 }
 
 /// Enough for 7 small calls, or for one script with 60 small items.
@@ -122,10 +146,15 @@ mod tests {
     /// Fills the window with one script, on a link with this many bytes a millisecond. Returns its items and its milliseconds.
     fn round(window: &mut Window, item: usize, rate: usize, round_trip: usize) -> (usize, usize) {
         let mut flight = window.take(item, TIMEOUT).unwrap();
-        let items = 1 + (0..).take_while(|_| window.extend(&mut flight, item)).count();
+        let items = 1
+            + (0..)
+                .take_while(|_| window.extend(&mut flight, item))
+                .count();
         let took = round_trip + flight.bytes / rate;
         window.free(flight);
-        window.link.on_reply(flight, Duration::from_millis(took as u64));
+        window
+            .link
+            .on_reply(flight, Duration::from_millis(took as u64));
         (items, took)
     }
 
@@ -135,10 +164,16 @@ mod tests {
             .into_iter()
             .flat_map(|item| [10, 100, 200, 12_500].map(|rate| (item, rate)))
         {
-            for round_trip in [0, 30, 100, 250].into_iter().filter(|time| time + item / rate < 450) {
+            for round_trip in [0, 30, 100, 250]
+                .into_iter()
+                .filter(|time| time + item / rate < 450)
+            {
                 let mut window = Window::new(LinkEstimate::default());
                 let rounds = [(); 50].map(|()| round(&mut window, item, rate, round_trip));
-                assert!(rounds.iter().all(|(_, took)| *took < 500), "{item} {rate} {round_trip}: {rounds:?}");
+                assert!(
+                    rounds.iter().all(|(_, took)| *took < 500),
+                    "{item} {rate} {round_trip}: {rounds:?}"
+                );
             }
         }
     }
@@ -169,8 +204,14 @@ mod tests {
     #[test]
     fn largest_call_goes_alone_and_small_ones_are_counted() {
         for (bytes, expected) in [(2 * LARGEST, 1), (0, 1_024)] {
-            let mut window = Window::new(LinkEstimate { size: LARGEST, ..LinkEstimate::default() });
-            assert_eq!(std::iter::from_fn(|| window.take(bytes, TIMEOUT)).count(), expected);
+            let mut window = Window::new(LinkEstimate {
+                size: LARGEST,
+                ..LinkEstimate::default()
+            });
+            assert_eq!(
+                std::iter::from_fn(|| window.take(bytes, TIMEOUT)).count(),
+                expected
+            );
         }
     }
 }

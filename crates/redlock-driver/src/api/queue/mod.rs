@@ -34,9 +34,16 @@ impl<R: Runtime> Manager<R> {
             .nodes()
             .first()
             .filter(|node| self.nodes().len() == 1 && node.abilities().supports_queues)?;
-        let own = self.dependent(node.build_sibling(), Config::default()).ok()?;
+        let own = self
+            .dependent(node.build_sibling(), Config::default())
+            .ok()?;
         let node = own.nodes().first()?.clone();
-        Some(ScriptRunner { parent: self.clone(), own, node, calls: Arc::default() })
+        Some(ScriptRunner {
+            parent: self.clone(),
+            own,
+            node,
+            calls: Arc::default(),
+        })
     }
 }
 
@@ -74,7 +81,9 @@ impl<R: Runtime> ScriptRunner<R> {
         if config.replicas() != self.parent.config().replicas() {
             return Err(ConfigError::PerManager { field: "replicas" });
         }
-        let node = self.node.build_for_claims(self.runtime(), self.claim_sender(scripts), &config)?;
+        let node =
+            self.node
+                .build_for_claims(self.runtime(), self.claim_sender(scripts), &config)?;
         let manager = self.parent.dependent(node, config)?;
         if let Some(owner) = owner {
             owner.add_dependent(&manager);
@@ -84,7 +93,11 @@ impl<R: Runtime> ScriptRunner<R> {
 
     pub(crate) fn claim_sender(&self, scripts: Arc<impl ClaimScripts>) -> Arc<dyn SendAsScript> {
         let counters = Arc::clone(&self.parent.counters().queues);
-        Arc::new(ClaimSender { scripts, node: self.node.clone(), counters })
+        Arc::new(ClaimSender {
+            scripts,
+            node: self.node.clone(),
+            counters,
+        })
     }
 
     /// Runs a task in the background, in this process only.
@@ -103,7 +116,10 @@ impl<R: Runtime> ScriptRunner<R> {
         future: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {
         self.own.check_process().ok()?;
-        fork::spawn_until_dropped(self.runtime(), future).ok()?.await.ok()
+        fork::spawn_until_dropped(self.runtime(), future)
+            .ok()?
+            .await
+            .ok()
     }
 
     /// Runs a script once, when there is room for it. It has `timeout` from then on, and fails sooner if the calls before it
@@ -115,9 +131,12 @@ impl<R: Runtime> ScriptRunner<R> {
         arguments: &[&[u8]],
         timeout: Duration,
     ) -> Option<Result<Reply, Fault>> {
-        self.call_with_items(&ScriptCall::new(script, keys, arguments, timeout), Vec::new())
-            .await
-            .map(|(_, reply)| reply)
+        self.call_with_items(
+            &ScriptCall::new(script, keys, arguments, timeout),
+            Vec::new(),
+        )
+        .await
+        .map(|(_, reply)| reply)
     }
 
     /// Does the same for a script that takes pairs of an id and a payload before its arguments, and replies with a byte for each.
@@ -132,9 +151,16 @@ impl<R: Runtime> ScriptRunner<R> {
         self.own.check_process().ok()?;
         // After `close`, a connection refuses the request. A server in memory has no connection, so this check does.
         if self.own.is_closed() {
-            return Some((items.len(), Err(Fault::NotExecuted(Cause::new(CauseKind::Closed)))));
+            return Some((
+                items.len(),
+                Err(Fault::NotExecuted(Cause::new(CauseKind::Closed))),
+            ));
         }
-        let (count, reply) = self.calls.add(self.runtime(), &self.node, call.clone(), items).await.ok()?;
+        let (count, reply) = self
+            .calls
+            .add(self.runtime(), &self.node, call.clone(), items)
+            .await
+            .ok()?;
         let counters = &self.parent.counters().queues;
         match &reply {
             Ok(reply) => counters.count(call.kind, reply),
@@ -148,11 +174,29 @@ impl<R: Runtime> ScriptRunner<R> {
     #[must_use]
     pub fn idle_waiter(&self, key: &Arc<str>, config: &Config) -> IdleWaiter<R> {
         let (nodes, lines) = (self.parent.nodes(), self.parent.lines());
-        IdleWaiter::new(Waiter::new(self.runtime(), nodes, lines, key, config, Trigger::Change, true), config)
+        IdleWaiter::new(
+            Waiter::new(
+                self.runtime(),
+                nodes,
+                lines,
+                key,
+                config,
+                Trigger::Change,
+                true,
+            ),
+            config,
+        )
     }
 
     /// Tells up to `count` managers behind the first in a line that they are the first too.
     pub async fn wake_line(&self, key: &str, count: u64) {
-        wake_line(self.runtime(), &self.node, key, count, self.parent.config().operation_timeout()).await;
+        wake_line(
+            self.runtime(),
+            &self.node,
+            key,
+            count,
+            self.parent.config().operation_timeout(),
+        )
+        .await;
     }
 }

@@ -60,7 +60,14 @@ impl LuaScript {
     ) -> Reply {
         let request = Request::script(&self.0, &[key], arguments, now, SendOptions::default());
         let (command, extras) = request.to_command();
-        node.execute_script(now, key, &command.intent, &extras, &request.to_memory_script(), None)
+        node.execute_script(
+            now,
+            key,
+            &command.intent,
+            &extras,
+            &request.to_memory_script(),
+            None,
+        )
     }
 }
 
@@ -75,10 +82,22 @@ pub struct ScriptCall {
 impl ScriptCall {
     /// Makes a call that has `timeout` from when it is sent.
     #[must_use]
-    pub fn new(script: &'static LuaScript, keys: &[&str], arguments: &[&[u8]], timeout: Duration) -> Self {
-        let options = SendOptions { reply_timeout: timeout, ..SendOptions::default() };
+    pub fn new(
+        script: &'static LuaScript,
+        keys: &[&str],
+        arguments: &[&[u8]],
+        timeout: Duration,
+    ) -> Self {
+        let options = SendOptions {
+            reply_timeout: timeout,
+            ..SendOptions::default()
+        };
         let request = Request::script(&script.0, keys, arguments, Instant::EPOCH, options).into();
-        Self { request, kind: script.kind(), timeout }
+        Self {
+            request,
+            kind: script.kind(),
+            timeout,
+        }
     }
 
     /// Whether the items of both calls can be sent in one request.
@@ -89,7 +108,12 @@ impl ScriptCall {
     /// Returns the request, with `first` before the arguments of the call.
     pub(super) fn to_request(&self, mut first: Vec<Vec<u8>>) -> Request {
         let mut request = Request::clone(&self.request);
-        if let Some(details) = request.details.as_mut().filter(|_| !first.is_empty()).map(Arc::make_mut) {
+        if let Some(details) = request
+            .details
+            .as_mut()
+            .filter(|_| !first.is_empty())
+            .map(Arc::make_mut)
+        {
             first.append(&mut details.arguments);
             details.arguments = first;
         }

@@ -40,20 +40,40 @@ impl NodeFacts {
         min_ttl: Duration,
     ) -> Self {
         let shards = servers.iter().flatten().filter(|(shard, _)| *shard != name);
-        let shards =
-            shards.filter_map(|(shard, facts)| Some((Arc::clone(shard), facts.clone().ok()?))).collect();
+        let shards = shards
+            .filter_map(|(shard, facts)| Some((Arc::clone(shard), facts.clone().ok()?)))
+            .collect();
         let named = |(shard, facts): ServerReport| {
-            facts.map_err(|cause| if shard == name { cause } else { cause.at(Party::Shard, &shard) })
+            facts.map_err(|cause| {
+                if shard == name {
+                    cause
+                } else {
+                    cause.at(Party::Shard, &shard)
+                }
+            })
         };
-        let all: Result<Vec<_>, _> = servers.and_then(|servers| servers.into_iter().map(named).collect());
+        let all: Result<Vec<_>, _> =
+            servers.and_then(|servers| servers.into_iter().map(named).collect());
         let server = all.map(|all| all.into_iter().reduce(ServerFacts::or_worse));
-        Self { name, server, check, min_ttl, shards, down_after: None }
+        Self {
+            name,
+            server,
+            check,
+            min_ttl,
+            shards,
+            down_after: None,
+        }
     }
 
     /// Returns each server that has replied, with its name.
     pub(super) fn servers(&self) -> impl Iterator<Item = (&Arc<str>, &ServerFacts)> {
-        let only = self.server.iter().flatten().filter(|_| self.shards.is_empty());
-        only.map(|server| (&self.name, server)).chain(self.shards.iter().map(|(name, server)| (name, server)))
+        let only = self
+            .server
+            .iter()
+            .flatten()
+            .filter(|_| self.shards.is_empty());
+        only.map(|server| (&self.name, server))
+            .chain(self.shards.iter().map(|(name, server)| (name, server)))
     }
 }
 
@@ -146,13 +166,24 @@ impl ServerFacts {
         let info = InfoFields(info);
         let field = |name: &str| info.get(name);
         // For compatibility, forks report an old Redis version, and their own version in another field.
-        let fork = |name: &&str| field(&format!("{name}_version")).map(|version| format!("{name} {version}"));
-        let redis =
-            || Some(format!("{} {}", field("server_name").unwrap_or("redis"), field("redis_version")?));
+        let fork = |name: &&str| {
+            field(&format!("{name}_version")).map(|version| format!("{name} {version}"))
+        };
+        let redis = || {
+            Some(format!(
+                "{} {}",
+                field("server_name").unwrap_or("redis"),
+                field("redis_version")?
+            ))
+        };
         let role = field("role");
         Self {
             run_id: field(RUN_ID).unwrap_or_default().to_owned(),
-            version: FORKS.iter().find_map(fork).or_else(redis).unwrap_or_default(),
+            version: FORKS
+                .iter()
+                .find_map(fork)
+                .or_else(redis)
+                .unwrap_or_default(),
             // An unknown role counts as a replica, because a lease needs a primary.
             role: match role {
                 Some("master" | "primary") | None => Role::Primary,
@@ -167,7 +198,10 @@ impl ServerFacts {
             maxmemory_policy: field("maxmemory_policy").unwrap_or_default().to_owned(),
             shard: field("cluster_enabled") == Some("1"),
             is_sentinel: field("sentinel_masters").is_some(),
-            missing: FIELDS.into_iter().filter(|name| field(name).is_none_or(str::is_empty)).collect(),
+            missing: FIELDS
+                .into_iter()
+                .filter(|name| field(name).is_none_or(str::is_empty))
+                .collect(),
             ..Self::default()
         }
     }
@@ -206,16 +240,24 @@ impl ServerFacts {
 /// gets writes only from its next report on. That shows here only if it has not reported before.
 fn replicas_behind(info: InfoFields<'_>) -> Vec<String> {
     let behind = |line: &str| {
-        let field = |name| line.split(',').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
+        let field = |name| {
+            line.split(',')
+                .find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
+        };
         let has_no_offset = field("offset") == Some("0") && info.number("master_repl_offset") > 0;
-        let lags = field("lag").and_then(|lag| lag.parse::<u64>().ok()).is_some_and(|lag| lag > 2);
+        let lags = field("lag")
+            .and_then(|lag| lag.parse::<u64>().ok())
+            .is_some_and(|lag| lag > 2);
         (field("state")? != "online" || has_no_offset || lags).then_some(format!(
             "{}:{}",
             field("ip")?,
             field("port")?
         ))
     };
-    (0..).map_while(|number: u32| info.get(&format!("slave{number}"))).filter_map(behind).collect()
+    (0..)
+        .map_while(|number: u32| info.get(&format!("slave{number}")))
+        .filter_map(behind)
+        .collect()
 }
 
 /// Forks that report an old Redis version and their own.
@@ -233,7 +275,10 @@ mod tests {
         let facts = ServerFacts::from_info(info);
         assert_eq!(facts.version, "redis 7.0.15");
         assert_eq!((facts.run_id.as_str(), facts.uptime.as_secs()), ("abc", 61));
-        assert_eq!((facts.maxmemory, facts.maxmemory_policy.as_str()), (100, "allkeys-lru"));
+        assert_eq!(
+            (facts.maxmemory, facts.maxmemory_policy.as_str()),
+            (100, "allkeys-lru")
+        );
         assert!(facts.appendonly && facts.role == Role::Replica);
     }
 
@@ -245,18 +290,31 @@ mod tests {
             "online,offset=0,lag=0",
             "online,offset=5,lag=3",
         ];
-        let lines =
-            (0..).zip(states).map(|(at, state)| format!("slave{at}:ip=a,port={at},state={state}\r\n"));
+        let lines = (0..)
+            .zip(states)
+            .map(|(at, state)| format!("slave{at}:ip=a,port={at},state={state}\r\n"));
         let info = lines.collect::<String>() + "master_repl_offset:9\r\n";
-        assert_eq!(ServerFacts::from_info(&info).replicas_behind, ["a:1", "a:2", "a:3"]);
+        assert_eq!(
+            ServerFacts::from_info(&info).replicas_behind,
+            ["a:1", "a:2", "a:3"]
+        );
     }
 
     #[test]
     fn forks_report_their_own_version() {
         for (info, version) in [
-            ("redis_version:7.2.4\r\nserver_name:valkey\r\nvalkey_version:9.1.2\r\n", "valkey 9.1.2"),
-            ("redis_version:7.4.0\r\ndragonfly_version:df-v1.34.1\r\n", "dragonfly df-v1.34.1"),
-            ("redis_version:7.2.4\r\nserver_name:redict\r\n", "redict 7.2.4"),
+            (
+                "redis_version:7.2.4\r\nserver_name:valkey\r\nvalkey_version:9.1.2\r\n",
+                "valkey 9.1.2",
+            ),
+            (
+                "redis_version:7.4.0\r\ndragonfly_version:df-v1.34.1\r\n",
+                "dragonfly df-v1.34.1",
+            ),
+            (
+                "redis_version:7.2.4\r\nserver_name:redict\r\n",
+                "redict 7.2.4",
+            ),
         ] {
             assert_eq!(ServerFacts::from_info(info).version, version);
         }
@@ -278,20 +336,33 @@ mod tests {
 
     #[test]
     fn invalid_info_has_no_fields() {
-        let nothing = ServerFacts { missing: FIELDS.to_vec(), ..ServerFacts::default() };
-        for info in ["", "\r\n:::\r\n", "uptime_in_days:many\nmaxmemory:-1", "role"] {
+        let nothing = ServerFacts {
+            missing: FIELDS.to_vec(),
+            ..ServerFacts::default()
+        };
+        for info in [
+            "",
+            "\r\n:::\r\n",
+            "uptime_in_days:many\nmaxmemory:-1",
+            "role",
+        ] {
             assert_eq!(ServerFacts::from_info(info), nothing);
         }
     }
 
     #[test]
     fn worse_of_two_shards_counts() {
-        let shard = |info: &str| ServerFacts::from_info(&format!("run_id:a\nuptime_in_seconds:9\n{info}"));
+        let shard =
+            |info: &str| ServerFacts::from_info(&format!("run_id:a\nuptime_in_seconds:9\n{info}"));
         let sound = || shard("role:master\naof_enabled:1\nmaxmemory_policy:noeviction");
         assert_eq!(sound().or_worse(sound()), sound());
-        let other = || shard("role:slave\naof_enabled:0\nmaxmemory:1\nmaxmemory_policy:allkeys-lru");
+        let other =
+            || shard("role:slave\naof_enabled:0\nmaxmemory:1\nmaxmemory_policy:allkeys-lru");
         for both in [sound().or_worse(other()), other().or_worse(sound())] {
-            assert_eq!((both.role, both.appendonly, both.may_evict()), (Role::Replica, false, (true, true)));
+            assert_eq!(
+                (both.role, both.appendonly, both.may_evict()),
+                (Role::Replica, false, (true, true))
+            );
         }
     }
 }

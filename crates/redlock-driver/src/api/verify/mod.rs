@@ -14,7 +14,8 @@ use futures_channel::oneshot;
 use futures_util::future::{join, join_all};
 use redis::cmd;
 use redlock_core::{
-    Cause, CauseKind, Config, Error, Fault, FencingUnsupported, Instant, NotAcquired, Operation, Outcome,
+    Cause, CauseKind, Config, Error, Fault, FencingUnsupported, Instant, NotAcquired, Operation,
+    Outcome,
 };
 
 pub use self::facts::{NodeFacts, Role, ServerFacts};
@@ -39,7 +40,12 @@ pub struct TopologyReport {
 
 impl TopologyReport {
     /// `tried` has the result of the trial lease at each node, which had a fencing token if `fencing` is true.
-    pub(crate) fn new(nodes: Vec<NodeFacts>, tried: &[Tried], config: &Config, fencing: bool) -> Self {
+    pub(crate) fn new(
+        nodes: Vec<NodeFacts>,
+        tried: &[Tried],
+        config: &Config,
+        fencing: bool,
+    ) -> Self {
         let mut findings = rules::check(&nodes, tried, config, fencing);
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
         Self { findings, nodes }
@@ -92,7 +98,11 @@ impl<R: Runtime> Manager<R> {
     /// # Errors
     /// - [`Error::FencingUnsupported`] for fencing on several nodes, if a transport does not support it.
     /// - Those of [`verify`](Self::verify).
-    pub async fn verify_with(&self, limit: Duration, trial: &Trial) -> Result<TopologyReport, Error> {
+    pub async fn verify_with(
+        &self,
+        limit: Duration,
+        trial: &Trial,
+    ) -> Result<TopologyReport, Error> {
         self.check_process()?;
         let (runtime, nodes) = (self.runtime().clone(), Arc::clone(self.nodes()));
         if trial.has_fencing() && nodes.len() > 1 && !nodes.iter().all(Node::supports_extras) {
@@ -100,7 +110,9 @@ impl<R: Runtime> Manager<R> {
         }
         let deadline = runtime.now().saturating_add(limit);
         let by_clock = nodes.len() > 1 || self.config().fencing_by_clock();
-        let refuses_clock = nodes.iter().any(|node| node.abilities().refuses_fencing_by_clock);
+        let refuses_clock = nodes
+            .iter()
+            .any(|node| node.abilities().refuses_fencing_by_clock);
         if by_clock && refuses_clock && nodes.len() == 1 {
             return Err(FencingUnsupported { nodes: 1 }.into());
         }
@@ -110,8 +122,11 @@ impl<R: Runtime> Manager<R> {
         // Runs in a task of the runtime, because timers work only there. The task releases the trial leases even if the
         // caller drops its future.
         let look = async move {
-            let queries =
-                join_all(nodes.iter().map(|node| query(&runtime, node, deadline, operation_timeout)));
+            let queries = join_all(
+                nodes
+                    .iter()
+                    .map(|node| query(&runtime, node, deadline, operation_timeout)),
+            );
             let (mut facts, tried) = join(queries, leases.hold(&runtime, deadline)).await;
             // `down_after` is known only while the sentinels are followed, so it is read before the trial leases are
             // dropped.
@@ -146,10 +161,18 @@ async fn query<R: Runtime>(
     };
     let explain = |cause| node.explain_query_timeout(None, cause);
     let servers = async {
-        let primaries =
-            node.diagnose_tls(runtime, deadline, within(runtime, deadline, node.primaries())).await;
-        let queries = primaries.inspect(|_| note_time()).map_err(explain)?.into_iter().map(
-            |(name, connection)| async {
+        let primaries = node
+            .diagnose_tls(
+                runtime,
+                deadline,
+                within(runtime, deadline, node.primaries()),
+            )
+            .await;
+        let queries = primaries
+            .inspect(|_| note_time())
+            .map_err(explain)?
+            .into_iter()
+            .map(|(name, connection)| async {
                 let clock = runtime.clone();
                 let query = async {
                     let connection = connection.await.inspect(|_| note_time())?;
@@ -164,18 +187,27 @@ async fn query<R: Runtime>(
                     server.shard &= !node.is_cluster();
                 }
                 (name, server)
-            },
-        );
+            });
         Ok(join_all(queries).await)
     };
     let (servers, check) = join(servers, within(runtime, deadline, node.check())).await;
-    let slow =
-        lock(slowest).take().filter(|(time, _)| *time > operation_timeout).map(|(time, steps)| Finding {
+    let slow = lock(slowest)
+        .take()
+        .filter(|(time, _)| *time > operation_timeout)
+        .map(|(time, steps)| Finding {
             severity: Severity::Warning,
             nodes: vec![Arc::clone(node.name())],
             kind: FindingKind::SlowConnection { time, steps },
         });
-    (NodeFacts::new(Arc::clone(node.name()), servers, check, node.abilities().min_ttl), slow)
+    (
+        NodeFacts::new(
+            Arc::clone(node.name()),
+            servers,
+            check,
+            node.abilities().min_ttl,
+        ),
+        slow,
+    )
 }
 
 /// Sends a command on `key`. Returns `None` if the node is not a Redis server.
@@ -193,7 +225,9 @@ async fn within<T>(
     deadline: Instant,
     step: impl Future<Output = Result<T, Cause>>,
 ) -> Result<T, Cause> {
-    timeout::timeout_at(runtime, deadline, step).await.unwrap_or_else(|| Err(Cause::new(CauseKind::Timeout)))
+    timeout::timeout_at(runtime, deadline, step)
+        .await
+        .unwrap_or_else(|| Err(Cause::new(CauseKind::Timeout)))
 }
 
 /// One trial lease for each node, all with the same key. If two nodes are one server, the second acquire finds the key
@@ -225,32 +259,53 @@ impl<R: Runtime> TrialLeases<R> {
             .build()?;
         let manager = |node: &Node| {
             let node = node.build_sibling();
-            Ok((node.clone(), Manager::new(runtime.clone(), [node].into(), config.clone())?))
+            Ok((
+                node.clone(),
+                Manager::new(runtime.clone(), [node].into(), config.clone())?,
+            ))
         };
         let nodes = nodes.iter().map(manager).collect::<Result<_, Error>>()?;
-        Ok(Self { nodes, key: key.into(), has_fencing: trial.has_fencing(), ttl })
+        Ok(Self {
+            nodes,
+            key: key.into(),
+            has_fencing: trial.has_fencing(),
+            ttl,
+        })
     }
 
     /// Acquires the leases, and releases them when all nodes have replied.
     async fn hold(&self, runtime: &R, deadline: Instant) -> Vec<Tried> {
         let taken = self.nodes.iter().map(|(node, manager)| async move {
-            let keys =
-                within(runtime, deadline, node.key_for_each_primary(Trial::keys_like(&self.key))).await?;
+            let keys = within(
+                runtime,
+                deadline,
+                node.key_for_each_primary(Trial::keys_like(&self.key)),
+            )
+            .await?;
             let leases = keys.into_iter().map(|key| async move {
-                (timeout::timeout_at(runtime, deadline, self.acquire(node, manager, &key)).await, key)
+                (
+                    timeout::timeout_at(runtime, deadline, self.acquire(node, manager, &key)).await,
+                    key,
+                )
             });
             Ok(join_all(leases).await)
         });
-        let ended =
-            join_all(taken).await.into_iter().zip(&self.nodes).map(|(leases, (node, _))| async move {
+        let ended = join_all(taken).await.into_iter().zip(&self.nodes).map(
+            |(leases, (node, _))| async move {
                 let leases = match leases {
                     Ok(leases) => leases.into_iter(),
                     Err(cause) => return Tried::Failed(Operation::Acquire, cause),
                 };
-                let tried =
-                    join_all(leases.map(|(lease, key)| self.end(runtime, deadline, node, key, lease))).await;
-                tried.into_iter().find(|tried| *tried != Tried::Held).unwrap_or(Tried::Held)
-            });
+                let tried = join_all(
+                    leases.map(|(lease, key)| self.end(runtime, deadline, node, key, lease)),
+                )
+                .await;
+                tried
+                    .into_iter()
+                    .find(|tried| *tried != Tried::Held)
+                    .unwrap_or(Tried::Held)
+            },
+        );
         join_all(ended).await
     }
 
@@ -271,7 +326,10 @@ impl<R: Runtime> TrialLeases<R> {
                 node.explain_timeout(Some(&key), Cause::new(CauseKind::Timeout)),
             ),
         };
-        if let Some(delete) = self.fence(&key).and_then(|fence| call(node, &key, cmd("DEL").arg(&*fence))) {
+        if let Some(delete) = self
+            .fence(&key)
+            .and_then(|fence| call(node, &key, cmd("DEL").arg(&*fence)))
+        {
             // If this fails, the counter expires with its ttl.
             let _ = timeout::timeout_at(runtime, deadline, delete).await;
         }
@@ -283,19 +341,38 @@ impl<R: Runtime> TrialLeases<R> {
         self.has_fencing.then(|| format!("{key}:fence").into())
     }
 
-    async fn acquire(&self, node: &Node, manager: &Manager<R>, key: &str) -> Result<Lease<R>, Tried> {
+    async fn acquire(
+        &self,
+        node: &Node,
+        manager: &Manager<R>,
+        key: &str,
+    ) -> Result<Lease<R>, Tried> {
         let failed = |error| failed(Operation::Acquire, error);
         let lock = manager.lock(key);
-        let Some(fence) = &self.fence(key) else { return lock.try_acquire().await.map_err(failed) };
+        let Some(fence) = &self.fence(key) else {
+            return lock.try_acquire().await.map_err(failed);
+        };
         // A counter has no ttl. This one gets a ttl before the acquire, and keeps it when it is incremented. A proposal
         // removes the ttl, so it is set once more.
         let ttl = u64::try_from(self.ttl.as_millis()).unwrap_or(u64::MAX);
-        let with_ttl = || call(node, key, cmd("SET").arg(&**fence).arg(0).arg("PX").arg(ttl));
+        let with_ttl = || {
+            call(
+                node,
+                key,
+                cmd("SET").arg(&**fence).arg(0).arg("PX").arg(ttl),
+            )
+        };
         let Some(counter) = with_ttl() else {
             return lock.try_acquire().await.map_err(failed);
         };
-        counter.await.map_err(|cause| Tried::Failed(Operation::Acquire, cause))?;
-        let lease = lock.fencing(Arc::clone(fence)).try_acquire().await.map_err(failed);
+        counter
+            .await
+            .map_err(|cause| Tried::Failed(Operation::Acquire, cause))?;
+        let lease = lock
+            .fencing(Arc::clone(fence))
+            .try_acquire()
+            .await
+            .map_err(failed);
         if manager.config().fencing_by_clock()
             && let Some(counter) = with_ttl()
         {
@@ -309,7 +386,10 @@ impl<R: Runtime> TrialLeases<R> {
         let extended = timeout::timeout_at(runtime, deadline, lease.extend(self.ttl)).await;
         let released = timeout::timeout_at(runtime, deadline, lease.release()).await;
         // A key that stays is worse than one that cannot be extended, so the release is checked first.
-        let steps = [(Operation::Release, released), (Operation::Extend, extended)];
+        let steps = [
+            (Operation::Release, released),
+            (Operation::Extend, extended),
+        ];
         for (operation, step) in steps {
             match step {
                 Some(Ok(())) => {}
@@ -327,7 +407,10 @@ fn failed(operation: Operation, error: Error) -> Tried {
     | Error::NotExtended(quorum)
     | Error::NotReleased(quorum)) = error
     else {
-        return Tried::Failed(operation, Cause::described(CauseKind::UnexpectedReply, error.to_string()));
+        return Tried::Failed(
+            operation,
+            Cause::described(CauseKind::UnexpectedReply, error.to_string()),
+        );
     };
     match quorum.nodes.into_iter().next().map(|report| report.outcome) {
         Some(Outcome::No) if operation == Operation::Acquire => Tried::Taken,

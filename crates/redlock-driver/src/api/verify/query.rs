@@ -22,7 +22,9 @@ pub(crate) async fn query(clock: Clock, connection: impl Connection) -> Result<S
     let mut facts = read_info(info).ok_or_else(|| Cause::new(CauseKind::UnexpectedReply))?;
 
     if facts.is_sentinel {
-        let role = call_server(connection, cmd("ROLE")).await.map_or(Reply::Nil, codec::reply);
+        let role = call_server(connection, cmd("ROLE"))
+            .await
+            .map_or(Reply::Nil, codec::reply);
         return Err(codec::sentinel_cause(&role));
     }
 
@@ -37,8 +39,14 @@ pub(crate) async fn query(clock: Clock, connection: impl Connection) -> Result<S
         facts.clock = wall.saturating_sub(read);
     }
 
-    let log = join(setting(connection, "appendfsync"), setting(connection, "no-appendfsync-on-rewrite"));
-    let others = join(setting(connection, "save"), setting(connection, "active-replica"));
+    let log = join(
+        setting(connection, "appendfsync"),
+        setting(connection, "no-appendfsync-on-rewrite"),
+    );
+    let others = join(
+        setting(connection, "save"),
+        setting(connection, "active-replica"),
+    );
     let ((appendfsync, on_rewrite), (save, active_replica)) = join(log, others).await;
     let is_on = |setting: Option<String>| setting.as_deref() == Some("yes");
     facts.appendfsync = appendfsync;
@@ -48,10 +56,17 @@ pub(crate) async fn query(clock: Clock, connection: impl Connection) -> Result<S
 
     if facts.replicas > 0 {
         let number = async |name| setting(connection, name).await?.parse().ok();
-        let copy = join(setting(connection, "repl-diskless-sync"), number("repl-diskless-sync-delay"));
+        let copy = join(
+            setting(connection, "repl-diskless-sync"),
+            number("repl-diskless-sync-delay"),
+        );
         let ((is_diskless, delay), node_timeout) = join(copy, number("cluster-node-timeout")).await;
-        facts.copy_delay = delay.filter(|_| is_on(is_diskless)).map(Duration::from_secs);
-        facts.node_timeout = node_timeout.filter(|_| facts.shard).map(Duration::from_millis);
+        facts.copy_delay = delay
+            .filter(|_| is_on(is_diskless))
+            .map(Duration::from_secs);
+        facts.node_timeout = node_timeout
+            .filter(|_| facts.shard)
+            .map(Duration::from_millis);
     }
 
     if facts.shard {
@@ -59,8 +74,13 @@ pub(crate) async fn query(clock: Clock, connection: impl Connection) -> Result<S
         nodes.arg("NODES");
         let reply = call_server(connection, nodes).await;
         // Envoy reports that it is a cluster, whatever is behind it.
-        let has_none = reply.as_ref().is_err_and(|cause| cause.problem() == Problem::NoCluster);
-        let nodes = reply.ok().and_then(|nodes| from_redis_value::<String>(nodes).ok()).unwrap_or_default();
+        let has_none = reply
+            .as_ref()
+            .is_err_and(|cause| cause.problem() == Problem::NoCluster);
+        let nodes = reply
+            .ok()
+            .and_then(|nodes| from_redis_value::<String>(nodes).ok())
+            .unwrap_or_default();
         facts.cluster = members(&nodes);
         facts.open_slots = open_slots(&nodes);
         facts.shard = !is_cluster && !has_none && own_slots(&nodes) < SLOTS;
@@ -74,7 +94,11 @@ pub(crate) async fn call(connection: impl Connection, command: Cmd) -> Result<()
 }
 
 async fn call_server(connection: &impl Connection, command: Cmd) -> Result<Value, Cause> {
-    connection.call(command).await.and_then(Value::extract_error).map_err(codec::query_cause)
+    connection
+        .call(command)
+        .await
+        .and_then(Value::extract_error)
+        .map_err(codec::query_cause)
 }
 
 /// Parses the reply of one server, or of several behind one connection.
@@ -83,7 +107,11 @@ fn read_info(info: Value) -> Option<ServerFacts> {
         Value::Map(replies) => replies.into_iter().map(|(_, reply)| reply).collect(),
         reply => vec![reply],
     };
-    let read = |text| Some(ServerFacts::from_info(&from_redis_value::<String>(text).ok()?));
+    let read = |text| {
+        Some(ServerFacts::from_info(
+            &from_redis_value::<String>(text).ok()?,
+        ))
+    };
     let servers: Option<Vec<_>> = texts.into_iter().map(read).collect();
     servers?.into_iter().reduce(ServerFacts::or_worse)
 }
@@ -92,7 +120,9 @@ fn read_info(info: Value) -> Option<ServerFacts> {
 async fn setting(connection: &impl Connection, name: &str) -> Option<String> {
     let mut question = cmd("CONFIG");
     question.arg("GET").arg(name);
-    ask::<BTreeMap<String, String>>(connection, question).await?.remove(name)
+    ask::<BTreeMap<String, String>>(connection, question)
+        .await?
+        .remove(name)
 }
 
 async fn ask<T: FromRedisValue>(connection: &impl Connection, question: Cmd) -> Option<T> {
@@ -117,14 +147,21 @@ fn members(nodes: &str) -> BTreeSet<String> {
 /// `0-5460 7000 [93-<-07c3]`.
 fn own_ranges(nodes: &str) -> impl Iterator<Item = &str> {
     let is_own = |line: &&str| {
-        line.split(' ').nth(2).is_some_and(|flags| flags.split(',').any(|flag| flag == "myself"))
+        line.split(' ')
+            .nth(2)
+            .is_some_and(|flags| flags.split(',').any(|flag| flag == "myself"))
     };
-    nodes.lines().filter(is_own).flat_map(|line| line.split(' ').skip(8))
+    nodes
+        .lines()
+        .filter(is_own)
+        .flat_map(|line| line.split(' ').skip(8))
 }
 
 /// The slots that this server is migrating (`[93->-07c3]`) or importing (`[93-<-07c3]`).
 fn open_slots(nodes: &str) -> Vec<u16> {
-    own_ranges(nodes).filter_map(|range| range.strip_prefix('[')?.split_once('-')?.0.parse().ok()).collect()
+    own_ranges(nodes)
+        .filter_map(|range| range.strip_prefix('[')?.split_once('-')?.0.parse().ok())
+        .collect()
 }
 
 /// The number of slots that this server has.
@@ -147,22 +184,35 @@ mod tests {
 
     #[test]
     fn each_line_starts_with_the_id_of_a_member() {
-        assert_eq!(members(NODES), ["07c3", "67ed", "e7d1"].map(str::to_owned).into());
+        assert_eq!(
+            members(NODES),
+            ["07c3", "67ed", "e7d1"].map(str::to_owned).into()
+        );
         assert!(members("").is_empty());
     }
 
     #[test]
     fn own_slots_are_counted() {
         assert_eq!(own_slots(NODES), 5_462);
-        assert_eq!(own_slots("e7d1 :30001@31001 myself,master - 0 0 1 connected 0-16383\n"), SLOTS);
-        assert_eq!(own_slots("e7d1 :30001@31001 myself,master - 0 0 1 connected\n"), 0);
-        assert_eq!(own_slots("e7d1 :30001@31001 myself,master - 0 0 1 connected 9-1 x-y -\n"), 0);
+        assert_eq!(
+            own_slots("e7d1 :30001@31001 myself,master - 0 0 1 connected 0-16383\n"),
+            SLOTS
+        );
+        assert_eq!(
+            own_slots("e7d1 :30001@31001 myself,master - 0 0 1 connected\n"),
+            0
+        );
+        assert_eq!(
+            own_slots("e7d1 :30001@31001 myself,master - 0 0 1 connected 9-1 x-y -\n"),
+            0
+        );
         assert_eq!(own_slots(""), 0);
     }
 
     #[test]
     fn info_is_parsed_in_all_reply_types() {
-        let text = || Value::BulkString(b"run_id:a\r\nuptime_in_seconds:9\r\naof_enabled:1\r\n".to_vec());
+        let text =
+            || Value::BulkString(b"run_id:a\r\nuptime_in_seconds:9\r\naof_enabled:1\r\n".to_vec());
         let verbatim = Value::VerbatimString {
             format: redis::VerbatimFormat::Text,
             text: "run_id:a\r\nuptime_in_seconds:9\r\naof_enabled:1\r\n".to_owned(),

@@ -195,8 +195,15 @@ impl fmt::Display for FindingKind {
 
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let label = if self.nodes.len() == 1 { "node" } else { "nodes" };
-        let (nodes, text) = (self.nodes.join(", "), format!("{}; {}", self.kind, self.kind.remedy()));
+        let label = if self.nodes.len() == 1 {
+            "node"
+        } else {
+            "nodes"
+        };
+        let (nodes, text) = (
+            self.nodes.join(", "),
+            format!("{}; {}", self.kind, self.kind.remedy()),
+        );
         write!(f, "{label} {nodes}: {}", with_address(&text, &nodes))
     }
 }

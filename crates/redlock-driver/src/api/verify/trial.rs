@@ -57,7 +57,8 @@ impl Trial {
     pub(crate) fn keys_like(key: &str) -> impl Iterator<Item = String> + use<> {
         let start = key.trim_end_matches('}').to_owned();
         // A primary with only one of the 16,384 slots is missed in fewer than one of 1,000 checks.
-        std::iter::once(key.to_owned()).chain((0..1 << 17).map(move |number| format!("{start}-{number}}}")))
+        std::iter::once(key.to_owned())
+            .chain((0..1 << 17).map(move |number| format!("{start}-{number}}}")))
     }
 }
 
@@ -85,7 +86,10 @@ mod tests {
         let (first, second) = (trial.key().unwrap(), trial.key().unwrap());
         assert_ne!(first, second);
         for key in [first, second] {
-            assert!(key.starts_with("lock:redlock-check:{") && key.ends_with('}'), "{key}");
+            assert!(
+                key.starts_with("lock:redlock-check:{") && key.ends_with('}'),
+                "{key}"
+            );
         }
     }
 }

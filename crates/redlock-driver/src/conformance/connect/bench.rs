@@ -21,12 +21,17 @@ impl<R: Connect> ConnectBench<R> {
         // The error is not shown, because it may contain a password.
         let unusable = |_| Failure::certain("the URL of the server is invalid");
         let client = Client::open(&**url).map_err(unusable)?;
-        Ok(Self { runtime, client, url: Arc::clone(url) })
+        Ok(Self {
+            runtime,
+            client,
+            url: Arc::clone(url),
+        })
     }
 
     pub(super) async fn connect(&self) -> Outcome<R::Connection> {
         let connection = by(&self.runtime, GENEROUS, self.runtime.connect(&self.client)).await;
-        let connection = connection.ok_or_else(|| Failure::likely("connecting to the server did not end"))?;
+        let connection =
+            connection.ok_or_else(|| Failure::likely("connecting to the server did not end"))?;
         connection.during("connecting to the server")
     }
 }
@@ -44,7 +49,9 @@ pub(super) fn flat(reply: RedisResult<Value>) -> RedisResult<Value> {
 }
 
 pub(super) async fn number<C: Connection>(connection: &C, command: &Cmd) -> Outcome<i64> {
-    let number = ask(connection, command).await.during("asking for a number")?;
+    let number = ask(connection, command)
+        .await
+        .during("asking for a number")?;
     from_redis_value(number).during("asking for a number")
 }
 

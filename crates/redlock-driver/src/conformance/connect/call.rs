@@ -18,16 +18,24 @@ use crate::redis::{Connect, Connection};
 pub(super) async fn keeps_order<R: Connect>(bench: ConnectBench<R>) -> Outcome {
     let connection = bench.connect().await?;
     let key = key()?;
-    ask(&connection, cmd("SET").arg(&key).arg("").arg("PX").arg(60_000)).await.during("SET")?;
+    ask(
+        &connection,
+        cmd("SET").arg(&key).arg("").arg("PX").arg(60_000),
+    )
+    .await
+    .during("SET")?;
     let mut expected = 0;
     for _ in 0..3 {
         // More than 50, the usual size of a buffer, and less than the 128 steps that tokio lets a task take at once.
         yield_now().await;
         let mut calls = Vec::new();
         for _ in 0..60 {
-            let mut call = connection.call(cmd("APPEND").arg(&key).arg("x").to_owned()).boxed();
+            let mut call = connection
+                .call(cmd("APPEND").arg(&key).arg("x").to_owned())
+                .boxed();
             // The reply may have come already, if this thread was delayed.
-            if let Poll::Ready(reply) = call.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+            if let Poll::Ready(reply) = call.as_mut().poll(&mut Context::from_waker(Waker::noop()))
+            {
                 call = ready(reply).boxed();
             }
             expected += 1;
@@ -35,17 +43,26 @@ pub(super) async fn keeps_order<R: Connect>(bench: ConnectBench<R>) -> Outcome {
         }
         while let Some((expected, call)) = calls.pop() {
             let reply = by(&bench.runtime, GENEROUS, call).await.map(flat);
-            let reply = reply.ok_or_else(|| Failure::likely("a call got no reply within two seconds"))?;
+            let reply =
+                reply.ok_or_else(|| Failure::likely("a call got no reply within two seconds"))?;
             let in_order = matches!(&reply, Ok(Value::Int(length)) if *length == expected);
             must(
                 in_order,
-                format_args!("the APPEND that was polled as number {expected} got the reply {reply:?}"),
+                format_args!(
+                    "the APPEND that was polled as number {expected} got the reply {reply:?}"
+                ),
             )?;
         }
     }
     let length = number(&connection, cmd("STRLEN").arg(&key)).await?;
-    must(length == expected, format_args!("{expected} commands were carried out {length} times"))?;
-    ask(&connection, cmd("DEL").arg(&key)).await.during("DEL").map(|_| ())
+    must(
+        length == expected,
+        format_args!("{expected} commands were carried out {length} times"),
+    )?;
+    ask(&connection, cmd("DEL").arg(&key))
+        .await
+        .during("DEL")
+        .map(|_| ())
 }
 
 pub(super) async fn serves_many_callers<R: Connect>(bench: ConnectBench<R>) -> Outcome {
@@ -78,11 +95,17 @@ async fn echo_five_times<C: Connection>(connection: &C, caller: u32) -> Outcome 
 pub(super) async fn shows_server_errors<R: Connect>(bench: ConnectBench<R>) -> Outcome {
     let connection = bench.connect().await?;
     let unknown = "0000000000000000000000000000000000000000";
-    let cases = [("NOSCRIPT", cmd("EVALSHA").arg(unknown).arg(0).to_owned()), ("ERR", cmd("ECHO"))];
+    let cases = [
+        ("NOSCRIPT", cmd("EVALSHA").arg(unknown).arg(0).to_owned()),
+        ("ERR", cmd("ECHO")),
+    ];
     for (code, command) in cases {
         let reply = ask(&connection, &command).await;
         let seen = reply.as_ref().err().and_then(redis::RedisError::code) == Some(code);
-        must(seen, format_args!("a command that the server refuses with {code} got the reply {reply:?}"))?;
+        must(
+            seen,
+            format_args!("a command that the server refuses with {code} got the reply {reply:?}"),
+        )?;
         expect_echo("after", &ask(&connection, &echo("after")).await)?;
     }
     Ok(())
@@ -93,7 +116,9 @@ pub(super) async fn forgets_dropped_calls<R: Connect>(bench: ConnectBench<R>) ->
     let key = key()?;
     // Some calls are never polled, some are dropped while they wait, and some are kept. All wait behind a slow command.
     let mut held_up = Box::pin(connection.call(slow(&key, ms(100))));
-    let _ = held_up.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+    let _ = held_up
+        .as_mut()
+        .poll(&mut Context::from_waker(Waker::noop()));
     let mut kept = Vec::new();
     for number in 0..30 {
         let text = number.to_string();
@@ -102,7 +127,10 @@ pub(super) async fn forgets_dropped_calls<R: Connect>(bench: ConnectBench<R>) ->
             continue;
         }
         let polled = call.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-        should(polled.is_pending(), format_args!("a call behind a slow command got its reply first"))?;
+        should(
+            polled.is_pending(),
+            format_args!("a call behind a slow command got its reply first"),
+        )?;
         if number % 3 == 1 {
             kept.push((text, call));
         }
@@ -127,11 +155,17 @@ pub(super) async fn has_no_timeout<R: Connect>(bench: ConnectBench<R>) -> Outcom
         format_args!("a command that takes the server {SLOW:?} got the reply {reply:?}"),
     )?;
     let waited = took + ms(20) >= SLOW;
-    should(waited, format_args!("a command that takes the server {SLOW:?} got its reply after {took:?}"))
+    should(
+        waited,
+        format_args!("a command that takes the server {SLOW:?} got its reply after {took:?}"),
+    )
 }
 
 fn expect_echo(text: &str, reply: &RedisResult<Value>) -> Outcome {
-    must(is_text(reply, text), format_args!("ECHO {text:?} got the reply {reply:?}"))
+    must(
+        is_text(reply, text),
+        format_args!("ECHO {text:?} got the reply {reply:?}"),
+    )
 }
 
 /// More than 500 ms, the default limit of a connection of the `redis` crate.

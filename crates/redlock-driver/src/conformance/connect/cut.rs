@@ -18,19 +18,35 @@ pub(super) async fn ends_calls_when_cut<R: Connect>(bench: ConnectBench<R>) -> O
     let connection = cut.clone();
     let task = async move {
         // The first call is executing, and the others wait behind it, because they are polled in this order.
-        let (slow, behind, last) = (slow(&key, 5 * GENEROUS), echo("behind"), echo("behind that"));
-        let calls = join3(ask(&connection, &slow), ask(&connection, &behind), ask(&connection, &last));
+        let (slow, behind, last) = (
+            slow(&key, 5 * GENEROUS),
+            echo("behind"),
+            echo("behind that"),
+        );
+        let calls = join3(
+            ask(&connection, &slow),
+            ask(&connection, &behind),
+            ask(&connection, &last),
+        );
         // The check may have ended.
         let _ = sender.send(calls.await);
     };
     bench.runtime.spawn(task).during("spawning a task")?;
     pause(&bench.runtime, ms(15)).await;
-    ask(&cutter, cmd("CLIENT").arg("KILL").arg("ID").arg(id)).await.during("CLIENT KILL")?;
+    ask(&cutter, cmd("CLIENT").arg("KILL").arg("ID").arg(id))
+        .await
+        .during("CLIENT KILL")?;
     let ends = by(&bench.runtime, GENEROUS, ends).await;
     let ends = ends.ok_or_else(|| Failure::certain("a call on a closed connection did not end"))?;
     for reply in <[_; 3]>::from(ends.during("waiting for a task that calls")?) {
-        must(reply.is_err(), format_args!("a call on a closed connection got the reply {reply:?}"))?;
+        must(
+            reply.is_err(),
+            format_args!("a call on a closed connection got the reply {reply:?}"),
+        )?;
     }
     let later = by(&bench.runtime, GENEROUS, ask(&cut, &echo("later"))).await;
-    must(later.is_some(), format_args!("a later call on a closed connection did not end"))
+    must(
+        later.is_some(),
+        format_args!("a later call on a closed connection did not end"),
+    )
 }

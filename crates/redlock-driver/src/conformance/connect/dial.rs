@@ -16,7 +16,10 @@ use crate::redis::{Connect, Connection};
 pub(super) async fn dials_and_calls<R: Connect>(bench: ConnectBench<R>) -> Outcome {
     let connection = bench.connect().await?;
     let echoed = ask(&connection, &echo("first")).await;
-    should(is_text(&echoed, "first"), format_args!("ECHO first got the reply {echoed:?}"))
+    should(
+        is_text(&echoed, "first"),
+        format_args!("ECHO first got the reply {echoed:?}"),
+    )
 }
 
 pub(super) async fn reports_a_refused_connection<R: Connect>(bench: ConnectBench<R>) -> Outcome {
@@ -34,7 +37,8 @@ pub(super) async fn reports_a_refused_connection<R: Connect>(bench: ConnectBench
 
 /// The server accepts the connection and never replies, so the handshake does not end.
 pub(super) async fn may_be_dropped<R: Connect>(bench: ConnectBench<R>) -> Outcome {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).during("listening on a free port")?;
+    let listener =
+        TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).during("listening on a free port")?;
     let address = listener.local_addr().during("listening on a free port")?;
     let client = Client::open(format!("redis://{address}")).during("the url of a free port")?;
     let (sender, closed) = oneshot::channel();
@@ -43,15 +47,25 @@ pub(super) async fn may_be_dropped<R: Connect>(bench: ConnectBench<R>) -> Outcom
         let _ = sender.send(read_to_end(&listener));
     };
     // The thread ends with the connection, or after two seconds.
-    drop(thread::Builder::new().spawn(listen).during("starting a thread")?);
-    if by(&bench.runtime, ms(50), bench.runtime.connect(&client)).await.is_some() {
+    drop(
+        thread::Builder::new()
+            .spawn(listen)
+            .during("starting a thread")?,
+    );
+    if by(&bench.runtime, ms(50), bench.runtime.connect(&client))
+        .await
+        .is_some()
+    {
         // There is no handshake, so there is nothing to cancel.
         return Ok(());
     }
     // Ends the thread if no connection was opened.
     drop(TcpStream::connect(address));
     let closed = closed.await.during("a server that never replies")?;
-    must(closed.is_ok(), format_args!("two seconds after a connect() was dropped its socket was still open"))
+    must(
+        closed.is_ok(),
+        format_args!("two seconds after a connect() was dropped its socket was still open"),
+    )
 }
 
 /// Accepts one connection, and reads until it ends.
@@ -72,12 +86,20 @@ fn read_to_end(listener: &TcpListener) -> io::Result<()> {
 pub(super) async fn makes_one_connection<R: Connect>(bench: ConnectBench<R>) -> Outcome {
     let (first, second) = (bench.connect().await?, bench.connect().await?);
     let clone = first.clone();
-    let ids = [id(&first).await?, id(&clone).await?, id(&second).await?, id(&first).await?];
+    let ids = [
+        id(&first).await?,
+        id(&clone).await?,
+        id(&second).await?,
+        id(&first).await?,
+    ];
     must(
         ids[0] == ids[1] && ids[0] == ids[3],
         format_args!("clones of one connection were several: {ids:?}"),
     )?;
-    must(ids[0] != ids[2], format_args!("two calls of connect() made one connection: {ids:?}"))
+    must(
+        ids[0] != ids[2],
+        format_args!("two calls of connect() made one connection: {ids:?}"),
+    )
 }
 
 pub(super) async fn closes_with_the_last_clone<R: Connect>(bench: ConnectBench<R>) -> Outcome {
@@ -87,7 +109,10 @@ pub(super) async fn closes_with_the_last_clone<R: Connect>(bench: ConnectBench<R
     drop(watched);
     pause(&bench.runtime, ms(20)).await;
     let there = is_there(&watcher, number).await?;
-    must(there, format_args!("a connection was closed while a clone of it was left"))?;
+    must(
+        there,
+        format_args!("a connection was closed while a clone of it was left"),
+    )?;
     drop(clone);
     for _ in 0..100 {
         if !is_there(&watcher, number).await? {
@@ -95,11 +120,15 @@ pub(super) async fn closes_with_the_last_clone<R: Connect>(bench: ConnectBench<R
         }
         pause(&bench.runtime, ms(10)).await;
     }
-    Err(Failure::certain("a second after its last clone was dropped a connection was still open"))
+    Err(Failure::certain(
+        "a second after its last clone was dropped a connection was still open",
+    ))
 }
 
 async fn is_there<C: Connection>(watcher: &C, number: i64) -> Outcome<bool> {
-    let list = ask(watcher, cmd("CLIENT").arg("LIST")).await.during("CLIENT LIST")?;
+    let list = ask(watcher, cmd("CLIENT").arg("LIST"))
+        .await
+        .during("CLIENT LIST")?;
     let list: String = from_redis_value(list).during("CLIENT LIST")?;
     let start = format!("id={number} ");
     Ok(list.lines().any(|line| line.starts_with(&start)))

@@ -30,13 +30,21 @@ impl<R: Runtime> LeaseBench<R> {
         nodes: usize,
         change: impl FnOnce(ConfigBuilder) -> ConfigBuilder,
     ) -> Outcome<Self> {
-        let config = change(Config::builder().ttl(LONG)).build().during("settings")?;
-        let nodes: Vec<_> = (0..nodes).map(|_| MemoryServer::new(runtime.clone())).collect();
+        let config = change(Config::builder().ttl(LONG))
+            .build()
+            .during("settings")?;
+        let nodes: Vec<_> = (0..nodes)
+            .map(|_| MemoryServer::new(runtime.clone()))
+            .collect();
         let manager = match &nodes[..] {
             [only] => Manager::single_on(runtime.clone(), only, config),
             several => Manager::redlock_on(runtime.clone(), several, config),
         };
-        Ok(Self { manager: manager.during("a manager")?, runtime, nodes })
+        Ok(Self {
+            manager: manager.during("a manager")?,
+            runtime,
+            nodes,
+        })
     }
 
     pub(super) fn lock(&self) -> Lock<R> {
@@ -45,7 +53,10 @@ impl<R: Runtime> LeaseBench<R> {
 
     /// The number of nodes on which the resource is locked.
     pub(super) fn holders(&self) -> usize {
-        self.nodes.iter().filter(|node| node.get(RESOURCE).is_some()).count()
+        self.nodes
+            .iter()
+            .filter(|node| node.get(RESOURCE).is_some())
+            .count()
     }
 
     pub(super) fn each(&self, act: impl Fn(&MemoryServer)) {
@@ -56,9 +67,18 @@ impl<R: Runtime> LeaseBench<R> {
     pub(super) async fn is_clean(&self, after: &str) -> Outcome {
         let limit = self.manager.config().operation_timeout() + LATE;
         let running = format!("{after} the task of the lease did not end");
-        eventually(&self.runtime, limit, &running, || self.manager.stats().running == 0).await?;
+        eventually(&self.runtime, limit, &running, || {
+            self.manager.stats().running == 0
+        })
+        .await?;
         let left = self.holders();
-        should(left == 0, format_args!("{after} the key was left on {left} of {} nodes", self.nodes.len()))
+        should(
+            left == 0,
+            format_args!(
+                "{after} the key was left on {left} of {} nodes",
+                self.nodes.len()
+            ),
+        )
     }
 }
 

@@ -10,12 +10,20 @@ use crate::runtime::Runtime;
 
 pub(super) async fn manager_closes<R: Runtime>(runtime: R) -> Outcome {
     let bench = LeaseBench::new(runtime, 3, |settings| settings)?;
-    let lease = bench.lock().auto_renew(Renewal::ThirdOfTtl).acquire().await.during("acquiring a lease")?;
+    let lease = bench
+        .lock()
+        .auto_renew(Renewal::ThirdOfTtl)
+        .acquire()
+        .await
+        .during("acquiring a lease")?;
     let (lost, other) = (lease.lost(), bench.manager.clone());
     let closed = by(&bench.runtime, ms(500) + LATE, other.close()).await;
     closed.ok_or_else(|| Failure::likely("closing a manager did not end"))?;
     bench.is_clean("after the manager was closed").await?;
-    should(!lease.is_valid(), format_args!("a lease of a closed manager is valid"))?;
+    should(
+        !lease.is_valid(),
+        format_args!("a lease of a closed manager is valid"),
+    )?;
     let reason = by(&bench.runtime, LATE, lost).await;
     should(
         reason == Some(LossReason::Closed),
@@ -36,8 +44,13 @@ pub(super) async fn manager_closes_in_time<R: Runtime>(runtime: R) -> Outcome {
     bench.each(MemoryServer::hang);
     let ((), took) = timed(&bench.runtime, bench.manager.close()).await;
     let exact = took + EARLY >= timeout && took <= timeout + LATE;
-    should(exact, format_args!("closing with silent nodes took {took:?} where {timeout:?} are allowed"))?;
+    should(
+        exact,
+        format_args!("closing with silent nodes took {took:?} where {timeout:?} are allowed"),
+    )?;
     drop(lease);
     bench.each(MemoryServer::resume);
-    bench.is_clean("after a manager closed with silent nodes").await
+    bench
+        .is_clean("after a manager closed with silent nodes")
+        .await
 }

@@ -15,14 +15,22 @@ use crate::api::lock::Lock;
 use crate::runtime::Runtime;
 
 pub(super) async fn goes_to_the_one_who_waits<R: Runtime>(runtime: R) -> Outcome {
-    let bench = LeaseBench::new(runtime, 3, |settings| settings.attempts(3).retry_delay(ms(10)))?;
+    let bench = LeaseBench::new(runtime, 3, |settings| {
+        settings.attempts(3).retry_delay(ms(10))
+    })?;
     let held = bench.lock().acquire().await.during("acquiring a lease")?;
     let (refused, took) = timed(&bench.runtime, bench.lock().acquire()).await;
     let taken = matches!(&refused, Err(Error::NotAcquired(failure)) if failure.is_taken());
-    should(taken, format_args!("acquiring a lease that is held did not end as taken: {refused:?}"))?;
+    should(
+        taken,
+        format_args!("acquiring a lease that is held did not end as taken: {refused:?}"),
+    )?;
     // Two pauses of 10 to 15 ms.
     let waited = took >= ms(19) && took <= ms(30) + LATE;
-    should(waited, format_args!("three attempts with 10 to 15 ms between them took {took:?}"))?;
+    should(
+        waited,
+        format_args!("three attempts with 10 to 15 ms between them took {took:?}"),
+    )?;
 
     let lock = bench.lock();
     let (won, released) = join(lock.acquire_within(Duration::from_secs(2)), async {
@@ -61,14 +69,23 @@ pub(super) async fn is_never_shared<R: Runtime>(runtime: R) -> Outcome {
 
 async fn take_turns<R: Runtime>(runtime: R, lock: Lock<R>, holders: &AtomicUsize) -> Outcome {
     for _ in 0..3 {
-        let lease = lock.acquire_within(Duration::from_secs(3)).await.during("one of six that take turns")?;
+        let lease = lock
+            .acquire_within(Duration::from_secs(3))
+            .await
+            .during("one of six that take turns")?;
         let others = holders.fetch_add(1, Ordering::SeqCst);
         yield_now().await;
         pause(&runtime, ms(1)).await;
         let valid = lease.is_valid();
         holders.fetch_sub(1, Ordering::SeqCst);
-        must(others == 0 || !valid, format_args!("{others} others held a lease at the same time"))?;
-        lease.release().await.during("releasing, as one of six that take turns")?;
+        must(
+            others == 0 || !valid,
+            format_args!("{others} others held a lease at the same time"),
+        )?;
+        lease
+            .release()
+            .await
+            .during("releasing, as one of six that take turns")?;
     }
     Ok(())
 }

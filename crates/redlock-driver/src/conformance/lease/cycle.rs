@@ -12,7 +12,13 @@ pub(super) async fn is_acquired_extended_and_released<R: Runtime>(runtime: R) ->
         let bench = LeaseBench::new(runtime.clone(), nodes, |settings| settings)?;
         let lease = bench.lock().acquire().await.during("acquiring a lease")?;
         let all = || bench.holders() == nodes;
-        eventually(&bench.runtime, ms(500), "the key did not get to all nodes", all).await?;
+        eventually(
+            &bench.runtime,
+            ms(500),
+            "the key did not get to all nodes",
+            all,
+        )
+        .await?;
         let left = lease.valid_for();
         should(
             lease.is_valid() && left < LONG,
@@ -20,17 +26,29 @@ pub(super) async fn is_acquired_extended_and_released<R: Runtime>(runtime: R) ->
         )?;
         lease.extend(2 * LONG).await.during("extending a lease")?;
         let left = lease.valid_for();
-        should(left > LONG, format_args!("a lease that was extended is valid for {left:?}"))?;
+        should(
+            left > LONG,
+            format_args!("a lease that was extended is valid for {left:?}"),
+        )?;
         lease.release().await.during("releasing a lease")?;
         bench.is_clean("after a release").await?;
     }
     let bench = LeaseBench::new(runtime, 1, |settings| settings)?;
     let fenced = bench.lock().fencing("fence");
     for number in 1..=3 {
-        let lease = fenced.acquire().await.during("acquiring a lease with a fencing token")?;
+        let lease = fenced
+            .acquire()
+            .await
+            .during("acquiring a lease with a fencing token")?;
         let token = lease.fencing_token().map(redlock_core::FencingToken::get);
-        should(token == Some(number), format_args!("the fencing token number {number} is {token:?}"))?;
-        lease.release().await.during("releasing a lease with a fencing token")?;
+        should(
+            token == Some(number),
+            format_args!("the fencing token number {number} is {token:?}"),
+        )?;
+        lease
+            .release()
+            .await
+            .during("releasing a lease with a fencing token")?;
     }
     Ok(())
 }
@@ -54,7 +72,9 @@ pub(super) async fn is_used_from_any_task<R: Runtime>(runtime: R) -> Outcome {
     };
     bench.runtime.spawn(release).during("spawning a task")?;
     bench.runtime.spawn(acquire).during("spawning a task")?;
-    released.await.during("waiting for a task that releases")??;
+    released
+        .await
+        .during("waiting for a task that releases")??;
     bench.is_clean("after a release in another task").await
 }
 
@@ -64,14 +84,33 @@ pub(super) async fn outlives_its_ttl_by_renewal<R: Runtime>(runtime: R) -> Outco
     let lease = bench.lock().acquire().await.during("acquiring a lease")?;
     let lost = by(&bench.runtime, 2 * ttl, lease.lost()).await;
     if let Some(reason) = lost {
-        return Err(Failure::likely(format_args!("a lease that is renewed every 25 ms was lost: {reason}")));
+        return Err(Failure::likely(format_args!(
+            "a lease that is renewed every 25 ms was lost: {reason}"
+        )));
     }
     let renewed = bench.manager.stats().renewed;
-    should(lease.is_valid(), format_args!("a lease that is renewed every 25 ms is not valid after 300 ms"))?;
-    should((2..=12).contains(&renewed), format_args!("a lease was renewed {renewed} times in 300 ms"))?;
-    lease.release().await.during("releasing a lease that was renewed")?;
-    bench.is_clean("after the release of a lease that was renewed").await?;
+    should(
+        lease.is_valid(),
+        format_args!("a lease that is renewed every 25 ms is not valid after 300 ms"),
+    )?;
+    should(
+        (2..=12).contains(&renewed),
+        format_args!("a lease was renewed {renewed} times in 300 ms"),
+    )?;
+    lease
+        .release()
+        .await
+        .during("releasing a lease that was renewed")?;
+    bench
+        .is_clean("after the release of a lease that was renewed")
+        .await?;
     pause(&bench.runtime, ms(60)).await;
     let after = bench.manager.stats().renewed;
-    should(after <= renewed + 1, format_args!("renewal went on after the release, {} times", after - renewed))
+    should(
+        after <= renewed + 1,
+        format_args!(
+            "renewal went on after the release, {} times",
+            after - renewed
+        ),
+    )
 }

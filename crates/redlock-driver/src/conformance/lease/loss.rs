@@ -23,7 +23,9 @@ pub(super) async fn ends_at_its_deadline<R: Runtime>(runtime: R) -> Outcome {
 
 /// The nodes do not reply. The lease must end without them.
 pub(super) async fn ends_although_it_is_renewed<R: Runtime>(runtime: R) -> Outcome {
-    let bench = LeaseBench::new(runtime, 3, |settings| settings.ttl(ms(120)).auto_renew(ms(30)))?;
+    let bench = LeaseBench::new(runtime, 3, |settings| {
+        settings.ttl(ms(120)).auto_renew(ms(30))
+    })?;
     let lease = bench.lock().acquire().await.during("acquiring a lease")?;
     bench.each(MemoryServer::hang);
     expires_in_time(&bench, &lease).await?;
@@ -49,11 +51,20 @@ async fn expires_in_time<R: Runtime>(bench: &LeaseBench<R>, lease: &Lease<R>) ->
         reason == LossReason::Expired,
         format_args!("a lease that has expired was lost for another reason: {reason}"),
     )?;
-    must(!lease.is_valid(), format_args!("a lease that was lost is valid"))?;
+    must(
+        !lease.is_valid(),
+        format_args!("a lease that was lost is valid"),
+    )?;
     let early = deadline.saturating_since(ended);
-    must(early.is_zero(), format_args!("a lease was lost {early:?} before its validity was over"))?;
+    must(
+        early.is_zero(),
+        format_args!("a lease was lost {early:?} before its validity was over"),
+    )?;
     let late = ended.saturating_since(deadline.max(control));
-    should(late <= LATE, format_args!("a lease was lost {late:?} after its validity was over"))
+    should(
+        late <= LATE,
+        format_args!("a lease was lost {late:?} after its validity was over"),
+    )
 }
 
 pub(super) async fn loss_is_heard_by_all<R: Runtime>(runtime: R) -> Outcome {
@@ -70,13 +81,27 @@ pub(super) async fn loss_is_heard_by_all<R: Runtime>(runtime: R) -> Outcome {
         heard.push(receiver);
     }
     let reasons = by(&bench.runtime, ms(60) + LATE, join_all(heard)).await;
-    let all = reasons.iter().flatten().filter(|reason| **reason == Ok(LossReason::Expired)).count();
-    should(all == 5, format_args!("only {all} of five tasks were notified of the loss of a lease"))?;
+    let all = reasons
+        .iter()
+        .flatten()
+        .filter(|reason| **reason == Ok(LossReason::Expired))
+        .count();
+    should(
+        all == 5,
+        format_args!("only {all} of five tasks were notified of the loss of a lease"),
+    )?;
     let late = by(&bench.runtime, LATE, lease.lost()).await;
-    should(late == Some(LossReason::Expired), format_args!("a task that waits after the loss got {late:?}"))?;
+    should(
+        late == Some(LossReason::Expired),
+        format_args!("a task that waits after the loss got {late:?}"),
+    )?;
     drop(lease);
 
-    let lease = bench.lock().acquire().await.during("acquiring a lease that had expired")?;
+    let lease = bench
+        .lock()
+        .acquire()
+        .await
+        .during("acquiring a lease that had expired")?;
     let lost = lease.lost();
     drop(lease);
     let reason = by(&bench.runtime, LATE, lost).await;
@@ -86,11 +111,18 @@ pub(super) async fn loss_is_heard_by_all<R: Runtime>(runtime: R) -> Outcome {
     )?;
     bench.is_clean("after a lease was dropped").await?;
 
-    let lease = bench.lock().acquire().await.during("acquiring a lease that was dropped")?;
+    let lease = bench
+        .lock()
+        .acquire()
+        .await
+        .during("acquiring a lease that was dropped")?;
     let lost = lease.lost();
     lease.release().await.during("releasing a lease")?;
     let none = by(&bench.runtime, ms(10), lost).await;
-    should(none.is_none(), format_args!("a release was reported as a loss: {none:?}"))
+    should(
+        none.is_none(),
+        format_args!("a release was reported as a loss: {none:?}"),
+    )
 }
 
 pub(super) async fn work_ends_with_it<R: Runtime>(runtime: R) -> Outcome {
@@ -103,9 +135,17 @@ pub(super) async fn work_ends_with_it<R: Runtime>(runtime: R) -> Outcome {
         pending::<()>().await;
     };
     let ended = by(&bench.runtime, ms(60) + LATE, lease.run(work)).await;
-    let lost = Some(Err(LockLost { reason: LossReason::Expired }));
-    should(ended == lost, format_args!("work under a lease of 60 ms ended after 160 ms as {ended:?}"))?;
-    must(stopped.load(Ordering::Acquire), format_args!("work was not dropped when its lease was lost"))
+    let lost = Some(Err(LockLost {
+        reason: LossReason::Expired,
+    }));
+    should(
+        ended == lost,
+        format_args!("work under a lease of 60 ms ended after 160 ms as {ended:?}"),
+    )?;
+    must(
+        stopped.load(Ordering::Acquire),
+        format_args!("work was not dropped when its lease was lost"),
+    )
 }
 
 struct SetOnDrop(Arc<AtomicBool>);

@@ -10,11 +10,16 @@ use crate::runtime::Runtime;
 
 pub(super) async fn silent_quorum_times_out<R: Runtime>(runtime: R) -> Outcome {
     let timeout = ms(60);
-    let bench = LeaseBench::new(runtime, 3, |settings| settings.attempts(1).operation_timeout(timeout))?;
+    let bench = LeaseBench::new(runtime, 3, |settings| {
+        settings.attempts(1).operation_timeout(timeout)
+    })?;
     let silent = &bench.nodes[1..];
     let in_time = |what: &str, took| {
         let exact = took + EARLY >= timeout && took <= timeout + LATE;
-        should(exact, format_args!("{what} without a quorum took {took:?} where {timeout:?} are allowed"))
+        should(
+            exact,
+            format_args!("{what} without a quorum took {took:?} where {timeout:?} are allowed"),
+        )
     };
 
     silent.iter().for_each(MemoryServer::hang);
@@ -23,23 +28,35 @@ pub(super) async fn silent_quorum_times_out<R: Runtime>(runtime: R) -> Outcome {
         &acquired,
         Err(Error::NotAcquired(failure)) if failure.reason == NotAcquiredReason::Unreachable
     );
-    should(unreachable, format_args!("acquiring without a quorum did not end as unreachable: {acquired:?}"))?;
+    should(
+        unreachable,
+        format_args!("acquiring without a quorum did not end as unreachable: {acquired:?}"),
+    )?;
     in_time("acquiring", took)?;
     silent.iter().for_each(MemoryServer::resume);
     bench.is_clean("after an acquire without a quorum").await?;
 
-    let lease = bench.lock().acquire().await.during("acquiring a lease when the nodes reply again")?;
+    let lease = bench
+        .lock()
+        .acquire()
+        .await
+        .during("acquiring a lease when the nodes reply again")?;
     silent.iter().for_each(MemoryServer::hang);
     let (extended, took) = timed(&bench.runtime, lease.extend(LONG)).await;
     let kept = matches!(&extended, Err(Error::NotExtended(_))) && lease.is_valid();
     should(
         kept,
-        format_args!("an extension without a quorum did not leave the lease as it was: {extended:?}"),
+        format_args!(
+            "an extension without a quorum did not leave the lease as it was: {extended:?}"
+        ),
     )?;
     in_time("extending", took)?;
     let (released, took) = timed(&bench.runtime, lease.release()).await;
     let unsure = matches!(&released, Err(Error::NotReleased(_)));
-    should(unsure, format_args!("a release without a quorum did not end as uncertain: {released:?}"))?;
+    should(
+        unsure,
+        format_args!("a release without a quorum did not end as uncertain: {released:?}"),
+    )?;
     in_time("releasing", took)?;
     silent.iter().for_each(MemoryServer::resume);
     bench.is_clean("after a release without a quorum").await
@@ -50,7 +67,10 @@ pub(super) async fn silent_minority_costs_nothing<R: Runtime>(runtime: R) -> Out
 }
 
 pub(super) async fn dead_minority_costs_nothing<R: Runtime>(runtime: R) -> Outcome {
-    let (die, live) = (|node: &MemoryServer| node.refuse(true), |node: &MemoryServer| node.refuse(false));
+    let (die, live) = (
+        |node: &MemoryServer| node.refuse(true),
+        |node: &MemoryServer| node.refuse(false),
+    );
     minority_costs_nothing(runtime, "dead", die, live).await
 }
 
@@ -62,7 +82,10 @@ async fn minority_costs_nothing<R: Runtime>(
 ) -> Outcome {
     let bench = LeaseBench::new(runtime, 3, |settings| settings.operation_timeout(ms(1_000)))?;
     let costs_nothing = |what: &str, took| {
-        should(took <= LATE, format_args!("with one of three nodes {kind} {what} took {took:?}"))
+        should(
+            took <= LATE,
+            format_args!("with one of three nodes {kind} {what} took {took:?}"),
+        )
     };
     harm(&bench.nodes[0]);
     for _ in 0..2 {

@@ -13,7 +13,10 @@ pub(super) async fn never_goes_back<R: Runtime>(runtime: R) -> Outcome {
         for _ in 0..1_000 {
             let now = runtime.now();
             let by = last.saturating_since(now);
-            must(by.is_zero(), format_args!("one reading was {by:?} less than the one before"))?;
+            must(
+                by.is_zero(),
+                format_args!("one reading was {by:?} less than the one before"),
+            )?;
             last = now;
         }
         pause(&runtime, ms(2)).await;
@@ -26,12 +29,24 @@ pub(super) async fn moves_on<R: Runtime>(runtime: R) -> Outcome {
     let start = runtime.now();
     let span = ms(40);
     pause(&runtime, span).await;
-    let (went, passed) = (runtime.now().saturating_since(start), real.now().since_epoch());
-    must(went > Duration::ZERO, format_args!("the clock stood still during a sleep of {span:?}"))?;
-    must(went + EARLY >= span, format_args!("the clock went {went:?} during a sleep of {span:?}"))?;
+    let (went, passed) = (
+        runtime.now().saturating_since(start),
+        real.now().since_epoch(),
+    );
+    must(
+        went > Duration::ZERO,
+        format_args!("the clock stood still during a sleep of {span:?}"),
+    )?;
+    must(
+        went + EARLY >= span,
+        format_args!("the clock went {went:?} during a sleep of {span:?}"),
+    )?;
     // In a test, the clock may be faster than real time. If it is slower, a lease outlives its keys.
     let least = passed.mul_f64(0.8).saturating_sub(ms(5));
-    should(went >= least, format_args!("the clock went {went:?} while {passed:?} passed"))
+    should(
+        went >= least,
+        format_args!("the clock went {went:?} while {passed:?} passed"),
+    )
 }
 
 pub(super) async fn is_shared_by_clones<R: Runtime>(runtime: R) -> Outcome {
@@ -41,7 +56,10 @@ pub(super) async fn is_shared_by_clones<R: Runtime>(runtime: R) -> Outcome {
     for (clone, which) in [(&early, "a clone"), (&late, "a clone made 10 ms later")] {
         let readings = [runtime.now(), clone.now(), runtime.now(), clone.now()];
         let ordered = readings.is_sorted();
-        must(ordered, format_args!("a runtime and {which}, read in turn, said {readings:?}"))?;
+        must(
+            ordered,
+            format_args!("a runtime and {which}, read in turn, said {readings:?}"),
+        )?;
     }
     Ok(())
 }
@@ -59,7 +77,8 @@ pub(super) async fn works_on_other_threads<R: Runtime>(runtime: R) -> Outcome {
     });
     let read = thread.during("starting a thread")?.join();
     let after = runtime.now();
-    let now = read.map_err(|_| Failure::certain("now() panicked on a thread outside of the runtime"))?;
+    let now =
+        read.map_err(|_| Failure::certain("now() panicked on a thread outside of the runtime"))?;
     if after.saturating_since(before) < HALF {
         // The clock does not advance with real time, so a test controls it. Other threads may then see another clock,
         // as with tokio's paused one.

@@ -80,7 +80,11 @@ pub(super) fn checks<R: Runtime>() -> Vec<Check<R>> {
             "other tasks must run while a spawned task waits",
             task::many_run_at_once,
         ),
-        Check::new("task::may_spawn", "spawn() must work within spawned tasks", task::may_spawn),
+        Check::new(
+            "task::may_spawn",
+            "spawn() must work within spawned tasks",
+            task::may_spawn,
+        ),
         Check::new(
             "task::is_woken_from_other_threads",
             "a task must run again when it is woken from a thread outside of the runtime",

@@ -20,7 +20,10 @@ pub(super) async fn is_never_early_and_not_late<R: Runtime>(runtime: R) -> Outco
         let ended = runtime.now();
         not_early(deadline, ended)?;
         let late = ended.saturating_since(deadline);
-        should(late <= LATE, format_args!("a sleep of {span:?} ended {late:?} late"))?;
+        should(
+            late <= LATE,
+            format_args!("a sleep of {span:?} ended {late:?} late"),
+        )?;
     }
     Ok(())
 }
@@ -28,7 +31,12 @@ pub(super) async fn is_never_early_and_not_late<R: Runtime>(runtime: R) -> Outco
 pub(super) async fn ends_at_once_when_its_time_is_over<R: Runtime>(runtime: R) -> Outcome {
     pause(&runtime, ms(5)).await;
     let now = runtime.now();
-    let past = [Instant::EPOCH, now.saturating_sub(ms(2)), now.saturating_sub(Duration::from_nanos(1)), now];
+    let past = [
+        Instant::EPOCH,
+        now.saturating_sub(ms(2)),
+        now.saturating_sub(Duration::from_nanos(1)),
+        now,
+    ];
     for deadline in past {
         let ((), took) = timed(&runtime, runtime.sleep_until(deadline)).await;
         let over = now.saturating_since(deadline);
@@ -42,7 +50,10 @@ pub(super) async fn ends_at_once_when_its_time_is_over<R: Runtime>(runtime: R) -
     pause(&runtime, ms(40)).await;
     let ((), took) = timed(&runtime, sleep).await;
     let case = "a sleep of 30 ms that was first polled after 40 ms";
-    should(took <= AT_ONCE, format_args!("{case} took another {took:?}"))
+    should(
+        took <= AT_ONCE,
+        format_args!("{case} took another {took:?}"),
+    )
 }
 
 pub(super) async fn ends_in_order<R: Runtime>(runtime: R) -> Outcome {
@@ -76,7 +87,10 @@ pub(super) async fn many_at_once<R: Runtime>(runtime: R) -> Outcome {
         ended?;
     }
     let took = runtime.now().saturating_since(start);
-    should(took <= ms(30) + LATE, format_args!("300 sleeps of up to 30 ms took {took:?}"))
+    should(
+        took <= ms(30) + LATE,
+        format_args!("300 sleeps of up to 30 ms took {took:?}"),
+    )
 }
 
 pub(super) async fn wakes_last_poller<R: Runtime>(runtime: R) -> Outcome {
@@ -87,8 +101,7 @@ pub(super) async fn wakes_last_poller<R: Runtime>(runtime: R) -> Outcome {
         // This sleep is polled first. If the other one wakes no task, this one ends first.
         let control = pin!(pause(&runtime, ms(10) + LATE));
         if let Either::Left(_) = select(control, sleep).await {
-            let seen =
-                "a sleep of 10 ms, polled by one task and then by another, did not wake the second in 110 ms";
+            let seen = "a sleep of 10 ms, polled by one task and then by another, did not wake the second in 110 ms";
             return Err(Failure::likely(seen));
         }
     }
@@ -99,7 +112,10 @@ pub(super) async fn may_be_dropped<R: Runtime>(runtime: R) -> Outcome {
     let start = runtime.now();
     let deadline = start.saturating_add(ms(20));
     let mut survivor = Box::pin(runtime.sleep_until(deadline));
-    must(poll_once(&mut survivor).await.is_pending(), format_args!("a sleep of 20 ms ended at once"))?;
+    must(
+        poll_once(&mut survivor).await.is_pending(),
+        format_args!("a sleep of 20 ms ended at once"),
+    )?;
     for number in 0..100 {
         let mut dropped = Box::pin(runtime.sleep_until(start.saturating_add(ms(number % 40))));
         if number % 3 > 0 {
@@ -120,7 +136,10 @@ pub(super) async fn may_be_dropped<R: Runtime>(runtime: R) -> Outcome {
     )?;
     // Waits until the deadlines of the dropped sleeps have passed.
     let ((), took) = timed(&runtime, pause(&runtime, ms(30))).await;
-    must(took + EARLY >= ms(30), format_args!("after 100 sleeps were dropped one of 30 ms took {took:?}"))
+    must(
+        took + EARLY >= ms(30),
+        format_args!("after 100 sleeps were dropped one of 30 ms took {took:?}"),
+    )
 }
 
 pub(super) async fn may_be_for_ever<R: Runtime>(runtime: R) -> Outcome {
@@ -135,7 +154,10 @@ pub(super) async fn may_be_for_ever<R: Runtime>(runtime: R) -> Outcome {
     for _ in 0..2 {
         for (sleep, end) in sleeps.iter_mut().zip(ends) {
             let polled = poll_once(sleep).await;
-            must(polled == Poll::Pending, format_args!("a sleep until {end:?} ended"))?;
+            must(
+                polled == Poll::Pending,
+                format_args!("a sleep until {end:?} ended"),
+            )?;
         }
         pause(&runtime, ms(5)).await;
     }
@@ -144,7 +166,10 @@ pub(super) async fn may_be_for_ever<R: Runtime>(runtime: R) -> Outcome {
 
 fn not_early(deadline: Instant, ended: Instant) -> Outcome {
     let early = deadline.saturating_since(ended);
-    must(early <= EARLY, format_args!("a sleep ended {early:?} before its deadline"))
+    must(
+        early <= EARLY,
+        format_args!("a sleep ended {early:?} before its deadline"),
+    )
 }
 
 /// The time that "at once" may take.

@@ -63,7 +63,13 @@ pub(super) async fn runs_to_its_end<R: Runtime>(runtime: R) -> Outcome {
             true
         }
     };
-    eventually(&runtime, ms(6) + LATE, "a task that sleeps for 6 ms did not end", over).await?;
+    eventually(
+        &runtime,
+        ms(6) + LATE,
+        "a task that sleeps for 6 ms did not end",
+        over,
+    )
+    .await?;
     must(!dropped, format_args!("a task was dropped before its end"))
 }
 
@@ -85,8 +91,12 @@ pub(super) async fn many_run_at_once<R: Runtime>(runtime: R) -> Outcome {
         begun.push(has_begun);
     }
     let all = by(&runtime, GENEROUS, join_all(begun)).await;
-    let all = all.ok_or_else(|| Failure::likely("of 100 tasks that wait for each other not all began"))?;
-    must(all.iter().all(Result::is_ok), format_args!("a task was dropped before it began"))?;
+    let all =
+        all.ok_or_else(|| Failure::likely("of 100 tasks that wait for each other not all began"))?;
+    must(
+        all.iter().all(Result::is_ok),
+        format_args!("a task was dropped before it began"),
+    )?;
     let _ = open.send(());
     for (number, end) in ended.into_iter().enumerate() {
         let same = end.await? == number;
@@ -106,7 +116,10 @@ pub(super) async fn may_spawn<R: Runtime>(runtime: R) -> Outcome {
         })
     })?;
     let innermost = end.await??.await??;
-    must(innermost == 3, format_args!("a task returned the output of another"))
+    must(
+        innermost == 3,
+        format_args!("a task returned the output of another"),
+    )
 }
 
 pub(super) async fn is_woken_from_other_threads<R: Runtime>(runtime: R) -> Outcome {
@@ -119,7 +132,11 @@ pub(super) async fn is_woken_from_other_threads<R: Runtime>(runtime: R) -> Outco
             let _ = sender.send(pause);
         };
         // The thread ends by itself.
-        drop(thread::Builder::new().spawn(wake).during("starting a thread")?);
+        drop(
+            thread::Builder::new()
+                .spawn(wake)
+                .during("starting a thread")?,
+        );
     }
     for end in ends {
         end.await?.during("waiting for another thread")?;
@@ -142,19 +159,32 @@ pub(super) async fn panic_stays_inside<R: Runtime>(runtime: R) -> Outcome {
                 pause(&sleeper, ms(1)).await;
             }
             // Prints no message, because this panic is intended.
-            resume_unwind(Box::new("a panic of the conformance suite, which should have stayed in its task"));
+            resume_unwind(Box::new(
+                "a panic of the conformance suite, which should have stayed in its task",
+            ));
         };
         runtime.spawn(task).map_err(refused)?;
         let dropped = by(&runtime, GENEROUS, receiver).await.is_some();
-        must(dropped, format_args!("a task that was to panic did not end and drop what it owned"))?;
+        must(
+            dropped,
+            format_args!("a task that was to panic did not end and drop what it owned"),
+        )?;
     }
     let _ = open.send(5);
     let kept = by(&runtime, GENEROUS, bystander).await;
-    let kept = kept.ok_or_else(|| Failure::certain("after a panic in one task another did not go on"))?;
-    must(matches!(kept?, Ok(5)), format_args!("a panic in one task ended another"))?;
+    let kept =
+        kept.ok_or_else(|| Failure::certain("after a panic in one task another did not go on"))?;
+    must(
+        matches!(kept?, Ok(5)),
+        format_args!("a panic in one task ended another"),
+    )?;
     let next = by(&runtime, GENEROUS, spawned(&runtime, async { 6 })?).await;
-    let next = next.ok_or_else(|| Failure::certain("after a panic in one task no other was run"))?;
-    must(next? == 6, format_args!("a task returned the output of another"))
+    let next =
+        next.ok_or_else(|| Failure::certain("after a panic in one task no other was run"))?;
+    must(
+        next? == 6,
+        format_args!("a task returned the output of another"),
+    )
 }
 
 pub(super) async fn is_run_or_refused_elsewhere<R: Runtime>(runtime: R) -> Outcome {
@@ -165,19 +195,25 @@ pub(super) async fn is_run_or_refused_elsewhere<R: Runtime>(runtime: R) -> Outco
             let _ = sender.send(());
         })
     };
-    let thread = thread::Builder::new().spawn(spawn).during("starting a thread")?;
+    let thread = thread::Builder::new()
+        .spawn(spawn)
+        .during("starting a thread")?;
     let spawned = thread.join();
-    let spawned =
-        spawned.map_err(|_| Failure::certain("spawn() panicked on a thread outside of the runtime"))?;
+    let spawned = spawned
+        .map_err(|_| Failure::certain("spawn() panicked on a thread outside of the runtime"))?;
     match (spawned, receiver.await) {
         (Ok(()), Ok(())) | (Err(NotRunning), Err(oneshot::Canceled)) => Ok(()),
-        (Ok(()), Err(oneshot::Canceled)) => Err(Failure::certain("a task was accepted and dropped")),
+        (Ok(()), Err(oneshot::Canceled)) => {
+            Err(Failure::certain("a task was accepted and dropped"))
+        }
         (Err(NotRunning), Ok(())) => Err(Failure::certain("a task was refused and run")),
     }
 }
 
 pub(super) async fn runs_where_here_says<R: Runtime>(runtime: R) -> Outcome {
-    let here = runtime.here().map(|here| Box::new(here) as Box<dyn Any + Send + Sync>);
+    let here = runtime
+        .here()
+        .map(|here| Box::new(here) as Box<dyn Any + Send + Sync>);
     let in_task = runtime.clone();
     let end = spawned(&runtime, async move {
         match (here, in_task.here()) {

@@ -20,16 +20,24 @@ use wrong::{Kind, Wrong};
 #[tokio::test(start_paused = true)]
 async fn correct_runtime_passes_in_paused_time() {
     let start = tokio::time::Instant::now();
-    let report = check(Wrong::new(Kind::Right)).await.unwrap_or_else(|violation| panic!("{violation}"));
+    let report = check(Wrong::new(Kind::Right))
+        .await
+        .unwrap_or_else(|violation| panic!("{violation}"));
     // A paused clock is exact, so this is the shortest time that a run can take.
-    assert!(start.elapsed() < Duration::from_secs(3), "{:?}", start.elapsed());
+    assert!(
+        start.elapsed() < Duration::from_secs(3),
+        "{:?}",
+        start.elapsed()
+    );
     assert_eq!(report.passed().len(), 40);
     assert_eq!(report.to_string(), "40 checks passed");
 }
 
 #[tokio::test]
 async fn correct_runtime_passes_in_real_time() {
-    let report = check(Wrong::new(Kind::Right)).await.unwrap_or_else(|violation| panic!("{violation}"));
+    let report = check(Wrong::new(Kind::Right))
+        .await
+        .unwrap_or_else(|violation| panic!("{violation}"));
     let names: Vec<_> = checks::<Wrong>().iter().map(Check::name).collect();
     assert_eq!(report.passed(), names);
 }
@@ -38,7 +46,9 @@ async fn correct_runtime_passes_in_real_time() {
 #[tokio::test]
 async fn timers_may_be_slightly_early_or_late() {
     for kind in [Kind::SleepsEndEarlyBy(1), Kind::SleepsEndLateBy(5)] {
-        check(Wrong::new(kind)).await.unwrap_or_else(|violation| panic!("{violation}"));
+        check(Wrong::new(kind))
+            .await
+            .unwrap_or_else(|violation| panic!("{violation}"));
     }
 }
 
@@ -46,9 +56,17 @@ async fn timers_may_be_slightly_early_or_late() {
 async fn suite_runs_in_a_task_and_checks_run_alone() {
     let run = tokio::spawn(check(Wrong::new(Kind::Right)));
     assert!(run.await.unwrap().is_ok());
-    let alone = checks().into_iter().find(|check| check.name() == "sleep::ends_in_order").unwrap();
+    let alone = checks()
+        .into_iter()
+        .find(|check| check.name() == "sleep::ends_in_order")
+        .unwrap();
     assert_eq!(alone.run(Wrong::new(Kind::Right)).await, Ok(()));
-    assert!(alone.run(Wrong::new(Kind::SleepsEndInTheOrderOfTheirMaking)).await.is_err());
+    assert!(
+        alone
+            .run(Wrong::new(Kind::SleepsEndInTheOrderOfTheirMaking))
+            .await
+            .is_err()
+    );
 }
 
 #[test]
@@ -100,27 +118,50 @@ async fn uncertain_failure_counts_after_all_tries() {
 #[tokio::test(start_paused = true)]
 async fn repeated_checks_are_named() {
     let list = vec![failing(0, true).0, failing(2, false).0];
-    let report = run::run_all(list, run::LIMIT, Wrong::new(Kind::Right)).await.unwrap();
+    let report = run::run_all(list, run::LIMIT, Wrong::new(Kind::Right))
+        .await
+        .unwrap();
     assert_eq!(report.passed(), ["test::fails", "test::fails"]);
     assert_eq!(report.repeated(), ["test::fails"]);
-    assert_eq!(report.to_string(), "2 checks passed, not at the first try: test::fails");
+    assert_eq!(
+        report.to_string(),
+        "2 checks passed, not at the first try: test::fails"
+    );
     assert_eq!(Report::default().to_string(), "0 checks passed");
 }
 
 #[tokio::test(start_paused = true)]
 async fn violation_is_displayed_as_a_sentence() {
-    let violation = failing(1, true).0.run(Wrong::new(Kind::Right)).await.unwrap_err();
-    assert_eq!(violation.to_string(), "test::fails: it failed; it must not fail");
-    assert_eq!((violation.check, violation.demand), ("test::fails", "it must not fail"));
+    let violation = failing(1, true)
+        .0
+        .run(Wrong::new(Kind::Right))
+        .await
+        .unwrap_err();
+    assert_eq!(
+        violation.to_string(),
+        "test::fails: it failed; it must not fail"
+    );
+    assert_eq!(
+        (violation.check, violation.demand),
+        ("test::fails", "it must not fail")
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn check_without_progress_ends_in_real_time() {
     let short = Duration::from_millis(20);
-    assert_eq!(watchdog::within(short, std::future::pending::<()>()).await, None);
+    assert_eq!(
+        watchdog::within(short, std::future::pending::<()>()).await,
+        None
+    );
     assert_eq!(watchdog::within(short, async { 5 }).await, Some(5));
-    let hangs = Check::new("test::hangs", "it must not hang", |_| std::future::pending());
-    let violation = hangs.run_within(short, Wrong::new(Kind::Right)).await.unwrap_err();
+    let hangs = Check::new("test::hangs", "it must not hang", |_| {
+        std::future::pending()
+    });
+    let violation = hangs
+        .run_within(short, Wrong::new(Kind::Right))
+        .await
+        .unwrap_err();
     assert_eq!(violation.seen, "it made no progress for 20ms");
 }
 
@@ -130,5 +171,8 @@ async fn panic_is_a_violation() {
         std::panic::resume_unwind(Box::new("a payload"))
     });
     let violation = panics.run(Wrong::new(Kind::Right)).await.unwrap_err();
-    assert_eq!(violation.to_string(), "test::panics: panicked: a payload; it must not panic");
+    assert_eq!(
+        violation.to_string(),
+        "test::panics: panicked: a payload; it must not panic"
+    );
 }

@@ -58,8 +58,10 @@ fn serve(mut socket: &TcpStream, state: &Mutex<ServerState>) {
     };
     let mut parser = Parser::new();
     while let Ok(Value::Array(words)) = parser.parse_value(socket) {
-        let words: Vec<String> =
-            words.into_iter().map(|word| redis::from_redis_value(word).unwrap()).collect();
+        let words: Vec<String> = words
+            .into_iter()
+            .map(|word| redis::from_redis_value(word).unwrap())
+            .collect();
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         if let ["BLPOP", _, seconds] = words[..] {
             thread::sleep(Duration::from_secs_f64(seconds.parse().unwrap()));
@@ -96,11 +98,17 @@ fn execute(id: i64, state: &mut ServerState, words: &[&str]) -> Reply {
         }
         ["BLPOP", ..] => Reply::Nil,
         ["CLIENT", "ID"] => Reply::Int(id),
-        ["CLIENT", "LIST"] => {
-            Reply::Text(state.sockets.keys().map(|id| format!("id={id} addr=x\n")).collect())
-        }
+        ["CLIENT", "LIST"] => Reply::Text(
+            state
+                .sockets
+                .keys()
+                .map(|id| format!("id={id} addr=x\n"))
+                .collect(),
+        ),
         ["CLIENT", "KILL", "ID", id] => {
-            state.sockets[&id.parse().unwrap()].shutdown(Shutdown::Both).unwrap();
+            state.sockets[&id.parse().unwrap()]
+                .shutdown(Shutdown::Both)
+                .unwrap();
             Reply::Int(1)
         }
         ["EVALSHA", ..] => Reply::Error("NOSCRIPT No matching script"),
@@ -117,7 +125,9 @@ fn evaluate(keys: &mut BTreeMap<String, String>, text: &str, rest: &[&str]) -> R
             if keys.contains_key(lock) {
                 return Reply::Int(0);
             }
-            let counter = keys.get(fence).map_or(1, |counter| counter.parse::<u64>().unwrap() + 1);
+            let counter = keys
+                .get(fence)
+                .map_or(1, |counter| counter.parse::<u64>().unwrap() + 1);
             keys.insert(fence.into(), counter.to_string());
             keys.insert(lock.into(), token.into());
             Reply::Text(counter.to_string())

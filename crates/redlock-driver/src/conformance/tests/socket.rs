@@ -67,7 +67,11 @@ struct Lane {
 
 impl Dialler {
     pub(super) fn new(flaw: SocketFlaw) -> Self {
-        Self { runtime: Wrong::new(Kind::Right), flaw, only: Arc::default() }
+        Self {
+            runtime: Wrong::new(Kind::Right),
+            flaw,
+            only: Arc::default(),
+        }
     }
 }
 
@@ -88,14 +92,25 @@ impl Runtime for Dialler {
 impl Connect for Dialler {
     type Connection = Socket;
 
-    fn connect(&self, client: &Client) -> impl Future<Output = RedisResult<Socket>> + Send + 'static {
+    fn connect(
+        &self,
+        client: &Client,
+    ) -> impl Future<Output = RedisResult<Socket>> + Send + 'static {
         let address = client.get_connection_info().addr().to_string();
         let (flaw, only) = (self.flaw, Arc::clone(&self.only));
         async move {
-            if let Some(socket) = only.lock().unwrap().clone().filter(|only| only.0.address == address) {
+            if let Some(socket) = only
+                .lock()
+                .unwrap()
+                .clone()
+                .filter(|only| only.0.address == address)
+            {
                 return Ok(socket);
             }
-            let attempt = SocketAttempt { flaw, stream: Arc::default() };
+            let attempt = SocketAttempt {
+                flaw,
+                stream: Arc::default(),
+            };
             let (sender, dialled) = channel();
             let (stream, there) = (Arc::clone(&attempt.stream), address.clone());
             thread::spawn(move || sender.send(Socket::dial(flaw, there, &stream)));
@@ -136,9 +151,10 @@ struct SocketAttempt {
 
 impl Drop for SocketAttempt {
     fn drop(&mut self) {
-        if let (Some(stream), true) =
-            (self.stream.lock().unwrap().take(), self.flaw != SocketFlaw::DialsToTheEnd)
-        {
+        if let (Some(stream), true) = (
+            self.stream.lock().unwrap().take(),
+            self.flaw != SocketFlaw::DialsToTheEnd,
+        ) {
             let _ = stream.shutdown(Shutdown::Both);
         }
     }
@@ -146,10 +162,19 @@ impl Drop for SocketAttempt {
 
 impl Socket {
     fn new(flaw: SocketFlaw, address: String, stream: Option<TcpStream>) -> Self {
-        Self(Arc::new(Inner { flaw, address, stream, lane: Arc::default() }))
+        Self(Arc::new(Inner {
+            flaw,
+            address,
+            stream,
+            lane: Arc::default(),
+        }))
     }
 
-    fn dial(flaw: SocketFlaw, address: String, attempt: &Mutex<Option<TcpStream>>) -> RedisResult<Self> {
+    fn dial(
+        flaw: SocketFlaw,
+        address: String,
+        attempt: &Mutex<Option<TcpStream>>,
+    ) -> RedisResult<Self> {
         let mut stream = TcpStream::connect(&address)?;
         *attempt.lock().unwrap() = Some(stream.try_clone()?);
         stream.write_all(b"*1\r\n$4\r\nPING\r\n")?;
@@ -188,7 +213,11 @@ fn read(flaw: SocketFlaw, mut parser: Parser, stream: &TcpStream, lane: &Mutex<L
     while let Ok(value) = parser.parse_value(stream) {
         let mut lane = lane.lock().unwrap();
         let mixed_up = flaw == SocketFlaw::MixesUpMany && lane.waiting.len() > 80;
-        let next = if mixed_up { lane.waiting.pop_back() } else { lane.waiting.pop_front() };
+        let next = if mixed_up {
+            lane.waiting.pop_back()
+        } else {
+            lane.waiting.pop_front()
+        };
         if let Some((_, sender)) = next {
             let _ = sender.send(Ok(value));
         }
@@ -215,16 +244,25 @@ impl Connection for Socket {
                 _ => {}
             }
             let (number, reply) = this.send(&command)?;
-            let called = Called { number, socket: &this };
+            let called = Called {
+                number,
+                socket: &this,
+            };
             let reply = match flaw {
-                SocketFlaw::TimesOut => tokio::time::timeout(Duration::from_millis(500), reply).await,
+                SocketFlaw::TimesOut => {
+                    tokio::time::timeout(Duration::from_millis(500), reply).await
+                }
                 _ => Ok(reply.await),
             };
             drop(called);
-            let Ok(reply) = reply else { return Err(io::Error::from(io::ErrorKind::TimedOut).into()) };
+            let Ok(reply) = reply else {
+                return Err(io::Error::from(io::ErrorKind::TimedOut).into());
+            };
             match (flaw, reply) {
                 (SocketFlaw::HidesErrors, Ok(Ok(Value::ServerError(_)))) => Ok(Value::Nil),
-                (SocketFlaw::FlatErrors, Ok(Ok(Value::ServerError(error)))) => Err(RedisError::from(error)),
+                (SocketFlaw::FlatErrors, Ok(Ok(Value::ServerError(error)))) => {
+                    Err(RedisError::from(error))
+                }
                 (SocketFlaw::RepeatsWhenCut, Err(_)) => {
                     let again = Self::dial(flaw, this.0.address.clone(), &Mutex::default())?;
                     again.send(&command)?.1.await.unwrap()
@@ -246,7 +284,13 @@ struct Called<'a> {
 impl Drop for Called<'_> {
     fn drop(&mut self) {
         if self.socket.0.flaw == SocketFlaw::ForgetsWithTheCall {
-            self.socket.0.lane.lock().unwrap().waiting.retain(|(number, _)| *number != self.number);
+            self.socket
+                .0
+                .lane
+                .lock()
+                .unwrap()
+                .waiting
+                .retain(|(number, _)| *number != self.number);
         }
     }
 }

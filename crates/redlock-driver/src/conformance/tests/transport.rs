@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{Stream, unfold};
-use redlock_core::{Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, Intent, Reply, Ttl};
+use redlock_core::{
+    Cause, CauseKind, Command, CommandExtras, DelayedRelease, Fault, Intent, Reply, Ttl,
+};
 
 use super::wrong::{Kind, Wrong};
 use crate::conformance::{Check, check_transport, transport_checks};
@@ -51,17 +53,28 @@ impl Wired {
         let server = MemoryServer::new(runtime.clone());
         server.set_request_delay(Duration::from_millis(1));
         let nodes = [(&server).into_node(&runtime).unwrap()].into();
-        Self { flaw, server, nodes, waiting: Arc::default(), dropped: Arc::default() }
+        Self {
+            flaw,
+            server,
+            nodes,
+            waiting: Arc::default(),
+            dropped: Arc::default(),
+        }
     }
 }
 
 impl Transport for Wired {
-    fn send(&self, command: &Command) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
+    fn send(
+        &self,
+        command: &Command,
+    ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
         let (flaw, mut command) = (self.flaw, command.clone());
         let of_a_lease = command.id.get() < 100;
         match (flaw, &mut command.intent) {
             (Flaw::Panics, _) => std::panic::resume_unwind(Box::new("not implemented")),
-            (Flaw::NeverExpires, Intent::SetNxPx { ttl, .. }) => *ttl = Ttl::from_millis(60_000).unwrap(),
+            (Flaw::NeverExpires, Intent::SetNxPx { ttl, .. }) => {
+                *ttl = Ttl::from_millis(60_000).unwrap()
+            }
             (Flaw::ForgetsDeletes, Intent::CompareAndDelete { .. }) if of_a_lease => {
                 command.key = "another".into();
             }
@@ -72,8 +85,11 @@ impl Transport for Wired {
         let fenced = matches!(command.intent, Intent::FencedAcquire { .. });
         let extends = matches!(command.intent, Intent::CompareAndPexpire { .. });
         let many = self.waiting.fetch_add(1, Ordering::Relaxed) > 50;
-        let call =
-            Call { waiting: Arc::clone(&self.waiting), dropped: Arc::clone(&self.dropped), over: false };
+        let call = Call {
+            waiting: Arc::clone(&self.waiting),
+            dropped: Arc::clone(&self.dropped),
+            over: false,
+        };
         let after_a_drop = self.dropped.load(Ordering::Relaxed) > 0;
         async move {
             let mut call = call;
@@ -123,31 +139,42 @@ impl Transport for Wired {
         extras: &CommandExtras,
         mut release: DelayedRelease,
     ) -> Option<impl Future<Output = Result<Reply, Fault>> + Send + 'static> {
-        let Intent::CompareAndPexpire { token, ttl } = command.intent else { unreachable!() };
+        let Intent::CompareAndPexpire { token, ttl } = command.intent else {
+            unreachable!()
+        };
         let mut extras = extras.clone();
         match self.flaw {
             Flaw::ForgetsDeletes => return None,
             Flaw::KeepsTheToken => release.replacement = token,
             Flaw::ReleasesOneKey => extras.resources = None,
             Flaw::RepeatsTheTtl => {
-                let again = Intent::CompareAndPexpire { token: release.replacement, ttl };
-                self.server.with(|node, now| node.execute(now, &command.key, &again));
+                let again = Intent::CompareAndPexpire {
+                    token: release.replacement,
+                    ttl,
+                };
+                self.server
+                    .with(|node, now| node.execute(now, &command.key, &again));
             }
             _ => {}
         }
-        let reply =
-            self.server.with(|node, now| node.execute_delayed_release(now, command, &extras, release));
+        let reply = self
+            .server
+            .with(|node, now| node.execute_delayed_release(now, command, &extras, release));
         Some(std::future::ready(Ok(reply)))
     }
 
-    fn watch(&self, key: &Arc<str>) -> Option<impl Stream<Item = Option<Vec<u8>>> + Send + 'static> {
+    fn watch(
+        &self,
+        key: &Arc<str>,
+    ) -> Option<impl Stream<Item = Option<Vec<u8>>> + Send + 'static> {
         let (flaw, server, key) = (self.flaw, self.server.clone(), Arc::clone(key));
         let changes = unfold(None, move |last| {
             let (server, key) = (server.clone(), Arc::clone(&key));
             async move {
                 loop {
                     let value = server.get(&key).map(String::into_bytes);
-                    let hidden = flaw == Flaw::ReportsNoDeletes && last.is_some() && value.is_none();
+                    let hidden =
+                        flaw == Flaw::ReportsNoDeletes && last.is_some() && value.is_none();
                     if !hidden && last.as_ref() != Some(&value) {
                         return Some((value.clone(), Some(value)));
                     }
@@ -169,7 +196,8 @@ struct Call {
 impl Drop for Call {
     fn drop(&mut self) {
         self.waiting.fetch_sub(1, Ordering::Relaxed);
-        self.dropped.fetch_add(usize::from(!self.over), Ordering::Relaxed);
+        self.dropped
+            .fetch_add(usize::from(!self.over), Ordering::Relaxed);
     }
 }
 
@@ -185,28 +213,90 @@ async fn correct_transport_passes() {
 #[tokio::test(start_paused = true)]
 async fn wrong_transports_fail() {
     for (flaw, check, seen) in [
-        (Flaw::SendsTwice, "transport::carries_every_command", "set-nx-px with no key got the reply No"),
-        (Flaw::HasNoScripts, "transport::carries_every_command", "fenced-acquire failed"),
-        (Flaw::ExtendsAnyToken, "transport::carries_every_command", "compare-and-pexpire with no key"),
-        (Flaw::Panics, "transport::carries_every_command", "panicked: not implemented"),
-        (Flaw::NeverExpires, "transport::lets_keys_expire", "deleting a key set for 150ms got the reply"),
-        (Flaw::MixesUpMany, "transport::serves_many_callers", "among many commands"),
+        (
+            Flaw::SendsTwice,
+            "transport::carries_every_command",
+            "set-nx-px with no key got the reply No",
+        ),
+        (
+            Flaw::HasNoScripts,
+            "transport::carries_every_command",
+            "fenced-acquire failed",
+        ),
+        (
+            Flaw::ExtendsAnyToken,
+            "transport::carries_every_command",
+            "compare-and-pexpire with no key",
+        ),
+        (
+            Flaw::Panics,
+            "transport::carries_every_command",
+            "panicked: not implemented",
+        ),
+        (
+            Flaw::NeverExpires,
+            "transport::lets_keys_expire",
+            "deleting a key set for 150ms got the reply",
+        ),
+        (
+            Flaw::MixesUpMany,
+            "transport::serves_many_callers",
+            "among many commands",
+        ),
         (
             Flaw::MixesUpAfterADrop,
             "transport::forgets_dropped_calls",
             "a command that must be refused got Yes",
         ),
-        (Flaw::IgnoresProposals, "transport::heeds_proposals", "got the number"),
-        (Flaw::LocksOneKey, "transport::locks_several_keys", "fenced-acquire with two keys"),
-        (Flaw::ExtendsOneKey, "transport::locks_several_keys", "compare-and-pexpire with two keys"),
-        (Flaw::DeletesOneKey, "transport::locks_several_keys", "two keys that were deleted together"),
-        (Flaw::KeepsTheToken, "transport::delays_releases", "compare-and-pexpire of key 1 succeeded"),
-        (Flaw::ReleasesOneKey, "transport::delays_releases", "compare-and-pexpire of key 2 succeeded"),
-        (Flaw::RepeatsTheTtl, "transport::delays_releases", "and repeated, an acquire got Yes"),
-        (Flaw::ReportsNoDeletes, "transport::reports_changes", "after a delete, watch() reported"),
-        (Flaw::ForgetsDeletes, "transport::carries_a_lease", "releasing a lease"),
+        (
+            Flaw::IgnoresProposals,
+            "transport::heeds_proposals",
+            "got the number",
+        ),
+        (
+            Flaw::LocksOneKey,
+            "transport::locks_several_keys",
+            "fenced-acquire with two keys",
+        ),
+        (
+            Flaw::ExtendsOneKey,
+            "transport::locks_several_keys",
+            "compare-and-pexpire with two keys",
+        ),
+        (
+            Flaw::DeletesOneKey,
+            "transport::locks_several_keys",
+            "two keys that were deleted together",
+        ),
+        (
+            Flaw::KeepsTheToken,
+            "transport::delays_releases",
+            "compare-and-pexpire of key 1 succeeded",
+        ),
+        (
+            Flaw::ReleasesOneKey,
+            "transport::delays_releases",
+            "compare-and-pexpire of key 2 succeeded",
+        ),
+        (
+            Flaw::RepeatsTheTtl,
+            "transport::delays_releases",
+            "and repeated, an acquire got Yes",
+        ),
+        (
+            Flaw::ReportsNoDeletes,
+            "transport::reports_changes",
+            "after a delete, watch() reported",
+        ),
+        (
+            Flaw::ForgetsDeletes,
+            "transport::carries_a_lease",
+            "releasing a lease",
+        ),
     ] {
-        let violation = check_transport(Wrong::new(Kind::Right), Wired::new(flaw)).await.unwrap_err();
+        let violation = check_transport(Wrong::new(Kind::Right), Wired::new(flaw))
+            .await
+            .unwrap_err();
         assert_eq!(violation.check, check, "{flaw:?}: {violation}");
         assert!(violation.seen.contains(seen), "{flaw:?}: {violation}");
     }

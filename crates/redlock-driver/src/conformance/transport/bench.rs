@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use redlock_core::{
-    Command, CommandExtras, CommandId, DelayedRelease, Fault, Intent, NodeId, Reply, Token, Ttl, Vote,
-    interpret,
+    Command, CommandExtras, CommandId, DelayedRelease, Fault, Intent, NodeId, Reply, Token, Ttl,
+    Vote, interpret,
 };
 
 use super::super::key::FENCE;
@@ -29,8 +29,16 @@ impl<R: Runtime, T: Transport> TransportBench<R, T> {
     }
 
     /// Does the same with extras.
-    pub(super) async fn vote_with(&self, key: &str, intent: Intent, extras: &CommandExtras) -> Outcome<Vote> {
-        let sent = self.transport.send_with_extras(&self.command(key, &intent), extras).boxed();
+    pub(super) async fn vote_with(
+        &self,
+        key: &str,
+        intent: Intent,
+        extras: &CommandExtras,
+    ) -> Outcome<Vote> {
+        let sent = self
+            .transport
+            .send_with_extras(&self.command(key, &intent), extras)
+            .boxed();
         match self.reply(&intent, sent).await? {
             Ok(reply) if extras.resources.is_some() && reply.taken_key().is_some() => Ok(Vote::No),
             reply => vote(&intent, reply),
@@ -47,7 +55,10 @@ impl<R: Runtime, T: Transport> TransportBench<R, T> {
     ) -> Outcome<Option<Vote>> {
         let command = self.command(key, &extend(token, ttl)?);
         let release = DelayedRelease::new(replacement, self.runtime.now().saturating_add(ttl));
-        let sent = self.transport.send_delayed_release(&command, extras, release).map(|sent| sent.boxed());
+        let sent = self
+            .transport
+            .send_delayed_release(&command, extras, release)
+            .map(|sent| sent.boxed());
         let Some(sent) = sent else { return Ok(None) };
         vote(&command.intent, self.reply(&command.intent, sent).await?).map(Some)
     }
@@ -67,7 +78,10 @@ impl<R: Runtime, T: Transport> TransportBench<R, T> {
     async fn reply(&self, intent: &Intent, sent: SentCommand) -> Outcome<Result<Reply, Fault>> {
         let reply = by(&self.runtime, GENEROUS, sent).await;
         reply.ok_or_else(|| {
-            Failure::likely(format_args!("{} got no reply within {GENEROUS:?}", intent.name()))
+            Failure::likely(format_args!(
+                "{} got no reply within {GENEROUS:?}",
+                intent.name()
+            ))
         })
     }
 
@@ -77,13 +91,22 @@ impl<R: Runtime, T: Transport> TransportBench<R, T> {
         let id = CommandId::new(COUNT.fetch_add(1, Ordering::Relaxed));
         let deadline = self.runtime.now().saturating_add(GENEROUS);
         let (node, key, intent) = (NodeId::new(0), key.into(), intent.clone());
-        Command { id, node, deadline, key, intent }
+        Command {
+            id,
+            node,
+            deadline,
+            key,
+            intent,
+        }
     }
 }
 
 impl<R: Clone, T> Clone for TransportBench<R, T> {
     fn clone(&self) -> Self {
-        Self { runtime: self.runtime.clone(), transport: Arc::clone(&self.transport) }
+        Self {
+            runtime: self.runtime.clone(),
+            transport: Arc::clone(&self.transport),
+        }
     }
 }
 
@@ -91,9 +114,11 @@ type SentCommand = BoxFuture<'static, Result<Reply, Fault>>;
 
 fn vote(intent: &Intent, reply: Result<Reply, Fault>) -> Outcome<Vote> {
     match interpret(intent, reply) {
-        Vote::Fault(fault) => {
-            Err(Failure::likely(format_args!("{} failed: {}", intent.name(), fault.cause())))
-        }
+        Vote::Fault(fault) => Err(Failure::likely(format_args!(
+            "{} failed: {}",
+            intent.name(),
+            fault.cause()
+        ))),
         vote => Ok(vote),
     }
 }
@@ -106,15 +131,25 @@ pub(super) fn token() -> Outcome<Token> {
 }
 
 pub(super) fn set(token: Token, ttl: Duration) -> Outcome<Intent> {
-    Ok(Intent::SetNxPx { token, ttl: Ttl::new(ttl).during("a ttl")? })
+    Ok(Intent::SetNxPx {
+        token,
+        ttl: Ttl::new(ttl).during("a ttl")?,
+    })
 }
 
 pub(super) fn fenced(token: Token) -> Outcome<Intent> {
-    Ok(Intent::FencedAcquire { fence: FENCE.into(), token, ttl: Ttl::new(LONG).during("a ttl")? })
+    Ok(Intent::FencedAcquire {
+        fence: FENCE.into(),
+        token,
+        ttl: Ttl::new(LONG).during("a ttl")?,
+    })
 }
 
 pub(super) fn extend(token: Token, ttl: Duration) -> Outcome<Intent> {
-    Ok(Intent::CompareAndPexpire { token, ttl: Ttl::new(ttl).during("a ttl")? })
+    Ok(Intent::CompareAndPexpire {
+        token,
+        ttl: Ttl::new(ttl).during("a ttl")?,
+    })
 }
 
 pub(super) const fn delete(token: Token) -> Intent {

@@ -12,7 +12,9 @@ use super::bench::{GENEROUS, LONG, TransportBench, delete, extend, fenced, set, 
 use crate::node::transport::Transport;
 use crate::runtime::Runtime;
 
-pub(super) async fn carries_every_command<R: Runtime, T: Transport>(bench: TransportBench<R, T>) -> Outcome {
+pub(super) async fn carries_every_command<R: Runtime, T: Transport>(
+    bench: TransportBench<R, T>,
+) -> Outcome {
     let (key, ours, theirs) = (key()?, token()?, token()?);
     let (yes, no) = (Vote::Yes(None), Vote::No);
     let steps = [
@@ -31,49 +33,80 @@ pub(super) async fn carries_every_command<R: Runtime, T: Transport>(bench: Trans
     for (intent, expected, case) in steps {
         let name = intent.name();
         let vote = bench.vote(&key, intent).await?;
-        must(vote == *expected, format_args!("{name} with {case} got the reply {vote:?}"))?;
+        must(
+            vote == *expected,
+            format_args!("{name} with {case} got the reply {vote:?}"),
+        )?;
     }
     let mut last = None;
     for _ in 0..5 {
         let Vote::Yes(Some(number)) = bench.vote(&key, fenced(ours)?).await? else {
-            return Err(Failure::certain("fenced-acquire of a free key returned no fencing token"));
+            return Err(Failure::certain(
+                "fenced-acquire of a free key returned no fencing token",
+            ));
         };
-        must(last.is_none_or(|last| last < number), format_args!("{number:?} came after {last:?}"))?;
+        must(
+            last.is_none_or(|last| last < number),
+            format_args!("{number:?} came after {last:?}"),
+        )?;
         last = Some(number);
         let deleted = bench.vote(&key, delete(ours)).await?;
-        must(deleted == yes, format_args!("fenced-acquire left no key with its token"))?;
+        must(
+            deleted == yes,
+            format_args!("fenced-acquire left no key with its token"),
+        )?;
     }
     Ok(())
 }
 
-pub(super) async fn lets_keys_expire<R: Runtime, T: Transport>(bench: TransportBench<R, T>) -> Outcome {
+pub(super) async fn lets_keys_expire<R: Runtime, T: Transport>(
+    bench: TransportBench<R, T>,
+) -> Outcome {
     let (short, extended, shortened) = (key()?, key()?, key()?);
     let token = token()?;
     let (ttl, wait) = bench.short_ttl();
-    for (key, before, after) in
-        [(&short, ttl, None), (&extended, ttl, Some(LONG)), (&shortened, LONG, Some(ttl))]
-    {
+    for (key, before, after) in [
+        (&short, ttl, None),
+        (&extended, ttl, Some(LONG)),
+        (&shortened, LONG, Some(ttl)),
+    ] {
         bench.vote(key, set(token, before)?).await?;
         if let Some(after) = after {
             bench.vote(key, extend(token, after)?).await?;
         }
     }
     let early = bench.vote(&short, set(token, LONG)?).await?;
-    should(early == Vote::No, format_args!("a key of {ttl:?} was gone at once"))?;
+    should(
+        early == Vote::No,
+        format_args!("a key of {ttl:?} was gone at once"),
+    )?;
     pause(&bench.runtime, wait).await;
     for (key, vote, case) in [
         (&short, Vote::No, format!("set for {ttl:?}")),
-        (&extended, Vote::Yes(None), format!("set for {ttl:?} and extended to 30 s")),
-        (&shortened, Vote::No, format!("set for 30 s and cut down to {ttl:?}")),
+        (
+            &extended,
+            Vote::Yes(None),
+            format!("set for {ttl:?} and extended to 30 s"),
+        ),
+        (
+            &shortened,
+            Vote::No,
+            format!("set for 30 s and cut down to {ttl:?}"),
+        ),
     ] {
         let seen = bench.vote(key, delete(token)).await?;
-        must(seen == vote, format_args!("after {wait:?}, deleting a key {case} got the reply {seen:?}"))?;
+        must(
+            seen == vote,
+            format_args!("after {wait:?}, deleting a key {case} got the reply {seen:?}"),
+        )?;
     }
     Ok(())
 }
 
 /// Half of the commands must be refused, so that a reply to the wrong command is noticed.
-pub(super) async fn serves_many_callers<R: Runtime, T: Transport>(bench: TransportBench<R, T>) -> Outcome {
+pub(super) async fn serves_many_callers<R: Runtime, T: Transport>(
+    bench: TransportBench<R, T>,
+) -> Outcome {
     let mut ends = Vec::new();
     for _ in 0..100 {
         let (sender, end) = oneshot::channel();
@@ -103,13 +136,18 @@ async fn acquire_and_release<R: Runtime, T: Transport>(bench: &TransportBench<R,
     ] {
         let name = intent.name();
         let vote = bench.vote(&key, intent).await?;
-        must((vote == Vote::No) != yes, format_args!("among many commands, {name} got the reply {vote:?}"))?;
+        must(
+            (vote == Vote::No) != yes,
+            format_args!("among many commands, {name} got the reply {vote:?}"),
+        )?;
     }
     Ok(())
 }
 
 /// Sends commands that succeed and commands that are refused, and keeps only the latter.
-pub(super) async fn forgets_dropped_calls<R: Runtime, T: Transport>(bench: TransportBench<R, T>) -> Outcome {
+pub(super) async fn forgets_dropped_calls<R: Runtime, T: Transport>(
+    bench: TransportBench<R, T>,
+) -> Outcome {
     let taken = key()?;
     let ours = token()?;
     bench.vote(&taken, set(ours, LONG)?).await?;
@@ -127,7 +165,8 @@ pub(super) async fn forgets_dropped_calls<R: Runtime, T: Transport>(bench: Trans
     }
     for (intent, sent) in kept {
         let reply = by(&bench.runtime, GENEROUS, sent).await;
-        let reply = reply.ok_or_else(|| Failure::likely("a command got no reply within two seconds"))?;
+        let reply =
+            reply.ok_or_else(|| Failure::likely("a command got no reply within two seconds"))?;
         let vote = interpret(&intent, reply);
         must(
             vote == Vote::No,
@@ -135,5 +174,8 @@ pub(super) async fn forgets_dropped_calls<R: Runtime, T: Transport>(bench: Trans
         )?;
     }
     let deleted = bench.vote(&taken, delete(ours)).await?;
-    must(deleted == Vote::Yes(None), format_args!("after dropped commands, a delete got {deleted:?}"))
+    must(
+        deleted == Vote::Yes(None),
+        format_args!("after dropped commands, a delete got {deleted:?}"),
+    )
 }

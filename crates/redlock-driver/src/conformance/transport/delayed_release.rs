@@ -11,12 +11,24 @@ use super::bench::{LONG, TransportBench, delete, extend, set, token};
 use crate::node::transport::Transport;
 use crate::runtime::Runtime;
 
-pub(super) async fn delays_releases<R: Runtime, T: Transport>(bench: TransportBench<R, T>) -> Outcome {
-    let Some(vote) = bench.release(&key()?, &CommandExtras::default(), [token()?, token()?], LONG).await?
+pub(super) async fn delays_releases<R: Runtime, T: Transport>(
+    bench: TransportBench<R, T>,
+) -> Outcome {
+    let Some(vote) = bench
+        .release(
+            &key()?,
+            &CommandExtras::default(),
+            [token()?, token()?],
+            LONG,
+        )
+        .await?
     else {
         return Ok(());
     };
-    must(vote == Vote::No, format_args!("a delayed release of no key got the reply {vote:?}"))?;
+    must(
+        vote == Vote::No,
+        format_args!("a delayed release of no key got the reply {vote:?}"),
+    )?;
     replaces_the_token(&bench, &[key()?.into()]).await?;
     if bench.transport.supports_several_resources() {
         replaces_the_token(&bench, &[key()?.into(), key()?.into()]).await?;
@@ -39,7 +51,9 @@ async fn replaces_the_token<R: Runtime, T: Transport>(
         ([ours, replacement], Vote::Yes(None), "this token"),
         ([ours, replacement], Vote::Yes(None), "the replacement"),
     ] {
-        let Some(vote) = bench.release(&keys[0], &extras, tokens, LONG).await? else { return Ok(()) };
+        let Some(vote) = bench.release(&keys[0], &extras, tokens, LONG).await? else {
+            return Ok(());
+        };
         must(
             vote == expected,
             format_args!("a delayed release of a key with {case} got the reply {vote:?}"),
@@ -65,12 +79,20 @@ async fn sets_the_ttl_once<R: Runtime, T: Transport>(bench: &TransportBench<R, T
         bench.vote(key, set(ours, before)?).await?;
         // The second one is a repetition, and must change nothing.
         for ttl in [span, before] {
-            let vote = bench.release(key, &CommandExtras::default(), [ours, replacement], ttl).await?;
-            should(vote == Some(Vote::Yes(None)), format_args!("a key of {short:?} was gone at once"))?;
+            let vote = bench
+                .release(key, &CommandExtras::default(), [ours, replacement], ttl)
+                .await?;
+            should(
+                vote == Some(Vote::Yes(None)),
+                format_args!("a key of {short:?} was gone at once"),
+            )?;
         }
     }
     pause(&bench.runtime, wait).await;
-    for (key, span, expected) in [(&lengthened, LONG, Vote::No), (&shortened, short, Vote::Yes(None))] {
+    for (key, span, expected) in [
+        (&lengthened, LONG, Vote::No),
+        (&shortened, short, Vote::Yes(None)),
+    ] {
         let vote = bench.vote(key, set(token()?, short)?).await?;
         must(
             vote == expected,

@@ -11,7 +11,9 @@ use super::bench::{LONG, TransportBench, delete, extend, fenced, set, token};
 use crate::node::transport::Transport;
 use crate::runtime::Runtime;
 
-pub(super) async fn heeds_proposals<R: Runtime, T: Transport>(bench: TransportBench<R, T>) -> Outcome {
+pub(super) async fn heeds_proposals<R: Runtime, T: Transport>(
+    bench: TransportBench<R, T>,
+) -> Outcome {
     if !bench.transport.supports_extras() {
         return Ok(());
     }
@@ -27,7 +29,10 @@ pub(super) async fn heeds_proposals<R: Runtime, T: Transport>(bench: TransportBe
     let mut last = raised;
     for proposal in [raised, first] {
         let next = propose(&bench, &key, token, proposal).await?;
-        must(next > last, format_args!("after {last}, the proposal {proposal} got the number {next}"))?;
+        must(
+            next > last,
+            format_args!("after {last}, the proposal {proposal} got the number {next}"),
+        )?;
         last = next;
     }
     Ok(())
@@ -43,15 +48,22 @@ async fn propose<R: Runtime, T: Transport>(
     let mut extras = CommandExtras::default();
     extras.proposal = Some(proposal);
     let Vote::Yes(Some(number)) = bench.vote_with(key, fenced(token)?, &extras).await? else {
-        return Err(Failure::certain("a proposal for a free key got no fencing token"));
+        return Err(Failure::certain(
+            "a proposal for a free key got no fencing token",
+        ));
     };
     let again = bench.vote_with(key, fenced(token)?, &extras).await?;
-    must(again == Vote::No, format_args!("a proposal for a taken key got the reply {again:?}"))?;
+    must(
+        again == Vote::No,
+        format_args!("a proposal for a taken key got the reply {again:?}"),
+    )?;
     bench.vote(key, delete(token)).await?;
     Ok(number.get())
 }
 
-pub(super) async fn locks_several_keys<R: Runtime, T: Transport>(bench: TransportBench<R, T>) -> Outcome {
+pub(super) async fn locks_several_keys<R: Runtime, T: Transport>(
+    bench: TransportBench<R, T>,
+) -> Outcome {
     if !bench.transport.supports_several_resources() {
         return Ok(());
     }
@@ -60,9 +72,24 @@ pub(super) async fn locks_several_keys<R: Runtime, T: Transport>(bench: Transpor
     for acquire in [set(ours, LONG)?, fenced(ours)?] {
         let steps = [
             (other, set(theirs, LONG)?, true, "a free key"),
-            (both, acquire.clone(), false, "two keys of which the second is taken"),
-            (one, delete(ours), false, "the free key of a refused acquire"),
-            (other, delete(theirs), true, "the taken key of a refused acquire"),
+            (
+                both,
+                acquire.clone(),
+                false,
+                "two keys of which the second is taken",
+            ),
+            (
+                one,
+                delete(ours),
+                false,
+                "the free key of a refused acquire",
+            ),
+            (
+                other,
+                delete(theirs),
+                true,
+                "the taken key of a refused acquire",
+            ),
             (both, acquire.clone(), true, "two free keys"),
             (both, extend(ours, LONG)?, true, "two keys of this token"),
             (both, delete(theirs), false, "two keys of another token"),
@@ -70,10 +97,30 @@ pub(super) async fn locks_several_keys<R: Runtime, T: Transport>(bench: Transpor
             (both, acquire, true, "two keys that were deleted together"),
             (other, delete(ours), true, "the second of two acquired keys"),
             (other, set(theirs, LONG)?, true, "a free key"),
-            (both, extend(ours, LONG)?, false, "two keys of which the second is lost"),
-            (both, delete(ours), false, "two keys of which the second is lost"),
-            (one, delete(ours), false, "a key that was deleted together with a lost one"),
-            (other, delete(theirs), true, "a key that another token has tried to delete"),
+            (
+                both,
+                extend(ours, LONG)?,
+                false,
+                "two keys of which the second is lost",
+            ),
+            (
+                both,
+                delete(ours),
+                false,
+                "two keys of which the second is lost",
+            ),
+            (
+                one,
+                delete(ours),
+                false,
+                "a key that was deleted together with a lost one",
+            ),
+            (
+                other,
+                delete(theirs),
+                true,
+                "a key that another token has tried to delete",
+            ),
         ];
         for (keys, intent, yes, case) in steps {
             expect(&bench, keys, intent, yes, case).await?;
@@ -82,9 +129,23 @@ pub(super) async fn locks_several_keys<R: Runtime, T: Transport>(bench: Transpor
     // A shorter ttl shows soon whether an extension has reached both keys.
     let (ttl, wait) = bench.short_ttl();
     expect(&bench, both, set(ours, LONG)?, true, "two free keys").await?;
-    expect(&bench, both, extend(ours, ttl)?, true, "two keys of this token").await?;
+    expect(
+        &bench,
+        both,
+        extend(ours, ttl)?,
+        true,
+        "two keys of this token",
+    )
+    .await?;
     pause(&bench.runtime, wait).await;
-    expect(&bench, both, set(theirs, ttl)?, true, "two keys whose extension has expired").await
+    expect(
+        &bench,
+        both,
+        set(theirs, ttl)?,
+        true,
+        "two keys whose extension has expired",
+    )
+    .await
 }
 
 /// Sends a command for these keys as a lease does, and compares the vote.
@@ -104,5 +165,8 @@ async fn expect<R: Runtime, T: Transport>(
         extras.proposal = matches!(intent, Intent::FencedAcquire { .. }).then_some(1);
         bench.vote_with(keys[0], intent, &extras).await?
     };
-    must((vote != Vote::No) == yes, format_args!("{name} with {case} got the reply {vote:?}"))
+    must(
+        (vote != Vote::No) == yes,
+        format_args!("{name} with {case} got the reply {vote:?}"),
+    )
 }

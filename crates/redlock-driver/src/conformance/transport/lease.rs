@@ -14,9 +14,15 @@ use crate::node::Node;
 use crate::node::transport::Transport;
 use crate::runtime::Runtime;
 
-pub(super) async fn carries_a_lease<R: Runtime, T: Transport>(bench: TransportBench<R, T>) -> Outcome {
-    let config =
-        Config::builder().ttl(LONG).operation_timeout(GENEROUS).attempts(1).build().during("settings")?;
+pub(super) async fn carries_a_lease<R: Runtime, T: Transport>(
+    bench: TransportBench<R, T>,
+) -> Outcome {
+    let config = Config::builder()
+        .ttl(LONG)
+        .operation_timeout(GENEROUS)
+        .attempts(1)
+        .build()
+        .during("settings")?;
     let node = Node::transport("conformance", Same(Arc::clone(&bench.transport)));
     let manager = Manager::single_on(bench.runtime.clone(), node, config).during("a manager")?;
     for fenced in [false, true] {
@@ -32,15 +38,31 @@ pub(super) async fn carries_a_lease<R: Runtime, T: Transport>(bench: TransportBe
         )?;
         let refused = lock.acquire().await;
         let taken = matches!(&refused, Err(Error::NotAcquired(failure)) if failure.is_taken());
-        should(taken, format_args!("acquiring a lease that is held ended as {refused:?}"))?;
+        should(
+            taken,
+            format_args!("acquiring a lease that is held ended as {refused:?}"),
+        )?;
         lease.extend(LONG).await.during("extending a lease")?;
         lease.release().await.during("releasing a lease")?;
 
-        drop(lock.acquire().await.during("acquiring a lease that was released")?);
+        drop(
+            lock.acquire()
+                .await
+                .during("acquiring a lease that was released")?,
+        );
         let settled = || manager.stats().running == 0;
-        eventually(&bench.runtime, GENEROUS + LATE, "a dropped lease was not released", settled).await?;
+        eventually(
+            &bench.runtime,
+            GENEROUS + LATE,
+            "a dropped lease was not released",
+            settled,
+        )
+        .await?;
         let free = bench.vote(&key, set(token()?, GENEROUS)?).await?;
-        must(free == Vote::Yes(None), format_args!("the key of a dropped lease was not deleted"))?;
+        must(
+            free == Vote::Yes(None),
+            format_args!("the key of a dropped lease was not deleted"),
+        )?;
     }
     manager.close().await;
     Ok(())
@@ -50,7 +72,10 @@ pub(super) async fn carries_a_lease<R: Runtime, T: Transport>(bench: TransportBe
 struct Same<T>(Arc<T>);
 
 impl<T: Transport> Transport for Same<T> {
-    fn send(&self, command: &Command) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
+    fn send(
+        &self,
+        command: &Command,
+    ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
         self.0.send(command)
     }
 }

@@ -17,7 +17,9 @@ use crate::runtime::Runtime;
 use bench::TransportBench;
 
 pub(super) fn checks<R: Runtime, T: Transport>(transport: T) -> Vec<Check<R>> {
-    let list = TransportChecks { transport: Arc::new(transport) };
+    let list = TransportChecks {
+        transport: Arc::new(transport),
+    };
     vec![
         list.check(
             "transport::carries_every_command",
@@ -83,7 +85,10 @@ impl<T: Transport> TransportChecks<T> {
     {
         let transport = Arc::clone(&self.transport);
         Check::new(name, demand, move |runtime| {
-            run(TransportBench { runtime, transport: Arc::clone(&transport) })
+            run(TransportBench {
+                runtime,
+                transport: Arc::clone(&transport),
+            })
         })
     }
 }

@@ -13,9 +13,13 @@ use crate::node::transport::Transport;
 use crate::runtime::Runtime;
 
 /// Passes if the transport cannot watch keys.
-pub(super) async fn reports_changes<R: Runtime, T: Transport>(bench: TransportBench<R, T>) -> Outcome {
+pub(super) async fn reports_changes<R: Runtime, T: Transport>(
+    bench: TransportBench<R, T>,
+) -> Outcome {
     let (key, token) = (key()?, token()?);
-    let Some(watch) = bench.transport.watch(&Arc::from(&*key)) else { return Ok(()) };
+    let Some(watch) = bench.transport.watch(&Arc::from(&*key)) else {
+        return Ok(());
+    };
     let mut watch = pin!(watch);
     let value = token.to_hex().as_bytes().to_vec();
     let steps = [
@@ -28,10 +32,16 @@ pub(super) async fn reports_changes<R: Runtime, T: Transport>(bench: TransportBe
             bench.vote(&key, intent).await?;
         }
         let item = by(&bench.runtime, GENEROUS, watch.next()).await;
-        let late =
-            || Failure::likely(format_args!("after {case}, watch() reported nothing within {GENEROUS:?}"));
+        let late = || {
+            Failure::likely(format_args!(
+                "after {case}, watch() reported nothing within {GENEROUS:?}"
+            ))
+        };
         let item = item.ok_or_else(late)?;
-        must(item == Some(expected), format_args!("after {case}, watch() reported something else"))?;
+        must(
+            item == Some(expected),
+            format_args!("after {case}, watch() reported something else"),
+        )?;
     }
     Ok(())
 }

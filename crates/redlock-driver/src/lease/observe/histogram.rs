@@ -38,16 +38,19 @@ impl Histogram {
     /// Iterates over ascending bounds, each with the number of all durations up to and including it, as Prometheus
     /// counts them. Longer durations are only in [`count`](Self::count). Another version may have other bounds.
     pub fn buckets(&self) -> impl Iterator<Item = (Duration, u64)> + use<> {
-        BOUNDS_MILLIS.into_iter().zip(self.counts).scan(0, |total, (bound, count)| {
-            *total += count;
-            Some((Duration::from_millis(bound), *total))
-        })
+        BOUNDS_MILLIS
+            .into_iter()
+            .zip(self.counts)
+            .scan(0, |total, (bound, count)| {
+                *total += count;
+                Some((Duration::from_millis(bound), *total))
+            })
     }
 }
 
 const BOUNDS_MILLIS: [u64; 18] = [
-    1, 2, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 30_000, 60_000, 300_000, 900_000,
-    3_600_000,
+    1, 2, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 30_000, 60_000, 300_000,
+    900_000, 3_600_000,
 ];
 
 #[derive(Debug, Default)]
@@ -59,14 +62,20 @@ pub(crate) struct AtomicHistogram {
 impl AtomicHistogram {
     pub(crate) fn record(&self, duration: Duration) {
         let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
-        let bucket = BOUNDS_MILLIS.iter().take_while(|bound| **bound * 1_000 < micros).count();
+        let bucket = BOUNDS_MILLIS
+            .iter()
+            .take_while(|bound| **bound * 1_000 < micros)
+            .count();
         self.counts[bucket].fetch_add(1, Ordering::Relaxed);
         self.micros.fetch_add(micros, Ordering::Relaxed);
     }
 
     pub(crate) fn snapshot(&self) -> Histogram {
         Histogram {
-            counts: self.counts.each_ref().map(|count| count.load(Ordering::Relaxed)),
+            counts: self
+                .counts
+                .each_ref()
+                .map(|count| count.load(Ordering::Relaxed)),
             sum: Duration::from_micros(self.micros.load(Ordering::Relaxed)),
         }
     }
@@ -89,11 +98,17 @@ pub(crate) struct Stopwatch {
 }
 
 impl Stopwatch {
-    pub(crate) const STOPPED: Self = Self { since: None, is_counted: false };
+    pub(crate) const STOPPED: Self = Self {
+        since: None,
+        is_counted: false,
+    };
 
     /// Starts at `now`, or with the call that this lease is a part of.
     pub(crate) fn start(now: Instant, part_of: Option<Instant>) -> Self {
-        Self { since: Some(part_of.unwrap_or(now)), is_counted: part_of.is_none() }
+        Self {
+            since: Some(part_of.unwrap_or(now)),
+            is_counted: part_of.is_none(),
+        }
     }
 
     pub(crate) const fn is_running(self) -> bool {
@@ -101,20 +116,30 @@ impl Stopwatch {
     }
 
     pub(crate) fn elapsed(self, now: Instant) -> Duration {
-        self.since.map_or(Duration::ZERO, |since| now.saturating_since(since))
+        self.since
+            .map_or(Duration::ZERO, |since| now.saturating_since(since))
     }
 
     /// Returns the time that ends with this event, and counts it.
-    pub(crate) fn on_event(&mut self, now: Instant, event: &Event, times: &Times) -> Option<Duration> {
+    pub(crate) fn on_event(
+        &mut self,
+        now: Instant,
+        event: &Event,
+        times: &Times,
+    ) -> Option<Duration> {
         match event {
-            Event::Acquired { .. } => self.stop(now, &times.waited).inspect(|_| self.since = Some(now)),
+            Event::Acquired { .. } => self
+                .stop(now, &times.waited)
+                .inspect(|_| self.since = Some(now)),
             Event::AcquireFailed(failure) => {
                 // A call that is dropped while it waits for its permit has no event. To be consistent, no dropped call is
                 // counted.
                 self.is_counted &= failure.reason != NotAcquiredReason::Cancelled;
                 self.stop(now, &times.waited)
             }
-            Event::Lost { .. } | Event::Released(_) | Event::ReleaseFailed(_) => self.stop(now, &times.held),
+            Event::Lost { .. } | Event::Released(_) | Event::ReleaseFailed(_) => {
+                self.stop(now, &times.held)
+            }
             _ => None,
         }
     }

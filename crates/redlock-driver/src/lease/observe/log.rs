@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use redlock_core::{
-    Event, Fault, Instant, LeaseSpec, MachineStats, NotAcquiredReason, ReleaseOutcome, Reply, printable,
+    Event, Fault, Instant, LeaseSpec, MachineStats, NotAcquiredReason, ReleaseOutcome, Reply,
+    printable,
 };
 use tracing::level_filters::LevelFilter;
 use tracing::{debug, info, trace, warn};
@@ -48,14 +49,20 @@ pub(crate) fn event(spec: &LeaseSpec, now: Instant, event: &Event, time: Option<
     let resource = &*printable(spec.resource());
     let valid_for = |until: &Instant| until.saturating_since(now);
     match event {
-        Event::Acquired { valid_until, fencing, attempt } => {
+        Event::Acquired {
+            valid_until,
+            fencing,
+            attempt,
+        } => {
             let fencing = fencing.map(redlock_core::FencingToken::get);
             debug!(
                 target: log_target::LEASE, resource, attempt, fencing, waited_ms, valid_for = ?valid_for(valid_until),
                 "acquired"
             );
         }
-        Event::AcquireFailed(cause) if cause.is_taken() || cause.reason == NotAcquiredReason::Cancelled => {
+        Event::AcquireFailed(cause)
+            if cause.is_taken() || cause.reason == NotAcquiredReason::Cancelled =>
+        {
             debug!(target: log_target::LEASE, resource, waited_ms, %cause, "not acquired");
         }
         Event::AcquireFailed(cause) => {
@@ -74,13 +81,19 @@ pub(crate) fn event(spec: &LeaseSpec, now: Instant, event: &Event, time: Option<
         Event::Renewed { valid_until } => {
             debug!(target: log_target::LEASE, resource, valid_for = ?valid_for(valid_until), "renewed");
         }
-        Event::RenewFailed { failures, cause, .. } => {
+        Event::RenewFailed {
+            failures, cause, ..
+        } => {
             warn!(target: log_target::LEASE, resource, failures, %cause, "renewal failed");
         }
-        Event::Lost { reason: redlock_core::LossReason::Closed } => {
+        Event::Lost {
+            reason: redlock_core::LossReason::Closed,
+        } => {
             debug!(target: log_target::LEASE, resource, held_ms, "given up");
         }
-        Event::Lost { reason } => warn!(target: log_target::LEASE, resource, held_ms, %reason, "lost"),
+        Event::Lost { reason } => {
+            warn!(target: log_target::LEASE, resource, held_ms, %reason, "lost")
+        }
         Event::Released(ReleaseOutcome::Released) => {
             debug!(target: log_target::LEASE, resource, held_ms, "released");
         }

@@ -64,8 +64,14 @@ impl Asked {
 
 impl Refusals {
     pub(crate) fn new(nodes: &[Node]) -> Self {
-        let nodes = nodes.iter().map(|node| (node.clone(), Mutex::default())).collect();
-        Self { nodes, count: AtomicUsize::new(0) }
+        let nodes = nodes
+            .iter()
+            .map(|node| (node.clone(), Mutex::default()))
+            .collect();
+        Self {
+            nodes,
+            count: AtomicUsize::new(0),
+        }
     }
 
     /// Whether this reply can begin or end a refusal.
@@ -86,20 +92,32 @@ impl Refusals {
         if let Some(cause) = refusal(asked, reply) {
             return self.begin(now, node, key, asked, cause);
         }
-        self.end_if(now, node, key, |Refusal { cause, is_of_release, .. }| match (asked, reply) {
-            (Asked::Trial, Ok(Reply::Int(done))) => *done == 1 || cause.kind() != CauseKind::NotReplicated,
-            // A delete that finds no key of ours does not run `DEL`.
-            _ if *is_of_release => matches!((asked, reply), (Asked::Delete, Ok(Reply::Int(1)))),
-            (Asked::Set | Asked::Other(Role::Acquire), Ok(Reply::Ok | Reply::Text(_) | Reply::Int(1..))) => {
-                true
-            }
-            // A server checks its state before it runs a `SET`. A script may find the key taken before its first write.
-            (Asked::Set, Ok(Reply::Nil)) => cause.kind() != CauseKind::NotReplicated,
-            (Asked::Other(Role::Extend), Ok(Reply::Int(1))) => {
-                cause.kind() == CauseKind::NotReplicated || has_code(cause, &NO_WRITES)
-            }
-            _ => false,
-        });
+        self.end_if(
+            now,
+            node,
+            key,
+            |Refusal {
+                 cause,
+                 is_of_release,
+                 ..
+             }| match (asked, reply) {
+                (Asked::Trial, Ok(Reply::Int(done))) => {
+                    *done == 1 || cause.kind() != CauseKind::NotReplicated
+                }
+                // A delete that finds no key of ours does not run `DEL`.
+                _ if *is_of_release => matches!((asked, reply), (Asked::Delete, Ok(Reply::Int(1)))),
+                (
+                    Asked::Set | Asked::Other(Role::Acquire),
+                    Ok(Reply::Ok | Reply::Text(_) | Reply::Int(1..)),
+                ) => true,
+                // A server checks its state before it runs a `SET`. A script may find the key taken before its first write.
+                (Asked::Set, Ok(Reply::Nil)) => cause.kind() != CauseKind::NotReplicated,
+                (Asked::Other(Role::Extend), Ok(Reply::Int(1))) => {
+                    cause.kind() == CauseKind::NotReplicated || has_code(cause, &NO_WRITES)
+                }
+                _ => false,
+            },
+        );
     }
 
     /// Takes the reply to a trial that was sent because `key` had been refused. Any other error ends that refusal: the user
@@ -124,7 +142,12 @@ impl Refusals {
         let mut open = Vec::new();
         if self.count.load(Ordering::Relaxed) > 0 {
             for (index, (_, refusals)) in self.nodes.iter().enumerate() {
-                open.extend(lock(refusals).open.iter().map(|refusal| (index, Arc::clone(&refusal.key))));
+                open.extend(
+                    lock(refusals)
+                        .open
+                        .iter()
+                        .map(|refusal| (index, Arc::clone(&refusal.key))),
+                );
             }
         }
         open
@@ -134,28 +157,39 @@ impl Refusals {
     pub(crate) fn state(&self, now: Instant, node: usize) -> Option<NodeState> {
         let (node, refusals) = self.nodes.get(node)?;
         let refusals = lock(refusals);
-        let Refusal { key, since, cause, .. } = refusals.open.first()?;
-        let cause =
-            node.shard_of(key).map_or_else(|| cause.clone(), |it| cause.clone().at(Party::Shard, &it));
-        Some(NodeState::Down { duration: now.saturating_since(*since), cause })
+        let Refusal {
+            key, since, cause, ..
+        } = refusals.open.first()?;
+        let cause = node
+            .shard_of(key)
+            .map_or_else(|| cause.clone(), |it| cause.clone().at(Party::Shard, &it));
+        Some(NodeState::Down {
+            duration: now.saturating_since(*since),
+            cause,
+        })
     }
 
     fn begin(&self, now: Instant, node: usize, key: &Arc<str>, asked: Asked, cause: Cause) {
         let is_of_release = matches!(asked, Asked::Delete | Asked::Trial) && is_forbidden(&cause);
-        let Some((node, refusals)) = self.nodes.get(node) else { return };
+        let Some((node, refusals)) = self.nodes.get(node) else {
+            return;
+        };
         let (shard, mut refusals) = (node.shard_of(key), lock(refusals));
         let NodeRefusals { open, logged_at } = &mut *refusals;
-        let at = open.iter().position(|it| node.shard_of(&it.key) == shard).unwrap_or_else(|| {
-            self.count.fetch_add(1, Ordering::Relaxed);
-            open.push(Refusal {
-                key: Arc::clone(key),
-                since: now,
-                cause: cause.clone(),
-                is_of_release,
-                is_logged: false,
+        let at = open
+            .iter()
+            .position(|it| node.shard_of(&it.key) == shard)
+            .unwrap_or_else(|| {
+                self.count.fetch_add(1, Ordering::Relaxed);
+                open.push(Refusal {
+                    key: Arc::clone(key),
+                    since: now,
+                    cause: cause.clone(),
+                    is_of_release,
+                    is_logged: false,
+                });
+                open.len() - 1
             });
-            open.len() - 1
-        });
         let refusal = &mut open[at];
         // The cleanup of a refused acquire must not replace the cause of that acquire.
         if asked != Asked::Delete || !is_of_release {
@@ -174,14 +208,22 @@ impl Refusals {
     }
 
     fn end_if(&self, now: Instant, node: usize, key: &str, ends: impl Fn(&Refusal) -> bool) {
-        let Some((node, refusals)) = self.nodes.get(node) else { return };
+        let Some((node, refusals)) = self.nodes.get(node) else {
+            return;
+        };
         let is_over = |it: &mut Refusal| ends(it) && node.shard_of(&it.key) == node.shard_of(key);
         let ended: Vec<_> = lock(refusals).open.extract_if(.., is_over).collect();
-        for Refusal { since, is_logged, .. } in ended {
+        for Refusal {
+            since, is_logged, ..
+        } in ended
+        {
             self.count.fetch_sub(1, Ordering::Relaxed);
             if is_logged {
-                let name = node.shard_of(key).unwrap_or_else(|| Arc::clone(node.name()));
-                let down_ms = u64::try_from(now.saturating_since(since).as_millis()).unwrap_or(u64::MAX);
+                let name = node
+                    .shard_of(key)
+                    .unwrap_or_else(|| Arc::clone(node.name()));
+                let down_ms =
+                    u64::try_from(now.saturating_since(since).as_millis()).unwrap_or(u64::MAX);
                 warn!(target: log_target::REFUSALS, node = %name, down_ms, "node is granting leases again");
             }
         }
@@ -213,9 +255,13 @@ fn is_forbidden(cause: &Cause) -> bool {
 
 /// Whether a server has replied with one of these codes. Before version 7, Redis wraps the error of a command in a script.
 fn has_code(cause: &Cause, codes: &[&str]) -> bool {
-    let wrapped = cause.detail().and_then(|detail| detail.strip_prefix("ERR Error running script"));
+    let wrapped = cause
+        .detail()
+        .and_then(|detail| detail.strip_prefix("ERR Error running script"));
     let wrapped = wrapped.and_then(|text| text.split_once(": -")?.1.split(' ').next());
-    wrapped.or_else(|| cause.code()).is_some_and(|code| codes.contains(&code))
+    wrapped
+        .or_else(|| cause.code())
+        .is_some_and(|code| codes.contains(&code))
 }
 
 /// The errors of a server that refuses all writes.
@@ -234,26 +280,68 @@ mod tests {
     fn errors_about_the_server_are_told_from_those_about_a_key() {
         let script = "Error running script (call to f_1): @user_script:6: @user_script: 6:";
         for (code, message, is_refusal) in [
-            ("OOM", "command not allowed when used memory > 'maxmemory'.", true),
-            ("ERR", &format!("{script} -OOM command not allowed when used memory > 'maxmemory'."), true),
-            ("ERR", &format!("{script} -READONLY You can't write against a read only replica."), true),
-            ("NOPERM", "User locker has no permissions to run the 'set' command", true),
-            ("ERR", "The user executing the script can't run this command or subcommand", true),
+            (
+                "OOM",
+                "command not allowed when used memory > 'maxmemory'.",
+                true,
+            ),
+            (
+                "ERR",
+                &format!("{script} -OOM command not allowed when used memory > 'maxmemory'."),
+                true,
+            ),
+            (
+                "ERR",
+                &format!("{script} -READONLY You can't write against a read only replica."),
+                true,
+            ),
+            (
+                "NOPERM",
+                "User locker has no permissions to run the 'set' command",
+                true,
+            ),
+            (
+                "ERR",
+                "The user executing the script can't run this command or subcommand",
+                true,
+            ),
             ("NOPERM", "No permissions to access a key", false),
-            ("WRONGTYPE", "Operation against a key holding the wrong kind of value", false),
-            ("TRYAGAIN", "Multiple keys request during rehashing of slot", false),
+            (
+                "WRONGTYPE",
+                "Operation against a key holding the wrong kind of value",
+                false,
+            ),
+            (
+                "TRYAGAIN",
+                "Multiple keys request during rehashing of slot",
+                false,
+            ),
             ("ERR", "the fencing counter is negative", false),
         ] {
             let reply = Ok(Reply::Error(ServerError::new(code, message)));
-            assert_eq!(refusal(Asked::Set, &reply).is_some(), is_refusal, "{code} {message}");
+            assert_eq!(
+                refusal(Asked::Set, &reply).is_some(),
+                is_refusal,
+                "{code} {message}"
+            );
         }
     }
 
     #[test]
     fn forbidden_command_counts_only_if_each_lease_needs_it() {
-        let reply =
-            Ok(Reply::Error(ServerError::new("NOPERM", "no permissions to run the 'evalsha' command")));
-        let asked = [Asked::Delete, Asked::Trial, Asked::Other(Role::Acquire), Asked::Other(Role::Release)];
-        assert_eq!(asked.map(|asked| refusal(asked, &reply).is_some()), [true, true, false, false]);
+        let reply = Ok(Reply::Error(ServerError::new(
+            "NOPERM",
+            "no permissions to run the 'evalsha' command",
+        )));
+        let asked = [
+            Asked::Delete,
+            Asked::Trial,
+            Asked::Other(Role::Acquire),
+            Asked::Other(Role::Release),
+        ];
+        assert_eq!(
+            asked.map(|asked| refusal(asked, &reply).is_some()),
+            [true, true, false, false]
+        );
     }
 }

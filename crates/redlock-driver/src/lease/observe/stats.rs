@@ -104,7 +104,10 @@ pub(crate) struct Counters {
 /// A script of a queue. Not part of the API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "`redlock-claims` describes the scripts")]
-#[expect(clippy::exhaustive_enums, reason = "hidden, and only for our own crates")]
+#[expect(
+    clippy::exhaustive_enums,
+    reason = "hidden, and only for our own crates"
+)]
 pub enum QueueScript {
     Add,
     Update,
@@ -159,7 +162,11 @@ impl QueueCounters {
 impl Counters {
     /// Makes the counters for the claims of a queue on this manager.
     pub(crate) fn for_claims(&self) -> Self {
-        Self { queues: Arc::clone(&self.queues), is_of_claims: true, ..Self::default() }
+        Self {
+            queues: Arc::clone(&self.queues),
+            is_of_claims: true,
+            ..Self::default()
+        }
     }
 
     /// Counts an event of a lease, before its stopwatch gets the event.
@@ -171,7 +178,9 @@ impl Counters {
             }
             // A call that finds the nodes unreachable may be repeated during a failover. So `count_failed_call` counts
             // it, when it ends.
-            Event::AcquireFailed(failure) if stopwatch.is_counted && failure.is_unreachable() => return,
+            Event::AcquireFailed(failure) if stopwatch.is_counted && failure.is_unreachable() => {
+                return;
+            }
             Event::AcquireFailed(_) => &self.not_acquired,
             Event::AttemptFailed { .. } => &self.attempts_failed,
             Event::Extended { .. } => &self.extended,
@@ -184,7 +193,9 @@ impl Counters {
                 &self.queues.errors
             }
             Event::RenewFailed { .. } => &self.renewals_failed,
-            Event::Lost { reason: LossReason::Closed } => &self.given_up,
+            Event::Lost {
+                reason: LossReason::Closed,
+            } => &self.given_up,
             // A claim that was lost may be released later. Its stopwatch has stopped by then.
             Event::Lost { .. } | Event::Released(ReleaseOutcome::AlreadyExpired)
                 if self.is_of_claims && stopwatch.is_running() =>
@@ -207,7 +218,8 @@ impl Counters {
                 self.taken.fetch_add(1, Ordering::Relaxed);
             }
             Error::NotAcquired(failure) if failure.is_unreachable() => {
-                self.not_acquired.fetch_add(is_whole_call.into(), Ordering::Relaxed);
+                self.not_acquired
+                    .fetch_add(is_whole_call.into(), Ordering::Relaxed);
                 self.unreachable.fetch_add(1, Ordering::Relaxed);
             }
             _ => {}
@@ -215,7 +227,8 @@ impl Counters {
     }
 
     pub(crate) fn count_unreleased(&self, leases: usize) {
-        self.not_released.fetch_add(leases as u64, Ordering::Relaxed);
+        self.not_released
+            .fetch_add(leases as u64, Ordering::Relaxed);
     }
 
     pub(crate) fn count_hand_over(&self) {
@@ -230,7 +243,10 @@ impl Counters {
                 counter.fetch_add(count, Ordering::Relaxed);
             }
         };
-        add(&self.stale_replies, machine.stale_replies + machine.unknown_replies);
+        add(
+            &self.stale_replies,
+            machine.stale_replies + machine.unknown_replies,
+        );
         add(&self.clock_regressions, machine.clock_regressions);
         add(&self.forgotten_cleanups, machine.forgotten_cleanups);
         add(&self.fencing_disagreements, machine.fencing_disagreements);

@@ -35,7 +35,9 @@ impl Backend for Arc<dyn SendAsScript> {
 
     /// Refuses the request, because a claim has no key that could be read.
     fn send_and_wait(self: Arc<Self>, _: &Request) -> ReplyFuture {
-        Box::pin(ready(Err(Fault::NotExecuted(Cause::new(CauseKind::Rejected)))))
+        Box::pin(ready(Err(Fault::NotExecuted(Cause::new(
+            CauseKind::Rejected,
+        )))))
     }
 
     fn cancel(&self, request: RequestId) {

@@ -39,7 +39,11 @@ pub(super) struct Expected {
 
 impl Observer {
     pub(super) fn new(name: Arc<str>) -> Arc<Self> {
-        Arc::new(Self { name, tracker: HealthTracker::default(), requests: Mutex::default() })
+        Arc::new(Self {
+            name,
+            tracker: HealthTracker::default(),
+            requests: Mutex::default(),
+        })
     }
 
     /// Notes a request, whose reply is due at its deadline, but not before `reply_timeout` is over. Returns `None` if that has passed.
@@ -67,7 +71,8 @@ impl Observer {
     /// Reports the node as down if the reply to its oldest request is overdue.
     pub(super) fn handle_timeout(&self, now: Instant) {
         self.update(|due| {
-            let overdue = iter::from_fn(|| Some(due.first_entry().filter(|it| now >= *it.get())?.remove()));
+            let overdue =
+                iter::from_fn(|| Some(due.first_entry().filter(|it| now >= *it.get())?.remove()));
             self.on_silence(overdue.min()?)
         });
     }
@@ -90,7 +95,9 @@ impl Observer {
 
 impl Expected {
     pub(super) fn on_result(mut self, result: &Result<Reply, Fault>) {
-        let Some(number) = self.number.take() else { return };
+        let Some(number) = self.number.take() else {
+            return;
+        };
         let (now, observer) = (self.runtime.now(), &self.observer);
         observer.update(|all| {
             let due = all.remove(&number)?;
@@ -99,7 +106,9 @@ impl Expected {
                 Ok(reply) => observer.tracker.on_reply(now, reply),
                 Err(cause) => match cause.kind() {
                     // These requests were not sent.
-                    CauseKind::Overloaded | CauseKind::Closed | CauseKind::Quarantined => return None,
+                    CauseKind::Overloaded | CauseKind::Closed | CauseKind::Quarantined => {
+                        return None;
+                    }
                     CauseKind::Timeout if self.is_short => return None,
                     CauseKind::NoScripts | CauseKind::NotCounted | CauseKind::NotReplicated => {
                         observer.tracker.on_connected(now)
@@ -119,6 +128,9 @@ impl Drop for Expected {
     fn drop(&mut self) {
         let Some(number) = self.number else { return };
         let now = self.runtime.now();
-        self.observer.update(|all| self.observer.on_silence(all.remove(&number).filter(|due| now >= *due)?));
+        self.observer.update(|all| {
+            self.observer
+                .on_silence(all.remove(&number).filter(|due| now >= *due)?)
+        });
     }
 }

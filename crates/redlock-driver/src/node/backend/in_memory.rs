@@ -26,8 +26,17 @@ pub(super) type LastRestart = Mutex<Option<(Quarantine, Option<u64>)>>;
 
 impl<R: Runtime> InMemory<R> {
     pub(in crate::node) fn new(runtime: R, server: MemoryServer, options: &BackendOptions) -> Self {
-        let (restart_guard, last_restart) = (options.restart_guard, Arc::clone(&options.health.last_restart));
-        Self { runtime, server, restart_guard, last_restart, tasks: RequestTasks::new(Order::Calls, options) }
+        let (restart_guard, last_restart) = (
+            options.restart_guard,
+            Arc::clone(&options.health.last_restart),
+        );
+        Self {
+            runtime,
+            server,
+            restart_guard,
+            last_restart,
+            tasks: RequestTasks::new(Order::Calls, options),
+        }
     }
 
     fn start(&self, request: &Request) -> ReplyFuture {
@@ -39,10 +48,15 @@ impl<R: Runtime> InMemory<R> {
 
     /// Fails if the restart guard does not allow the request yet.
     fn check_guard(&self, request: &Request) -> Result<(), Fault> {
-        let Some(guard) = self.restart_guard else { return Ok(()) };
-        let (run, uptime) = self.server.with(|node, now| (node.restarts(), node.uptime(now)));
+        let Some(guard) = self.restart_guard else {
+            return Ok(());
+        };
+        let (run, uptime) = self
+            .server
+            .with(|node, now| (node.restarts(), node.uptime(now)));
         let (now, mut last_restart) = (self.runtime.now(), lock(&self.last_restart));
-        let (quarantine, last_run) = last_restart.get_or_insert_with(|| (Quarantine::new(guard), None));
+        let (quarantine, last_run) =
+            last_restart.get_or_insert_with(|| (Quarantine::new(guard), None));
         if last_run.replace(run) != Some(run) {
             quarantine.observe(now, &run.to_string(), uptime);
         }
@@ -50,7 +64,9 @@ impl<R: Runtime> InMemory<R> {
     }
 
     fn quarantine(&self) -> Option<Quarantine> {
-        lock(&self.last_restart).as_ref().map(|(quarantine, _)| quarantine.clone())
+        lock(&self.last_restart)
+            .as_ref()
+            .map(|(quarantine, _)| quarantine.clone())
     }
 }
 
@@ -62,11 +78,13 @@ impl<R: Runtime> Backend for InMemory<R> {
         sink: Arc<dyn ReplySink>,
         options: SendOptions,
     ) -> Result<RequestId, Box<Request>> {
-        self.tasks.send(now, request, sink, options, &|request| self.start(request))
+        self.tasks
+            .send(now, request, sink, options, &|request| self.start(request))
     }
 
     fn send_and_wait(self: Arc<Self>, request: &Request) -> ReplyFuture {
-        self.tasks.send_and_wait(request, &|request| self.start(request))
+        self.tasks
+            .send_and_wait(request, &|request| self.start(request))
     }
 
     fn cancel(&self, request: RequestId) {

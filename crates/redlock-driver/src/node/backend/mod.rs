@@ -49,7 +49,10 @@ pub(super) trait Backend: Send + Sync {
         options: SendOptions,
     ) -> Result<RequestId, Box<Request>>;
 
-    fn send_and_wait(self: Arc<Self>, request: &Request) -> BoxFuture<'static, Result<Reply, Fault>>;
+    fn send_and_wait(
+        self: Arc<Self>,
+        request: &Request,
+    ) -> BoxFuture<'static, Result<Reply, Fault>>;
 
     fn cancel(&self, request: RequestId);
 
@@ -120,6 +123,9 @@ pub(super) struct SharedHealth {
 impl SharedHealth {
     /// Makes the state of an unused node, whose changes are logged with this name.
     pub(super) fn new(name: &Arc<str>) -> Self {
-        Self { observer: Some(Observer::new(Arc::clone(name))), ..Self::default() }
+        Self {
+            observer: Some(Observer::new(Arc::clone(name))),
+            ..Self::default()
+        }
     }
 }

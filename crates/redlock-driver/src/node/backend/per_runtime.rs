@@ -13,8 +13,12 @@ use redlock_core::{Cause, Fault, Instant, Reply};
 
 use super::{Backend, BackendOptions, Primaries};
 use crate::redis::socket::AnyConnection;
-use crate::redis::{ClusterConnection, Connect, Endpoint, ManagedConnection, ManagedOptions, reply_to};
-use crate::request::{KeyWatch, NodeState, OpenReleases, ReplySink, Request, RequestId, SendOptions};
+use crate::redis::{
+    ClusterConnection, Connect, Endpoint, ManagedConnection, ManagedOptions, reply_to,
+};
+use crate::request::{
+    KeyWatch, NodeState, OpenReleases, ReplySink, Request, RequestId, SendOptions,
+};
 use crate::runtime::{Runtime, lock};
 
 /// A node whose connections the driver opens with `C`, once for each runtime that uses it at the same time.
@@ -62,12 +66,24 @@ macro_rules! either {
 
 impl<C: Connect> Managed<C> {
     fn new(connector: C, endpoint: Endpoint, name: Arc<str>, options: &BackendOptions) -> Self {
-        let BackendOptions { restart_guard, replicas, ref health, .. } = *options;
-        let options = ManagedOptions { restart_guard, replicas, health: Arc::clone(&health.server) };
+        let BackendOptions {
+            restart_guard,
+            replicas,
+            ref health,
+            ..
+        } = *options;
+        let options = ManagedOptions {
+            restart_guard,
+            replicas,
+            health: Arc::clone(&health.server),
+        };
         match endpoint {
-            Endpoint::Cluster(members, _) => {
-                Self::Cluster(ClusterConnection::new(connector, members, options, Arc::clone(&health.shards)))
-            }
+            Endpoint::Cluster(members, _) => Self::Cluster(ClusterConnection::new(
+                connector,
+                members,
+                options,
+                Arc::clone(&health.shards),
+            )),
             endpoint => Self::Primary(ManagedConnection::new(connector, endpoint, name, options)),
         }
     }
@@ -86,17 +102,28 @@ impl<R: Runtime, C: Connect> PerRuntime<R, C> {
         name: Arc<str>,
     ) -> impl Fn(&BackendOptions) -> Self {
         let connect = move |options: &BackendOptions| {
-            Managed::new(connector.clone(), endpoint.clone(), Arc::clone(&name), options)
+            Managed::new(
+                connector.clone(),
+                endpoint.clone(),
+                Arc::clone(&name),
+                options,
+            )
         };
         move |options| {
             let (first, connect, options) = (connect(options), connect.clone(), options.clone());
-            let instances = vec![Instance { here: None, connection: first.clone() }];
+            let instances = vec![Instance {
+                here: None,
+                connection: first.clone(),
+            }];
             Self {
                 runtime: runtime.clone(),
                 new_connection: Box::new(move || connect(&options)),
                 first,
                 first_runtime: OnceLock::new(),
-                state: Mutex::new(Instances { instances, is_closed: false }),
+                state: Mutex::new(Instances {
+                    instances,
+                    is_closed: false,
+                }),
             }
         }
     }
@@ -107,7 +134,11 @@ impl<R: Runtime, C: Connect> PerRuntime<R, C> {
     fn instance(&self) -> (usize, Managed<C>) {
         let (here, mut state) = (self.runtime.here(), lock(&self.state));
         let index = match here {
-            Some(here) => match state.instances.iter().position(|it| is_same(it.here.as_ref(), &here)) {
+            Some(here) => match state
+                .instances
+                .iter()
+                .position(|it| is_same(it.here.as_ref(), &here))
+            {
                 Some(index) => index,
                 None => {
                     let here: RuntimeId = Arc::new(here);
@@ -118,26 +149,40 @@ impl<R: Runtime, C: Connect> PerRuntime<R, C> {
                     index
                 }
             },
-            None => state.instances.iter().position(|it| it.connection.has_task()).unwrap_or(0),
+            None => state
+                .instances
+                .iter()
+                .position(|it| it.connection.has_task())
+                .unwrap_or(0),
         };
         (index, state.instances[index].connection.clone())
     }
 
     fn all(&self) -> Vec<Managed<C>> {
-        lock(&self.state).instances.iter().map(|it| it.connection.clone()).collect()
+        lock(&self.state)
+            .instances
+            .iter()
+            .map(|it| it.connection.clone())
+            .collect()
     }
 }
 
 impl<C: Connect> Instances<C> {
     /// Gives an instance to the runtime that is running here, and returns its index.
     fn assign(&mut self, here: RuntimeId, new_connection: impl Fn() -> Managed<C>) -> usize {
-        let unused = self.instances.iter().position(|instance| !instance.connection.has_task());
+        let unused = self
+            .instances
+            .iter()
+            .position(|instance| !instance.connection.has_task());
         let index = unused.unwrap_or(self.instances.len());
         if unused.is_none() {
             if self.is_closed || index >= MOST_RUNTIMES {
                 return 0;
             }
-            self.instances.push(Instance { here: None, connection: new_connection() });
+            self.instances.push(Instance {
+                here: None,
+                connection: new_connection(),
+            });
         }
         // Under the lock, so that another runtime does not find the same instance without a task.
         either!(self.instances[index].connection, it => it.start());
@@ -159,8 +204,15 @@ impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {
         sink: Arc<dyn ReplySink>,
         options: SendOptions,
     ) -> Result<RequestId, Box<Request>> {
-        let (id, index) = if self.runtime.here().is_some_and(|it| is_same(self.first_runtime.get(), &it)) {
-            (either!(self.first, it => it.send(now, request, sink, options))?, 0)
+        let (id, index) = if self
+            .runtime
+            .here()
+            .is_some_and(|it| is_same(self.first_runtime.get(), &it))
+        {
+            (
+                either!(self.first, it => it.send(now, request, sink, options))?,
+                0,
+            )
         } else if request.is_script()
             && self.runtime.here().is_none()
             && lock(&self.state).instances.len() > 1
@@ -169,15 +221,22 @@ impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {
             return Err(request.into());
         } else {
             let (index, connection) = self.instance();
-            (either!(connection, it => it.send(now, request, sink, options))?, index)
+            (
+                either!(connection, it => it.send(now, request, sink, options))?,
+                index,
+            )
         };
         Ok(RequestId(id.0 * MOST_RUNTIMES as u64 + index as u64))
     }
 
-    fn send_and_wait(self: Arc<Self>, request: &Request) -> BoxFuture<'static, Result<Reply, Fault>> {
+    fn send_and_wait(
+        self: Arc<Self>,
+        request: &Request,
+    ) -> BoxFuture<'static, Result<Reply, Fault>> {
         let request = request.clone();
         Box::pin(async move {
-            let send = |request, sink, options| self.send(self.runtime.now(), request, sink, options);
+            let send =
+                |request, sink, options| self.send(self.runtime.now(), request, sink, options);
             reply_to(request, send, |id| self.cancel(id)).await
         })
     }
@@ -195,26 +254,39 @@ impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {
     }
 
     fn cancel(&self, RequestId(id): RequestId) {
-        let (id, index) = (RequestId(id / MOST_RUNTIMES as u64), (id % MOST_RUNTIMES as u64) as usize);
-        let connection = lock(&self.state).instances.get(index).map(|it| it.connection.clone());
+        let (id, index) = (
+            RequestId(id / MOST_RUNTIMES as u64),
+            (id % MOST_RUNTIMES as u64) as usize,
+        );
+        let connection = lock(&self.state)
+            .instances
+            .get(index)
+            .map(|it| it.connection.clone());
         connection.inspect(|connection| either!(connection, it => it.cancel(id)));
     }
 
     fn settled(&self) -> BoxFuture<'static, ()> {
         join_all(
-            self.all().iter().map(|connection| either!(connection, it => Arc::clone(it).settled().boxed())),
+            self.all()
+                .iter()
+                .map(|connection| either!(connection, it => Arc::clone(it).settled().boxed())),
         )
         .map(drop)
         .boxed()
     }
 
     fn open_releases(&self) -> OpenReleases {
-        self.all().iter().map(|connection| either!(connection, it => it.open_releases())).collect()
+        self.all()
+            .iter()
+            .map(|connection| either!(connection, it => it.open_releases()))
+            .collect()
     }
 
     fn close(&self) {
         lock(&self.state).is_closed = true;
-        self.all().iter().for_each(|connection| either!(connection, it => it.close()));
+        self.all()
+            .iter()
+            .for_each(|connection| either!(connection, it => it.close()));
     }
 
     fn watch(&self, key: &Arc<str>) -> Option<Box<dyn KeyWatch>> {
@@ -229,11 +301,18 @@ impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {
     }
 
     fn primaries(&self) -> Option<BoxFuture<'static, Result<Primaries, Cause>>> {
-        let Managed::Cluster(cluster) = self.first.clone() else { return None };
+        let Managed::Cluster(cluster) = self.first.clone() else {
+            return None;
+        };
         Some(Box::pin(async move {
             let names = cluster.primaries().await?.into_iter();
             Ok(names
-                .map(|name| (Arc::clone(&name), Arc::clone(&cluster).connect(Some(name)).boxed()))
+                .map(|name| {
+                    (
+                        Arc::clone(&name),
+                        Arc::clone(&cluster).connect(Some(name)).boxed(),
+                    )
+                })
                 .collect())
         }))
     }

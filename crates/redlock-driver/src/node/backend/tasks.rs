@@ -43,7 +43,12 @@ struct Tasks {
 impl RequestTasks {
     pub(super) fn new(order: Order, options: &BackendOptions) -> Self {
         let (runtime, observer) = (options.runtime.clone(), options.health.observer.clone());
-        Self { order, runtime, tasks: Arc::default(), observer }
+        Self {
+            order,
+            runtime,
+            tasks: Arc::default(),
+            observer,
+        }
     }
 
     /// Sends a request, and lets the observer see what becomes of it. Its reply is not late before `reply_timeout`.
@@ -54,9 +59,18 @@ impl RequestTasks {
         reply_timeout: Duration,
         start: &dyn Fn(&Request) -> ReplyFuture,
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static + use<> {
-        let expected = self.observer.as_ref().zip(self.runtime.as_ref()).and_then(|(observer, runtime)| {
-            observer.expect(runtime, now.unwrap_or_else(|| runtime.now()), request.deadline, reply_timeout)
-        });
+        let expected =
+            self.observer
+                .as_ref()
+                .zip(self.runtime.as_ref())
+                .and_then(|(observer, runtime)| {
+                    observer.expect(
+                        runtime,
+                        now.unwrap_or_else(|| runtime.now()),
+                        request.deadline,
+                        reply_timeout,
+                    )
+                });
         let reply = start(request);
         async move {
             let reply = reply.await;
@@ -76,7 +90,9 @@ impl RequestTasks {
         options: SendOptions,
         start: &dyn Fn(&Request) -> ReplyFuture,
     ) -> Result<RequestId, Box<Request>> {
-        let Some(runtime) = &self.runtime else { return Err(request.into()) };
+        let Some(runtime) = &self.runtime else {
+            return Err(request.into());
+        };
         // The task is spawned first, because that shows whether there is a runtime here.
         let (sender, receiver) = oneshot::channel::<BoxFuture<'static, ()>>();
         let (abort, registration) = AbortHandle::new_pair();
@@ -95,7 +111,10 @@ impl RequestTasks {
             tasks.running.insert(number, abort);
             number
         };
-        let (id, reply) = (request.id, self.send_observed(&request, Some(now), options.reply_timeout, start));
+        let (id, reply) = (
+            request.id,
+            self.send_observed(&request, Some(now), options.reply_timeout, start),
+        );
         let (tasks, clock) = (Arc::clone(&self.tasks), runtime.clone());
         let mut call: BoxFuture<'static, ()> = Box::pin(async move {
             let reply = reply.await;
@@ -104,7 +123,10 @@ impl RequestTasks {
             }
         });
         if self.order == Order::FirstPolls
-            && call.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready()
+            && call
+                .as_mut()
+                .poll(&mut Context::from_waker(Waker::noop()))
+                .is_ready()
         {
             return Ok(RequestId(number));
         }
@@ -119,12 +141,18 @@ impl RequestTasks {
         request: &Request,
         start: &dyn Fn(&Request) -> ReplyFuture,
     ) -> ReplyFuture {
-        let reply_timeout = request.details.as_ref().map(|details| details.options.reply_timeout);
+        let reply_timeout = request
+            .details
+            .as_ref()
+            .map(|details| details.options.reply_timeout);
         Box::pin(self.send_observed(request, None, reply_timeout.unwrap_or_default(), start))
     }
 
     pub(super) fn state(&self, now: Instant, quarantine: Option<Quarantine>) -> NodeState {
-        let state = self.observer.as_ref().map(|observer| observer.state(now, quarantine));
+        let state = self
+            .observer
+            .as_ref()
+            .map(|observer| observer.state(now, quarantine));
         state.unwrap_or(NodeState::Unused)
     }
 

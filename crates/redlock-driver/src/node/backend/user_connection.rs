@@ -21,7 +21,10 @@ pub(in crate::node) struct UserConnection<C> {
 impl<C: Connection> UserConnection<C> {
     pub(in crate::node) fn new(connection: C, options: &BackendOptions) -> Self {
         let node = UnmanagedConnection::new(connection, options.runtime.clone());
-        Self { node, tasks: RequestTasks::new(Order::FirstPolls, options) }
+        Self {
+            node,
+            tasks: RequestTasks::new(Order::FirstPolls, options),
+        }
     }
 
     fn start(&self, request: &Request) -> ReplyFuture {
@@ -37,11 +40,13 @@ impl<C: Connection> Backend for UserConnection<C> {
         sink: Arc<dyn ReplySink>,
         options: SendOptions,
     ) -> Result<RequestId, Box<Request>> {
-        self.tasks.send(now, request, sink, options, &|request| self.start(request))
+        self.tasks
+            .send(now, request, sink, options, &|request| self.start(request))
     }
 
     fn send_and_wait(self: Arc<Self>, request: &Request) -> ReplyFuture {
-        self.tasks.send_and_wait(request, &|request| self.start(request))
+        self.tasks
+            .send_and_wait(request, &|request| self.start(request))
     }
 
     fn cancel(&self, request: RequestId) {
@@ -57,7 +62,9 @@ impl<C: Connection> Backend for UserConnection<C> {
     }
 
     fn open(&self, _: &str) -> Option<BoxFuture<'static, Result<AnyConnection, Cause>>> {
-        Some(Box::pin(ready(Ok(AnyConnection::new(self.node.connection.clone())))))
+        Some(Box::pin(ready(Ok(AnyConnection::new(
+            self.node.connection.clone(),
+        )))))
     }
 
     fn settled(&self) -> BoxFuture<'static, ()> {

@@ -23,7 +23,10 @@ pub(in crate::node) struct UserTransport<T> {
 
 impl<T: Transport> UserTransport<T> {
     pub(in crate::node) fn new(transport: Arc<T>, options: &BackendOptions) -> Self {
-        Self { transport, tasks: RequestTasks::new(Order::FirstPolls, options) }
+        Self {
+            transport,
+            tasks: RequestTasks::new(Order::FirstPolls, options),
+        }
     }
 
     /// Calls the method of the transport that is meant for this request.
@@ -33,12 +36,17 @@ impl<T: Transport> UserTransport<T> {
         }
         let (command, extras) = request.to_command();
         if let Some(holder) = request.holder() {
-            return Box::pin(self.transport.send_labelled(&command, &extras, request.delayed(), holder));
+            return Box::pin(self.transport.send_labelled(
+                &command,
+                &extras,
+                request.delayed(),
+                holder,
+            ));
         }
-        match request
-            .delayed()
-            .and_then(|release| self.transport.send_delayed_release(&command, &extras, release))
-        {
+        match request.delayed().and_then(|release| {
+            self.transport
+                .send_delayed_release(&command, &extras, release)
+        }) {
             Some(reply) => Box::pin(reply),
             None if extras == CommandExtras::default() => Box::pin(self.transport.send(&command)),
             None => Box::pin(self.transport.send_with_extras(&command, &extras)),
@@ -54,11 +62,13 @@ impl<T: Transport> Backend for UserTransport<T> {
         sink: Arc<dyn ReplySink>,
         options: SendOptions,
     ) -> Result<RequestId, Box<Request>> {
-        self.tasks.send(now, request, sink, options, &|request| self.start(request))
+        self.tasks
+            .send(now, request, sink, options, &|request| self.start(request))
     }
 
     fn send_and_wait(self: Arc<Self>, request: &Request) -> ReplyFuture {
-        self.tasks.send_and_wait(request, &|request| self.start(request))
+        self.tasks
+            .send_and_wait(request, &|request| self.start(request))
     }
 
     fn cancel(&self, request: RequestId) {
@@ -99,11 +109,13 @@ struct StreamWatch(BoxStream<'static, Option<Vec<u8>>>);
 
 impl KeyWatch for StreamWatch {
     fn poll_state(&mut self, cx: &mut Context<'_>) -> Poll<KeyState> {
-        Pin::new(&mut self.0).poll_next(cx).map(|value| match value {
-            Some(Some(value)) => KeyState::Held(ValueDigest::of(&value)),
-            Some(None) => KeyState::Free,
-            None => KeyState::Ended,
-        })
+        Pin::new(&mut self.0)
+            .poll_next(cx)
+            .map(|value| match value {
+                Some(Some(value)) => KeyState::Held(ValueDigest::of(&value)),
+                Some(None) => KeyState::Free,
+                None => KeyState::Ended,
+            })
     }
 }
 
@@ -114,7 +126,9 @@ mod tests {
     use std::time::Duration;
 
     use futures_util::stream::{Stream, unfold};
-    use redlock_core::{CauseKind, Command, Config, ConfigBuilder, ConfigError, Error, Fault, Reply};
+    use redlock_core::{
+        CauseKind, Command, Config, ConfigBuilder, ConfigError, Error, Fault, Reply,
+    };
 
     use super::*;
     use crate::api::manager::Manager;
@@ -136,20 +150,36 @@ mod tests {
         fn new() -> Self {
             let runtime = FakeServer::new([]);
             let server = MemoryServer::new(runtime.clone());
-            Self { server, runtime, offers_more: true, problem: None, closed: Arc::default() }
+            Self {
+                server,
+                runtime,
+                offers_more: true,
+                problem: None,
+                closed: Arc::default(),
+            }
         }
 
         fn manager(&self, config: ConfigBuilder) -> Result<Manager<FakeServer>, ConfigError> {
-            Manager::single_on(self.runtime.clone(), Node::transport("mock", self.clone()), config.build()?)
+            Manager::single_on(
+                self.runtime.clone(),
+                Node::transport("mock", self.clone()),
+                config.build()?,
+            )
         }
     }
 
     impl Transport for Mock {
-        fn send(&self, command: &Command) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
+        fn send(
+            &self,
+            command: &Command,
+        ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static {
             self.server.send(&self.runtime, &command.clone().into())
         }
 
-        fn watch(&self, key: &Arc<str>) -> Option<impl Stream<Item = Option<Vec<u8>>> + Send + 'static> {
+        fn watch(
+            &self,
+            key: &Arc<str>,
+        ) -> Option<impl Stream<Item = Option<Vec<u8>>> + Send + 'static> {
             let (server, key) = (self.server.clone(), Arc::clone(key));
             let changes = unfold(None, move |last| {
                 let (server, key) = (server.clone(), Arc::clone(&key));
@@ -175,7 +205,11 @@ mod tests {
         }
 
         fn min_ttl(&self) -> Duration {
-            if self.offers_more { Duration::from_secs(60) } else { Duration::ZERO }
+            if self.offers_more {
+                Duration::from_secs(60)
+            } else {
+                Duration::ZERO
+            }
         }
 
         fn check(&self) -> impl Future<Output = Result<(), Cause>> + Send + 'static {
@@ -195,16 +229,27 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn waiting_caller_is_woken_by_the_transport() {
         let mock = Mock::new();
-        let (holder, waiter) = (mock.manager(patient()).unwrap(), mock.manager(patient()).unwrap());
+        let (holder, waiter) = (
+            mock.manager(patient()).unwrap(),
+            mock.manager(patient()).unwrap(),
+        );
         let lease = holder.lock("r").acquire().await.unwrap();
-        let waits =
-            tokio::spawn(async move { waiter.lock("r").acquire_within(Duration::from_secs(86_400)).await });
+        let waits = tokio::spawn(async move {
+            waiter
+                .lock("r")
+                .acquire_within(Duration::from_secs(86_400))
+                .await
+        });
         tokio::time::sleep(Duration::from_secs(10)).await;
         assert!(!waits.is_finished());
         let start = tokio::time::Instant::now();
         lease.release().await.unwrap();
         drop(waits.await.unwrap().unwrap());
-        assert!(start.elapsed() < Duration::from_millis(10), "{:?}", start.elapsed());
+        assert!(
+            start.elapsed() < Duration::from_millis(10),
+            "{:?}",
+            start.elapsed()
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -213,7 +258,11 @@ mod tests {
         let manager = mock.manager(Config::builder()).unwrap();
         let mut last = None;
         let plain = manager.lock("r");
-        for lock in [plain.clone(), plain.clone().ttl(Duration::from_secs(5)), plain.fencing("counter")] {
+        for lock in [
+            plain.clone(),
+            plain.clone().ttl(Duration::from_secs(5)),
+            plain.fencing("counter"),
+        ] {
             // The counter of the mock belongs to its name, so the first two locks share one.
             let lease = lock.acquire().await.unwrap();
             let token = lease.fencing_token();
@@ -224,10 +273,16 @@ mod tests {
         assert_eq!(last.map(redlock_core::FencingToken::get), Some(2));
 
         // Numbers that follow the clock are proposed, which this transport does not support.
-        let by_clock = mock.manager(Config::builder().fencing_by_clock(true)).unwrap().lock("r");
+        let by_clock = mock
+            .manager(Config::builder().fencing_by_clock(true))
+            .unwrap()
+            .lock("r");
         assert_eq!(by_clock.acquire().await.unwrap().fencing_token(), None);
         let refused = by_clock.fencing("counter").acquire().await;
-        assert!(matches!(refused, Err(Error::FencingUnsupported(_))), "{refused:?}");
+        assert!(
+            matches!(refused, Err(Error::FencingUnsupported(_))),
+            "{refused:?}"
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -235,10 +290,22 @@ mod tests {
         let guarded = || Config::builder().restart_guard(Duration::from_secs(60));
         let mut mock = Mock::new();
         let manager = mock.manager(guarded()).unwrap();
-        manager.lock("r").acquire().await.unwrap().release().await.unwrap();
+        manager
+            .lock("r")
+            .acquire()
+            .await
+            .unwrap()
+            .release()
+            .await
+            .unwrap();
         mock.offers_more = false;
         let refused = mock.manager(guarded()).unwrap_err();
-        assert_eq!(refused, ConfigError::RestartGuardUnsupported { node: "mock".into() });
+        assert_eq!(
+            refused,
+            ConfigError::RestartGuardUnsupported {
+                node: "mock".into()
+            }
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -247,8 +314,13 @@ mod tests {
         mock.problem = Some(Cause::new(CauseKind::UnexpectedReply));
         let manager = mock.manager(Config::builder()).unwrap();
         let report = manager.verify(Duration::from_secs(5)).await.unwrap();
-        let [check, ttl] = &report.findings[..] else { panic!("{report:?}") };
-        assert!(matches!(check.kind, FindingKind::CheckFailed { .. }), "{check}");
+        let [check, ttl] = &report.findings[..] else {
+            panic!("{report:?}")
+        };
+        assert!(
+            matches!(check.kind, FindingKind::CheckFailed { .. }),
+            "{check}"
+        );
         assert!(matches!(ttl.kind, FindingKind::ShortTtl { .. }), "{ttl}");
         assert_eq!(report.worst(), Some(Severity::Warning));
 
@@ -262,7 +334,17 @@ mod tests {
         let mut mock = Mock::new();
         mock.offers_more = false;
         let manager = mock.manager(Config::builder()).unwrap();
-        assert_eq!(manager.lock("r").acquire().await.unwrap().fencing_token(), None);
-        assert_eq!(manager.verify(Duration::from_secs(5)).await.unwrap().findings, []);
+        assert_eq!(
+            manager.lock("r").acquire().await.unwrap().fencing_token(),
+            None
+        );
+        assert_eq!(
+            manager
+                .verify(Duration::from_secs(5))
+                .await
+                .unwrap()
+                .findings,
+            []
+        );
     }
 }

@@ -72,8 +72,14 @@ impl Address {
     /// Any provider of the `redis` crate will do, such as that for Entra ID. The first credentials that it yields are used.
     /// They are for sentinels too: if those need others, use [`Node::sentinel`](crate::Node::sentinel).
     #[must_use]
-    pub fn set_credentials_provider(self, provider: impl StreamingCredentialsProvider + 'static) -> Self {
-        Self { credentials: Some(Arc::new(provider)), ..self }
+    pub fn set_credentials_provider(
+        self,
+        provider: impl StreamingCredentialsProvider + 'static,
+    ) -> Self {
+        Self {
+            credentials: Some(Arc::new(provider)),
+            ..self
+        }
     }
 
     /// Uses these certificates for all servers of the address, also for sentinels: a private CA instead of those
@@ -88,7 +94,10 @@ impl Address {
     #[cfg(feature = "certificates")]
     #[must_use]
     pub fn set_certificates(self, certificates: redis::TlsCertificates) -> Self {
-        Self { certificates: Some(Arc::new(certificates)), ..self }
+        Self {
+            certificates: Some(Arc::new(certificates)),
+            ..self
+        }
     }
 
     /// Calls `provide` for the [certificates](Self::set_certificates) of each new connection. Use it for certificates
@@ -118,22 +127,38 @@ impl Address {
         F: Fn() -> T + Send + Sync + 'static,
         T: Future<Output = redis::RedisResult<redis::TlsCertificates>> + Send + 'static,
     {
-        Self { certificates_provider: Some(Arc::new(move || Box::pin(provide()))), ..self }
+        Self {
+            certificates_provider: Some(Arc::new(move || Box::pin(provide()))),
+            ..self
+        }
     }
 
     /// Returns the user and the password for the servers that have the keys. Not part of the API.
     #[doc(hidden)]
     #[must_use]
     pub fn login(&self) -> Option<redis::RedisConnectionInfo> {
-        Some(self.deployment().ok()?.primary()?.get_connection_info().redis_settings().clone())
+        Some(
+            self.deployment()
+                .ok()?
+                .primary()?
+                .get_connection_info()
+                .redis_settings()
+                .clone(),
+        )
     }
 
     /// Whether there is any password. Not part of the API.
     #[doc(hidden)]
     #[must_use]
     pub fn has_secret(&self) -> bool {
-        let has_password = |address: &Self| address.login().is_some_and(|login| login.password().is_some());
-        let Form::Url(url) = &self.form else { return has_password(self) };
+        let has_password = |address: &Self| {
+            address
+                .login()
+                .is_some_and(|login| login.password().is_some())
+        };
+        let Form::Url(url) = &self.form else {
+            return has_password(self);
+        };
         // An option may be why the URL cannot be parsed.
         let without_options = Self::from(url.split('?').next().unwrap_or_default());
         has_password(self) || has_password(&without_options) || has_password_option(url)
@@ -143,10 +168,12 @@ impl Address {
     pub(super) fn resolve(&self) -> Result<Target, ConfigError> {
         // All servers share it, so that each of them knows the last usable certificates.
         #[cfg(feature = "certificates")]
-        let certificates = self
-            .certificates_provider
-            .clone()
-            .map(|provider| Arc::new(Certificates::new(provider, self.certificates.as_deref().cloned())));
+        let certificates = self.certificates_provider.clone().map(|provider| {
+            Arc::new(Certificates::new(
+                provider,
+                self.certificates.as_deref().cloned(),
+            ))
+        });
         let server = |client, credentials: Option<&Arc<dyn StreamingCredentialsProvider>>| {
             let client = self.with_tls(client)?;
             let server = match credentials {
@@ -160,13 +187,25 @@ impl Address {
         let with_login = |client| server(client, self.credentials.as_ref());
         Ok(match self.deployment()? {
             Deployment::Server(client) => Target::Server(with_login(client)?),
-            Deployment::Sentinel { service, sentinels, primary } => {
+            Deployment::Sentinel {
+                service,
+                sentinels,
+                primary,
+            } => {
                 let sentinels = sentinels.into_iter().map(|client| server(client, None));
                 let sentinels = sentinels.collect::<Result<_, _>>()?;
-                Target::Sentinel(Sentinels::new(&service, sentinels, with_login(primary)?, true)?)
+                Target::Sentinel(Sentinels::new(
+                    &service,
+                    sentinels,
+                    with_login(primary)?,
+                    true,
+                )?)
             }
             Deployment::Cluster(seeds) => {
-                let first = seeds.first().cloned().ok_or(ConfigError::NodeCount { given: 0 })?;
+                let first = seeds
+                    .first()
+                    .cloned()
+                    .ok_or(ConfigError::NodeCount { given: 0 })?;
                 Target::Cluster(Members::new(&seeds, with_login(first)?))
             }
         })
@@ -179,8 +218,12 @@ impl Address {
             Target::Sentinel(sentinels) => sentinels.name(),
             Target::Cluster(members) => members.name(),
         };
-        let reason = "Node::sentinel takes addresses of single servers: pass this URL to the manager itself";
-        Err(ConfigError::InvalidNode { node: (*node).into(), reason: reason.into() })
+        let reason =
+            "Node::sentinel takes addresses of single servers: pass this URL to the manager itself";
+        Err(ConfigError::InvalidNode {
+            node: (*node).into(),
+            reason: reason.into(),
+        })
     }
 
     fn deployment(&self) -> Result<Deployment, ConfigError> {
@@ -197,7 +240,13 @@ impl Address {
             return with_certificates(&client, certificates);
         } else if self.certificates_provider.is_some() {
             // Fails for an address without TLS.
-            return with_certificates(&client, &redis::TlsCertificates { client_tls: None, root_cert: None });
+            return with_certificates(
+                &client,
+                &redis::TlsCertificates {
+                    client_tls: None,
+                    root_cert: None,
+                },
+            );
         }
         Ok(client)
     }

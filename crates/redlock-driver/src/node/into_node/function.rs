@@ -19,7 +19,9 @@ pub struct FnNode<F> {
 
 impl<F> fmt::Debug for FnNode<F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("FnNode").field("name", &self.name).finish_non_exhaustive()
+        f.debug_struct("FnNode")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
     }
 }
 
@@ -73,6 +75,9 @@ pub(super) type BoxError = Box<dyn Error + Send + Sync>;
 
 /// Returns the error of the `redis` crate that a pool has wrapped, which tells a refusal from an outage.
 fn redis_error(error: &(dyn Error + 'static)) -> RedisError {
-    let inner = iter::successors(Some(error), |&error| error.source()).find_map(|error| error.downcast_ref());
-    inner.cloned().unwrap_or_else(|| io::Error::other(error.to_string()).into())
+    let inner = iter::successors(Some(error), |&error| error.source())
+        .find_map(|error| error.downcast_ref());
+    inner
+        .cloned()
+        .unwrap_or_else(|| io::Error::other(error.to_string()).into())
 }

@@ -62,7 +62,10 @@ where
         let connector = FnRuntime(runtime.clone(), Arc::new(self.connect));
         let unused = Endpoint::from(Address::from("redis://unused").server()?);
         let build = PerRuntime::builder(runtime.clone(), connector, unused, Arc::clone(&self.name));
-        Ok(Node::new(self.name, NodeSpec::new(|| Abilities::FUNCTION, build)))
+        Ok(Node::new(
+            self.name,
+            NodeSpec::new(|| Abilities::FUNCTION, build),
+        ))
     }
 }
 
@@ -74,7 +77,10 @@ impl<R: Connect> IntoNode<R> for redis::Client {
 
 impl<R: Connect> IntoNode<R> for SentinelNode {
     fn into_node(self, runtime: &R) -> Result<Node, ConfigError> {
-        Ok(Node::managed(runtime.clone(), Target::Sentinel(self.resolve()?)))
+        Ok(Node::managed(
+            runtime.clone(),
+            Target::Sentinel(self.resolve()?),
+        ))
     }
 }
 
@@ -118,9 +124,16 @@ impl Node {
         let (name, endpoint) = match target {
             Target::Server(server) => (node_name(server.client()), server.into()),
             Target::Sentinel(sentinels) => (sentinels.name(), Endpoint::Sentinel(sentinels)),
-            Target::Cluster(members) => (members.name(), Endpoint::Cluster(Arc::new(members), None)),
+            Target::Cluster(members) => {
+                (members.name(), Endpoint::Cluster(Arc::new(members), None))
+            }
         };
-        let build = PerRuntime::builder(runtime.clone(), runtime, endpoint.clone(), Arc::clone(&name));
+        let build = PerRuntime::builder(
+            runtime.clone(),
+            runtime,
+            endpoint.clone(),
+            Arc::clone(&name),
+        );
         Self {
             is_cluster: matches!(endpoint, Endpoint::Cluster(..)),
             endpoint: Some(endpoint),

@@ -30,7 +30,11 @@ impl SentinelNode {
         service: impl Into<String>,
     ) -> Self {
         let sentinels = sentinels.into_iter().map(Into::into).collect();
-        Self { service: service.into(), sentinels, primary: Address::from("redis://localhost") }
+        Self {
+            service: service.into(),
+            sentinels,
+            primary: Address::from("redis://localhost"),
+        }
     }
 
     /// Sets how to connect to the primary. User, password, database, protocol and TLS come from this address; host and
@@ -44,14 +48,20 @@ impl SentinelNode {
 
     /// Checks the addresses.
     pub(crate) fn resolve(self) -> Result<Sentinels, ConfigError> {
-        let sentinels = self.sentinels.into_iter().map(Address::server).collect::<Result<_, _>>()?;
+        let sentinels = self
+            .sentinels
+            .into_iter()
+            .map(Address::server)
+            .collect::<Result<_, _>>()?;
         Sentinels::new(&self.service, sentinels, self.primary.server()?, false)
     }
 }
 
 impl fmt::Debug for SentinelNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SentinelNode").field("service", &self.service).finish_non_exhaustive()
+        f.debug_struct("SentinelNode")
+            .field("service", &self.service)
+            .finish_non_exhaustive()
     }
 }
 
@@ -68,7 +78,9 @@ mod tests {
     fn invalid_settings_are_refused_with_a_reason() {
         let one = ["redis://sentinel-a:26379"];
         assert!(refusal(Node::sentinel(one, "")).contains("the name by which"));
-        assert!(refusal(Node::sentinel([""; 0], "mymaster")).contains("mymaster: no sentinel is given"));
+        assert!(
+            refusal(Node::sentinel([""; 0], "mymaster")).contains("mymaster: no sentinel is given")
+        );
         let socket = Node::sentinel(one, "mymaster").primary_like("redis+unix:///run/redis.sock");
         assert!(refusal(socket).contains("Unix socket"));
         for wrong in [
@@ -95,6 +107,9 @@ mod tests {
     fn client_can_be_an_address() {
         let client = redis::Client::open("redis://sentinel-a:26379").unwrap();
         let node = Node::sentinel([client.clone()], "mymaster").primary_like(client);
-        assert_eq!(&*node.resolve().unwrap().name(), "mymaster@sentinel-a:26379");
+        assert_eq!(
+            &*node.resolve().unwrap().name(),
+            "mymaster@sentinel-a:26379"
+        );
     }
 }

@@ -76,7 +76,9 @@ impl MemoryServer {
             clock: Box::new(move || runtime.now()),
             state: Mutex::default(),
         };
-        Self { shared: Arc::new(shared) }
+        Self {
+            shared: Arc::new(shared),
+        }
     }
 
     /// The name of the server: `memory-` and a number that is unique in this process.
@@ -112,11 +114,17 @@ impl MemoryServer {
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static + use<R> {
         let mut pending = Pending::new(Arc::clone(&self.shared), runtime.clone(), command);
         // A read goes through the simulated network as a command that changes nothing.
-        let read = command.is_read().then(|| (self.clone(), Arc::clone(&command.key)));
+        let read = command
+            .is_read()
+            .then(|| (self.clone(), Arc::clone(&command.key)));
         async move {
             let reply = poll_fn(|context| pending.poll(context)).await?;
-            let Some((server, key)) = read else { return Ok(reply) };
-            Ok(server.get(&key).map_or(Reply::Nil, |value| Reply::Text(value.into_bytes().into())))
+            let Some((server, key)) = read else {
+                return Ok(reply);
+            };
+            Ok(server
+                .get(&key)
+                .map_or(Reply::Nil, |value| Reply::Text(value.into_bytes().into())))
         }
     }
 }
@@ -219,7 +227,9 @@ impl MemoryServer {
 /// Shows only the name, because the values are tokens.
 impl fmt::Debug for MemoryServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MemoryServer").field("name", &self.shared.name).finish_non_exhaustive()
+        f.debug_struct("MemoryServer")
+            .field("name", &self.shared.name)
+            .finish_non_exhaustive()
     }
 }
 
@@ -246,7 +256,9 @@ impl MemoryState {
         self.last_number += 1;
         let (command, extras) = request.to_command();
         let (script, holder) = (request.to_memory_script(), request.holder().cloned());
-        let submitted = self.node.submit_script(now, self.last_number, &command, &extras, script, holder);
+        let submitted =
+            self.node
+                .submit_script(now, self.last_number, &command, &extras, script, holder);
         let waiting = match submitted {
             Ok(()) => ReplySlot::ForAnswer(None),
             Err(fault) => ReplySlot::Answered(Err(fault)),
@@ -289,7 +301,12 @@ impl<R: Runtime> Pending<R> {
         let ticket = state.submit(now, command);
         drop(state);
         wakers.into_iter().for_each(Waker::wake);
-        Self { shared, runtime, ticket, timer: None }
+        Self {
+            shared,
+            runtime,
+            ticket,
+            timer: None,
+        }
     }
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Reply, Fault>> {
@@ -309,10 +326,20 @@ impl<R: Runtime> Pending<R> {
                 _ => {
                     // The server's clock may have another epoch than this runtime's.
                     let deadline = self.runtime.now().saturating_add(next.left);
-                    EventTimer { at: next.at, sleep: Box::pin(self.runtime.sleep_until(deadline)) }
+                    EventTimer {
+                        at: next.at,
+                        sleep: Box::pin(self.runtime.sleep_until(deadline)),
+                    }
                 }
             };
-            if self.timer.insert(timer).sleep.as_mut().poll(context).is_pending() {
+            if self
+                .timer
+                .insert(timer)
+                .sleep
+                .as_mut()
+                .poll(context)
+                .is_pending()
+            {
                 return Poll::Pending;
             }
             self.timer = None;
@@ -329,9 +356,14 @@ impl<R: Runtime> Pending<R> {
             Some(ReplySlot::Answered(result)) => Look::Answered(result),
             before => {
                 stale = before;
-                state.waiting.insert(self.ticket, ReplySlot::ForAnswer(Some(waker.clone())));
+                state
+                    .waiting
+                    .insert(self.ticket, ReplySlot::ForAnswer(Some(waker.clone())));
                 let next = state.node.next_timeout();
-                Look::Waiting(next.map(|at| NextEvent { at, left: at.saturating_since(now) }))
+                Look::Waiting(next.map(|at| NextEvent {
+                    at,
+                    left: at.saturating_since(now),
+                }))
             }
         };
         drop(state);

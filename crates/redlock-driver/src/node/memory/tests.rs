@@ -23,7 +23,10 @@ struct Paused {
 
 impl Paused {
     fn new() -> Self {
-        Self { epoch: tokio::time::Instant::now(), grain: Duration::ZERO }
+        Self {
+            epoch: tokio::time::Instant::now(),
+            grain: Duration::ZERO,
+        }
     }
 }
 
@@ -53,7 +56,10 @@ fn command(intent: Intent) -> Request {
 }
 
 fn set(token: Token) -> Request {
-    command(Intent::SetNxPx { token, ttl: Ttl::from_millis(1_000).unwrap() })
+    command(Intent::SetNxPx {
+        token,
+        ttl: Ttl::from_millis(1_000).unwrap(),
+    })
 }
 
 fn millis(millis: u64) -> Duration {
@@ -87,7 +93,10 @@ async fn keys_expire_without_a_command() {
     tokio::time::advance(millis(999)).await;
     assert_eq!(server.pttl("lock"), Pttl::Expires(millis(1)));
     tokio::time::advance(millis(1)).await;
-    assert_eq!((server.get("lock"), server.pttl("lock")), (None, Pttl::NoKey));
+    assert_eq!(
+        (server.get("lock"), server.pttl("lock")),
+        (None, Pttl::NoKey)
+    );
     assert!(server.keys().is_empty());
 }
 
@@ -97,7 +106,10 @@ async fn delays_are_exact() {
     let server = MemoryServer::new(runtime);
     server.set_request_delay(millis(30));
     server.set_reply_delay(millis(12));
-    assert_eq!(timed(server.send(&runtime, &set(OURS))).await, Some((Ok(Reply::Ok), millis(42))));
+    assert_eq!(
+        timed(server.send(&runtime, &set(OURS))).await,
+        Some((Ok(Reply::Ok), millis(42)))
+    );
     assert_eq!(server.pttl("lock"), Pttl::Expires(millis(988)));
 }
 
@@ -107,13 +119,18 @@ async fn concurrent_commands_get_their_own_replies() {
     let server = MemoryServer::new(runtime);
     let sent = (0..50).map(|number| {
         server.set_request_delay(millis(100 - number));
-        tokio::spawn(timed(server.send(&runtime, &set(OURS.for_attempt(number as u32)))))
+        tokio::spawn(timed(
+            server.send(&runtime, &set(OURS.for_attempt(number as u32))),
+        ))
     });
     let replies = join_all(sent).await;
     for (number, received) in replies.into_iter().enumerate() {
         // The last command has the shortest delay, so it arrives first.
         let reply = if number == 49 { Reply::Ok } else { Reply::Nil };
-        assert_eq!(received.unwrap(), Some((Ok(reply), millis(100 - number as u64))));
+        assert_eq!(
+            received.unwrap(),
+            Some((Ok(reply), millis(100 - number as u64)))
+        );
     }
 }
 
@@ -122,7 +139,10 @@ async fn order_is_kept_if_the_first_future_is_dropped() {
     let runtime = Paused::new();
     let server = MemoryServer::new(runtime);
     server.set_request_delay(millis(100));
-    let (first, second) = (server.send(&runtime, &set(OURS)), server.send(&runtime, &set(THEIRS)));
+    let (first, second) = (
+        server.send(&runtime, &set(OURS)),
+        server.send(&runtime, &set(THEIRS)),
+    );
     let second = tokio::spawn(timed(second));
     assert!(tokio::time::timeout(millis(50), first).await.is_err());
     assert_eq!(second.await.unwrap(), Some((Ok(Reply::Nil), millis(100))));
@@ -136,7 +156,11 @@ async fn dropping_the_future_does_not_cancel_the_command() {
     drop(server.send(&runtime, &set(OURS)));
     assert!(lock(&server.shared.state).waiting.is_empty());
     tokio::time::advance(millis(600)).await;
-    assert_eq!(server.pttl("lock"), Pttl::Expires(millis(500)), "executed on time, not when the key is read");
+    assert_eq!(
+        server.pttl("lock"),
+        Pttl::Expires(millis(500)),
+        "executed on time, not when the key is read"
+    );
     tokio::time::advance(millis(500)).await;
     assert_eq!(server.get("lock"), None);
 }
@@ -154,7 +178,9 @@ async fn replies_of_dropped_futures_do_not_accumulate() {
     let held = (0..MemoryNode::MAX_PENDING).map(|_| server.send(&runtime, &set(OURS)));
     let held = held.collect::<Vec<_>>();
     let refused = server.send(&runtime, &set(OURS)).await;
-    assert!(matches!(refused, Err(Fault::NotExecuted(cause)) if cause.kind() == CauseKind::Overloaded));
+    assert!(
+        matches!(refused, Err(Fault::NotExecuted(cause)) if cause.kind() == CauseKind::Overloaded)
+    );
     drop(held);
 }
 
@@ -179,7 +205,9 @@ async fn changing_a_fault_wakes_waiting_futures() {
     tokio::time::sleep(millis(100)).await;
     server.restart_empty();
     let (result, elapsed) = broken.await.unwrap().unwrap();
-    assert!(matches!(result, Err(Fault::Unknown(cause)) if cause.kind() == CauseKind::Disconnected));
+    assert!(
+        matches!(result, Err(Fault::Unknown(cause)) if cause.kind() == CauseKind::Disconnected)
+    );
     assert_eq!(elapsed, millis(100));
     assert!(server.keys().is_empty());
 }
@@ -190,7 +218,9 @@ async fn other_faults_reach_the_node() {
     let server = MemoryServer::new(runtime);
     server.refuse(true);
     let refused = server.send(&runtime, &set(OURS)).await;
-    assert!(matches!(refused, Err(Fault::NotExecuted(cause)) if cause.kind() == CauseKind::Unreachable));
+    assert!(
+        matches!(refused, Err(Fault::NotExecuted(cause)) if cause.kind() == CauseKind::Unreachable)
+    );
     server.refuse(false);
     server.set_read_only(true);
     let reply = server.send(&runtime, &set(OURS)).await;
@@ -219,9 +249,15 @@ async fn other_faults_reach_the_node() {
 async fn reply_is_on_time_with_another_epoch_and_early_timers() {
     let server = MemoryServer::new(Paused::new());
     tokio::time::advance(millis(7_000)).await;
-    let other = Paused { grain: millis(3), ..Paused::new() };
+    let other = Paused {
+        grain: millis(3),
+        ..Paused::new()
+    };
     server.set_request_delay(millis(50));
-    assert_eq!(timed(server.send(&other, &set(OURS))).await, Some((Ok(Reply::Ok), millis(47))));
+    assert_eq!(
+        timed(server.send(&other, &set(OURS))).await,
+        Some((Ok(Reply::Ok), millis(47)))
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -230,7 +266,11 @@ async fn future_can_move_to_another_task() {
     let server = MemoryServer::new(runtime);
     server.set_request_delay(millis(100));
     let mut sent = Box::pin(server.send(&runtime, &set(OURS)));
-    assert!(sent.as_mut().poll(&mut Context::from_waker(&noop_waker())).is_pending());
+    assert!(
+        sent.as_mut()
+            .poll(&mut Context::from_waker(&noop_waker()))
+            .is_pending()
+    );
     let (elapsed, sent) = match select(pin!(tokio::time::sleep(millis(10))), sent).await {
         futures_util::future::Either::Left(((), sent)) => (millis(10), sent),
         futures_util::future::Either::Right(_) => panic!("too early"),
@@ -244,15 +284,23 @@ async fn server_is_usable_after_a_panic_in_a_closure() {
     let runtime = Paused::new();
     let server = MemoryServer::new(runtime);
     let clone = server.clone();
-    std::thread::spawn(move || clone.with(|_, _| panic!("a test's assertion"))).join().unwrap_err();
+    std::thread::spawn(move || clone.with(|_, _| panic!("a test's assertion")))
+        .join()
+        .unwrap_err();
     assert_eq!(server.send(&runtime, &set(OURS)).await, Ok(Reply::Ok));
 }
 
 #[tokio::test(start_paused = true)]
 async fn debug_shows_only_the_unique_name() {
-    let (a, b) = (MemoryServer::new(Paused::new()), MemoryServer::new(Paused::new()));
+    let (a, b) = (
+        MemoryServer::new(Paused::new()),
+        MemoryServer::new(Paused::new()),
+    );
     a.set("lock", OURS.to_hex().as_str(), None);
     assert!(a.name().starts_with("memory-") && a.name() != b.name());
     assert_eq!(a.clone().name(), a.name());
-    assert_eq!(format!("{a:?}"), format!("MemoryServer {{ name: {:?}, .. }}", a.name()));
+    assert_eq!(
+        format!("{a:?}"),
+        format!("MemoryServer {{ name: {:?}, .. }}", a.name())
+    );
 }

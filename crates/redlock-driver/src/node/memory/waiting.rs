@@ -34,7 +34,14 @@ impl MemoryServer {
             state.last_number
         };
         let (runtime, key) = (runtime.clone(), Arc::clone(key));
-        MemoryWatch { shared, runtime, key, number, seen: None, timer: None }
+        MemoryWatch {
+            shared,
+            runtime,
+            key,
+            number,
+            seen: None,
+            timer: None,
+        }
     }
 }
 
@@ -52,7 +59,11 @@ impl<R: Runtime> KeyWatch for MemoryWatch<R> {
                     Pttl::Expires(left) => Some(left),
                     _ => None,
                 };
-                (seen, left, state.watching.insert(self.number, cx.waker().clone()))
+                (
+                    seen,
+                    left,
+                    state.watching.insert(self.number, cx.waker().clone()),
+                )
             };
             // Wakers are dropped outside the lock.
             drop(before);
@@ -66,7 +77,11 @@ impl<R: Runtime> KeyWatch for MemoryWatch<R> {
             let end = self.runtime.now().saturating_add(left);
             let sleep = match &mut self.timer {
                 Some((at, sleep)) if *at == end => sleep,
-                timer => &mut timer.insert((end, Box::pin(self.runtime.sleep_until(end)))).1,
+                timer => {
+                    &mut timer
+                        .insert((end, Box::pin(self.runtime.sleep_until(end))))
+                        .1
+                }
             };
             if sleep.as_mut().poll(cx).is_pending() {
                 return Poll::Pending;
@@ -99,7 +114,11 @@ impl MemoryServer {
         state.last_number += 1;
         let place = (Arc::clone(key), state.last_number);
         state.lines.insert(place.clone(), Waker::noop().clone());
-        MemoryPlace { shared: Arc::clone(&self.shared), place, is_first: None }
+        MemoryPlace {
+            shared: Arc::clone(&self.shared),
+            place,
+            is_first: None,
+        }
     }
 }
 
@@ -116,7 +135,9 @@ impl Stream for MemoryPlace {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<bool>> {
         let mut state = lock(&self.shared.state);
         let stale = state.lines.insert(self.place.clone(), cx.waker().clone());
-        let is_first = state.first_in_line(&self.place.0).is_some_and(|(number, _)| number == self.place.1);
+        let is_first = state
+            .first_in_line(&self.place.0)
+            .is_some_and(|(number, _)| number == self.place.1);
         // Wakers are dropped outside the lock.
         drop(state);
         drop(stale);
@@ -132,7 +153,9 @@ impl Drop for MemoryPlace {
     fn drop(&mut self) {
         let mut state = lock(&self.shared.state);
         let stale = state.lines.remove(&self.place);
-        let first = state.first_in_line(&self.place.0).map(|(_, waker)| waker.clone());
+        let first = state
+            .first_in_line(&self.place.0)
+            .map(|(_, waker)| waker.clone());
         drop(state);
         drop(stale);
         first.into_iter().for_each(Waker::wake);

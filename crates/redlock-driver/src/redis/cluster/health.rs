@@ -17,15 +17,19 @@ impl<R: Connect> ClusterConnection<R> {
     /// Returns the state of the shard that has been down for the longest time. If none is down, the cluster is connected as
     /// soon as one shard is.
     pub(crate) fn state(&self, now: Instant) -> NodeState {
-        let states = self.current_trackers().into_iter().map(|(primary, it)| (primary, it.state(now)));
+        let states = self
+            .current_trackers()
+            .into_iter()
+            .map(|(primary, it)| (primary, it.state(now)));
         let worst = states.max_by_key(|(_, state)| match state {
             NodeState::Down { duration, .. } => (Some(*duration), false),
             state => (None, *state == NodeState::Connected),
         });
         match worst {
-            Some((Some(primary), NodeState::Down { duration, cause })) => {
-                NodeState::Down { duration, cause: cause.at(Party::Shard, &primary) }
-            }
+            Some((Some(primary), NodeState::Down { duration, cause })) => NodeState::Down {
+                duration,
+                cause: cause.at(Party::Shard, &primary),
+            },
             Some((_, state)) => state,
             None => NodeState::Unused,
         }
@@ -46,8 +50,13 @@ impl<R: Connect> ClusterConnection<R> {
     pub(super) fn on_shard_dropped(&self, now: Instant, primary: &ShardAddress) {
         let tracker = lock(&self.trackers).get(primary).cloned();
         // Without a primary, the outage was that no member has sent a map.
-        let event =
-            tracker.and_then(|it| if primary.is_some() { it.on_replaced(now) } else { it.on_connected(now) });
+        let event = tracker.and_then(|it| {
+            if primary.is_some() {
+                it.on_replaced(now)
+            } else {
+                it.on_connected(now)
+            }
+        });
         if let Some(event) = event {
             event.log(&primary.clone().unwrap_or_else(|| self.members.name()));
         }
@@ -60,8 +69,13 @@ impl<R: Connect> ClusterConnection<R> {
     /// Returns the trackers of the primaries that have slots. Until there is a map, that of the search for one stands for them.
     fn current_trackers(&self) -> Vec<(ShardAddress, Arc<HealthTracker>)> {
         let (all, map) = (lock(&self.trackers).clone(), self.members.map());
-        let is_current =
-            |primary: &ShardAddress| primary.as_ref().map_or(map.is_empty(), |it| map.is_primary(it));
-        all.into_iter().filter(|(primary, _)| is_current(primary)).collect()
+        let is_current = |primary: &ShardAddress| {
+            primary
+                .as_ref()
+                .map_or(map.is_empty(), |it| map.is_primary(it))
+        };
+        all.into_iter()
+            .filter(|(primary, _)| is_current(primary))
+            .collect()
     }
 }

@@ -34,7 +34,12 @@ impl Members {
         let mut seeds: Vec<_> = seeds.iter().map(node_name).collect();
         seeds.sort();
         seeds.dedup();
-        Self { seeds, settings, map: Box::default(), check_at: Mutex::default() }
+        Self {
+            seeds,
+            settings,
+            map: Box::default(),
+            check_at: Mutex::default(),
+        }
     }
 
     /// Returns the name for logs: `cluster@host:port,host:port`.
@@ -63,10 +68,17 @@ impl Members {
             (Some(primary), _) => primary,
             (None, None) => return self.refresh(runtime, attempt).await,
             (None, Some(_)) => {
-                return Err(Cause::described(CauseKind::Unreachable, "no shard is known for the key"));
+                return Err(Cause::described(
+                    CauseKind::Unreachable,
+                    "no shard is known for the key",
+                ));
             }
         };
-        let connect = || async { self.server(primary)?.connect(runtime, attempt, pushes).await };
+        let connect = || async {
+            self.server(primary)?
+                .connect(runtime, attempt, pushes)
+                .await
+        };
         let is_known = || self.map().members.contains_key(primary);
         let was_known = is_known();
         let mut cause = match connect().await {
@@ -77,9 +89,14 @@ impl Members {
         // not fail. Of a primary that only a redirect has named, the names for its certificate are missing.
         let lacks_names = cause.kind() == CauseKind::Rejected && !was_known;
         if (cause.kind() == CauseKind::Unreachable || lacks_names) && pushes.is_none() {
-            let end =
-                runtime.now().saturating_add(if lacks_names { DIAL_TIMEOUT } else { CONNECT_TIMEOUT / 2 });
-            let _ = self.refresh(runtime, &Attempt::until(end.min(attempt.deadline))).await;
+            let end = runtime.now().saturating_add(if lacks_names {
+                DIAL_TIMEOUT
+            } else {
+                CONNECT_TIMEOUT / 2
+            });
+            let _ = self
+                .refresh(runtime, &Attempt::until(end.min(attempt.deadline)))
+                .await;
         }
         if lacks_names && is_known() {
             cause = match connect().await {
@@ -101,7 +118,8 @@ impl Members {
             self.take(map, moves);
             true
         };
-        self.ask_until(runtime, self.candidates(runtime), attempt, take).await
+        self.ask_until(runtime, self.candidates(runtime), attempt, take)
+            .await
     }
 
     /// Returns true once in each [`MAP_LIFETIME`].
@@ -125,7 +143,12 @@ impl Members {
             is_present
         };
         let present = self
-            .ask_until(runtime, rotated(runtime, self.seeds.clone()), &Attempt::until(deadline), is_present)
+            .ask_until(
+                runtime,
+                rotated(runtime, self.seeds.clone()),
+                &Attempt::until(deadline),
+                is_present,
+            )
             .await;
         if let (Err(_), Some(map)) = (present, other) {
             self.take(map, moves);
@@ -196,8 +219,14 @@ impl Members {
         known = rotated(runtime, known);
         known.retain(|member| !member.starts_with(UNKNOWN));
         known.truncate(MOST_KNOWN);
-        let seeds =
-            rotated(runtime, self.seeds.iter().filter(|seed| !known.contains(seed)).cloned().collect());
+        let seeds = rotated(
+            runtime,
+            self.seeds
+                .iter()
+                .filter(|seed| !known.contains(seed))
+                .cloned()
+                .collect(),
+        );
         [known, seeds].concat()
     }
 
@@ -208,15 +237,20 @@ impl Members {
         attempt: &Attempt,
     ) -> Result<(R::Connection, SlotMap), Cause> {
         let (server, attempt) = (self.server(member)?, &attempt.with_fallback(true));
-        let connection =
-            server.connect(runtime, attempt, None).await.map_err(|it| explain_refusal(it, member))?;
-        let reply =
-            connection.call(cmd("CLUSTER").arg("SLOTS").to_owned()).await.and_then(Value::extract_error);
+        let connection = server
+            .connect(runtime, attempt, None)
+            .await
+            .map_err(|it| explain_refusal(it, member))?;
+        let reply = connection
+            .call(cmd("CLUSTER").arg("SLOTS").to_owned())
+            .await
+            .and_then(Value::extract_error);
         let reply = reply.map_err(|error| explain_refusal(server.explain_reply(error), member))?;
         match SlotMap::parse(&reply, member) {
-            Some(map) if map.is_empty() => {
-                Err(Cause::described(CauseKind::Unreachable, "knows no primary with slots"))
-            }
+            Some(map) if map.is_empty() => Err(Cause::described(
+                CauseKind::Unreachable,
+                "knows no primary with slots",
+            )),
             Some(map) => match attempt.resolved().failure {
                 // The last address of a name may belong to another cluster by now.
                 Some(cause) if !self.map().is_same_cluster(&map) => Err(cause),
@@ -228,13 +262,21 @@ impl Members {
 
     /// Returns a member. Its certificate may also be for the names that it announces, and for the hosts of the URL.
     fn server(&self, address: &str) -> Result<Server, Cause> {
-        let (host, port) = host_and_port(address).ok_or_else(|| Cause::new(CauseKind::UnexpectedReply))?;
+        let (host, port) =
+            host_and_port(address).ok_or_else(|| Cause::new(CauseKind::UnexpectedReply))?;
         if host == UNKNOWN {
             return Err(Problem::NoHost.cause());
         }
         let announced = self.map().members.get(address).cloned().unwrap_or_default();
-        let of_url = self.seeds.iter().filter_map(|seed| Some(host_and_port(seed)?.0));
-        self.settings.announced(host, port, announced.iter().map(String::as_str).chain(of_url))
+        let of_url = self
+            .seeds
+            .iter()
+            .filter_map(|seed| Some(host_and_port(seed)?.0));
+        self.settings.announced(
+            host,
+            port,
+            announced.iter().map(String::as_str).chain(of_url),
+        )
     }
 }
 
@@ -247,14 +289,19 @@ fn rotated(runtime: &impl Runtime, mut members: Vec<Arc<str>>) -> Vec<Arc<str>> 
 
 /// Adds what to do to the error of `SELECT` or `CLUSTER SLOTS`.
 fn explain_refusal(cause: Cause, member: &str) -> Cause {
-    let rejected = |advice: &str| cause.restated(CauseKind::Rejected, format!("{}: {advice}", cause.brief()));
+    let rejected =
+        |advice: &str| cause.restated(CauseKind::Rejected, format!("{}: {advice}", cause.brief()));
     let url = match (cause.problem(), cause.step()) {
-        (Problem::ForbiddenCommand, None) => return rejected("give the user the permission +cluster|slots"),
+        (Problem::ForbiddenCommand, None) => {
+            return rejected("give the user the permission +cluster|slots");
+        }
         (Problem::NoCluster | Problem::UnknownCommand, None) => {
             format!("redis://{member} for a server outside of a cluster")
         }
         (Problem::NoDatabase, _) => {
-            format!("redis+cluster://{member} for database 0; others need cluster-databases of Valkey 9")
+            format!(
+                "redis+cluster://{member} for database 0; others need cluster-databases of Valkey 9"
+            )
         }
         _ => return cause,
     };

@@ -24,7 +24,8 @@ impl<R: Connect> ClusterConnection<R> {
     /// Starts the task, unless it runs.
     #[inline]
     pub(super) fn start_monitor(self: &Arc<Self>) {
-        if self.has_monitor.load(Ordering::SeqCst) || self.has_monitor.swap(true, Ordering::SeqCst) {
+        if self.has_monitor.load(Ordering::SeqCst) || self.has_monitor.swap(true, Ordering::SeqCst)
+        {
             return;
         }
         let (this, guarded) = (Arc::clone(self), Arc::clone(self));
@@ -80,7 +81,10 @@ impl<R: Connect> ClusterConnection<R> {
             let is_needed = health.has_requests || unused < FAILOVER_TIMEOUT;
             doubts_map |= health.doubts_map && is_needed;
             if is_needed && self.members.begin_check(now) {
-                url_query = Some(Box::pin(self.members.follow_url(runtime, now.saturating_add(URL_TIMEOUT))));
+                url_query = Some(Box::pin(
+                    self.members
+                        .follow_url(runtime, now.saturating_add(URL_TIMEOUT)),
+                ));
                 doubts_map = true;
             }
             if doubts_map && refresh.is_none() && now >= refresh_at {
@@ -108,19 +112,25 @@ impl<R: Connect> ClusterConnection<R> {
     /// Moves requests to the primaries of the latest map, and drops the shards that it does not have. Returns `None`
     /// if the node is closed.
     fn check_shards(self: &Arc<Self>, now: Instant) -> Option<ShardHealth> {
-        let is_replaced = |primary: &ShardAddress, shard: &Shard<R>| match (primary, self.members.map()) {
-            (Some(primary), map) => !map.is_primary(primary) && now >= shard.imports_until,
-            (None, map) => !map.is_empty(),
-        };
+        let is_replaced =
+            |primary: &ShardAddress, shard: &Shard<R>| match (primary, self.members.map()) {
+                (Some(primary), map) => !map.is_primary(primary) && now >= shard.imports_until,
+                (None, map) => !map.is_empty(),
+            };
         let (mut shards, mut dropped) = (Vec::new(), Vec::new());
-        Some(lock(&self.state)).filter(|state| !state.is_closed)?.shards.retain(|primary, shard| {
-            let is_replaced = is_replaced(primary, shard);
-            // A shard is kept while there is another reference to it, because that caller may be about to send.
-            let is_over = is_replaced && Arc::strong_count(&shard.node) == 1 && !shard.node.has_requests();
-            let list = if is_over { &mut dropped } else { &mut shards };
-            list.push((primary.clone(), Arc::clone(&shard.node), is_replaced));
-            !is_over
-        });
+        Some(lock(&self.state))
+            .filter(|state| !state.is_closed)?
+            .shards
+            .retain(|primary, shard| {
+                let is_replaced = is_replaced(primary, shard);
+                // A shard is kept while there is another reference to it, because that caller may be about to send.
+                let is_over = is_replaced
+                    && Arc::strong_count(&shard.node) == 1
+                    && !shard.node.has_requests();
+                let list = if is_over { &mut dropped } else { &mut shards };
+                list.push((primary.clone(), Arc::clone(&shard.node), is_replaced));
+                !is_over
+            });
         for (primary, node, _) in dropped {
             node.close();
             self.on_shard_dropped(now, &primary);
@@ -128,15 +138,20 @@ impl<R: Connect> ClusterConnection<R> {
         let mut all = ShardHealth::default();
         let is_kept = Arc::strong_count(self) > MONITOR_REFERENCES;
         for (primary, node, is_replaced) in shards {
-            let is_renamed =
-                is_replaced && primary.as_ref().is_some_and(|it| self.members.map().is_renamed(it));
+            let is_renamed = is_replaced
+                && primary
+                    .as_ref()
+                    .is_some_and(|it| self.members.map().is_renamed(it));
             let health = node.input(|machine, now| {
                 // A primary with another name will reply to the requests that it has, so its connections stay until then.
                 if is_renamed {
                     machine.repeat_recent_releases(now);
                 }
                 let is_watching = is_kept && !is_replaced && machine.watch_releases(now);
-                ShardHealth { is_watching, ..machine.check_shard(now, is_replaced && !is_renamed) }
+                ShardHealth {
+                    is_watching,
+                    ..machine.check_shard(now, is_replaced && !is_renamed)
+                }
             });
             all.is_watching |= health.is_watching;
             // Without a primary, the node gets the map by its own dials.

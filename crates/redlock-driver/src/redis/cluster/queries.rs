@@ -18,7 +18,10 @@ impl<R: Connect> ClusterConnection<R> {
     }
 
     /// Connects to the primary that has `key`.
-    pub(crate) async fn connect_for(self: Arc<Self>, key: Arc<str>) -> Result<AnyConnection, Cause> {
+    pub(crate) async fn connect_for(
+        self: Arc<Self>,
+        key: Arc<str>,
+    ) -> Result<AnyConnection, Cause> {
         if self.owner(&key).is_none() {
             self.refresh().await?;
         }
@@ -32,7 +35,10 @@ impl<R: Connect> ClusterConnection<R> {
         Ok(self.members.map().primaries().cloned().collect())
     }
 
-    pub(crate) async fn connect(self: Arc<Self>, primary: ShardAddress) -> Result<AnyConnection, Cause> {
+    pub(crate) async fn connect(
+        self: Arc<Self>,
+        primary: ShardAddress,
+    ) -> Result<AnyConnection, Cause> {
         let connection = self.new_node(primary.clone()).dial().await?;
         Ok(AnyConnection::new(Redirecting {
             cluster: self,
@@ -52,22 +58,37 @@ struct Redirecting<R: Connect> {
 
 impl<R: Connect> Connection for Redirecting<R> {
     fn call(&self, command: Cmd) -> impl Future<Output = RedisResult<Value>> + Send + 'static {
-        let Self { cluster, mut address, mut connection } = self.clone();
+        let Self {
+            cluster,
+            mut address,
+            mut connection,
+        } = self.clone();
         async move {
-            let mut reply = connection.call(command.clone()).await.and_then(Value::extract_error);
+            let mut reply = connection
+                .call(command.clone())
+                .await
+                .and_then(Value::extract_error);
             for _ in 0..MOST_REDIRECTS {
-                let redirect =
-                    reply.as_ref().err().and_then(|error| Redirect::parse(error.code()?, error.detail()?));
-                let Some((target, is_ask)) = redirect.map(|it| (it.target(&address), it.is_ask)) else {
+                let redirect = reply
+                    .as_ref()
+                    .err()
+                    .and_then(|error| Redirect::parse(error.code()?, error.detail()?));
+                let Some((target, is_ask)) = redirect.map(|it| (it.target(&address), it.is_ask))
+                else {
                     break;
                 };
                 let dialled = cluster.new_node(Some(Arc::clone(&target))).dial().await;
-                (address, connection) =
-                    (target, dialled.map_err(|cause| io::Error::other(cause.to_string()))?);
+                (address, connection) = (
+                    target,
+                    dialled.map_err(|cause| io::Error::other(cause.to_string()))?,
+                );
                 if is_ask {
                     connection.call(cmd("ASKING")).await?.extract_error()?;
                 }
-                reply = connection.call(command.clone()).await.and_then(Value::extract_error);
+                reply = connection
+                    .call(command.clone())
+                    .await
+                    .and_then(Value::extract_error);
             }
             reply
         }

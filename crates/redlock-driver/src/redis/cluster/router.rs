@@ -89,10 +89,17 @@ impl<R: Connect> ClusterConnection<R> {
         if request.is_read() {
             self.probe_down_shards(&request);
         }
-        if let Some(token) = request.token_of(Role::Release).filter(|_| options.follows_unanswered) {
-            self.nodes().iter().for_each(|node| node.input(|machine, _| machine.on_release_sent(token)));
+        if let Some(token) = request
+            .token_of(Role::Release)
+            .filter(|_| options.follows_unanswered)
+        {
+            self.nodes()
+                .iter()
+                .for_each(|node| node.input(|machine, _| machine.on_release_sent(token)));
         }
-        let id = self.shard(self.owner(&request.key)).send(now, request, sink, options)?;
+        let id = self
+            .shard(self.owner(&request.key))
+            .send(now, request, sink, options)?;
         self.start_monitor();
         Ok(id)
     }
@@ -130,7 +137,10 @@ impl<R: Connect> ClusterConnection<R> {
 
     /// Returns the releases of all shards that have no final reply.
     pub(crate) fn open_releases(&self) -> OpenReleases {
-        self.nodes().iter().map(|node| node.open_releases()).collect()
+        self.nodes()
+            .iter()
+            .map(|node| node.open_releases())
+            .collect()
     }
 
     /// Ends when all shards are settled, and no release has gone to one that was settled before.
@@ -169,26 +179,40 @@ impl<R: Connect> ClusterConnection<R> {
         let router: Weak<Self> = Arc::downgrade(self);
         let health = Arc::clone(lock(&self.trackers).entry(primary.clone()).or_default());
         let endpoint = Endpoint::Cluster(Arc::clone(&self.members), primary);
-        self.template.for_shard(endpoint, name, router, Arc::clone(&self.last_id), health)
+        self.template
+            .for_shard(endpoint, name, router, Arc::clone(&self.last_id), health)
     }
 
     fn nodes(&self) -> Vec<Arc<ManagedConnection<R>>> {
-        lock(&self.state).shards.values().map(|shard| Arc::clone(&shard.node)).collect()
+        lock(&self.state)
+            .shards
+            .values()
+            .map(|shard| Arc::clone(&shard.node))
+            .collect()
     }
 
     /// Passes on the requests of a shard that belong to another, and ends such watches. Returns whether there were requests.
     pub(super) fn forward(self: &Arc<Self>, from: &ShardAddress, ends_pauses: bool) -> bool {
-        let Some(node) = lock(&self.state).shards.get(from).map(|shard| Arc::clone(&shard.node)) else {
+        let Some(node) = lock(&self.state)
+            .shards
+            .get(from)
+            .map(|shard| Arc::clone(&shard.node))
+        else {
             return false;
         };
         let has_moved = |request: &Request| self.owner(&request.key) != *from;
-        let (leaving, now) = node.input(|machine, now| (machine.take_leaving(ends_pauses, has_moved), now));
+        let (leaving, now) =
+            node.input(|machine, now| (machine.take_leaving(ends_pauses, has_moved), now));
         let has_any = !leaving.is_empty();
         for (mut entry, redirect) in leaving {
-            let target = redirect.as_ref().map(|it| it.target(from.as_deref().unwrap_or_default()));
+            let target = redirect
+                .as_ref()
+                .map(|it| it.target(from.as_deref().unwrap_or_default()));
             entry.asking = target.is_some() && redirect.is_some_and(|redirect| redirect.is_ask);
             if let Some(target) = target.as_ref().filter(|_| !entry.asking) {
-                self.members.map().set_owner(hash_slot(entry.request.key.as_bytes()), target);
+                self.members
+                    .map()
+                    .set_owner(hash_slot(entry.request.key.as_bytes()), target);
             }
             let target = target.or_else(|| self.owner(&entry.request.key));
             let node = self.shard(target.clone());

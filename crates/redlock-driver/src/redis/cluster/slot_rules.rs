@@ -30,22 +30,46 @@ pub(crate) struct SlotMap {
 impl SlotMap {
     /// Reads the reply to `CLUSTER SLOTS` of the member at `from`. Returns `None` if it is malformed.
     pub(super) fn parse(reply: &Value, from: &str) -> Option<Self> {
-        let mut map = Self { owners: vec![None; SLOTS.into()], ..Self::default() };
+        let mut map = Self {
+            owners: vec![None; SLOTS.into()],
+            ..Self::default()
+        };
         let member = |member: &Value| {
-            let [host, port, ..] = member.as_sequence()? else { return None };
+            let [host, port, ..] = member.as_sequence()? else {
+                return None;
+            };
             let host: Option<String> = from_redis_value_ref(host).ok()?;
-            Some(address(&host.unwrap_or_default(), from_redis_value_ref(port).ok()?, from))
+            Some(address(
+                &host.unwrap_or_default(),
+                from_redis_value_ref(port).ok()?,
+                from,
+            ))
         };
         for range in reply.as_sequence()? {
             let [Value::Int(first), Value::Int(last), members @ ..] = range.as_sequence()? else {
                 return None;
             };
-            let owners = map.owners.get_mut(usize::try_from(*first).ok()?..=usize::try_from(*last).ok()?)?;
-            map.members.extend(members.iter().filter_map(|it| Some((member(it)?, announced_names(it)))));
-            map.ids.extend(members.iter().filter_map(|it| id(it).or_else(|| member(it))));
+            let owners = map
+                .owners
+                .get_mut(usize::try_from(*first).ok()?..=usize::try_from(*last).ok()?)?;
+            map.members.extend(
+                members
+                    .iter()
+                    .filter_map(|it| Some((member(it)?, announced_names(it)))),
+            );
+            map.ids.extend(
+                members
+                    .iter()
+                    .filter_map(|it| id(it).or_else(|| member(it))),
+            );
             if let Some(primary) = members.first().and_then(member) {
                 *map.counts.entry(Arc::clone(&primary)).or_default() += owners.len();
-                map.primary_ids.extend(members.first().and_then(id).map(|id| (id, Arc::clone(&primary))));
+                map.primary_ids.extend(
+                    members
+                        .first()
+                        .and_then(id)
+                        .map(|id| (id, Arc::clone(&primary))),
+                );
                 owners.fill(Some(primary));
             }
         }
@@ -78,8 +102,14 @@ impl SlotMap {
     /// Whether the server that an earlier map had at this address is a primary under another one. Members name a server
     /// differently while `cluster-preferred-endpoint-type` differs between them.
     pub(crate) fn is_renamed(&self, address: &str) -> bool {
-        let is_primary = |id| self.primary_ids.get(id).is_some_and(|present| self.is_primary(present));
-        self.former_addresses.iter().any(|(id, former)| **former == *address && is_primary(id))
+        let is_primary = |id| {
+            self.primary_ids
+                .get(id)
+                .is_some_and(|present| self.is_primary(present))
+        };
+        self.former_addresses
+            .iter()
+            .any(|(id, former)| **former == *address && is_primary(id))
     }
 
     /// Takes from `earlier` the primary of each slot that has none, and the former addresses of the primaries.
@@ -90,7 +120,8 @@ impl SlotMap {
                 .get(id)
                 .filter(|it| *it != address)
                 .or_else(|| earlier.former_addresses.get(id));
-            self.former_addresses.extend(former.map(|former| (Arc::clone(id), Arc::clone(former))));
+            self.former_addresses
+                .extend(former.map(|former| (Arc::clone(id), Arc::clone(former))));
         }
         for (owner, earlier) in self.owners.iter_mut().zip(&earlier.owners) {
             if let (None, Some(earlier)) = (&owner, earlier) {
@@ -101,9 +132,14 @@ impl SlotMap {
     }
 
     pub(crate) fn set_owner(&mut self, slot: u16, primary: &Arc<str>) {
-        let Some(owner) = self.owners.get_mut(usize::from(slot)) else { return };
+        let Some(owner) = self.owners.get_mut(usize::from(slot)) else {
+            return;
+        };
         *self.counts.entry(Arc::clone(primary)).or_default() += 1;
-        if let Some(count) = owner.replace(Arc::clone(primary)).and_then(|old| self.counts.get_mut(&old)) {
+        if let Some(count) = owner
+            .replace(Arc::clone(primary))
+            .and_then(|old| self.counts.get_mut(&old))
+        {
             *count -= 1;
         }
         self.counts.retain(|_, count| *count > 0);
@@ -112,14 +148,21 @@ impl SlotMap {
 
 /// Returns the id in the third element of a member.
 fn id(member: &Value) -> Option<Arc<str>> {
-    from_redis_value_ref::<String>(member.as_sequence()?.get(2)?).ok().map(Into::into)
+    from_redis_value_ref::<String>(member.as_sequence()?.get(2)?)
+        .ok()
+        .map(Into::into)
 }
 
 /// Returns the host name and the IP address in the fourth element of a member. Redis has that from version 7 on.
 fn announced_names(member: &Value) -> Vec<String> {
-    let metadata = member.as_sequence().and_then(|member| from_redis_value_ref(member.get(3)?).ok());
+    let metadata = member
+        .as_sequence()
+        .and_then(|member| from_redis_value_ref(member.get(3)?).ok());
     let mut metadata: BTreeMap<String, String> = metadata.unwrap_or_default();
-    ["hostname", "ip"].into_iter().filter_map(|key| metadata.remove(key)).collect()
+    ["hostname", "ip"]
+        .into_iter()
+        .filter_map(|key| metadata.remove(key))
+        .collect()
 }
 
 /// The reply that another server has the keys of a command. The command was not executed.
@@ -135,7 +178,11 @@ impl Redirect {
     /// Reads an error such as `MOVED 3999 10.0.0.7:6379`.
     pub(crate) fn parse(code: &str, message: &str) -> Option<Self> {
         let (host, port) = host_and_port(message.split_once(' ')?.1)?;
-        matches!(code, "ASK" | "MOVED").then(|| Self { is_ask: code == "ASK", host: host.into(), port })
+        matches!(code, "ASK" | "MOVED").then(|| Self {
+            is_ask: code == "ASK",
+            host: host.into(),
+            port,
+        })
     }
 
     /// Returns the address of the other server, if the reply came from the one at `from`.
@@ -151,10 +198,19 @@ pub(super) fn host_and_port(address: &str) -> Option<(&str, u16)> {
 
 /// Returns an address that the server at `from` has named. An empty host means that of this server.
 fn address(host: &str, port: u16, from: &str) -> Arc<str> {
-    let host = if host.is_empty() { host_and_port(from).map_or(UNKNOWN, |(host, _)| host) } else { host };
+    let host = if host.is_empty() {
+        host_and_port(from).map_or(UNKNOWN, |(host, _)| host)
+    } else {
+        host
+    };
     let is_usable = port != 0 && host.bytes().all(|byte| byte.is_ascii_graphic());
     let host = if is_usable { host } else { UNKNOWN }.to_ascii_lowercase();
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }.into()
+    if host.contains(':') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
+    }
+    .into()
 }
 
 /// The host of a member that should announce a name and has none. It stays in the map, because it has keys.
@@ -186,8 +242,15 @@ mod tests {
 
     fn slots(ranges: &[(i64, i64, Option<&str>)]) -> Option<SlotMap> {
         let range = |&(first, last, host): &(_, _, Option<&str>)| {
-            let primary = vec![host.map_or(Value::Nil, |host| Value::BulkString(host.into())), Value::Int(7)];
-            Value::Array(vec![Value::Int(first), Value::Int(last), Value::Array(primary)])
+            let primary = vec![
+                host.map_or(Value::Nil, |host| Value::BulkString(host.into())),
+                Value::Int(7),
+            ];
+            Value::Array(vec![
+                Value::Int(first),
+                Value::Int(last),
+                Value::Array(primary),
+            ])
         };
         SlotMap::parse(&Value::Array(ranges.iter().map(range).collect()), "asked:1")
     }
@@ -202,7 +265,10 @@ mod tests {
             (Some("?"), Some("?:7")),
             (Some("a\x1b"), Some("?:7")),
         ] {
-            assert_eq!(slots(&[(0, 9, host)]).unwrap().owner(9).map(|it| &**it), expected);
+            assert_eq!(
+                slots(&[(0, 9, host)]).unwrap().owner(9).map(|it| &**it),
+                expected
+            );
             let redirect = Redirect::parse("MOVED", &format!("9 {}:7", host.unwrap_or_default()));
             assert_eq!(redirect.map(|it| it.target("asked:1")).as_deref(), expected);
         }
@@ -211,7 +277,11 @@ mod tests {
     #[test]
     fn cluster_is_known_by_the_ids_of_its_members_and_not_by_their_addresses() {
         let map = |host: &str, id: &str| {
-            let primary = vec![Value::BulkString(host.into()), Value::Int(7), Value::BulkString(id.into())];
+            let primary = vec![
+                Value::BulkString(host.into()),
+                Value::Int(7),
+                Value::BulkString(id.into()),
+            ];
             let range = Value::Array(vec![Value::Int(0), Value::Int(9), Value::Array(primary)]);
             SlotMap::parse(&Value::Array(vec![range]), "asked:1").unwrap()
         };
@@ -222,7 +292,10 @@ mod tests {
     #[test]
     fn impossible_ranges_are_refused() {
         for (first, last) in [(-1, 5), (9, 5), (0, 16_384), (0, i64::MAX)] {
-            assert!(slots(&[(first, last, Some("a"))]).is_none(), "{first} {last}");
+            assert!(
+                slots(&[(first, last, Some("a"))]).is_none(),
+                "{first} {last}"
+            );
         }
     }
 

@@ -12,9 +12,22 @@ pub(crate) fn encode(request: &Request, syntax: Syntax, out: &mut PackedPipeline
     let replacement = request.replacement();
     let replacement = replacement.as_ref().map(|token| token.as_bytes());
     match (syntax, token, ttl.as_deref()) {
-        (Syntax::SetNx, Some(token), Some(ttl)) => out.push([b"SET", key, token, b"NX", b"PX", ttl], 0),
+        (Syntax::SetNx, Some(token), Some(ttl)) => {
+            out.push([b"SET", key, token, b"NX", b"PX", ttl], 0)
+        }
         (Syntax::SetIfEq, Some(token), Some(ttl)) => {
-            out.push([b"SET", key, replacement.unwrap_or(token), b"IFEQ", token, b"PX", ttl], 0);
+            out.push(
+                [
+                    b"SET",
+                    key,
+                    replacement.unwrap_or(token),
+                    b"IFEQ",
+                    token,
+                    b"PX",
+                    ttl,
+                ],
+                0,
+            );
         }
         (Syntax::DelIfEq, Some(token), _) => out.push([b"DELIFEQ", key, token], 0),
         (Syntax::DelEx, Some(token), _) => out.push([b"DELEX", key, b"IFEQ", token], 0),
@@ -23,15 +36,25 @@ pub(crate) fn encode(request: &Request, syntax: Syntax, out: &mut PackedPipeline
         (_, token, ttl) => {
             let (keys, details) = (request.keys(), request.details.as_deref());
             let fence = details.and_then(|details| details.fence.as_ref());
-            let proposal = details.and_then(|details| details.extras.proposal).map(Decimal::of);
+            let proposal = details
+                .and_then(|details| details.extras.proposal)
+                .map(Decimal::of);
             let ticket = request.ticket().map(|token| token.to_hex());
             let ticket = ticket.as_ref().map(|token| token.as_bytes());
             let first = [token, ttl, proposal.as_deref(), replacement.or(ticket)];
             let last = request.arguments();
-            let counts = [keys.len() + fence.iter().len(), first.iter().flatten().count() + last.len()];
+            let counts = [
+                keys.len() + fence.iter().len(),
+                first.iter().flatten().count() + last.len(),
+            ];
             begin_script(request.description, syntax, counts, out);
-            keys.iter().chain(fence).for_each(|key| out.word(key.as_bytes()));
-            first.iter().flatten().for_each(|argument| out.word(argument));
+            keys.iter()
+                .chain(fence)
+                .for_each(|key| out.word(key.as_bytes()));
+            first
+                .iter()
+                .flatten()
+                .for_each(|argument| out.word(argument));
             last.iter().for_each(|argument| out.word(argument));
         }
     }
@@ -45,14 +68,25 @@ pub(super) fn encode_joined<'a>(
     out: &mut PackedPipeline,
 ) {
     let (keys, all) = (first.keys(), std::iter::once(first).chain(others));
-    let count =
-        all.clone().map(|it| it.token.iter().len() + it.ttl.iter().len() + it.arguments().len()).sum();
+    let count = all
+        .clone()
+        .map(|it| it.token.iter().len() + it.ttl.iter().len() + it.arguments().len())
+        .sum();
     begin_script(first.description, syntax, [keys.len(), count], out);
     keys.iter().for_each(|key| out.word(key.as_bytes()));
     for request in all {
-        request.value().iter().for_each(|token| out.word(token.as_bytes()));
-        request.ttl.iter().for_each(|ttl| out.word(&Decimal::of(ttl.as_millis())));
-        request.arguments().iter().for_each(|argument| out.word(argument));
+        request
+            .value()
+            .iter()
+            .for_each(|token| out.word(token.as_bytes()));
+        request
+            .ttl
+            .iter()
+            .for_each(|ttl| out.word(&Decimal::of(ttl.as_millis())));
+        request
+            .arguments()
+            .iter()
+            .for_each(|argument| out.word(argument));
     }
 }
 
@@ -67,7 +101,14 @@ pub(crate) fn begin_script(
         Syntax::EvalSha => ("EVALSHA", description.digest()),
         _ => ("EVAL", description.script),
     };
-    out.push([verb.as_bytes(), script.as_bytes(), &Decimal::of(keys as u64)], keys + arguments);
+    out.push(
+        [
+            verb.as_bytes(),
+            script.as_bytes(),
+            &Decimal::of(keys as u64),
+        ],
+        keys + arguments,
+    );
 }
 
 #[cfg(test)]
@@ -90,7 +131,11 @@ mod tests {
         let ttl = Ttl::from_millis(1_500).unwrap();
         [
             Intent::SetNxPx { token, ttl },
-            Intent::FencedAcquire { fence: Arc::from("f"), token, ttl },
+            Intent::FencedAcquire {
+                fence: Arc::from("f"),
+                token,
+                ttl,
+            },
             Intent::CompareAndDelete { token },
             Intent::CompareAndPexpire { token, ttl },
         ]
@@ -100,7 +145,10 @@ mod tests {
     fn plain_acquire_is_one_set() {
         let [set, ..] = intents();
         let set = command(set, 0);
-        assert_eq!(words(&set, Syntax::SetNx), ["SET", "k", TOKEN, "NX", "PX", "1500"]);
+        assert_eq!(
+            words(&set, Syntax::SetNx),
+            ["SET", "k", TOKEN, "NX", "PX", "1500"]
+        );
     }
 
     #[test]
@@ -109,15 +157,29 @@ mod tests {
         let first = words(&command(set, 0), Syntax::Eval);
         assert_eq!(first, ["EVAL", script::SET_NX_PX, "1", "k", TOKEN, "1500"]);
         let table: [(Intent, &str, &[&str]); 3] = [
-            (fenced, script::FENCED_ACQUIRE, &["2", "k", "f", TOKEN, "1500"]),
+            (
+                fenced,
+                script::FENCED_ACQUIRE,
+                &["2", "k", "f", TOKEN, "1500"],
+            ),
             (delete, script::COMPARE_AND_DELETE, &["1", "k", TOKEN]),
-            (extend, script::COMPARE_AND_PEXPIRE, &["1", "k", TOKEN, "1500"]),
+            (
+                extend,
+                script::COMPARE_AND_PEXPIRE,
+                &["1", "k", TOKEN, "1500"],
+            ),
         ];
         for (intent, text, rest) in table {
             let command = command(intent, 0);
             let digest = redis::Script::new(text).get_hash().to_owned();
-            assert_eq!(words(&command, Syntax::EvalSha), [&["EVALSHA", &digest], rest].concat());
-            assert_eq!(words(&command, Syntax::Eval), [&["EVAL", text], rest].concat());
+            assert_eq!(
+                words(&command, Syntax::EvalSha),
+                [&["EVALSHA", &digest], rest].concat()
+            );
+            assert_eq!(
+                words(&command, Syntax::Eval),
+                [&["EVAL", text], rest].concat()
+            );
         }
     }
 
@@ -128,7 +190,11 @@ mod tests {
             (&delete, Syntax::DelIfEq, &["DELIFEQ", "k", TOKEN]),
             (&delete, Syntax::DelEx, &["DELEX", "k", "IFEQ", TOKEN]),
             // It sets the same value, so that only the time to live changes.
-            (&extend, Syntax::SetIfEq, &["SET", "k", TOKEN, "IFEQ", TOKEN, "PX", "1500"]),
+            (
+                &extend,
+                Syntax::SetIfEq,
+                &["SET", "k", TOKEN, "IFEQ", TOKEN, "PX", "1500"],
+            ),
         ];
         for (command, syntax, expected) in table {
             assert_eq!(words(command, syntax), expected);
@@ -138,8 +204,19 @@ mod tests {
     #[test]
     fn delayed_release_stores_the_replacement() {
         let (release, replacement) = (delayed_release(7, 0, 1_500), "ff".repeat(Token::LEN));
-        let script = ["EVAL", script::DELAYED_RELEASE, "1", "k", TOKEN, "1500", &replacement];
+        let script = [
+            "EVAL",
+            script::DELAYED_RELEASE,
+            "1",
+            "k",
+            TOKEN,
+            "1500",
+            &replacement,
+        ];
         assert_eq!(words(&release, Syntax::Eval), script);
-        assert_eq!(words(&release, Syntax::SetIfEq), ["SET", "k", &replacement, "IFEQ", TOKEN, "PX", "1500"]);
+        assert_eq!(
+            words(&release, Syntax::SetIfEq),
+            ["SET", "k", &replacement, "IFEQ", TOKEN, "PX", "1500"]
+        );
     }
 }

@@ -28,7 +28,9 @@ pub(crate) fn error_reply(error: &RedisError) -> Result<Reply, Fault> {
         ErrorKind::Io if error.is_timeout() => Fault::Unknown(Cause::new(CauseKind::Timeout)),
         ErrorKind::Io => Fault::Unknown(disconnected(error)),
         // The crate reports these before it sends anything.
-        ErrorKind::Client | ErrorKind::InvalidClientConfig => Fault::NotExecuted(cause(CauseKind::Rejected)),
+        ErrorKind::Client | ErrorKind::InvalidClientConfig => {
+            Fault::NotExecuted(cause(CauseKind::Rejected))
+        }
         // The remaining kinds may follow an earlier try of the same command: a connection that reconnects by itself, or one to a
         // cluster, may have sent it once already.
         ErrorKind::AuthenticationFailed | ErrorKind::RESP3NotSupported => {
@@ -49,8 +51,9 @@ pub(crate) const MAX_CLIENTS: &str = "max number of clients";
 /// [`Fault::NotExecuted`]. The text never has the `password`.
 pub(crate) fn connect_cause(error: &RedisError, password: Option<&str>) -> Cause {
     // The error of reading the system's CA certificates has its I/O error one level deeper.
-    if let Some(cause) =
-        io_error(error).or_else(|| error.source()?.source()?.downcast_ref()).and_then(io_cause)
+    if let Some(cause) = io_error(error)
+        .or_else(|| error.source()?.source()?.downcast_ref())
+        .and_then(io_cause)
     {
         return cause;
     }
@@ -102,7 +105,9 @@ pub(crate) fn breaks_connection(error: &RedisError) -> bool {
 /// Returns the code of the server's reply to the command itself. From `redis` 1.8.4 on, a refused `AUTH` has a code too. It
 /// may be a plain `ERR`, and on a connection that reconnects by itself, it says nothing about the command.
 fn reply_code(error: &RedisError) -> Option<&str> {
-    error.code().filter(|_| error.kind() != ErrorKind::AuthenticationFailed)
+    error
+        .code()
+        .filter(|_| error.kind() != ErrorKind::AuthenticationFailed)
 }
 
 /// The cause for a command that was in flight when its connection broke.
@@ -230,7 +235,14 @@ mod tests {
     fn intents() -> (Intent, Intent) {
         let token = Token::from_bytes([1; Token::LEN]);
         let ttl = Ttl::from_millis(1_000).unwrap();
-        (Intent::SetNxPx { token, ttl }, Intent::FencedAcquire { fence: Arc::from("f"), token, ttl })
+        (
+            Intent::SetNxPx { token, ttl },
+            Intent::FencedAcquire {
+                fence: Arc::from("f"),
+                token,
+                ttl,
+            },
+        )
     }
 
     #[test]
@@ -238,11 +250,19 @@ mod tests {
         let (set, script) = intents();
         for (kind, plain, scripted) in TABLE {
             let error = RedisError::from((kind, "why"));
-            assert_eq!((outcome(&set, &error), outcome(&script, &error)), (plain, scripted), "{kind:?}");
+            assert_eq!(
+                (outcome(&set, &error), outcome(&script, &error)),
+                (plain, scripted),
+                "{kind:?}"
+            );
         }
         for (code, plain, scripted) in EXTENSIONS {
             let error = redis::make_extension_error(code.to_owned(), Some("why".to_owned()));
-            assert_eq!((outcome(&set, &error), outcome(&script, &error)), (plain, scripted), "{code}");
+            assert_eq!(
+                (outcome(&set, &error), outcome(&script, &error)),
+                (plain, scripted),
+                "{code}"
+            );
             assert_eq!(
                 interpret(&set, error_reply(&error)),
                 interpret(&set, Ok(reply::from_value(value(code))))
@@ -281,9 +301,15 @@ mod tests {
     #[test]
     fn io_errors_leave_the_command_unknown_and_break_the_connection() {
         let cause = |kind: io::ErrorKind| error_reply(&io::Error::from(kind).into()).unwrap_err();
-        assert_eq!(cause(io::ErrorKind::TimedOut), Fault::Unknown(Cause::new(CauseKind::Timeout)));
+        assert_eq!(
+            cause(io::ErrorKind::TimedOut),
+            Fault::Unknown(Cause::new(CauseKind::Timeout))
+        );
         let broken = cause(io::ErrorKind::BrokenPipe);
-        assert_eq!(broken, Fault::Unknown(Cause::with_detail(CauseKind::Disconnected, "broken pipe")));
+        assert_eq!(
+            broken,
+            Fault::Unknown(Cause::with_detail(CauseKind::Disconnected, "broken pipe"))
+        );
         for kind in [
             io::ErrorKind::TimedOut,
             io::ErrorKind::BrokenPipe,
@@ -304,15 +330,26 @@ mod tests {
                     | ErrorKind::AuthenticationFailed
                     | ErrorKind::ClusterConnectionNotFound
             );
-            assert_eq!(breaks_connection(&RedisError::from((kind, "why"))), broken, "{kind:?}");
+            assert_eq!(
+                breaks_connection(&RedisError::from((kind, "why"))),
+                broken,
+                "{kind:?}"
+            );
         }
-        assert!(!breaks_connection(&redis::make_extension_error("OOM".to_owned(), None)));
+        assert!(!breaks_connection(&redis::make_extension_error(
+            "OOM".to_owned(),
+            None
+        )));
     }
 
     #[test]
     fn failed_connect_is_unreachable_or_rejected() {
-        let extension = |code: &str| redis::make_extension_error(code.to_owned(), Some("why".to_owned()));
-        let untrusted = io::Error::new(io::ErrorKind::InvalidData, "invalid peer certificate: UnknownIssuer");
+        let extension =
+            |code: &str| redis::make_extension_error(code.to_owned(), Some("why".to_owned()));
+        let untrusted = io::Error::new(
+            io::ErrorKind::InvalidData,
+            "invalid peer certificate: UnknownIssuer",
+        );
         let table: [(RedisError, CauseKind, &str); 11] = [
             (
                 io::Error::from(rustix::io::Errno::CONNREFUSED).into(),
@@ -324,19 +361,39 @@ mod tests {
                 CauseKind::Unreachable,
                 "failed to lookup address",
             ),
-            (untrusted.into(), CauseKind::Rejected, "invalid peer certificate: UnknownIssuer"),
+            (
+                untrusted.into(),
+                CauseKind::Rejected,
+                "invalid peer certificate: UnknownIssuer",
+            ),
             (extension("WRONGPASS"), CauseKind::Rejected, "WRONGPASS why"),
             (extension("NOAUTH"), CauseKind::Rejected, "NOAUTH why"),
             (extension("DENIED"), CauseKind::Rejected, "DENIED why"),
-            ((ErrorKind::Server(Server::BusyLoading), "why").into(), CauseKind::Server, "LOADING"),
-            ((ErrorKind::AuthenticationFailed, "why").into(), CauseKind::Rejected, "authentication failed"),
+            (
+                (ErrorKind::Server(Server::BusyLoading), "why").into(),
+                CauseKind::Server,
+                "LOADING",
+            ),
+            (
+                (ErrorKind::AuthenticationFailed, "why").into(),
+                CauseKind::Rejected,
+                "authentication failed",
+            ),
             (
                 (ErrorKind::RESP3NotSupported, "why").into(),
                 CauseKind::Rejected,
                 "resp3 is not supported by server",
             ),
-            ((ErrorKind::Parse, "why").into(), CauseKind::Rejected, "parse error"),
-            ((ErrorKind::EmptySentinelList, "why").into(), CauseKind::Unreachable, "empty sentinel list"),
+            (
+                (ErrorKind::Parse, "why").into(),
+                CauseKind::Rejected,
+                "parse error",
+            ),
+            (
+                (ErrorKind::EmptySentinelList, "why").into(),
+                CauseKind::Unreachable,
+                "empty sentinel list",
+            ),
         ];
         for (error, kind, detail) in table {
             let cause = connect_cause(&error, None);
@@ -348,11 +405,21 @@ mod tests {
     fn password_is_never_shown() {
         let echoed = "unknown command `AUTH`, with args beginning with: `hunter2`, ";
         let error = redis::make_extension_error("ERR".to_owned(), Some(echoed.to_owned()));
-        assert_eq!(connect_cause(&error, Some("hunter2")).detail(), Some("ERR unknown command `AUTH`"));
+        assert_eq!(
+            connect_cause(&error, Some("hunter2")).detail(),
+            Some("ERR unknown command `AUTH`")
+        );
 
-        let error = redis::make_extension_error("ERR".to_owned(), Some("who is hunter2?".to_owned()));
-        assert_eq!(connect_cause(&error, Some("hunter2")), Cause::new(CauseKind::Server));
-        assert_eq!(connect_cause(&error, Some("")).detail(), Some("ERR who is hunter2?"));
+        let error =
+            redis::make_extension_error("ERR".to_owned(), Some("who is hunter2?".to_owned()));
+        assert_eq!(
+            connect_cause(&error, Some("hunter2")),
+            Cause::new(CauseKind::Server)
+        );
+        assert_eq!(
+            connect_cause(&error, Some("")).detail(),
+            Some("ERR who is hunter2?")
+        );
 
         let error = RedisError::from((ErrorKind::Client, "why", "hunter2".to_owned()));
         assert_eq!(connect_cause(&error, None).detail(), Some("client error"));

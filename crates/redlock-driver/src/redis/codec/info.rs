@@ -7,7 +7,12 @@ use redlock_core::{Cause, CauseKind, Problem, Reply, printable};
 
 /// Returns `host:port`.
 pub(crate) fn address_name(host: &str, port: u16) -> Arc<str> {
-    printable(&if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }).into()
+    printable(&if host.contains(':') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
+    })
+    .into()
 }
 
 /// The fields of a reply to `INFO`.
@@ -25,7 +30,9 @@ impl<'a> InfoFields<'a> {
 
     /// The same as a number, or 0.
     pub(crate) fn number(self, name: &str) -> u64 {
-        self.get(name).and_then(|value| value.parse().ok()).unwrap_or(0)
+        self.get(name)
+            .and_then(|value| value.parse().ok())
+            .unwrap_or(0)
     }
 }
 
@@ -37,8 +44,13 @@ impl<'a> InfoFields<'a> {
 pub(crate) fn uptime(info: &str) -> Result<(&str, Duration), &'static str> {
     let info = InfoFields(info);
     let run_id = info.get(RUN_ID).filter(|id| !id.is_empty()).ok_or(RUN_ID)?;
-    info.get(UPTIME).filter(|value| !value.is_empty()).ok_or(UPTIME)?;
-    Ok((run_id, Duration::from_secs(info.number(UPTIME).saturating_sub(1))))
+    info.get(UPTIME)
+        .filter(|value| !value.is_empty())
+        .ok_or(UPTIME)?;
+    Ok((
+        run_id,
+        Duration::from_secs(info.number(UPTIME).saturating_sub(1)),
+    ))
 }
 
 pub(crate) const RUN_ID: &str = "run_id";
@@ -73,7 +85,11 @@ mod tests {
     fn one_second_is_subtracted_from_the_uptime() {
         for (said, least) in [("0", 0), ("1", 0), ("61", 60), ("-3", 0), ("soon", 0)] {
             let info = format!("run_id:abc\r\nuptime_in_seconds:{said}\r\n");
-            assert_eq!(uptime(&info), Ok(("abc", Duration::from_secs(least))), "{said}");
+            assert_eq!(
+                uptime(&info),
+                Ok(("abc", Duration::from_secs(least))),
+                "{said}"
+            );
         }
     }
 

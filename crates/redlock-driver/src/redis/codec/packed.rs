@@ -32,13 +32,19 @@ pub struct PackedPipeline {
 impl PackedPipeline {
     /// Makes an empty pipeline with room for this many usual commands.
     pub(crate) fn with_capacity(commands: usize) -> Self {
-        Self { bytes: Vec::with_capacity(commands * 192), count: 0 }
+        Self {
+            bytes: Vec::with_capacity(commands * 192),
+            count: 0,
+        }
     }
 
     /// Encodes a command of the `redis` crate.
     #[cfg(feature = "aio")]
     pub(crate) fn of(command: &redis::Cmd) -> Self {
-        Self { bytes: command.get_packed_command(), count: 1 }
+        Self {
+            bytes: command.get_packed_command(),
+            count: 1,
+        }
     }
 
     /// Appends a command that begins with these words. The caller adds `more` of them with [`word`](Self::word).
@@ -99,7 +105,9 @@ impl PackedPipeline {
 impl fmt::Debug for PackedPipeline {
     /// Leaves out the bytes, because they contain tokens.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PackedPipeline").field("len", &self.count).finish_non_exhaustive()
+        f.debug_struct("PackedPipeline")
+            .field("len", &self.count)
+            .finish_non_exhaustive()
     }
 }
 
@@ -155,7 +163,9 @@ mod tests {
             &[b"PING"],
             &[b"SET", b"", b"\r\n$1\r\n", b"PX", b"30000"],
             &[b"GET", &[0xff; 1_000]],
-            &[b"A", b"2", b"3", b"4", b"5", b"6", b"7", b"8", b"9", b"10", b"11"],
+            &[
+                b"A", b"2", b"3", b"4", b"5", b"6", b"7", b"8", b"9", b"10", b"11",
+            ],
             &[b"ECHO", &[b'*'; 10]],
         ];
         let (mut batch, mut pipeline) = (PackedPipeline::default(), redis::Pipeline::new());
@@ -164,10 +174,19 @@ mod tests {
             words[1..].iter().for_each(|word| batch.word(word));
             pipeline.add_command(redis::Cmd::new().arg(words).to_owned());
         }
-        assert_eq!((batch.len(), batch.to_pipeline().len()), (commands.len(), commands.len()));
-        assert_eq!(batch.to_pipeline().get_packed_pipeline(), pipeline.get_packed_pipeline());
+        assert_eq!(
+            (batch.len(), batch.to_pipeline().len()),
+            (commands.len(), commands.len())
+        );
+        assert_eq!(
+            batch.to_pipeline().get_packed_pipeline(),
+            pipeline.get_packed_pipeline()
+        );
         assert_eq!(batch.as_bytes(), pipeline.get_packed_pipeline());
-        assert!(PackedPipeline::default().is_empty() && PackedPipeline::default().to_pipeline().is_empty());
+        assert!(
+            PackedPipeline::default().is_empty()
+                && PackedPipeline::default().to_pipeline().is_empty()
+        );
     }
 
     #[test]

@@ -33,7 +33,9 @@ impl Rejection {
             ErrorClass::Forbidden if role == Role::Other && is_about_key(error.message()) => None,
             ErrorClass::Forbidden => Some(Self::Forbidden),
             ErrorClass::NoScript => Some(Self::Unknown),
-            ErrorClass::Generic if says("unknown command") || says("syntax error") => Some(Self::Unknown),
+            ErrorClass::Generic if says("unknown command") || says("syntax error") => {
+                Some(Self::Unknown)
+            }
             // The server closes the connection, so another syntax would only fail without this reason.
             ErrorClass::Generic if says(MAX_CLIENTS) => None,
             ErrorClass::Generic | ErrorClass::Other if !is_from_proxy(error) => unclear,
@@ -81,7 +83,9 @@ const PROXY_ERRORS: [&str; 9] = [
 ];
 
 pub(super) fn begins(message: &str, text: &str) -> bool {
-    message.get(..text.len()).is_some_and(|start| start.eq_ignore_ascii_case(text))
+    message
+        .get(..text.len())
+        .is_some_and(|start| start.eq_ignore_ascii_case(text))
 }
 
 #[cfg(test)]
@@ -101,13 +105,38 @@ mod tests {
             ("ERR", "unknown command 'delifeq'", unknown, unknown),
             ("ERR", "unknown command `delex`", unknown, unknown),
             ("ERR", "syntax error", unknown, unknown),
-            ("NOSCRIPT", "No matching script. Please use EVAL.", unknown, unknown),
-            ("NOPERM", "User a has no permissions to run the 'eval' command", forbidden, forbidden),
-            ("ERR", "The user executing the script can't run this command or subcommand", unclear, None),
-            ("ERR", "Key should be of string type if conditions are specified", unclear, None),
+            (
+                "NOSCRIPT",
+                "No matching script. Please use EVAL.",
+                unknown,
+                unknown,
+            ),
+            (
+                "NOPERM",
+                "User a has no permissions to run the 'eval' command",
+                forbidden,
+                forbidden,
+            ),
+            (
+                "ERR",
+                "The user executing the script can't run this command or subcommand",
+                unclear,
+                None,
+            ),
+            (
+                "ERR",
+                "Key should be of string type if conditions are specified",
+                unclear,
+                None,
+            ),
             // Proxies and hosted servers.
             ("ERR", "Command is not available: 'EVAL'", unclear, None),
-            ("ERR", "command EVAL not support for your account", unclear, None),
+            (
+                "ERR",
+                "command EVAL not support for your account",
+                unclear,
+                None,
+            ),
             ("unsupported", "command 'EVAL'", unclear, None),
             ("ERR", "", unclear, None),
             ("ERR", "\u{fc}nknown command", unclear, None),
@@ -115,16 +144,34 @@ mod tests {
             ("ERR", "Connection timed out", None, None),
             ("upstream", "failure", None, None),
             ("ERR", "server connection close", None, None),
-            ("OOM", "command not allowed when used memory > 'maxmemory'.", None, None),
-            ("WRONGTYPE", "Operation against a key holding the wrong kind of value", None, None),
+            (
+                "OOM",
+                "command not allowed when used memory > 'maxmemory'.",
+                None,
+                None,
+            ),
+            (
+                "WRONGTYPE",
+                "Operation against a key holding the wrong kind of value",
+                None,
+                None,
+            ),
             ("LOADING", "", None, None),
         ];
         for (code, message, expected, of_acquire) in table {
             let reply = Ok(Reply::Error(ServerError::new(code, message)));
             for command in [delete(1, 0), extend(1, 0)] {
-                assert_eq!(Rejection::of(command.role, &reply), expected, "{code} {message}");
+                assert_eq!(
+                    Rejection::of(command.role, &reply),
+                    expected,
+                    "{code} {message}"
+                );
             }
-            assert_eq!(Rejection::of(fenced(1, 0).role, &reply), of_acquire, "{code} {message}");
+            assert_eq!(
+                Rejection::of(fenced(1, 0).role, &reply),
+                of_acquire,
+                "{code} {message}"
+            );
         }
     }
 
@@ -134,7 +181,13 @@ mod tests {
         for reply in [Ok(Reply::Int(0)), Ok(Reply::Int(1)), lost] {
             assert_eq!(Rejection::of(delete(1, 0).role, &reply), None);
         }
-        assert_eq!(Rejection::of(delete(1, 0).role, &Ok(Reply::Ok)), Some(Rejection::Unclear));
-        assert_eq!(Rejection::of(fenced(1, 0).role, &Ok(Reply::Text(b"7".as_slice().into()))), None);
+        assert_eq!(
+            Rejection::of(delete(1, 0).role, &Ok(Reply::Ok)),
+            Some(Rejection::Unclear)
+        );
+        assert_eq!(
+            Rejection::of(fenced(1, 0).role, &Ok(Reply::Text(b"7".as_slice().into()))),
+            None
+        );
     }
 }

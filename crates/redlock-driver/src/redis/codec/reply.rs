@@ -43,9 +43,14 @@ pub(crate) fn server_error(code: &str, details: Option<&str>) -> ServerError {
     // plain `ERR`. It becomes `CLUSTERDOWN` here, because that code marks the script as not executed, and starts the
     // search for another primary.
     if message.contains("while the cluster is down and readonly") {
-        return ServerError::new("CLUSTERDOWN", "The cluster is down and only accepts read commands");
+        return ServerError::new(
+            "CLUSTERDOWN",
+            "The cluster is down and only accepts read commands",
+        );
     }
-    let Some(inner) = within_script(message) else { return ServerError::new(code, message) };
+    let Some(inner) = within_script(message) else {
+        return ServerError::new(code, message);
+    };
     match inner.split_once(' ') {
         Some((inner, message)) if is_code(inner) => ServerError::new(inner, message),
         _ => ServerError::new(code, inner),
@@ -55,8 +60,13 @@ pub(crate) fn server_error(code: &str, details: Option<&str>) -> ServerError {
 /// The error of a command within a script. Before Redis 7 the server wraps it: `Error running script (call to
 /// f_6f0d): @user_script:1: @user_script: 1: -OOM command not allowed ...`.
 fn within_script(message: &str) -> Option<&str> {
-    let (_, mut inner) = message.strip_prefix("Error running script ")?.split_once("): ")?;
-    while let Some((_, behind)) = inner.strip_prefix("@user_script:").and_then(|line| line.split_once(": ")) {
+    let (_, mut inner) = message
+        .strip_prefix("Error running script ")?
+        .split_once("): ")?;
+    while let Some((_, behind)) = inner
+        .strip_prefix("@user_script:")
+        .and_then(|line| line.split_once(": "))
+    {
         inner = behind;
     }
     Some(inner.strip_prefix('-').unwrap_or(inner))
@@ -68,9 +78,17 @@ fn is_code(word: &str) -> bool {
 
 /// Converts `depth` more levels. No reply to a lease's command is nested deeper.
 fn convert(value: Value, depth: usize) -> Reply {
-    let Some(below) = depth.checked_sub(1) else { return Reply::Other };
-    let list =
-        |values: Vec<Value>| Reply::Array(values.into_iter().map(|value| convert(value, below)).collect());
+    let Some(below) = depth.checked_sub(1) else {
+        return Reply::Other;
+    };
+    let list = |values: Vec<Value>| {
+        Reply::Array(
+            values
+                .into_iter()
+                .map(|value| convert(value, below))
+                .collect(),
+        )
+    };
     match value {
         Value::Nil => Reply::Nil,
         Value::Okay => Reply::Ok,
@@ -79,8 +97,15 @@ fn convert(value: Value, depth: usize) -> Reply {
         Value::Int(number) => Reply::Int(number),
         Value::BulkString(bytes) => Reply::Text(bytes.into()),
         Value::VerbatimString { text, .. } => Reply::Text(text.into_bytes().into()),
-        Value::Array(values) | Value::Set(values) | Value::Push { data: values, .. } => list(values),
-        Value::Map(pairs) => list(pairs.into_iter().flat_map(|(key, value)| [key, value]).collect()),
+        Value::Array(values) | Value::Set(values) | Value::Push { data: values, .. } => {
+            list(values)
+        }
+        Value::Map(pairs) => list(
+            pairs
+                .into_iter()
+                .flat_map(|(key, value)| [key, value])
+                .collect(),
+        ),
         Value::Attribute { data, .. } => convert(*data, below),
         Value::Boolean(value) => Reply::Bool(value),
         Value::ServerError(error) => Reply::Error(from_server_error(&error)),
@@ -127,15 +152,30 @@ mod tests {
             (b"#t\r\n", Reply::Bool(true)),
             (b"#f\r\n", Reply::Bool(false)),
             (b",1.5\r\n", Reply::Other),
-            (b"(3492890328409238509324850943850943825024385\r\n", Reply::Other),
-            (b"*2\r\n:1\r\n$-1\r\n", Reply::Array(vec![Reply::Int(1), Reply::Nil])),
+            (
+                b"(3492890328409238509324850943850943825024385\r\n",
+                Reply::Other,
+            ),
+            (
+                b"*2\r\n:1\r\n$-1\r\n",
+                Reply::Array(vec![Reply::Int(1), Reply::Nil]),
+            ),
             (b"~1\r\n+OK\r\n", Reply::Array(vec![Reply::Ok])),
-            (b"%1\r\n+a\r\n:1\r\n", Reply::Array(vec![Reply::Status("a".into()), Reply::Int(1)])),
+            (
+                b"%1\r\n+a\r\n:1\r\n",
+                Reply::Array(vec![Reply::Status("a".into()), Reply::Int(1)]),
+            ),
             (b"|1\r\n+a\r\n:1\r\n:5\r\n", Reply::Int(5)),
-            (b"-READONLY You can't write\r\n", error("READONLY", "You can't write")),
+            (
+                b"-READONLY You can't write\r\n",
+                error("READONLY", "You can't write"),
+            ),
             (b"-MYERR own words\r\n", error("MYERR", "own words")),
             (b"-ERR\r\n", error("ERR", "")),
-            (b"*2\r\n-OOM no memory\r\n+OK\r\n", Reply::Array(vec![error("OOM", "no memory"), Reply::Ok])),
+            (
+                b"*2\r\n-OOM no memory\r\n+OK\r\n",
+                Reply::Array(vec![error("OOM", "no memory"), Reply::Ok]),
+            ),
         ];
         for (bytes, reply) in table {
             assert_eq!(parse(bytes), reply, "{}", String::from_utf8_lossy(bytes));
@@ -145,9 +185,15 @@ mod tests {
     #[test]
     fn values_that_no_parser_returns_are_converted() {
         assert_eq!(from_value(Value::SimpleString("OK".into())), Reply::Ok);
-        let push = Value::Push { kind: PushKind::Other("x".into()), data: vec![Value::Int(1)] };
+        let push = Value::Push {
+            kind: PushKind::Other("x".into()),
+            data: vec![Value::Int(1)],
+        };
         assert_eq!(from_value(push), Reply::Array(vec![Reply::Int(1)]));
-        let verbatim = Value::VerbatimString { format: VerbatimFormat::Text, text: "t".into() };
+        let verbatim = Value::VerbatimString {
+            format: VerbatimFormat::Text,
+            text: "t".into(),
+        };
         assert_eq!(from_value(verbatim), text("t"));
         assert_eq!(from_value(Value::Double(f64::NAN)), Reply::Other);
     }
@@ -155,7 +201,10 @@ mod tests {
     #[test]
     fn repeated_arguments_are_removed() {
         let line = b"-ERR unknown command 'EVALSHA', with args beginning with: 'secret' '1' \r\n";
-        assert_eq!(parse(line), Reply::Error(ServerError::new("ERR", "unknown command 'EVALSHA'")));
+        assert_eq!(
+            parse(line),
+            Reply::Error(ServerError::new("ERR", "unknown command 'EVALSHA'"))
+        );
     }
 
     /// As Redis 6.2 wraps it.
@@ -163,19 +212,46 @@ mod tests {
     fn error_within_a_script_is_unwrapped() {
         let wrapped = "Error running script (call to f_6f0d): @user_script:1:";
         for (inner, code, message) in [
-            ("@user_script: 1: -OOM command not allowed.", "OOM", "command not allowed."),
-            ("@user_script: 1: -READONLY You can't write", "READONLY", "You can't write"),
-            ("WRONGTYPE Operation against a key", "WRONGTYPE", "Operation against a key"),
-            ("ERR value is not an integer", "ERR", "value is not an integer"),
-            ("@user_script: 1: The user executing the script", "ERR", "The user executing the script"),
+            (
+                "@user_script: 1: -OOM command not allowed.",
+                "OOM",
+                "command not allowed.",
+            ),
+            (
+                "@user_script: 1: -READONLY You can't write",
+                "READONLY",
+                "You can't write",
+            ),
+            (
+                "WRONGTYPE Operation against a key",
+                "WRONGTYPE",
+                "Operation against a key",
+            ),
+            (
+                "ERR value is not an integer",
+                "ERR",
+                "value is not an integer",
+            ),
+            (
+                "@user_script: 1: The user executing the script",
+                "ERR",
+                "The user executing the script",
+            ),
             ("@user_script: odd", "ERR", "@user_script: odd"),
             ("", "ERR", ""),
         ] {
             let line = format!("-ERR {wrapped} {inner}\r\n");
-            assert_eq!(parse(line.as_bytes()), Reply::Error(ServerError::new(code, message)), "{line}");
+            assert_eq!(
+                parse(line.as_bytes()),
+                Reply::Error(ServerError::new(code, message)),
+                "{line}"
+            );
         }
         let other = parse(b"-ERR Error running script\r\n");
-        assert_eq!(other, Reply::Error(ServerError::new("ERR", "Error running script")));
+        assert_eq!(
+            other,
+            Reply::Error(ServerError::new("ERR", "Error running script"))
+        );
     }
 
     #[test]

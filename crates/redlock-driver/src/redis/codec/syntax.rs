@@ -38,24 +38,40 @@ pub(crate) struct Capabilities {
 impl Capabilities {
     /// Makes those of a connection that may lead to several servers, or to another one later.
     pub(crate) fn of_several_servers() -> Self {
-        Self { several_servers: true, ..Self::default() }
+        Self {
+            several_servers: true,
+            ..Self::default()
+        }
     }
 
     /// Returns what the next connection to the same node begins with.
     pub(crate) fn for_next_connection(&self) -> Self {
-        Self { scripts: Vec::new(), delifeq: None, ..*self }
+        Self {
+            scripts: Vec::new(),
+            delifeq: None,
+            ..*self
+        }
     }
 
     /// Does the same for the successor of a connection that has not broken. Its server probably still has the scripts of a
     /// queue, whose texts would take a whole timeout on a narrow link.
     pub(crate) fn for_replacement(&self) -> Self {
-        let scripts = self.scripts.iter().copied().filter(|script| script.is_of_queue()).collect();
-        Self { scripts, ..self.for_next_connection() }
+        let scripts = self
+            .scripts
+            .iter()
+            .copied()
+            .filter(|script| script.is_of_queue())
+            .collect();
+        Self {
+            scripts,
+            ..self.for_next_connection()
+        }
     }
 
     /// Notes that the text of a script is written, so that the commands behind it can use its digest.
     pub(super) fn expect_script(&mut self, description: &'static Description) {
-        if !self.has_script(description) && (!self.several_servers || description.script.len() > LONG_SCRIPT)
+        if !self.has_script(description)
+            && (!self.several_servers || description.script.len() > LONG_SCRIPT)
         {
             self.scripts.push(description);
         }
@@ -69,7 +85,12 @@ impl Capabilities {
             syntax if self.accepts(syntax) => 1,
             _ => 2,
         };
-        description.syntaxes.iter().copied().filter(|syntax| *syntax as u8 & tried == 0).min_by_key(rank)
+        description
+            .syntaxes
+            .iter()
+            .copied()
+            .filter(|syntax| *syntax as u8 & tried == 0)
+            .min_by_key(rank)
     }
 
     pub(crate) fn has_script(&self, description: &'static Description) -> bool {
@@ -79,7 +100,10 @@ impl Capabilities {
     /// Whether the server has accepted any syntax that releases a lease.
     pub(crate) const fn can_release(&self) -> bool {
         self.accepted
-            & !(Syntax::SetNx as u8 | Syntax::SetIfEq as u8 | Syntax::Get as u8 | Syntax::Pttl as u8)
+            & !(Syntax::SetNx as u8
+                | Syntax::SetIfEq as u8
+                | Syntax::Get as u8
+                | Syntax::Pttl as u8)
             != 0
     }
 
@@ -109,7 +133,10 @@ impl Capabilities {
         reply: &Result<Reply, Fault>,
         rejection: Option<Rejection>,
     ) {
-        if syntax == Syntax::Eval && description.is_of_queue() && matches!(reply, Ok(Reply::Error(_))) {
+        if syntax == Syntax::Eval
+            && description.is_of_queue()
+            && matches!(reply, Ok(Reply::Error(_)))
+        {
             // The server may have refused the command before it has stored the text.
             self.scripts.retain(|script| *script != description);
         }
@@ -118,11 +145,16 @@ impl Capabilities {
                 // The connection may lead to another server from here on.
                 *self = self.for_next_connection();
                 // Some proxies close the connection at a command that they do not know.
-                if matches!(fault, Fault::Unknown(_)) && *description != SET && !self.accepts(syntax) {
+                if matches!(fault, Fault::Unknown(_))
+                    && *description != SET
+                    && !self.accepts(syntax)
+                {
                     self.reject(syntax);
                 }
             }
-            (Ok(Reply::Error(error)), _) if ErrorClass::of(error.code()) == ErrorClass::NoScript => {
+            (Ok(Reply::Error(error)), _)
+                if ErrorClass::of(error.code()) == ErrorClass::NoScript =>
+            {
                 self.scripts.clear();
             }
             // An error with an unknown meaning says little about a syntax that has worked before.

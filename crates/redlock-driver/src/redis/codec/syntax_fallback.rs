@@ -71,7 +71,10 @@ impl SyntaxFallback {
         if self.step != FallbackStep::Send(Syntax::Eval) || !request.description.is_of_queue() {
             return;
         }
-        let was_missing = self.rejected.as_ref().is_some_and(|rejected| is_missing_script(&rejected.1));
+        let was_missing = self
+            .rejected
+            .as_ref()
+            .is_some_and(|rejected| is_missing_script(&rejected.1));
         if was_missing && !self.has_followed_text && capabilities.has_script(request.description) {
             (self.step, self.has_followed_text) = (FallbackStep::Send(Syntax::EvalSha), true);
         } else {
@@ -86,7 +89,11 @@ impl SyntaxFallback {
         others: impl Iterator<Item = &'a Request> + Clone,
         out: &mut PackedPipeline,
     ) {
-        let syntax = if let FallbackStep::Send(syntax) = self.step { syntax } else { Syntax::Eval };
+        let syntax = if let FallbackStep::Send(syntax) = self.step {
+            syntax
+        } else {
+            Syntax::Eval
+        };
         encode_joined(first, others, syntax, out);
     }
 
@@ -134,7 +141,11 @@ impl SyntaxFallback {
                 return self.next_or_rejected(capabilities, request, NOT_EXECUTED);
             }
         };
-        let mut reply = if syntax == Syntax::SetIfEq { reply.map(reply::of_set_if_equal) } else { reply };
+        let mut reply = if syntax == Syntax::SetIfEq {
+            reply.map(reply::of_set_if_equal)
+        } else {
+            reply
+        };
         let rejection = Rejection::of(request.role, &reply);
         capabilities.learn(request.description, syntax, &reply, rejection);
         hide_token(&mut reply, request);
@@ -145,7 +156,11 @@ impl SyntaxFallback {
         let fault = fault_of(rejection, &reply);
         let is_missing_script = is_missing_script(&reply);
         self.tried |= syntax as u8;
-        if self.rejected.as_ref().is_none_or(|known| known.0 < rejection) {
+        if self
+            .rejected
+            .as_ref()
+            .is_none_or(|known| known.0 < rejection)
+        {
             self.rejected = Some(Box::new((rejection, reply)));
         }
         if is_missing_script && syntax == Syntax::EvalSha && self.tried & Syntax::Eval as u8 == 0 {
@@ -168,7 +183,8 @@ impl SyntaxFallback {
         let is_check = self.step == FallbackStep::Check(syntax);
         let rejection = match &reply {
             Ok(Reply::Error(error))
-                if ErrorClass::of(error.code()) == ErrorClass::Forbidden && is_about_key(error.message()) =>
+                if ErrorClass::of(error.code()) == ErrorClass::Forbidden
+                    && is_about_key(error.message()) =>
             {
                 None
             }
@@ -177,13 +193,22 @@ impl SyntaxFallback {
             Ok(Reply::Error(_)) => Rejection::of(Role::Release, &reply),
             _ => None,
         };
-        capabilities.learn(if is_check { &DELETE } else { &SET }, syntax, &reply, rejection);
+        capabilities.learn(
+            if is_check { &DELETE } else { &SET },
+            syntax,
+            &reply,
+            rejection,
+        );
         hide_token(&mut reply, request);
         let (Some(rejection), Ok(rejected)) = (rejection, &reply) else {
             if is_check && matches!(reply, Ok(Reply::Int(_))) {
                 self.step = FallbackStep::Send(Syntax::SetNx);
                 let too_late = Fault::NotExecuted(Cause::new(CauseKind::Timeout));
-                return if may_resend() { Next::Again(NOT_EXECUTED) } else { Next::Done(Err(too_late)) };
+                return if may_resend() {
+                    Next::Again(NOT_EXECUTED)
+                } else {
+                    Next::Done(Err(too_late))
+                };
             }
             return Next::Done(reply);
         };
@@ -192,8 +217,13 @@ impl SyntaxFallback {
         }
         // The first rejection, that of the script, is kept: it helps the user more than "unknown command" for a later
         // syntax.
-        let first = self.rejected.get_or_insert_with(|| Box::new((rejection, rejected.clone())));
-        if let Some(syntax) = capabilities.best(&DELETE, self.tried).filter(|_| may_resend()) {
+        let first = self
+            .rejected
+            .get_or_insert_with(|| Box::new((rejection, rejected.clone())));
+        if let Some(syntax) = capabilities
+            .best(&DELETE, self.tried)
+            .filter(|_| may_resend())
+        {
             self.step = FallbackStep::Check(syntax);
             return Next::Again(fault_of(first.0, &first.1));
         }
@@ -202,7 +232,9 @@ impl SyntaxFallback {
 
     /// Returns why the server takes no syntax. One that knows no `EVAL` is first asked whether it is a sentinel.
     fn give_up(&mut self, request: &Request, fault: Fault) -> Next {
-        let Some((rejection, reply)) = self.rejected.as_deref() else { return Next::Done(Err(fault)) };
+        let Some((rejection, reply)) = self.rejected.as_deref() else {
+            return Next::Done(Err(fault));
+        };
         match (rejection, reply) {
             (Rejection::Unknown, Reply::Error(error))
                 if self.step != FallbackStep::Role
@@ -217,7 +249,10 @@ impl SyntaxFallback {
                 if *request.description == SET =>
             {
                 let detail = format!("{} {}", error.code(), error.message());
-                Next::Done(Err(Fault::NotExecuted(Cause::with_detail(CauseKind::NoScripts, detail))))
+                Next::Done(Err(Fault::NotExecuted(Cause::with_detail(
+                    CauseKind::NoScripts,
+                    detail,
+                ))))
             }
             // An unknown error is shown as it is.
             (_, reply) => Next::Done(Ok(reply.clone())),
@@ -225,7 +260,12 @@ impl SyntaxFallback {
     }
 
     /// Goes on to the next syntax, or returns why the server takes none.
-    fn next_or_rejected(&mut self, capabilities: &Capabilities, request: &Request, fault: Fault) -> Next {
+    fn next_or_rejected(
+        &mut self,
+        capabilities: &Capabilities,
+        request: &Request,
+        fault: Fault,
+    ) -> Next {
         if self.next(capabilities, request) {
             return Next::Again(fault);
         }

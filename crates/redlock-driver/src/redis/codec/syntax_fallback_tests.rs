@@ -26,7 +26,8 @@ fn play(
     let mut sent = Vec::new();
     for reply in replies {
         sent.push(packed_words(|out| syntax.pack(command, out)).remove(0));
-        if let Next::Done(outcome) = syntax.on_reply(capabilities, command, || true, reply.clone()) {
+        if let Next::Done(outcome) = syntax.on_reply(capabilities, command, || true, reply.clone())
+        {
             return (sent, Some(outcome));
         }
     }
@@ -36,9 +37,19 @@ fn play(
 #[test]
 fn unknown_reply_to_a_probe_ends_the_fallback() {
     let forbidden = error("NOPERM", "no right to run 'eval'");
-    let nonsense = [Ok(Reply::Nil), Ok(Reply::Int(7)), error("ERR", "never heard of it"), forbidden.clone()];
+    let nonsense = [
+        Ok(Reply::Nil),
+        Ok(Reply::Int(7)),
+        error("ERR", "never heard of it"),
+        forbidden.clone(),
+    ];
     for reply in nonsense {
-        let replies = [forbidden.clone(), reply.clone(), unknown_command(), Ok(Reply::Int(1))];
+        let replies = [
+            forbidden.clone(),
+            reply.clone(),
+            unknown_command(),
+            Ok(Reply::Int(1)),
+        ];
         let (sent, outcome) = play(&mut Capabilities::default(), &extend(1, 10), &replies);
         assert_eq!(sent, ["EVAL", "DELIFEQ", "EVALSHA"], "{reply:?}");
         assert_eq!(outcome, Some(forbidden.clone()));
@@ -81,7 +92,11 @@ fn first_acquire_is_a_script_and_later_ones_are_not() {
     let mut capabilities = Capabilities::default();
     for _ in 0..2 {
         assert_eq!(
-            play(&mut capabilities, &set(1, 10), std::slice::from_ref(&loading)),
+            play(
+                &mut capabilities,
+                &set(1, 10),
+                std::slice::from_ref(&loading)
+            ),
             (vec!["EVAL".to_owned()], Some(loading.clone()))
         );
         assert_eq!(
@@ -93,37 +108,75 @@ fn first_acquire_is_a_script_and_later_ones_are_not() {
 
 #[test]
 fn without_scripts_a_lease_is_acquired_if_it_can_be_released() {
-    let forbidden = || error("NOPERM", "User a has no permissions to run the 'eval' command");
+    let forbidden = || {
+        error(
+            "NOPERM",
+            "User a has no permissions to run the 'eval' command",
+        )
+    };
     let hosted = || error("ERR", "Command is not available: 'EVAL'");
     for (replies, expected) in [
-        (vec![forbidden(), Ok(Reply::Int(0)), Ok(Reply::Ok)], &["EVAL", "DELIFEQ", "SET"][..]),
         (
-            vec![unknown_command(), unknown_command(), Ok(Reply::Int(0)), Ok(Reply::Ok)],
+            vec![forbidden(), Ok(Reply::Int(0)), Ok(Reply::Ok)],
+            &["EVAL", "DELIFEQ", "SET"][..],
+        ),
+        (
+            vec![
+                unknown_command(),
+                unknown_command(),
+                Ok(Reply::Int(0)),
+                Ok(Reply::Ok),
+            ],
             &["EVAL", "DELIFEQ", "DELEX", "SET"],
         ),
         // The user may run scripts that the server has.
         (
-            vec![forbidden(), unknown_command(), unknown_command(), Ok(Reply::Int(0)), Ok(Reply::Ok)],
+            vec![
+                forbidden(),
+                unknown_command(),
+                unknown_command(),
+                Ok(Reply::Int(0)),
+                Ok(Reply::Ok),
+            ],
             &["EVAL", "DELIFEQ", "DELEX", "EVALSHA", "SET"],
         ),
         // The key may have been set, and is deleted then.
-        (vec![hosted(), Ok(Reply::Int(1)), Ok(Reply::Ok)], &["EVAL", "DELIFEQ", "SET"]),
+        (
+            vec![hosted(), Ok(Reply::Int(1)), Ok(Reply::Ok)],
+            &["EVAL", "DELIFEQ", "SET"],
+        ),
     ] {
         let mut capabilities = Capabilities::default();
         let (sent, outcome) = play(&mut capabilities, &set(1, 10), &replies);
         assert_eq!(
             (&*sent, outcome),
-            (&*expected.iter().map(ToString::to_string).collect::<Vec<_>>(), Some(Ok(Reply::Ok)))
+            (
+                &*expected.iter().map(ToString::to_string).collect::<Vec<_>>(),
+                Some(Ok(Reply::Ok))
+            )
         );
-        assert_eq!(play(&mut capabilities, &set(2, 10), &[Ok(Reply::Ok)]).0, ["SET"], "known by then");
+        assert_eq!(
+            play(&mut capabilities, &set(2, 10), &[Ok(Reply::Ok)]).0,
+            ["SET"],
+            "known by then"
+        );
     }
 }
 
 #[test]
 fn lease_that_cannot_be_released_is_not_acquired() {
     for (refusal, detail) in [
-        (error("NOPERM", "User a has no permissions to run the 'eval' command"), "NOPERM User a has no"),
-        (error("ERR", "unknown command 'EVAL'"), "ERR unknown command 'EVAL'"),
+        (
+            error(
+                "NOPERM",
+                "User a has no permissions to run the 'eval' command",
+            ),
+            "NOPERM User a has no",
+        ),
+        (
+            error("ERR", "unknown command 'EVAL'"),
+            "ERR unknown command 'EVAL'",
+        ),
     ] {
         let mut capabilities = Capabilities::default();
         // Permissions may be granted later, so each acquire asks again.
@@ -131,7 +184,9 @@ fn lease_that_cannot_be_released_is_not_acquired() {
             let replies = [vec![refusal.clone()], vec![unknown_command(); 5]].concat();
             let (sent, outcome) = play(&mut capabilities, &set(1, 10), &replies);
             assert!(!sent.contains(&"SET".to_owned()), "{sent:?}");
-            let Some(Err(Fault::NotExecuted(cause))) = outcome else { panic!("{outcome:?}") };
+            let Some(Err(Fault::NotExecuted(cause))) = outcome else {
+                panic!("{outcome:?}")
+            };
             assert_eq!(cause.kind(), CauseKind::NoScripts);
             assert!(cause.detail().unwrap().starts_with(detail), "{cause}");
         }
@@ -146,10 +201,16 @@ fn lease_that_cannot_be_released_is_not_acquired() {
 /// An error about the key, or a reply that no server sends, says nothing about scripts.
 #[test]
 fn other_replies_to_the_first_acquire_are_returned() {
-    for reply in
-        [error("NOPERM", "No permissions to access a key"), Ok(Reply::Int(7)), Ok(Reply::Array(vec![]))]
-    {
-        let played = play(&mut Capabilities::default(), &set(1, 10), std::slice::from_ref(&reply));
+    for reply in [
+        error("NOPERM", "No permissions to access a key"),
+        Ok(Reply::Int(7)),
+        Ok(Reply::Array(vec![])),
+    ] {
+        let played = play(
+            &mut Capabilities::default(),
+            &set(1, 10),
+            std::slice::from_ref(&reply),
+        );
         assert_eq!(played, (vec!["EVAL".to_owned()], Some(reply)));
     }
 }
@@ -158,11 +219,17 @@ fn other_replies_to_the_first_acquire_are_returned() {
 fn missing_script_is_sent_in_full() {
     let mut capabilities = Capabilities::default();
     for command in [delete(1, 10), extend(1, 10), fenced(1, 10)] {
-        assert_eq!(play(&mut capabilities, &command, &[Ok(Reply::Int(1))]).0, ["EVAL"]);
+        assert_eq!(
+            play(&mut capabilities, &command, &[Ok(Reply::Int(1))]).0,
+            ["EVAL"]
+        );
         let replies = [error("NOSCRIPT", "No matching script"), Ok(Reply::Int(1))];
         assert_eq!(
             play(&mut capabilities, &command, &replies),
-            (["EVALSHA", "EVAL"].map(str::to_owned).to_vec(), Some(Ok(Reply::Int(1))))
+            (
+                ["EVALSHA", "EVAL"].map(str::to_owned).to_vec(),
+                Some(Ok(Reply::Int(1)))
+            )
         );
     }
 }
@@ -173,11 +240,18 @@ fn reply_to_the_check_is_not_taken_for_that_of_the_acquire() {
     let mut syntax = SyntaxFallback::new(capabilities, &acquire);
     syntax.on_reply(capabilities, &acquire, || true, unknown_command());
     let next = syntax.on_reply(capabilities, &acquire, || false, Ok(Reply::Int(0)));
-    assert!(matches!(next, Next::Done(Err(Fault::NotExecuted(_)))), "{next:?}");
+    assert!(
+        matches!(next, Next::Done(Err(Fault::NotExecuted(_)))),
+        "{next:?}"
+    );
 }
 
 #[test]
 fn broken_connection_ends_the_fallback() {
-    let (sent, outcome) = play(&mut Capabilities::default(), &delete(1, 10), &[broken(), Ok(Reply::Int(1))]);
+    let (sent, outcome) = play(
+        &mut Capabilities::default(),
+        &delete(1, 10),
+        &[broken(), Ok(Reply::Int(1))],
+    );
     assert_eq!((sent.len(), outcome), (1, Some(broken())));
 }

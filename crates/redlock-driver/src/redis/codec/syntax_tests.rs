@@ -24,8 +24,18 @@ fn order(capabilities: &Capabilities, request: &Request) -> Vec<Syntax> {
     std::iter::from_fn(next).collect()
 }
 
-fn learn(capabilities: &mut Capabilities, request: &Request, syntax: Syntax, reply: &Result<Reply, Fault>) {
-    capabilities.learn(request.description, syntax, reply, Rejection::of(request.role, reply));
+fn learn(
+    capabilities: &mut Capabilities,
+    request: &Request,
+    syntax: Syntax,
+    reply: &Result<Reply, Fault>,
+) {
+    capabilities.learn(
+        request.description,
+        syntax,
+        reply,
+        Rejection::of(request.role, reply),
+    );
 }
 
 #[test]
@@ -36,15 +46,28 @@ fn script_is_sent_in_full_until_the_server_has_it() {
         learn(&mut capabilities, &request, Eval, &Ok(Reply::Int(0)));
         assert_eq!(order(&capabilities, &request)[..2], [EvalSha, Eval]);
         learn(&mut capabilities, &request, EvalSha, &Ok(Reply::Int(0)));
-        assert_eq!(order(&capabilities.for_next_connection(), &request)[0], Eval, "on another connection");
+        assert_eq!(
+            order(&capabilities.for_next_connection(), &request)[0],
+            Eval,
+            "on another connection"
+        );
     }
     // A server forgets all scripts together.
-    learn(&mut capabilities, &delete(1, 0), EvalSha, &error("NOSCRIPT", ""));
+    learn(
+        &mut capabilities,
+        &delete(1, 0),
+        EvalSha,
+        &error("NOSCRIPT", ""),
+    );
     assert_eq!(order(&capabilities, &extend(1, 0))[0], Eval);
 
     let mut several = Capabilities::of_several_servers();
     learn(&mut several, &delete(1, 0), Eval, &Ok(Reply::Int(1)));
-    assert_eq!(order(&several, &delete(1, 0))[0], Eval, "other servers may not have the script");
+    assert_eq!(
+        order(&several, &delete(1, 0))[0],
+        Eval,
+        "other servers may not have the script"
+    );
 }
 
 #[test]
@@ -61,10 +84,16 @@ fn accepted_syntax_comes_first_and_rejected_last() {
     let unknown = error("ERR", "unknown command");
     let mut capabilities = Capabilities::default();
     learn(&mut capabilities, &delete, Eval, &error("NOPERM", ""));
-    assert_eq!(order(&capabilities, &delete), [DelIfEq, DelEx, Eval, EvalSha]);
+    assert_eq!(
+        order(&capabilities, &delete),
+        [DelIfEq, DelEx, Eval, EvalSha]
+    );
     learn(&mut capabilities, &delete, DelIfEq, &unknown);
     learn(&mut capabilities, &delete, DelEx, &Ok(Reply::Int(0)));
-    assert_eq!(order(&capabilities, &delete), [DelEx, Eval, EvalSha, DelIfEq]);
+    assert_eq!(
+        order(&capabilities, &delete),
+        [DelEx, Eval, EvalSha, DelIfEq]
+    );
     assert_eq!(order(&capabilities, &extend), [SetIfEq, Eval, EvalSha]);
     let mut next = capabilities.for_next_connection();
     assert_eq!(order(&next, &delete)[0], DelEx);
@@ -98,7 +127,10 @@ fn broken_connection_counts_against_a_syntax_that_was_never_accepted() {
     learn(&mut capabilities, &request, Eval, &unsent);
     assert_eq!(order(&capabilities, &request)[0], Eval);
     learn(&mut capabilities, &request, Eval, &lost());
-    assert_eq!(order(&capabilities, &request), [EvalSha, DelIfEq, DelEx, Eval]);
+    assert_eq!(
+        order(&capabilities, &request),
+        [EvalSha, DelIfEq, DelEx, Eval]
+    );
 
     learn(&mut capabilities, &request, Eval, &Ok(Reply::Int(0)));
     learn(&mut capabilities, &request, Eval, &lost());
@@ -109,14 +141,32 @@ fn broken_connection_counts_against_a_syntax_that_was_never_accepted() {
 fn server_state_counts_against_no_syntax() {
     let request = delete(1, 0);
     let mut capabilities = Capabilities::default();
-    for code in ["LOADING", "READONLY", "MASTERDOWN", "NOAUTH", "BUSY", "CLUSTERDOWN", "MOVED", "WRONGTYPE"] {
+    for code in [
+        "LOADING",
+        "READONLY",
+        "MASTERDOWN",
+        "NOAUTH",
+        "BUSY",
+        "CLUSTERDOWN",
+        "MOVED",
+        "WRONGTYPE",
+    ] {
         learn(&mut capabilities, &request, Eval, &error(code, "for now"));
-        assert_eq!(order(&capabilities, &request), [Eval, EvalSha, DelIfEq, DelEx], "{code}");
+        assert_eq!(
+            order(&capabilities, &request),
+            [Eval, EvalSha, DelIfEq, DelEx],
+            "{code}"
+        );
     }
     // Nor does an unknown error, once the syntax was accepted.
     learn(&mut capabilities, &request, Eval, &Ok(Reply::Int(0)));
     learn(&mut capabilities, &request, EvalSha, &Ok(Reply::Int(0)));
-    learn(&mut capabilities, &request, EvalSha, &error("ERR", "whatever"));
+    learn(
+        &mut capabilities,
+        &request,
+        EvalSha,
+        &error("ERR", "whatever"),
+    );
     assert_eq!(order(&capabilities, &request)[0], EvalSha);
 }
 
@@ -136,13 +186,19 @@ fn delifeq_is_known_by_its_own_replies_on_the_same_connection() {
     }
     learn(&mut capabilities, &delete, DelIfEq, &Ok(Reply::Int(0)));
     assert_eq!(
-        (capabilities.has_delifeq(), capabilities.for_next_connection().has_delifeq()),
+        (
+            capabilities.has_delifeq(),
+            capabilities.for_next_connection().has_delifeq()
+        ),
         (Some(true), None)
     );
     // The connection may lead to another server.
     learn(&mut capabilities, &extend, SetIfEq, &lost());
     assert_eq!(capabilities.has_delifeq(), None);
-    capabilities.learn_from_probe(&error("ERR", "wrong number of arguments for 'delifeq' command"));
+    capabilities.learn_from_probe(&error(
+        "ERR",
+        "wrong number of arguments for 'delifeq' command",
+    ));
     assert_eq!(capabilities.has_delifeq(), Some(true));
     capabilities.learn_from_probe(&error("ERR", "unknown command 'DELIFEQ'"));
     assert_eq!(capabilities.has_delifeq(), Some(false));

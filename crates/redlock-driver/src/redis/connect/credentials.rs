@@ -73,7 +73,11 @@ pub(crate) struct Login {
 
 impl Login {
     pub(crate) fn new(provider: Arc<dyn StreamingCredentialsProvider>) -> Self {
-        Self { provider, last: Mutex::default(), failure: Mutex::default() }
+        Self {
+            provider,
+            last: Mutex::default(),
+            failure: Mutex::default(),
+        }
     }
 
     /// Returns the same client with the current credentials. If the provider fails, it has the previous ones, and the
@@ -87,7 +91,10 @@ impl Login {
         let current = without_panic(self.ask(runtime, deadline)).await;
         let (credentials, failure) = match current {
             Ok(current) => (lock(&self.last).insert(current).clone(), None),
-            Err(cause) => (lock(&self.last).clone().ok_or_else(|| cause.clone())?, Some(cause)),
+            Err(cause) => (
+                lock(&self.last).clone().ok_or_else(|| cause.clone())?,
+                Some(cause),
+            ),
         };
         let had_failed = mem::replace(&mut *lock(&self.failure), failure.clone()).is_some();
         if let Some(cause) = failure.as_ref().filter(|_| !had_failed) {
@@ -97,7 +104,10 @@ impl Login {
             );
         }
         let info = client.get_connection_info().clone();
-        let mut settings = info.redis_settings().clone().set_password(credentials.password());
+        let mut settings = info
+            .redis_settings()
+            .clone()
+            .set_password(credentials.password());
         if !credentials.username().is_empty() {
             settings = settings.set_username(credentials.username());
         }
@@ -113,7 +123,9 @@ impl Login {
 
     /// The last password, to be removed from the texts of errors.
     pub(super) fn password(&self) -> Option<String> {
-        lock(&self.last).as_ref().map(|last| last.password().to_owned())
+        lock(&self.last)
+            .as_ref()
+            .map(|last| last.password().to_owned())
     }
 
     async fn ask(&self, runtime: &impl Runtime, deadline: Instant) -> Result<BasicAuth, Cause> {
@@ -137,9 +149,16 @@ pub(super) fn reason(error: &RedisError) -> String {
         return code.to_owned();
     }
     match codec::io_error(error) {
-        Some(error) => io_cause(error).map_or_else(|| error.kind().to_string(), |cause| cause.brief()),
+        Some(error) => {
+            io_cause(error).map_or_else(|| error.kind().to_string(), |cause| cause.brief())
+        }
         None if error.source().is_some() => error.category().to_owned(),
         // The fixed first part. The rest is the error's kind and details.
-        None => error.to_string().split(" - ").next().unwrap_or_default().to_owned(),
+        None => error
+            .to_string()
+            .split(" - ")
+            .next()
+            .unwrap_or_default()
+            .to_owned(),
     }
 }

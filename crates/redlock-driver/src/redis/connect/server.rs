@@ -33,14 +33,23 @@ pub(crate) struct Server {
 
 impl Server {
     /// Makes a server for which `provider` returns the credentials of each connection.
-    pub(crate) fn with_provider(client: Client, provider: Arc<dyn StreamingCredentialsProvider>) -> Self {
-        Self { login: Some(Arc::new(Login::new(provider))), ..client.into() }
+    pub(crate) fn with_provider(
+        client: Client,
+        provider: Arc<dyn StreamingCredentialsProvider>,
+    ) -> Self {
+        Self {
+            login: Some(Arc::new(Login::new(provider))),
+            ..client.into()
+        }
     }
 
     /// Returns the same server, for which `certificates` has those of each connection.
     #[cfg(feature = "certificates")]
     pub(crate) fn with_certificates(self, certificates: Option<Arc<Certificates>>) -> Self {
-        Self { certificates, ..self }
+        Self {
+            certificates,
+            ..self
+        }
     }
 
     /// Makes another server with the same credentials and certificates.
@@ -64,9 +73,15 @@ impl Server {
         port: u16,
         names: impl IntoIterator<Item = &'a str>,
     ) -> Result<Self, Cause> {
-        let client = client_at(&self.client, host.to_owned(), port).map_err(|error| self.explain(&error))?;
-        let other_names = self.other_names.for_host(host, names.into_iter().filter(|_| is_tls(&self.client)));
-        Ok(Self { other_names, ..self.at(client) })
+        let client =
+            client_at(&self.client, host.to_owned(), port).map_err(|error| self.explain(&error))?;
+        let other_names = self
+            .other_names
+            .for_host(host, names.into_iter().filter(|_| is_tls(&self.client)));
+        Ok(Self {
+            other_names,
+            ..self.at(client)
+        })
     }
 
     pub(crate) const fn client(&self) -> &Client {
@@ -93,21 +108,25 @@ impl Server {
         let path = attempt.begin(runtime, node_name(&self.client), is_tls(&self.client));
         let steps = async {
             let addresses = self.look_up(runtime, attempt, &path).await?;
-            path.wait_for_turn(runtime, addresses.as_deref().unwrap_or_default()).await;
+            path.wait_for_turn(runtime, addresses.as_deref().unwrap_or_default())
+                .await;
             let (client, no_credentials) = self.ask_providers(runtime, attempt, &path).await?;
             path.reach(runtime.now(), addresses.as_ref().map(|_| ConnectStep::Tcp));
             let (clock, reported) = (runtime.clone(), path.clone());
             let report = move |step| reported.reach(clock.now(), Some(step));
-            let route =
-                addresses.map(|addresses| Route::new(addresses, pushes.cloned()).reporting_to(report));
+            let route = addresses
+                .map(|addresses| Route::new(addresses, pushes.cloned()).reporting_to(report));
             let opened = self.open(runtime, &client, route.as_ref(), pushes).await;
             // If the server refuses the previous credentials, the provider is what needs repair.
             opened.map_err(|cause| {
-                no_credentials.filter(|_| cause.problem() == Problem::WrongPassword).unwrap_or(cause)
+                no_credentials
+                    .filter(|_| cause.problem() == Problem::WrongPassword)
+                    .unwrap_or(cause)
             })
         };
-        let connection =
-            without_panic(Box::pin(steps)).await.map_err(|cause| cause.with_step(path.fail()))?;
+        let connection = without_panic(Box::pin(steps))
+            .await
+            .map_err(|cause| cause.with_step(path.fail()))?;
         path.reach(runtime.now(), Some(ConnectStep::Reply));
         Ok(connection)
     }
@@ -119,10 +138,17 @@ impl Server {
         attempt: &Attempt,
         path: &Path,
     ) -> Result<Option<Vec<SocketAddr>>, Cause> {
-        let Some(address) = self.host_and_port() else { return Ok(None) };
-        let Some(look_up) = runtime.look_up_host(address.0) else { return Ok(None) };
+        let Some(address) = self.host_and_port() else {
+            return Ok(None);
+        };
+        let Some(look_up) = runtime.look_up_host(address.0) else {
+            return Ok(None);
+        };
         path.reach(runtime.now(), Some(ConnectStep::LookUp));
-        let resolved = self.resolver.resolve(runtime, address, look_up, attempt.may_fall_back).await?;
+        let resolved = self
+            .resolver
+            .resolve(runtime, address, look_up, attempt.may_fall_back)
+            .await?;
         lock(&attempt.resolved).clone_from(&resolved);
         Ok(Some(resolved.addresses))
     }
@@ -143,7 +169,11 @@ impl Server {
         #[cfg(feature = "certificates")]
         if let Some(certificates) = &self.certificates {
             path.reach(runtime.now(), Some(ConnectStep::Provider));
-            client = Cow::Owned(certificates.client(runtime, attempt.deadline, &client).await?);
+            client = Cow::Owned(
+                certificates
+                    .client(runtime, attempt.deadline, &client)
+                    .await?,
+            );
         }
         Ok((client, no_credentials))
     }
@@ -163,23 +193,31 @@ impl Server {
                 CauseKind::Rejected,
                 "this runtime's connections do not receive push messages",
             )),
-            Err(error) if is_for_another_name(&error) && !others.is_empty() => {
-                Err(self.explain(&error).and(format!(" (also allowed: {})", others.join(", "))))
-            }
+            Err(error) if is_for_another_name(&error) && !others.is_empty() => Err(self
+                .explain(&error)
+                .and(format!(" (also allowed: {})", others.join(", ")))),
             Err(error) => Err(self.explain(&error)),
         }
     }
 
     /// Converts the error of a query while connecting. A missing login gets the kind that it has for the command of a lease.
     pub(in crate::redis) fn explain_reply(&self, error: RedisError) -> Cause {
-        if error.code() == Some("NOAUTH") { codec::query_cause(error) } else { self.explain(&error) }
+        if error.code() == Some("NOAUTH") {
+            codec::query_cause(error)
+        } else {
+            self.explain(&error)
+        }
     }
 
     /// Converts an error of the attempt to connect, without the password.
     pub(in crate::redis) fn explain(&self, error: &RedisError) -> Cause {
         let said = self.login.as_ref().and_then(|login| login.password());
-        let password =
-            said.as_deref().or_else(|| self.client.get_connection_info().redis_settings().password());
+        let password = said.as_deref().or_else(|| {
+            self.client
+                .get_connection_info()
+                .redis_settings()
+                .password()
+        });
         codec::connect_cause(error, password)
     }
 }
@@ -201,7 +239,9 @@ impl From<Client> for Server {
 impl fmt::Debug for Server {
     /// Shows only the address, because the client may have a password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Server").field(&node_name(&self.client)).finish()
+        f.debug_tuple("Server")
+            .field(&node_name(&self.client))
+            .finish()
     }
 }
 
@@ -216,17 +256,26 @@ async fn open_as<R: Connect>(
     let mut client = Cow::Borrowed(client);
     if pushes.is_some() {
         let info = client.get_connection_info().clone();
-        let settings = info.redis_settings().clone().set_protocol(redis::ProtocolVersion::RESP3);
+        let settings = info
+            .redis_settings()
+            .clone()
+            .set_protocol(redis::ProtocolVersion::RESP3);
         client = Cow::Owned(Client::open(info.set_redis_settings(settings))?);
     }
     let mut via = None;
     if let (Some(name), ConnectionAddr::TcpTls { host, port, .. }) =
         (name, client.get_connection_info().addr())
     {
-        (via, client) = (Some(host.clone()), Cow::Owned(client_at(&client, name.to_owned(), *port)?));
+        (via, client) = (
+            Some(host.clone()),
+            Cow::Owned(client_at(&client, name.to_owned(), *port)?),
+        );
     }
     match (route, via, pushes) {
-        (Some(route), ..) => runtime.connect_route(&client, route.clone()).await.map(Some),
+        (Some(route), ..) => runtime
+            .connect_route(&client, route.clone())
+            .await
+            .map(Some),
         (None, Some(host), _) => runtime.connect_via(&client, &host, pushes.cloned()).await,
         (None, None, Some(pushes)) => runtime.connect_listening(&client, pushes.clone()).await,
         (None, None, None) => runtime.connect(&client).await.map(Some),

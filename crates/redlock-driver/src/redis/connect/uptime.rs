@@ -21,7 +21,10 @@ pub(crate) enum Uptime {
 /// # Errors
 /// The cause, if the connection broke.
 pub(crate) async fn query_uptime(connection: &impl Connection) -> Result<Uptime, Cause> {
-    let reply = connection.call(cmd("INFO").arg("server").to_owned()).await.and_then(Value::extract_error);
+    let reply = connection
+        .call(cmd("INFO").arg("server").to_owned())
+        .await
+        .and_then(Value::extract_error);
     let info = match reply {
         Ok(value) => redis::from_redis_value::<String>(value),
         Err(error) => match error.code() {

@@ -60,7 +60,10 @@ impl<S> ShardState<S> {
     }
 
     pub(super) fn cancel(&mut self, id: RequestId) -> Option<S> {
-        self.leaving.iter_mut().filter(|(entry, _)| entry.id == id).find_map(|(entry, _)| entry.sink.take())
+        self.leaving
+            .iter_mut()
+            .filter(|(entry, _)| entry.id == id)
+            .find_map(|(entry, _)| entry.sink.take())
     }
 }
 
@@ -82,11 +85,18 @@ impl<S> NodeMachine<S> {
 
     /// Keeps a request for another try if its reply asks for one. Otherwise returns the answer.
     pub(super) fn redirect(&mut self, now: Instant, answer: Answer<S>) -> Option<Answer<S>> {
-        let (Some(shard), Ok(reply)) = (&mut self.shard, answer.reply()) else { return Some(answer) };
+        let (Some(shard), Ok(reply)) = (&mut self.shard, answer.reply()) else {
+            return Some(answer);
+        };
         (shard.silent_since, shard.heard_at) = (None, now);
-        let Reply::Error(error) = reply else { return Some(answer) };
+        let Reply::Error(error) = reply else {
+            return Some(answer);
+        };
         shard.doubts_map |= matches!(error.code(), "MOVED" | "CLUSTERDOWN");
-        let (entry, redirect) = (answer.entry(), Redirect::parse(error.code(), error.message()));
+        let (entry, redirect) = (
+            answer.entry(),
+            Redirect::parse(error.code(), error.message()),
+        );
         if error.code() == "MOVED" && entry.request.role == Role::Other && !entry.is_wanted() {
             shard.probe_moved_at = Some(now);
         }
@@ -95,7 +105,8 @@ impl<S> NodeMachine<S> {
             && entry.redirects < MOST_REDIRECTS
             && (entry.request.role == Role::Release || !left.is_zero());
         // After `CLUSTER FAILOVER`, the old primary can for a time know no successor, while other members do.
-        let is_unknown = error.code() == "CLUSTERDOWN" && error.message().starts_with("Hash slot not served");
+        let is_unknown =
+            error.code() == "CLUSTERDOWN" && error.message().starts_with("Hash slot not served");
         // The request pauses if only some of its keys have moved, or if the servers disagree. Near its deadline the
         // caller gets the error instead, which explains more than a timeout. A repeated release has pauses of its own.
         let pauses = (redirect.is_some() || is_unknown || error.code() == "TRYAGAIN")
@@ -121,11 +132,16 @@ impl<S> NodeMachine<S> {
         ends_pauses: bool,
         has_moved: impl Fn(&Request) -> bool,
     ) -> Vec<Leaving<S>> {
-        let Some(shard) = &mut self.shard else { return Vec::new() };
-        let mut leaving: Vec<_> =
-            shard.leaving.extract_if(.., |(_, redirect)| ends_pauses || redirect.is_some()).collect();
+        let Some(shard) = &mut self.shard else {
+            return Vec::new();
+        };
+        let mut leaving: Vec<_> = shard
+            .leaving
+            .extract_if(.., |(_, redirect)| ends_pauses || redirect.is_some())
+            .collect();
         // A request without a caller is a probe of this server.
-        let stays = |entry: &Entry<S>| entry.asking || !entry.is_wanted() || !has_moved(&entry.request);
+        let stays =
+            |entry: &Entry<S>| entry.asking || !entry.is_wanted() || !has_moved(&entry.request);
         for (not_before, mut entry) in mem::take(&mut self.releases.waiting) {
             if stays(&entry) {
                 self.releases.waiting.push_back((not_before, entry));
@@ -146,8 +162,16 @@ impl<S> NodeMachine<S> {
     /// Notes that the release of a token is on its way to any primary. If the acquire paused or moved after that, it would
     /// lock the resource for a caller that has given up.
     pub(crate) fn on_release_sent(&mut self, token: Token) {
-        let leaving = self.shard.iter_mut().flat_map(|shard| &mut shard.leaving).map(|(entry, _)| entry);
-        let written = self.current.iter_mut().chain(&mut self.retired).flat_map(Pipeline::entries_mut);
+        let leaving = self
+            .shard
+            .iter_mut()
+            .flat_map(|shard| &mut shard.leaving)
+            .map(|(entry, _)| entry);
+        let written = self
+            .current
+            .iter_mut()
+            .chain(&mut self.retired)
+            .flat_map(Pipeline::entries_mut);
         for entry in leaving.chain(written).chain(&mut self.waiting) {
             entry.overtaken |= entry.request.token_of(Role::Acquire) == Some(token);
         }
@@ -165,10 +189,16 @@ impl<S> NodeMachine<S> {
             self.on_use(now, &entry.request, true);
             self.repeat_later(now, entry, true);
         } else if entry.is_wanted() {
-            let options = SendOptions { reply_timeout: entry.reply_timeout, ..SendOptions::default() };
+            let options = SendOptions {
+                reply_timeout: entry.reply_timeout,
+                ..SendOptions::default()
+            };
             match self.admit(now, &mut entry, options) {
                 Ok(()) => {
-                    self.waiting.insert(self.waiting.partition_point(|other| other.id < entry.id), entry);
+                    self.waiting.insert(
+                        self.waiting.partition_point(|other| other.id < entry.id),
+                        entry,
+                    );
                 }
                 Err(cause) => self.finish(now, entry.answer(Err(Fault::NotExecuted(cause)))),
             }
@@ -181,10 +211,15 @@ impl<S> NodeMachine<S> {
         // A connection that has replaced a working one because of its age has no reply until its first request, which
         // may come seconds later. Only after a failure, or while a retired connection lacks replies, is that a silence.
         let has_no_doubt = self.failures == 0 && self.retired.is_empty();
-        let works =
-            self.is_up() && self.current.as_ref().is_some_and(|it| it.replied_at.is_some() || has_no_doubt);
+        let works = self.is_up()
+            && self
+                .current
+                .as_ref()
+                .is_some_and(|it| it.replied_at.is_some() || has_no_doubt);
         let is_waiting = (!works && self.phase != Phase::Idle) || self.unanswered() > 0;
-        let Some(shard) = &mut self.shard else { return ShardHealth::default() };
+        let Some(shard) = &mut self.shard else {
+            return ShardHealth::default();
+        };
         // `CLUSTER FAILOVER` pauses a primary until it hears of its successor, which other members may do first. Its
         // redirects are then about to come, so the silence of the pause does not count.
         if !mem::replace(&mut shard.was_replaced, is_replaced) && is_replaced {
@@ -192,7 +227,9 @@ impl<S> NodeMachine<S> {
         }
         shard.silent_reads = shard.silent_since.map_or(0, |_| shard.silent_reads);
         shard.silent_since = (is_waiting || is_replaced).then(|| shard.silent_since.unwrap_or(now));
-        let is_silent = shard.silent_since.is_some_and(|since| now.saturating_since(since) >= SILENCE);
+        let is_silent = shard
+            .silent_since
+            .is_some_and(|since| now.saturating_since(since) >= SILENCE);
         let doubts_map = mem::take(&mut shard.doubts_map) || (is_silent && !is_replaced);
         // On a busy runtime, the redirects may have arrived long before the task reads them. So time alone shows no silence.
         let has_read = !self.outputs.contains(&Output::Read);
@@ -205,15 +242,24 @@ impl<S> NodeMachine<S> {
             self.releases.repeat_recent(now);
         }
         if is_silent && is_replaced && has_read_enough {
-            let cause = Cause::described(CauseKind::Disconnected, "the cluster has replaced this primary");
-            while let Some(generation) =
-                self.retired.first().or(self.current.as_ref()).map(|it| it.generation)
+            let cause = Cause::described(
+                CauseKind::Disconnected,
+                "the cluster has replaced this primary",
+            );
+            while let Some(generation) = self
+                .retired
+                .first()
+                .or(self.current.as_ref())
+                .map(|it| it.generation)
             {
                 self.on_broken(now, generation, cause.clone());
             }
             // A waiting release with `asking` came here because this primary imported its slot. Without the flag it goes
             // to the owner of the slot, whose redirect names the primary that imports the slot in place of this one.
-            self.releases.waiting.iter_mut().for_each(|(_, entry)| entry.asking = false);
+            self.releases
+                .waiting
+                .iter_mut()
+                .for_each(|(_, entry)| entry.asking = false);
         }
         ShardHealth {
             doubts_map,
@@ -228,15 +274,22 @@ impl<S> NodeMachine<S> {
     /// If the server fails, its replica may have the key and not the release. Without a request, the node would not learn of
     /// the failover, and not repeat the release.
     pub(crate) fn watch_releases(&mut self, now: Instant) -> bool {
-        let Some(shard) = &mut self.shard else { return false };
-        let Some((_, release)) =
-            self.releases.last_recent(now).filter(|it| Some(it.0) > shard.probe_moved_at)
+        let Some(shard) = &mut self.shard else {
+            return false;
+        };
+        let Some((_, release)) = self
+            .releases
+            .last_recent(now)
+            .filter(|it| Some(it.0) > shard.probe_moved_at)
         else {
             return false;
         };
         if now.saturating_since(shard.heard_at) >= PROBE_INTERVAL {
             shard.heard_at = now;
-            let probe = Request { deadline: now.saturating_add(PROBE_INTERVAL), ..release.to_probe() };
+            let probe = Request {
+                deadline: now.saturating_add(PROBE_INTERVAL),
+                ..release.to_probe()
+            };
             self.probe(now, &probe);
         }
         true
@@ -249,7 +302,12 @@ impl<S> NodeMachine<S> {
 
     /// Fails the requests that are on their way to another primary.
     pub(crate) fn fail_leaving(&mut self, cause: &Cause) {
-        for (entry, _) in self.shard.as_mut().map(|shard| mem::take(&mut shard.leaving)).unwrap_or_default() {
+        for (entry, _) in self
+            .shard
+            .as_mut()
+            .map(|shard| mem::take(&mut shard.leaving))
+            .unwrap_or_default()
+        {
             self.give_up(entry, cause.clone());
         }
     }
@@ -292,9 +350,20 @@ mod tests {
             old.send(now, set(token, 10), token, SendOptions::default());
         }
         old.on_release_sent(delete(1, 10).token.unwrap());
-        old.take_leaving(true, |_| true).into_iter().for_each(|(entry, _)| new.adopt(now, entry));
-        assert_eq!(new.waiting.iter().map(|entry| entry.sink).collect::<Vec<_>>(), [Some(2)]);
-        assert!(matches!(new.replies.pop_front().unwrap().into_parts(), (1, _, Err(Fault::NotExecuted(_)))));
+        old.take_leaving(true, |_| true)
+            .into_iter()
+            .for_each(|(entry, _)| new.adopt(now, entry));
+        assert_eq!(
+            new.waiting
+                .iter()
+                .map(|entry| entry.sink)
+                .collect::<Vec<_>>(),
+            [Some(2)]
+        );
+        assert!(matches!(
+            new.replies.pop_front().unwrap().into_parts(),
+            (1, _, Err(Fault::NotExecuted(_)))
+        ));
     }
 
     #[test]

@@ -23,7 +23,8 @@ impl<S> NodeMachine<S> {
         }
         // If a fallback would refuse all requests that wait, they are better served by a slow answer.
         !self.has_working_connection()
-            && (self.waiting.is_empty() || self.waiting.iter().any(|entry| needs_token(&entry.request)))
+            && (self.waiting.is_empty()
+                || self.waiting.iter().any(|entry| needs_token(&entry.request)))
     }
 
     /// Whether a dial only serves to follow the name.
@@ -44,10 +45,15 @@ impl<S> NodeMachine<S> {
 
     /// Names the move in the cause of a failed dial, if it is why the node has no connection.
     pub(super) fn explain_move(&self, cause: Cause) -> Cause {
-        if !self.has_moved || cause.kind() != CauseKind::Unreachable || cause.problem() == Problem::Moved {
+        if !self.has_moved
+            || cause.kind() != CauseKind::Unreachable
+            || cause.problem() == Problem::Moved
+        {
             return cause;
         }
-        cause.and(format!(" ({})", Problem::Moved.cause().brief())).with_problem(Problem::Moved)
+        cause
+            .and(format!(" ({})", Problem::Moved.cause().brief()))
+            .with_problem(Problem::Moved)
     }
 
     /// Whether the last connection is a fallback.
@@ -59,7 +65,9 @@ impl<S> NodeMachine<S> {
     #[inline]
     pub(super) fn refuse_on_fallback(&mut self, now: Instant) {
         if let Some(cause) = self.resolved.failure.clone() {
-            self.fail_waiting(now, |it| (!needs_token(it)).then(|| Fault::NotExecuted(cause.clone())));
+            self.fail_waiting(now, |it| {
+                (!needs_token(it)).then(|| Fault::NotExecuted(cause.clone()))
+            });
         }
     }
 

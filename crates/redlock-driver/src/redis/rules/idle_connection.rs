@@ -39,21 +39,25 @@ impl Patience {
     }
 
     fn at(&self, now: Instant) -> Duration {
-        self.longest.filter(|(_, end)| now < *end).map_or(Duration::ZERO, |(time, _)| time)
+        self.longest
+            .filter(|(_, end)| now < *end)
+            .map_or(Duration::ZERO, |(time, _)| time)
     }
 }
 
 impl<S> NodeMachine<S> {
     /// Returns how long a dial is put off while a reply is late.
     pub(super) fn patience(&self, now: Instant) -> Duration {
-        self.patience.map_or(Duration::ZERO, |patience| patience.at(now))
+        self.patience
+            .map_or(Duration::ZERO, |patience| patience.at(now))
     }
 
     /// Returns the place among the retired connections of the one that was in use last, if no other has taken its place
     /// and its reply is missing.
     pub(super) fn stalled(&self) -> Option<usize> {
         let last = self.retired.last().filter(|_| self.current.is_none())?;
-        (last.generation == self.last_generation && last.expects_reply()).then(|| self.retired.len() - 1)
+        (last.generation == self.last_generation && last.expects_reply())
+            .then(|| self.retired.len() - 1)
     }
 
     /// Uses the stalled connection again, because it has replied.
@@ -67,10 +71,16 @@ impl<S> NodeMachine<S> {
     /// Begins the test of the current connection.
     pub(super) fn begin_test(&mut self, now: Instant, request: &Request) {
         let patience = self.patience(now);
-        let Some(connection) = &mut self.current else { return };
+        let Some(connection) = &mut self.current else {
+            return;
+        };
         connection.liveness = Liveness::Untested;
         let until = now.saturating_add(CONNECT_TIMEOUT);
-        self.phase = Phase::Testing { until, dial_failure: None, has_probe: false };
+        self.phase = Phase::Testing {
+            until,
+            dial_failure: None,
+            has_probe: false,
+        };
         if self.dial != Dial::Running {
             let lead = (request.deadline.saturating_since(now) / 4).min(LEAD);
             self.dial_at(now, now.saturating_add(lead.max(patience)));
@@ -84,13 +94,23 @@ impl<S> NodeMachine<S> {
     pub(super) fn probe_for(&mut self, request: &Request, urgent: bool) {
         let goes_at_once = match request.role {
             Role::Acquire => {
-                !request.is_repair && request.details.as_ref().is_none_or(|it| it.overridden.is_none())
+                !request.is_repair
+                    && request
+                        .details
+                        .as_ref()
+                        .is_none_or(|it| it.overridden.is_none())
             }
             Role::Release => urgent,
             Role::Extend | Role::Other => false,
         };
-        if let (Phase::Testing { has_probe: has_probe @ false, .. }, Some(connection), false) =
-            (&mut self.phase, &mut self.current, goes_at_once)
+        if let (
+            Phase::Testing {
+                has_probe: has_probe @ false,
+                ..
+            },
+            Some(connection),
+            false,
+        ) = (&mut self.phase, &mut self.current, goes_at_once)
         {
             *has_probe = true;
             connection.push(probe(request));
@@ -100,9 +120,15 @@ impl<S> NodeMachine<S> {
     /// Gives a new connection the releases of the untested ones before it, and a probe for their acquires. The probe is
     /// needed because a slow server accepts connections too.
     pub(super) fn race_untested(&mut self, now: Instant) {
-        let untested = self.retired.iter_mut().filter(|it| it.liveness == Liveness::Untested);
+        let untested = self
+            .retired
+            .iter_mut()
+            .filter(|it| it.liveness == Liveness::Untested);
         let (mut copies, mut test) = (Vec::new(), None);
-        for entry in untested.flat_map(Pipeline::entries_mut).filter(|entry| entry.sink.is_some()) {
+        for entry in untested
+            .flat_map(Pipeline::entries_mut)
+            .filter(|entry| entry.sink.is_some())
+        {
             if entry.is_open_release() {
                 copies.push(entry.copy_after_timeout());
             } else if entry.request.role == Role::Acquire {
@@ -119,10 +145,20 @@ impl<S> NodeMachine<S> {
 
     /// Gives up the untested connections, because the current one has replied.
     pub(super) fn fail_untested(&mut self) {
-        for connection in self.retired.iter_mut().filter(|it| it.liveness == Liveness::Untested) {
-            let failed = connection.mark_stale(|acquire| self.releases.first_repeat(acquire).give_up_at);
-            self.replies.extend(failed.into_iter().filter_map(Answer::finish));
-            self.timer = connection.entries().filter_map(|entry| entry.timeout).chain(self.timer).min();
+        for connection in self
+            .retired
+            .iter_mut()
+            .filter(|it| it.liveness == Liveness::Untested)
+        {
+            let failed =
+                connection.mark_stale(|acquire| self.releases.first_repeat(acquire).give_up_at);
+            self.replies
+                .extend(failed.into_iter().filter_map(Answer::finish));
+            self.timer = connection
+                .entries()
+                .filter_map(|entry| entry.timeout)
+                .chain(self.timer)
+                .min();
         }
     }
 }

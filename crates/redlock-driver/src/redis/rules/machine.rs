@@ -201,8 +201,17 @@ impl<S> NodeMachine<S> {
 
     /// Makes a machine for a user's connection. It never dials, and writes each request by itself.
     pub(crate) fn unmanaged() -> Self {
-        let current = Some(Pipeline::new(0, Capabilities::of_several_servers(), Mode::Singly));
-        Self { phase: Phase::Up, is_unmanaged: true, current, ..Self::new(None) }
+        let current = Some(Pipeline::new(
+            0,
+            Capabilities::of_several_servers(),
+            Mode::Singly,
+        ));
+        Self {
+            phase: Phase::Up,
+            is_unmanaged: true,
+            current,
+            ..Self::new(None)
+        }
     }
 
     /// Sets the seed of the pauses.
@@ -244,30 +253,51 @@ impl<S> NodeMachine<S> {
     /// Counts the requests that wait, are on the current connection, or whose replies are held back.
     pub(crate) fn unanswered(&self) -> usize {
         let leaving = self.shard.as_ref().map_or(0, |shard| shard.entries().len());
-        self.waiting.len() + self.current.as_ref().map_or(0, Pipeline::len) + leaving + self.count_held()
+        self.waiting.len()
+            + self.current.as_ref().map_or(0, Pipeline::len)
+            + leaving
+            + self.count_held()
     }
 
     /// Whether a release is being sent again, on a connection that may reply.
     pub(crate) fn has_pending_releases(&self) -> bool {
-        let retired = self.retired.iter().filter(|connection| connection.liveness != Liveness::Stale);
+        let retired = self
+            .retired
+            .iter()
+            .filter(|connection| connection.liveness != Liveness::Stale);
         let leaving = self.shard.iter().flat_map(|shard| shard.entries());
-        let written = self.current.iter().chain(retired).flat_map(Pipeline::entries);
-        let mut sent = written.chain(leaving).chain(self.held().map(|(_, entry)| entry));
+        let written = self
+            .current
+            .iter()
+            .chain(retired)
+            .flat_map(Pipeline::entries);
+        let mut sent = written
+            .chain(leaving)
+            .chain(self.held().map(|(_, entry)| entry));
         !self.releases.waiting.is_empty() || sent.any(|entry| entry.repeat.is_some())
     }
 
     /// Returns the releases that have no final reply. One that is on several connections is there several times.
     pub(crate) fn open_releases(&self) -> OpenReleases {
         let leaving = self.shard.iter().flat_map(|shard| shard.entries());
-        let written = self.current.iter().chain(&self.retired).flat_map(Pipeline::entries);
+        let written = self
+            .current
+            .iter()
+            .chain(&self.retired)
+            .flat_map(Pipeline::entries);
         let pending = self.releases.waiting.iter().map(|(_, entry)| entry);
         let all = written
             .chain(leaving)
             .chain(&self.waiting)
             .chain(pending)
             .chain(self.held().map(|(_, entry)| entry));
-        let open = all.filter(|it| it.is_open_release()).filter_map(|it| it.request.to_open_release());
-        OpenReleases { open: open.collect(), confirmed: self.releases.confirmed }
+        let open = all
+            .filter(|it| it.is_open_release())
+            .filter_map(|it| it.request.to_open_release());
+        OpenReleases {
+            open: open.collect(),
+            confirmed: self.releases.confirmed,
+        }
     }
 
     /// Whether the node is down, or has been and has not replied since. A server that accepts connections and then resets
@@ -290,18 +320,33 @@ impl<S> NodeMachine<S> {
 
     /// Whether the requests that wait may be written on the current connection.
     pub(super) const fn takes_requests(&self) -> bool {
-        matches!(self.phase, Phase::Up | Phase::Testing { has_probe: false, .. })
+        matches!(
+            self.phase,
+            Phase::Up
+                | Phase::Testing {
+                    has_probe: false,
+                    ..
+                }
+        )
     }
 
     pub(super) fn is_current(&self, generation: u64) -> bool {
-        self.current.as_ref().is_some_and(|connection| connection.generation == generation)
+        self.current
+            .as_ref()
+            .is_some_and(|connection| connection.generation == generation)
     }
 
     /// Returns the connection of this generation, and the requests that wait at the node.
     #[inline]
-    pub(super) fn connection(&mut self, generation: u64) -> Option<(&mut Pipeline<S>, &VecDeque<Entry<S>>)> {
+    pub(super) fn connection(
+        &mut self,
+        generation: u64,
+    ) -> Option<(&mut Pipeline<S>, &VecDeque<Entry<S>>)> {
         let mut all = self.current.iter_mut().chain(&mut self.retired);
-        Some((all.find(|connection| connection.generation == generation)?, &self.waiting))
+        Some((
+            all.find(|connection| connection.generation == generation)?,
+            &self.waiting,
+        ))
     }
 
     pub(super) fn wake_at(&mut self, at: Instant) {
@@ -313,7 +358,11 @@ impl<S> NodeMachine<S> {
         self.random = self.random.wrapping_add(1);
         match failures {
             0 => Duration::ZERO,
-            _ => backoff::pause(failures, longest, FixedState::default().hash_one(self.random)),
+            _ => backoff::pause(
+                failures,
+                longest,
+                FixedState::default().hash_one(self.random),
+            ),
         }
     }
 }

@@ -39,8 +39,16 @@ impl<S> NodeMachine<S> {
         if let Some(patience) = &mut self.patience {
             patience.note(now, now.saturating_since(self.dialled_at));
         }
-        let mode = if self.failures > 0 { Mode::Trial } else { Mode::Batches };
-        let mut connection = Pipeline::new(self.last_generation, mem::take(&mut self.capabilities), mode);
+        let mode = if self.failures > 0 {
+            Mode::Trial
+        } else {
+            Mode::Batches
+        };
+        let mut connection = Pipeline::new(
+            self.last_generation,
+            mem::take(&mut self.capabilities),
+            mode,
+        );
         // On a cluster, deletes are not joined, because the keys of a script must share a slot.
         connection.may_join &= self.shard.is_none();
         self.current.insert(connection).replicas = self.replicas;
@@ -68,8 +76,14 @@ impl<S> NodeMachine<S> {
             Phase::Up if self.is_fallback() => self.redial_fallback(now, cause),
             Phase::Up if is_old => self.outputs.push_back(Output::NotReplaced(cause)),
             Phase::Up => {}
-            Phase::Testing { until, has_probe, .. } if now < until => {
-                self.phase = Phase::Testing { until, dial_failure: Some(cause), has_probe };
+            Phase::Testing {
+                until, has_probe, ..
+            } if now < until => {
+                self.phase = Phase::Testing {
+                    until,
+                    dial_failure: Some(cause),
+                    has_probe,
+                };
                 self.wake_at(until);
             }
             _ => self.go_down(now, self.explain_move(cause), Duration::ZERO),
@@ -85,7 +99,9 @@ impl<S> NodeMachine<S> {
             (true, Some(quarantine), Uptime::Unknown(reason)) => quarantine.observe_unknown(reason),
             _ => return,
         }
-        self.quarantine.iter().for_each(|quarantine| self.health.set_quarantine(now, quarantine));
+        self.quarantine
+            .iter()
+            .for_each(|quarantine| self.health.set_quarantine(now, quarantine));
     }
 
     /// Ends the pause of a node that is down, and makes the pauses after it short again.
@@ -110,7 +126,10 @@ impl<S> NodeMachine<S> {
             self.phase = Phase::Idle;
         }
         self.fail_held(now, cause);
-        for connection in mem::take(&mut self.retired).into_iter().chain(self.current.take()) {
+        for connection in mem::take(&mut self.retired)
+            .into_iter()
+            .chain(self.current.take())
+        {
             self.close_connection(now, connection, cause);
         }
         self.fail_waiting(now, |_| Some(Fault::NotExecuted(cause.clone())));
@@ -156,7 +175,11 @@ impl<S> NodeMachine<S> {
     /// together after a restart do not repeat their handshakes together.
     fn plan_replacement(&mut self, now: Instant) {
         let lifetime = LIFETIME.saturating_sub(self.pause(u32::MAX, JITTER));
-        self.replace_at = if self.is_fallback() { now } else { now.saturating_add(lifetime) };
+        self.replace_at = if self.is_fallback() {
+            now
+        } else {
+            now.saturating_add(lifetime)
+        };
     }
 
     #[inline]
@@ -197,12 +220,17 @@ impl<S> NodeMachine<S> {
         }
         match reply {
             Reply::Error(error) if self.is_up() && self.dial == Dial::None => {
-                let class @ (ErrorClass::Replica | ErrorClass::NoLogin) = ErrorClass::of(error.code()) else {
+                let class @ (ErrorClass::Replica | ErrorClass::NoLogin) =
+                    ErrorClass::of(error.code())
+                else {
                     return;
                 };
                 let pause = self.pause(self.redials, backoff::NEEDED);
                 self.redials = self.redials.saturating_add(1);
-                self.outputs.push_back(Output::Redial { class, count: self.redials });
+                self.outputs.push_back(Output::Redial {
+                    class,
+                    count: self.redials,
+                });
                 self.dial_at(now, now.saturating_add(pause));
             }
             // These replies count as those of a primary. 0 does not, because a replica replies it too when a script finds
@@ -213,7 +241,11 @@ impl<S> NodeMachine<S> {
     }
 
     pub(super) fn on_broken(&mut self, now: Instant, generation: u64, cause: Cause) {
-        match self.retired.iter().position(|connection| connection.generation == generation) {
+        match self
+            .retired
+            .iter()
+            .position(|connection| connection.generation == generation)
+        {
             Some(at) => {
                 let was_awaited = self.stalled() == Some(at) && self.phase == Phase::Connecting;
                 let connection = self.retired.remove(at);
@@ -229,8 +261,11 @@ impl<S> NodeMachine<S> {
     /// Leaves the current connection. Requests wait for the next one, or for a reply on this one. If several
     /// connections in a row had no reply, the node is down.
     pub(super) fn disconnect(&mut self, now: Instant, reason: Reason) {
-        let has_failed =
-            self.is_up() && self.current.as_ref().is_some_and(|connection| connection.replied_at.is_none());
+        let has_failed = self.is_up()
+            && self
+                .current
+                .as_ref()
+                .is_some_and(|connection| connection.replied_at.is_none());
         let outage = match &reason {
             Reason::Broken(cause) => cause.restated(CauseKind::Unreachable, cause.to_string()),
             Reason::Stalled | Reason::Replaced => Problem::NoReply.cause(),
@@ -242,7 +277,11 @@ impl<S> NodeMachine<S> {
         };
         self.phase = Phase::Connecting;
         self.leave(now, reason);
-        let patience = if self.stalled().is_some() { self.patience(now) } else { Duration::ZERO };
+        let patience = if self.stalled().is_some() {
+            self.patience(now)
+        } else {
+            Duration::ZERO
+        };
         if has_failed && self.failures > 0 {
             return self.go_down(now, outage, patience);
         }
@@ -250,7 +289,12 @@ impl<S> NodeMachine<S> {
         if let Some(cause) = failure {
             self.report_down(now, cause);
         }
-        if let Some(deadline) = self.waiting.iter().map(|entry| entry.request.deadline).min() {
+        if let Some(deadline) = self
+            .waiting
+            .iter()
+            .map(|entry| entry.request.deadline)
+            .min()
+        {
             self.wake_at(deadline);
         }
         self.need_dial(now, patience);
@@ -264,7 +308,11 @@ impl<S> NodeMachine<S> {
         self.fail_waiting(now, |_| Some(Fault::NotExecuted(cause.clone())));
         self.failures = self.failures.saturating_add(1);
         // Each failed dial is logged, even if its cause is the same.
-        self.report(self.health.on_down(now, cause.clone()).or(Some(HealthEvent::StillDown(cause))));
+        self.report(
+            self.health
+                .on_down(now, cause.clone())
+                .or(Some(HealthEvent::StillDown(cause))),
+        );
         let pause = self.pause(self.failures, backoff::NEEDED);
         self.need_dial(now, pause.max(patience));
     }
@@ -304,18 +352,25 @@ impl<S> NodeMachine<S> {
 
     /// Closes the current connection if it is broken, and otherwise keeps it for the replies that are missing.
     fn leave(&mut self, now: Instant, reason: Reason) {
-        let Some(mut connection) = self.current.take() else { return };
+        let Some(mut connection) = self.current.take() else {
+            return;
+        };
         self.capabilities = match reason {
             Reason::Broken(_) => connection.capabilities.for_next_connection(),
             _ => connection.capabilities.for_replacement(),
         };
-        self.outputs.push_back(Output::Left(connection.generation, reason.clone()));
+        self.outputs
+            .push_back(Output::Left(connection.generation, reason.clone()));
         if let Reason::Broken(cause) = &reason {
             return self.close_connection(now, connection, cause);
         }
         connection.retire();
         let mut pending = mem::take(&mut self.releases.waiting);
-        for entry in self.waiting.iter_mut().chain(pending.iter_mut().map(|(_, entry)| entry)) {
+        for entry in self
+            .waiting
+            .iter_mut()
+            .chain(pending.iter_mut().map(|(_, entry)| entry))
+        {
             self.releases.follow_acquire(&mut connection, entry);
         }
         self.releases.waiting = pending;
@@ -324,11 +379,18 @@ impl<S> NodeMachine<S> {
         if self.retired.len() > MOST_RETIRED {
             // A connection that was just retired as `Replaced` still works and is about to reply, so it is no candidate.
             let candidates = self.retired.len() - usize::from(reason == Reason::Replaced);
-            let without_acquires =
-                self.retired.iter().take(candidates).position(|it| it.acquiring().is_empty());
-            let stale = self.retired.iter().position(|connection| connection.liveness == Liveness::Stale);
+            let without_acquires = self
+                .retired
+                .iter()
+                .take(candidates)
+                .position(|it| it.acquiring().is_empty());
+            let stale = self
+                .retired
+                .iter()
+                .position(|connection| connection.liveness == Liveness::Stale);
             let given_up = self.retired.remove(stale.or(without_acquires).unwrap_or(0));
-            let cause = Cause::described(CauseKind::Disconnected, "closed before its reply arrived");
+            let cause =
+                Cause::described(CauseKind::Disconnected, "closed before its reply arrived");
             self.close_connection(now, given_up, &cause);
         }
     }
@@ -344,10 +406,13 @@ impl<S> NodeMachine<S> {
     /// Closes the retired connections on which no reply or confirmation is missing, except one that may be used again.
     pub(super) fn close_finished(&mut self) {
         let generations = self.retired.iter().map(|it| it.generation);
-        let held: Vec<_> =
-            generations.filter(|it| self.held().any(|(generation, _)| generation == *it)).collect();
+        let held: Vec<_> = generations
+            .filter(|it| self.held().any(|(generation, _)| generation == *it))
+            .collect();
         let is_finished = |it: &mut Pipeline<S>| it.is_idle() && !held.contains(&it.generation);
-        for connection in self.retired.extract_if(..self.stalled().unwrap_or(self.retired.len()), is_finished)
+        for connection in self
+            .retired
+            .extract_if(..self.stalled().unwrap_or(self.retired.len()), is_finished)
         {
             self.outputs.push_back(Output::Close(connection.generation));
         }

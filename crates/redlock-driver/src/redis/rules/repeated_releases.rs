@@ -54,10 +54,14 @@ impl<S> PendingReleases<S> {
     /// Keeps a release that may have removed a key.
     #[inline]
     pub(super) fn remember(&mut self, now: Instant, answer: &Answer<S>) {
-        let (Some(recent), request) = (&mut self.recent, &answer.entry().request) else { return };
+        let (Some(recent), request) = (&mut self.recent, &answer.entry().request) else {
+            return;
+        };
         if answer.may_have_removed_key() {
             while recent.len() >= MOST_RECENT
-                || recent.front().is_some_and(|it| now.saturating_since(it.0) > RECENT)
+                || recent
+                    .front()
+                    .is_some_and(|it| now.saturating_since(it.0) > RECENT)
             {
                 recent.pop_front();
             }
@@ -88,7 +92,9 @@ impl<S> PendingReleases<S> {
 
     /// Whether [`repeat_recent`](Self::repeat_recent) has releases to look at.
     pub(super) fn has_recent(&self) -> bool {
-        self.recent.as_ref().is_some_and(|recent| !recent.is_empty())
+        self.recent
+            .as_ref()
+            .is_some_and(|recent| !recent.is_empty())
     }
 
     /// Learns from a request how long a token can stay.
@@ -106,15 +112,22 @@ impl<S> PendingReleases<S> {
     /// Whether the node has certainly not stored the token of this release.
     #[inline]
     pub(super) fn is_needless(&self, release: &Request) -> bool {
-        release.token.is_some_and(|token| self.refused.contains(&token))
+        release
+            .token
+            .is_some_and(|token| self.refused.contains(&token))
     }
 
     /// Learns from the result of a try. Returns whether it is that of a release which has to be sent again.
     #[inline]
     pub(super) fn needs_repeat(&mut self, answer: &Answer<S>) -> bool {
         let entry = answer.entry();
-        let Some(token) = entry.request.token else { return false };
-        if entry.request.role == Role::Acquire && !entry.request.is_repair && answer.is_not_executed() {
+        let Some(token) = entry.request.token else {
+            return false;
+        };
+        if entry.request.role == Role::Acquire
+            && !entry.request.is_repair
+            && answer.is_not_executed()
+        {
             if self.refused.len() >= ROOM_FOR_ACQUIRES {
                 // The set is bounded. After it is cleared, some releases are sent again without need, which does no harm.
                 self.refused.clear();
@@ -134,16 +147,30 @@ impl<S> PendingReleases<S> {
     /// Returns the state with which the repetitions of a release begin.
     pub(super) fn first_repeat(&self, release: &Request) -> Box<Repeat> {
         // The clock of the server may be a little slower than ours.
-        let life = self.longest_ttl.saturating_add(self.longest_ttl / 32).saturating_add(MARGIN);
-        Box::new(Repeat { give_up_at: release.deadline.saturating_add(life), failures: 0 })
+        let life = self
+            .longest_ttl
+            .saturating_add(self.longest_ttl / 32)
+            .saturating_add(MARGIN);
+        Box::new(Repeat {
+            give_up_at: release.deadline.saturating_add(life),
+            failures: 0,
+        })
     }
 
     /// Queues a copy of a release on a retired connection, if the acquire of its token is unanswered there. The
     /// connection is kept for as long as the key can exist.
     pub(super) fn follow_acquire(&self, retired: &mut Pipeline<S>, release: &mut Entry<S>) {
-        if release.request.token_of(Role::Release).is_some_and(|token| retired.acquiring().contains(&token)) {
+        if release
+            .request
+            .token_of(Role::Release)
+            .is_some_and(|token| retired.acquiring().contains(&token))
+        {
             let mut copy = release.duplicate();
-            copy.timeout = Some(copy.repeat.insert(self.first_repeat(&release.request)).give_up_at);
+            copy.timeout = Some(
+                copy.repeat
+                    .insert(self.first_repeat(&release.request))
+                    .give_up_at,
+            );
             retired.push(copy);
         }
     }
@@ -170,10 +197,14 @@ mod tests {
 
     #[test]
     fn release_is_repeated_after_a_refused_repair_but_not_after_a_refused_acquire() {
-        let refused = |request| Entry::new(Default::default(), request, Some(())).answer(Err(NOT_EXECUTED));
+        let refused =
+            |request| Entry::new(Default::default(), request, Some(())).answer(Err(NOT_EXECUTED));
         for is_repair in [false, true] {
             let mut releases = PendingReleases::new();
-            assert!(!releases.needs_repeat(&refused(Request { is_repair, ..set(1, 10) })));
+            assert!(!releases.needs_repeat(&refused(Request {
+                is_repair,
+                ..set(1, 10)
+            })));
             assert_eq!(releases.needs_repeat(&refused(delete(1, 10))), is_repair);
         }
     }
@@ -182,10 +213,16 @@ mod tests {
     #[test]
     fn release_is_repeated_after_a_failover_if_only_its_copy_has_found_no_key() {
         for is_copy in [false, true] {
-            let (mut releases, mut first) =
-                (PendingReleases::new(), Entry::new(Default::default(), delete(1, 10), Some(())));
+            let (mut releases, mut first) = (
+                PendingReleases::new(),
+                Entry::new(Default::default(), delete(1, 10), Some(())),
+            );
             releases.keep_recent();
-            let entry = if is_copy { first.copy_after_timeout() } else { first };
+            let entry = if is_copy {
+                first.copy_after_timeout()
+            } else {
+                first
+            };
             releases.remember(Instant::EPOCH, &entry.answer(Ok(Reply::Int(0))));
             releases.repeat_recent(Instant::EPOCH);
             assert_eq!(releases.waiting.len(), usize::from(is_copy));

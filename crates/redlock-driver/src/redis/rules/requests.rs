@@ -31,7 +31,10 @@ impl<S> NodeMachine<S> {
         sink: Option<S>,
         options: SendOptions,
     ) -> RequestId {
-        self.last_id = self.shard.as_ref().map_or(RequestId(self.last_id.0 + 1), |shard| shard.next_id());
+        self.last_id = self
+            .shard
+            .as_ref()
+            .map_or(RequestId(self.last_id.0 + 1), |shard| shard.next_id());
         let mut entry = Entry::new(self.last_id, request, sink);
         match self.admit(now, &mut entry, options) {
             Ok(()) => self.waiting.push_back(entry),
@@ -61,8 +64,15 @@ impl<S> NodeMachine<S> {
                 }
                 request.deadline = now.saturating_add(RELEASE_TIMEOUT);
             }
-            entry.reply_timeout = request.deadline.saturating_since(now).max(options.reply_timeout);
-            self.expect_reply(*entry.timeout.insert(now.saturating_add(entry.reply_timeout)));
+            entry.reply_timeout = request
+                .deadline
+                .saturating_since(now)
+                .max(options.reply_timeout);
+            self.expect_reply(
+                *entry
+                    .timeout
+                    .insert(now.saturating_add(entry.reply_timeout)),
+            );
             self.connect_timeout = self.connect_timeout.max(options.reply_timeout);
             self.wake_at(request.deadline);
             for connection in &mut self.retired {
@@ -96,10 +106,17 @@ impl<S> NodeMachine<S> {
         if let Ok(at) = self.waiting.binary_search_by_key(&id, |entry| entry.id) {
             return self.waiting.remove(at)?.sink;
         }
-        let sink =
-            self.current.iter_mut().chain(&mut self.retired).find_map(|connection| connection.cancel(id));
+        let sink = self
+            .current
+            .iter_mut()
+            .chain(&mut self.retired)
+            .find_map(|connection| connection.cancel(id));
         self.close_finished();
-        let mut repeated = self.releases.waiting.iter_mut().filter(|(_, entry)| entry.id == id);
+        let mut repeated = self
+            .releases
+            .waiting
+            .iter_mut()
+            .filter(|(_, entry)| entry.id == id);
         sink.or_else(|| repeated.find_map(|(_, entry)| entry.sink.take()))
             .or_else(|| self.shard.as_mut()?.cancel(id))
             .or_else(|| self.cancel_held(id))
@@ -107,25 +124,38 @@ impl<S> NodeMachine<S> {
 
     /// Whether there is a batch to write.
     pub(crate) fn can_write(&self) -> bool {
-        self.current.as_ref().is_some_and(|connection| connection.can_write(self.writable()))
-            || self.retired.iter().any(|connection| connection.can_write(0))
+        self.current
+            .as_ref()
+            .is_some_and(|connection| connection.can_write(self.writable()))
+            || self
+                .retired
+                .iter()
+                .any(|connection| connection.can_write(0))
     }
 
     /// Whether there is a batch that would gain nothing by waiting for more requests.
     pub(crate) fn should_write_now(&self) -> bool {
-        self.current
-            .as_ref()
-            .is_some_and(|connection| connection.is_quiet() && connection.can_write(self.writable()))
+        self.current.as_ref().is_some_and(|connection| {
+            connection.is_quiet() && connection.can_write(self.writable())
+        })
     }
 
     fn writable(&self) -> usize {
-        if self.takes_requests() { self.waiting.len() } else { 0 }
+        if self.takes_requests() {
+            self.waiting.len()
+        } else {
+            0
+        }
     }
 
     /// Returns the next batch to write. A managed connection gets no other before [`on_written`](Self::on_written).
     pub(crate) fn poll_write(&mut self, now: Instant) -> Option<Batch> {
         let none = &mut VecDeque::new();
-        if let Some(batch) = self.retired.iter_mut().find_map(|connection| connection.write(now, none)) {
+        if let Some(batch) = self
+            .retired
+            .iter_mut()
+            .find_map(|connection| connection.write(now, none))
+        {
             return Some(batch);
         }
         if !self.takes_requests() {
@@ -144,15 +174,18 @@ impl<S> NodeMachine<S> {
 
     /// Notes that a batch has its place in the order of its connection. Returns false if that is closed.
     pub(crate) fn on_written(&mut self, batch: BatchId) -> bool {
-        self.connection(batch.generation).map(|(connection, _)| connection.on_written()).is_some()
+        self.connection(batch.generation)
+            .map(|(connection, _)| connection.on_written())
+            .is_some()
     }
 
     /// Takes the replies to a batch, or the error of its connection.
     pub(crate) fn on_replies(&mut self, now: Instant, batch: BatchId, result: CallResult) {
         let BatchId { generation, number } = batch;
         let is_stalled = generation == self.last_generation && self.stalled().is_some();
-        let Some(mut replies) =
-            self.connection(generation).and_then(|(it, _)| it.take_batch(now, number, result))
+        let Some(mut replies) = self
+            .connection(generation)
+            .and_then(|(it, _)| it.take_batch(now, number, result))
         else {
             return;
         };
@@ -164,8 +197,9 @@ impl<S> NodeMachine<S> {
         if is_alive && matches!(self.phase, Phase::Testing { .. }) {
             self.resume(now);
         }
-        while let Some(answer) =
-            self.connection(generation).and_then(|(it, waiting)| it.next_answer(&mut replies, waiting))
+        while let Some(answer) = self
+            .connection(generation)
+            .and_then(|(it, waiting)| it.next_answer(&mut replies, waiting))
         {
             if is_watched && let Ok(reply) = answer.reply() {
                 self.on_server_reply(now, reply);
@@ -190,7 +224,9 @@ impl<S> NodeMachine<S> {
 
     /// Notes that the call of a batch was dropped before its end.
     pub(crate) fn on_aborted(&mut self, now: Instant, batch: BatchId) {
-        let Some((connection, _)) = self.connection(batch.generation) else { return };
+        let Some((connection, _)) = self.connection(batch.generation) else {
+            return;
+        };
         for answer in connection.abort(batch.number, &Cause::new(CauseKind::Timeout)) {
             self.finish(now, answer);
         }
@@ -200,7 +236,9 @@ impl<S> NodeMachine<S> {
     pub(super) fn fail_waiting(&mut self, now: Instant, fault: impl Fn(&Request) -> Option<Fault>) {
         let mut at = 0;
         while let Some(entry) = self.waiting.get(at) {
-            match fault(&entry.request).and_then(|fault| Some(self.waiting.remove(at)?.answer(Err(fault)))) {
+            match fault(&entry.request)
+                .and_then(|fault| Some(self.waiting.remove(at)?.answer(Err(fault))))
+            {
                 Some(answer) => self.finish(now, answer),
                 None => at += 1,
             }
@@ -211,18 +249,24 @@ impl<S> NodeMachine<S> {
     #[inline]
     pub(super) fn finish(&mut self, now: Instant, mut answer: Answer<S>) {
         if self.shard.is_some() {
-            let Some(kept) = self.redirect(now, answer) else { return };
+            let Some(kept) = self.redirect(now, answer) else {
+                return;
+            };
             answer = kept;
         }
         if self.may_move(&answer) {
             let entry = answer.retry_elsewhere();
             self.wake_at(entry.request.deadline);
-            return self.waiting.insert(self.waiting.partition_point(|other| other.id < entry.id), entry);
+            return self.waiting.insert(
+                self.waiting.partition_point(|other| other.id < entry.id),
+                entry,
+            );
         }
         self.releases.remember(now, &answer);
         self.releases.confirmed +=
             u64::from(answer.entry().request.role == Role::Release && answer.reply().is_ok());
-        if self.releases.needs_repeat(&answer) && !matches!(self.phase, Phase::Idle | Phase::Closed) {
+        if self.releases.needs_repeat(&answer) && !matches!(self.phase, Phase::Idle | Phase::Closed)
+        {
             self.repeat_later(now, answer.copy(now), answer.reply().is_ok());
         }
         if let Some(reply) = answer.finish() {
@@ -234,7 +278,9 @@ impl<S> NodeMachine<S> {
     /// is a delayed release, whose second reply is as good as the first.
     #[inline]
     fn may_move(&self, answer: &Answer<S>) -> bool {
-        let (entry, Err(fault)) = (answer.entry(), answer.reply()) else { return false };
+        let (entry, Err(fault)) = (answer.entry(), answer.reply()) else {
+            return false;
+        };
         fault.cause().kind() == CauseKind::Disconnected
             && entry.sink.is_some()
             && entry.is_first_try()

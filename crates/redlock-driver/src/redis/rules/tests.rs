@@ -49,9 +49,16 @@ struct World {
 impl World {
     fn new(seed: u64) -> Self {
         let is_unmanaged = seed.is_multiple_of(4);
-        let mut machine = if is_unmanaged { NodeMachine::unmanaged() } else { NodeMachine::new(None) };
+        let mut machine = if is_unmanaged {
+            NodeMachine::unmanaged()
+        } else {
+            NodeMachine::new(None)
+        };
         machine.seed(seed);
-        let connections = is_unmanaged.then_some((0, VecDeque::new())).into_iter().collect();
+        let connections = is_unmanaged
+            .then_some((0, VecDeque::new()))
+            .into_iter()
+            .collect();
         let (sent, awaited, executions, released, seen) = Default::default();
         if seed % 4 == 1 {
             machine.follow_sentinels();
@@ -76,7 +83,10 @@ impl World {
 
     /// Passes a view that vouches for all replies so far.
     fn name_primary(&mut self) {
-        let verdict = Verdict::Primary(Primary { host: "server".into(), port: 1 });
+        let verdict = Verdict::Primary(Primary {
+            host: "server".into(),
+            port: 1,
+        });
         let view = View {
             verdict,
             term: self.term,
@@ -112,7 +122,11 @@ impl World {
                 self.term += 1;
                 self.machine.on_view(
                     self.now(),
-                    &View { verdict: Verdict::Failover, term: self.term, ..View::default() },
+                    &View {
+                        verdict: Verdict::Failover,
+                        term: self.term,
+                        ..View::default()
+                    },
                 );
                 self.take_outputs();
                 self.pass(100);
@@ -127,7 +141,9 @@ impl World {
     /// Sends the next request of one of the latest tokens.
     fn send(&mut self) {
         let next = self.sent.range(..(EXTEND, 0)).count() + 1;
-        let token = next.saturating_sub(self.below(3) * self.below(4)).clamp(1, 250) as u8;
+        let token = next
+            .saturating_sub(self.below(3) * self.below(4))
+            .clamp(1, 250) as u8;
         let deadline = self.now + [0, 50, 500, 500][self.below(4)];
         let request = match (self.sent.contains(&(ACQUIRE, token)), self.below(5)) {
             (false, 0..3) => set(token, deadline),
@@ -136,10 +152,17 @@ impl World {
             (true, 1) => delayed_release(token, deadline, self.now + 700),
             (true, _) => delete(token, deadline),
         };
-        let request = if token.is_multiple_of(7) { on_two_keys(&request) } else { request };
+        let request = if token.is_multiple_of(7) {
+            on_two_keys(&request)
+        } else {
+            request
+        };
         let name = (request.role as u8, token);
         if self.sent.insert(name) {
-            let options = SendOptions { urgent: self.below(8) == 0, ..SendOptions::default() };
+            let options = SendOptions {
+                urgent: self.below(8) == 0,
+                ..SendOptions::default()
+            };
             let id = self.machine.send(self.now(), request, name, options);
             self.awaited.insert(name, id);
         }
@@ -147,7 +170,9 @@ impl World {
 
     fn cancel(&mut self) {
         let at = self.below(self.awaited.len());
-        let Some((&name, &id)) = self.awaited.iter().nth(at) else { return };
+        let Some((&name, &id)) = self.awaited.iter().nth(at) else {
+            return;
+        };
         assert_eq!(self.machine.cancel(id), Some(name));
         self.awaited.remove(&name);
         self.released.extend((name.0 == RELEASE).then_some(name.1));
@@ -157,24 +182,57 @@ impl World {
         let can_write = self.machine.can_write();
         let Some(batch) = self.machine.poll_write(self.now()) else {
             // A fallback may have refused all that waited.
-            return assert!(!can_write || (self.machine.is_fallback() && !self.machine.can_write()));
+            return assert!(
+                !can_write || (self.machine.is_fallback() && !self.machine.can_write())
+            );
         };
-        let is_fallback = self.machine.is_fallback() && self.machine.is_current(batch.id.generation);
-        let commands: Vec<_> = batch.commands.to_pipeline().cmd_iter().map(|it| names(&words(it))).collect();
+        let is_fallback =
+            self.machine.is_fallback() && self.machine.is_current(batch.id.generation);
+        let commands: Vec<_> = batch
+            .commands
+            .to_pipeline()
+            .cmd_iter()
+            .map(|it| names(&words(it)))
+            .collect();
         assert!(commands.len() == 1 || !self.machine.is_unmanaged);
-        let before = self.connections.get_mut(&batch.id.generation).expect("an open connection");
+        let before = self
+            .connections
+            .get_mut(&batch.id.generation)
+            .expect("an open connection");
         for name in commands.iter().flatten() {
             let tries = self.executions.entry(*name).or_default();
             *tries += 1;
-            assert!(*tries == 1 || name.0 == RELEASE, "{name:?} may be executed twice");
-            assert!(name.0 != ACQUIRE || !is_fallback, "{name:?} is written to a fallback");
+            assert!(
+                *tries == 1 || name.0 == RELEASE,
+                "{name:?} may be executed twice"
+            );
+            assert!(
+                name.0 != ACQUIRE || !is_fallback,
+                "{name:?} is written to a fallback"
+            );
             let release = &(RELEASE, name.1);
-            let is_behind = before.iter().flat_map(|it| it.1.iter().flatten()).any(|it| it == release);
-            assert!(name.0 != ACQUIRE || !is_behind, "{name:?} is written behind its release");
+            let is_behind = before
+                .iter()
+                .flat_map(|it| it.1.iter().flatten())
+                .any(|it| it == release);
+            assert!(
+                name.0 != ACQUIRE || !is_behind,
+                "{name:?} is written behind its release"
+            );
             self.seen.extend((*tries > 1).then_some("repeated release"));
         }
-        self.seen.extend(commands.iter().any(|names| names.len() > 1).then_some("joined deletes"));
-        let verbs = batch.commands.to_pipeline().cmd_iter().map(|it| words(it).remove(0)).collect();
+        self.seen.extend(
+            commands
+                .iter()
+                .any(|names| names.len() > 1)
+                .then_some("joined deletes"),
+        );
+        let verbs = batch
+            .commands
+            .to_pipeline()
+            .cmd_iter()
+            .map(|it| words(it).remove(0))
+            .collect();
         before.push_back((batch.id, commands, verbs));
         assert!(self.machine.on_written(batch.id));
     }
@@ -182,9 +240,17 @@ impl World {
     /// Ends the oldest call on one of the connections; on a user's connection, any call.
     fn reply(&mut self, may_fail: bool) {
         let (connection, call) = (self.below(self.connections.len()), self.below(3));
-        let Some(calls) = self.connections.values_mut().nth(connection) else { return };
-        let call = if self.machine.is_unmanaged { call.min(calls.len().saturating_sub(1)) } else { 0 };
-        let Some((batch, commands, verbs)) = calls.remove(call) else { return };
+        let Some(calls) = self.connections.values_mut().nth(connection) else {
+            return;
+        };
+        let call = if self.machine.is_unmanaged {
+            call.min(calls.len().saturating_sub(1))
+        } else {
+            0
+        };
+        let Some((batch, commands, verbs)) = calls.remove(call) else {
+            return;
+        };
         let values = match may_fail && self.below(10) == 0 {
             true => Err(io::Error::from(io::ErrorKind::BrokenPipe).into()),
             false => Ok(commands
@@ -193,17 +259,40 @@ impl World {
                 .map(|(names, verb)| self.execute(names, &verb, may_fail))
                 .collect()),
         };
-        self.machine.on_replies(self.now(), batch, CallResult { values, at_once: false });
+        self.machine.on_replies(
+            self.now(),
+            batch,
+            CallResult {
+                values,
+                at_once: false,
+            },
+        );
     }
 
     fn execute(&mut self, names: &[Name], verb: &str, may_fail: bool) -> Value {
         if verb == "DELIFEQ" || (may_fail && self.below(8) == 0) {
-            let errors = ["LOADING", "READONLY", if verb == "EVALSHA" { "NOSCRIPT" } else { "BUSY" }];
-            names.iter().for_each(|name| *self.executions.get_mut(name).unwrap() -= 1);
-            let error = if verb == "DELIFEQ" { "ERR unknown command" } else { errors[self.below(3)] };
+            let errors = [
+                "LOADING",
+                "READONLY",
+                if verb == "EVALSHA" {
+                    "NOSCRIPT"
+                } else {
+                    "BUSY"
+                },
+            ];
+            names
+                .iter()
+                .for_each(|name| *self.executions.get_mut(name).unwrap() -= 1);
+            let error = if verb == "DELIFEQ" {
+                "ERR unknown command"
+            } else {
+                errors[self.below(3)]
+            };
             return redis::parse_redis_value(format!("-{error}\r\n").as_bytes()).unwrap();
         }
-        let first = names.iter().filter(|name| name.0 != RELEASE || self.released.insert(name.1));
+        let first = names
+            .iter()
+            .filter(|name| name.0 != RELEASE || self.released.insert(name.1));
         Value::Int(first.count() as i64)
     }
 
@@ -212,7 +301,9 @@ impl World {
             return;
         }
         if may_fail && self.below(4) == 0 {
-            return self.machine.on_dial_failed(self.now(), Cause::new(CauseKind::Unreachable));
+            return self
+                .machine
+                .on_dial_failed(self.now(), Cause::new(CauseKind::Unreachable));
         }
         let (mut resolved, is_fallback) = (Resolved::default(), may_fail && self.below(8) == 0);
         resolved.failure = is_fallback.then(|| Cause::new(CauseKind::Unreachable));
@@ -225,17 +316,24 @@ impl World {
     /// Lets time pass, and calls the machine only if it has asked for that.
     fn pass(&mut self, millis: u64) {
         self.now += millis;
-        if self.machine.next_timeout().is_some_and(|at| at <= self.now()) {
+        if self
+            .machine
+            .next_timeout()
+            .is_some_and(|at| at <= self.now())
+        {
             self.machine.handle_timeout(self.now());
         }
         assert!(self.machine.next_timeout().is_none_or(|at| at > self.now()));
-        let ends = self
-            .machine
-            .waiting
-            .iter()
-            .map(|it| it.timeout.filter(|_| self.machine.is_up()).unwrap_or(it.request.deadline));
+        let ends = self.machine.waiting.iter().map(|it| {
+            it.timeout
+                .filter(|_| self.machine.is_up())
+                .unwrap_or(it.request.deadline)
+        });
         let is_late = ends.min().is_some_and(|end| end <= self.now());
-        assert!(!is_late || self.machine.is_unmanaged, "a request waits beyond its deadline");
+        assert!(
+            !is_late || self.machine.is_unmanaged,
+            "a request waits beyond its deadline"
+        );
     }
 
     fn take_outputs(&mut self) {
@@ -243,11 +341,14 @@ impl World {
             assert!(!self.machine.is_unmanaged, "{output:?}");
             match output {
                 Output::Dial | Output::CancelDial => self.is_dialling = output == Output::Dial,
-                Output::Close(generation) => assert!(self.connections.remove(&generation).is_some()),
+                Output::Close(generation) => {
+                    assert!(self.connections.remove(&generation).is_some())
+                }
                 Output::Health(_) => self.seen.extend(self.machine.is_down().then_some("down")),
                 Output::Failover { .. } => self.seen.extend(["failover"]),
                 Output::AskSentinels(_) => {
-                    self.seen.extend((self.machine.count_held() > 0).then_some("held reply"));
+                    self.seen
+                        .extend((self.machine.count_held() > 0).then_some("held reply"));
                 }
                 Output::Left(..)
                 | Output::Redial { .. }
@@ -259,13 +360,21 @@ impl World {
             }
         }
         assert!(self.connections.len() <= MOST_RETIRED + 1);
-        self.seen.extend((self.connections.len() > 2).then_some("several retired connections"));
+        self.seen
+            .extend((self.connections.len() > 2).then_some("several retired connections"));
         let mut replies = VecDeque::new();
         self.machine.take_replies(&mut replies);
         for (name, _, reply) in replies.into_iter().map(|reply| reply.into_parts()) {
-            assert!(self.awaited.remove(&name).is_some(), "{name:?} has a second reply");
+            assert!(
+                self.awaited.remove(&name).is_some(),
+                "{name:?} has a second reply"
+            );
             if matches!(reply, Err(Fault::NotExecuted(_)) | Ok(Reply::Error(_))) {
-                assert_eq!(self.executions.get(&name).unwrap_or(&0), &0, "{name:?}: {reply:?}");
+                assert_eq!(
+                    self.executions.get(&name).unwrap_or(&0),
+                    &0,
+                    "{name:?}: {reply:?}"
+                );
             }
         }
         while self.machine.is_unmanaged && self.machine.can_write() {
@@ -282,20 +391,32 @@ impl World {
             self.take_outputs();
             self.end_dial(false);
             self.take_outputs();
-            while self.machine.can_write() || self.connections.values().any(|calls| !calls.is_empty()) {
+            while self.machine.can_write()
+                || self.connections.values().any(|calls| !calls.is_empty())
+            {
                 self.write();
                 self.reply(false);
                 self.take_outputs();
             }
         }
-        assert!(self.awaited.is_empty() && !self.machine.has_pending_releases(), "{:?}", self.awaited);
+        assert!(
+            self.awaited.is_empty() && !self.machine.has_pending_releases(),
+            "{:?}",
+            self.awaited
+        );
         assert_eq!(
             (self.connections.len(), self.machine.unanswered()),
             (usize::from(!self.machine.is_down()), 0)
         );
         for (_, token) in self.sent.range((RELEASE, 0)..) {
-            let is_stored = self.executions.get(&(ACQUIRE, *token)).is_some_and(|tries| *tries > 0);
-            assert!(!is_stored || self.released.contains(token), "token {token} is left");
+            let is_stored = self
+                .executions
+                .get(&(ACQUIRE, *token))
+                .is_some_and(|tries| *tries > 0);
+            assert!(
+                !is_stored || self.released.contains(token),
+                "token {token} is left"
+            );
         }
     }
 }
@@ -304,12 +425,16 @@ impl World {
 fn names(words: &[String]) -> Vec<Name> {
     let is = |scripts: &[&str]| {
         let word = words.get(1).map_or("", String::as_str);
-        scripts
-            .iter()
-            .any(|text| word == *text || (word.len() == 40 && word == redis::Script::new(text).get_hash()))
+        scripts.iter().any(|text| {
+            word == *text || (word.len() == 40 && word == redis::Script::new(text).get_hash())
+        })
     };
-    let acquires =
-        [script::SET_NX_PX, script::SET_ALL_NX_PX, script::FENCED_ACQUIRE, script::FENCED_ACQUIRE_ALL];
+    let acquires = [
+        script::SET_NX_PX,
+        script::SET_ALL_NX_PX,
+        script::FENCED_ACQUIRE,
+        script::FENCED_ACQUIRE_ALL,
+    ];
     let extensions = [script::COMPARE_AND_PEXPIRE, script::COMPARE_AND_PEXPIRE_ALL];
     let role = if words[0] == "SET" || is(&acquires) {
         ACQUIRE
@@ -318,16 +443,26 @@ fn names(words: &[String]) -> Vec<Name> {
     } else {
         RELEASE
     };
-    let tokens = words.iter().skip(2).filter(|word| word.len() == 2 * Token::LEN);
+    let tokens = words
+        .iter()
+        .skip(2)
+        .filter(|word| word.len() == 2 * Token::LEN);
     let tokens = tokens.map(|word| u8::from_str_radix(&word[..2], 16).unwrap());
     // Without the probe and the replacement.
-    tokens.filter(|token| (1..0xff).contains(token)).map(|token| (role, token)).collect()
+    tokens
+        .filter(|token| (1..0xff).contains(token))
+        .map(|token| (role, token))
+        .collect()
 }
 
 #[test]
 fn random_inputs_keep_the_rules() {
     let mut seen = BTreeSet::new();
-    for seed in 0..if std::env::var_os("REDLOCK_LONG").is_some() { 20_000 } else { 400 } {
+    for seed in 0..if std::env::var_os("REDLOCK_LONG").is_some() {
+        20_000
+    } else {
+        400
+    } {
         let run = std::panic::catch_unwind(|| {
             let mut world = World::new(seed);
             (0..300).for_each(|_| world.step());
@@ -400,7 +535,11 @@ fn node_that_has_stopped_dialling_dials_for_a_release_that_times_out() {
     while let Some(now) = machine.next_timeout().filter(|now| *now <= at(21_000)) {
         machine.outputs.clear();
         machine.handle_timeout(now);
-        if machine.outputs.iter().any(|output| matches!(output, Output::Dial)) {
+        if machine
+            .outputs
+            .iter()
+            .any(|output| matches!(output, Output::Dial))
+        {
             dials.push(now);
             machine.on_dial_failed(now, Cause::new(CauseKind::Unreachable));
         }

@@ -27,7 +27,11 @@ impl<S> NodeMachine<S> {
         self.review_held(now);
         self.expire_written(now);
         self.expire_waiting(now);
-        if let Phase::Testing { until, dial_failure: Some(cause), .. } = &self.phase
+        if let Phase::Testing {
+            until,
+            dial_failure: Some(cause),
+            ..
+        } = &self.phase
             && now >= *until
         {
             self.go_down(now, cause.clone(), Duration::ZERO);
@@ -45,18 +49,30 @@ impl<S> NodeMachine<S> {
         }
         self.close_finished();
         // Nearly all requests are answered long before their timeout. So no order of timeouts is kept for them.
-        let written = self.current.iter().chain(&self.retired).flat_map(Pipeline::entries);
-        let waiting = self
-            .waiting
+        let written = self
+            .current
             .iter()
-            .filter_map(|it| if self.is_up() { it.timeout } else { Some(it.request.deadline) });
+            .chain(&self.retired)
+            .flat_map(Pipeline::entries);
+        let waiting = self.waiting.iter().filter_map(|it| {
+            if self.is_up() {
+                it.timeout
+            } else {
+                Some(it.request.deadline)
+            }
+        });
         self.timer = written
             .filter_map(|entry| entry.timeout)
             .chain(waiting)
             .chain(self.reply_due)
             .chain(self.next_review())
             .min();
-        if let Phase::Testing { until, dial_failure: Some(_), .. } = self.phase {
+        if let Phase::Testing {
+            until,
+            dial_failure: Some(_),
+            ..
+        } = self.phase
+        {
             self.wake_at(until);
         }
         if let Some(late_at) = self.dial_late_at().filter(|late_at| now < *late_at) {
@@ -87,16 +103,20 @@ impl<S> NodeMachine<S> {
         match (&self.phase, self.dial) {
             (Phase::Failover, _) => failover_cause(CauseKind::Unreachable),
             (Phase::Connecting, Dial::Running) => self.progress.explain(Problem::StillConnecting),
-            (Phase::Connecting | Phase::Testing { .. }, _) => {
-                Cause::described(CauseKind::Timeout, "waiting for the reply to an earlier command")
-            }
+            (Phase::Connecting | Phase::Testing { .. }, _) => Cause::described(
+                CauseKind::Timeout,
+                "waiting for the reply to an earlier command",
+            ),
             _ => Cause::new(CauseKind::Timeout),
         }
     }
 
     /// Returns when the dial that is running becomes the cause for which requests fail.
     fn dial_late_at(&self) -> Option<Instant> {
-        let is_awaited = matches!(self.phase, Phase::Connecting | Phase::Testing { .. } | Phase::Down(_));
+        let is_awaited = matches!(
+            self.phase,
+            Phase::Connecting | Phase::Testing { .. } | Phase::Down(_)
+        );
         (is_awaited && self.dial == Dial::Running)
             .then(|| self.dialled_at.saturating_add(self.connect_timeout))
     }
@@ -110,19 +130,34 @@ impl<S> NodeMachine<S> {
         {
             // A server that is behind still replies. Another connection, and copies of the releases, would add to its work.
             let is_behind = self.waiting.iter().any(is_late);
-            for entry in connection.entries_mut().chain(&mut self.waiting).filter(|entry| is_late(entry)) {
-                entry.timeout = entry.timeout.max(Some(replied_at.saturating_add(entry.reply_timeout)));
+            for entry in connection
+                .entries_mut()
+                .chain(&mut self.waiting)
+                .filter(|entry| is_late(entry))
+            {
+                entry.timeout = entry
+                    .timeout
+                    .max(Some(replied_at.saturating_add(entry.reply_timeout)));
             }
             if is_behind && !self.waiting.iter().any(is_late) {
-                let is_useless = |request: &Request| request.role != Role::Release && now >= request.deadline;
+                let is_useless =
+                    |request: &Request| request.role != Role::Release && now >= request.deadline;
                 self.fail_waiting(now, |it| {
                     is_useless(it).then(|| Fault::NotExecuted(Cause::new(CauseKind::Timeout)))
                 });
             }
         }
-        let (mut copies, mut is_stalled) = (Vec::new(), is_replaceable && self.waiting.iter().any(is_late));
-        let current = self.current.iter_mut().map(|connection| (connection, is_replaceable));
-        for (connection, is_replaceable) in self.retired.iter_mut().map(|it| (it, false)).chain(current) {
+        let (mut copies, mut is_stalled) = (
+            Vec::new(),
+            is_replaceable && self.waiting.iter().any(is_late),
+        );
+        let current = self
+            .current
+            .iter_mut()
+            .map(|connection| (connection, is_replaceable));
+        for (connection, is_replaceable) in
+            self.retired.iter_mut().map(|it| (it, false)).chain(current)
+        {
             for entry in connection.entries_mut() {
                 if entry.timeout.take_if(|timeout| now >= *timeout).is_some() {
                     is_stalled |= is_replaceable;
@@ -141,12 +176,22 @@ impl<S> NodeMachine<S> {
     /// Queues the repetition of a release. The first two follow at once, and later ones after growing pauses,
     /// because the release itself may make the server close the connection.
     pub(super) fn repeat_later(&mut self, now: Instant, mut entry: Entry<S>, has_reply: bool) {
-        let repeat = entry.repeat.get_or_insert_with(|| self.releases.first_repeat(&entry.request));
-        let longest = if has_reply { backoff::NEEDED } else { backoff::BACKGROUND };
+        let repeat = entry
+            .repeat
+            .get_or_insert_with(|| self.releases.first_repeat(&entry.request));
+        let longest = if has_reply {
+            backoff::NEEDED
+        } else {
+            backoff::BACKGROUND
+        };
         let pause = self.pause(repeat.failures.saturating_sub(1), longest);
         let not_before = now.saturating_add(pause);
         repeat.failures = repeat.failures.saturating_add(1);
-        self.wake_at(if self.is_up() { not_before } else { now.saturating_add(backoff::NEEDED) });
+        self.wake_at(if self.is_up() {
+            not_before
+        } else {
+            now.saturating_add(backoff::NEEDED)
+        });
         self.releases.waiting.push_back((not_before, entry));
         // If too many releases wait, the oldest is given up: its key is the nearest to its expiry.
         if self.releases.waiting.len() > MOST_PENDING
@@ -160,7 +205,10 @@ impl<S> NodeMachine<S> {
     pub(super) fn send_pending_releases(&mut self, now: Instant) {
         self.releases.lack_room = false;
         for (not_before, mut entry) in mem::take(&mut self.releases.waiting) {
-            let give_up_at = entry.repeat.as_ref().map_or(now, |repeat| repeat.give_up_at);
+            let give_up_at = entry
+                .repeat
+                .as_ref()
+                .map_or(now, |repeat| repeat.give_up_at);
             if now >= give_up_at {
                 self.give_up(entry, Cause::new(CauseKind::Timeout));
                 continue;
@@ -190,7 +238,8 @@ impl<S> NodeMachine<S> {
 
     /// Ends a pending release without another try.
     pub(super) fn give_up(&mut self, entry: Entry<S>, cause: Cause) {
-        self.replies.extend(entry.answer(Err(Fault::NotExecuted(cause))).finish());
+        self.replies
+            .extend(entry.answer(Err(Fault::NotExecuted(cause))).finish());
     }
 }
 
@@ -224,7 +273,10 @@ impl<S> NodeMachine<S> {
     /// a new connection, and so end after their callers have failed.
     #[inline]
     pub(super) fn expect_reply(&mut self, timeout: Instant) {
-        if self.reply_due.is_none_or(|due| timeout < due || self.unanswered() == 0) {
+        if self
+            .reply_due
+            .is_none_or(|due| timeout < due || self.unanswered() == 0)
+        {
             self.reply_due = Some(timeout);
         }
     }

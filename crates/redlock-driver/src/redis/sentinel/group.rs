@@ -72,15 +72,29 @@ impl Group {
             warned: None,
             has_named_permission: false,
         };
-        let group = Arc::new(Self { name, runtime, task: AtomicWaker::new(), state: Mutex::new(state) });
+        let group = Arc::new(Self {
+            name,
+            runtime,
+            task: AtomicWaker::new(),
+            state: Mutex::new(state),
+        });
         (Arc::clone(&group), Member { group, signal })
     }
 
     /// Adds a member, unless the task is over.
     pub(super) fn join(self: Arc<Self>) -> Option<Member> {
-        let signal = Arc::new(Signal { is_set: AtomicBool::new(true), ..Signal::default() });
-        Some(lock(&self.state)).filter(|state| !state.is_over)?.members.push((Arc::clone(&signal), None));
-        Some(Member { group: self, signal })
+        let signal = Arc::new(Signal {
+            is_set: AtomicBool::new(true),
+            ..Signal::default()
+        });
+        Some(lock(&self.state))
+            .filter(|state| !state.is_over)?
+            .members
+            .push((Arc::clone(&signal), None));
+        Some(Member {
+            group: self,
+            signal,
+        })
     }
 
     /// Returns those of `groups` that exist.
@@ -97,11 +111,27 @@ impl Group {
     /// the queries of busy ones.
     pub(super) fn input(&self, now: Instant, input: impl FnOnce(&mut SentinelMachine)) {
         let mut guard = lock(&self.state);
-        let GroupState { machine, view, members, .. } = &mut *guard;
+        let GroupState {
+            machine,
+            view,
+            members,
+            ..
+        } = &mut *guard;
         input(machine);
         let next = machine.view(now);
-        let is_news = (&next.verdict, next.term, next.is_reconfiguring, next.is_complete, &next.fallback)
-            != (&view.verdict, view.term, view.is_reconfiguring, view.is_complete, &view.fallback);
+        let is_news = (
+            &next.verdict,
+            next.term,
+            next.is_reconfiguring,
+            next.is_complete,
+            &next.fallback,
+        ) != (
+            &view.verdict,
+            view.term,
+            view.is_reconfiguring,
+            view.is_complete,
+            &view.fallback,
+        );
         let mut woken = Vec::new();
         for (signal, needed) in members.iter() {
             if is_news || (needed.is_some() && next.vouched_until != view.vouched_until) {
@@ -110,11 +140,16 @@ impl Group {
         }
         *view = next;
         let is_unsafe = guard.wait_refusal.is_some() || guard.machine.roster.refusal().is_some();
-        let warned =
-            guard.machine.roster.lacks_sentinels().map_or(guard.warned, |it| it.then_some(is_unsafe));
+        let warned = guard
+            .machine
+            .roster
+            .lacks_sentinels()
+            .map_or(guard.warned, |it| it.then_some(is_unsafe));
         let missing = (mem::replace(&mut guard.warned, warned) != warned).then(|| guard.missing());
         let is_first = is_unsafe && !mem::replace(&mut guard.has_named_permission, true);
-        let refusal = (is_first && warned != Some(true)).then(|| guard.refusal()).flatten();
+        let refusal = (is_first && warned != Some(true))
+            .then(|| guard.refusal())
+            .flatten();
         drop(guard);
         if let Some(cause) = refusal {
             warn!(
@@ -144,7 +179,9 @@ impl Group {
 
     /// Says which sentinels cannot be asked.
     pub(super) fn missing(&self) -> Option<Cause> {
-        Some(lock(&self.state)).filter(|state| !state.is_over)?.missing()
+        Some(lock(&self.state))
+            .filter(|state| !state.is_over)?
+            .missing()
     }
 
     /// Says which permission is missing to ask the replicas.
@@ -170,7 +207,11 @@ impl Member {
     /// Returns `Ready` once for each change of the view that concerns this member.
     pub(crate) fn poll_change(&self, waker: &Waker) -> Poll<()> {
         self.signal.waker.register(waker);
-        if self.signal.is_set.swap(false, Ordering::AcqRel) { Poll::Ready(()) } else { Poll::Pending }
+        if self.signal.is_set.swap(false, Ordering::AcqRel) {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
+        }
     }
 
     pub(super) async fn changed(&self) {
@@ -201,7 +242,8 @@ impl Member {
 
     /// Notes whether a connection to this primary was opened.
     pub(crate) fn on_dialled(&self, now: Instant, primary: &Primary, is_open: bool) {
-        self.group.input(now, |machine| machine.on_dialled(now, primary, is_open));
+        self.group
+            .input(now, |machine| machine.on_dialled(now, primary, is_open));
     }
 
     /// Notes that the primary refuses `WAIT`, or accepts it again.
@@ -218,7 +260,9 @@ impl Member {
 impl Drop for Member {
     fn drop(&mut self) {
         let mut state = lock(&self.group.state);
-        state.members.retain(|(signal, _)| !Arc::ptr_eq(signal, &self.signal));
+        state
+            .members
+            .retain(|(signal, _)| !Arc::ptr_eq(signal, &self.signal));
         state.is_over |= state.members.is_empty();
         drop(state);
         self.group.task.wake();
@@ -230,22 +274,31 @@ impl GroupState {
     fn missing(&self) -> Option<Cause> {
         let missing = self.machine.roster.missing()?;
         Some(match self.refusal() {
-            Some(refusal) => missing.and(format!("; {}", refusal.brief())).with_problem(refusal.problem()),
+            Some(refusal) => missing
+                .and(format!("; {}", refusal.brief()))
+                .with_problem(refusal.problem()),
             None => missing,
         })
     }
 
     fn refusal(&self) -> Option<Cause> {
-        let refusal = self.machine.roster.refusal().or(self.wait_refusal.as_ref())?;
+        let refusal = self
+            .machine
+            .roster
+            .refusal()
+            .or(self.wait_refusal.as_ref())?;
         Some(
-            refusal
-                .clone()
-                .and(": the user needs +wait on the servers, and +sentinel|replicas on the sentinels"),
+            refusal.clone().and(
+                ": the user needs +wait on the servers, and +sentinel|replicas on the sentinels",
+            ),
         )
     }
 
     fn needed_by(&mut self, member: &Arc<Signal>) -> Option<&mut Option<Instant>> {
-        self.members.iter_mut().find(|(signal, _)| Arc::ptr_eq(signal, member)).map(|(_, needed)| needed)
+        self.members
+            .iter_mut()
+            .find(|(signal, _)| Arc::ptr_eq(signal, member))
+            .map(|(_, needed)| needed)
     }
 }
 

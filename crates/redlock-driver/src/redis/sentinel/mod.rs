@@ -61,9 +61,14 @@ impl Sentinels {
         primary: Server,
         shares_login: bool,
     ) -> Result<Self, ConfigError> {
-        let invalid = |reason: &str| ConfigError::InvalidNode { node: service.into(), reason: reason.into() };
+        let invalid = |reason: &str| ConfigError::InvalidNode {
+            node: service.into(),
+            reason: reason.into(),
+        };
         if service.is_empty() {
-            return Err(invalid("the name by which the sentinels know the primary is empty"));
+            return Err(invalid(
+                "the name by which the sentinels know the primary is empty",
+            ));
         }
         if sentinels.is_empty() {
             return Err(invalid("no sentinel is given"));
@@ -77,13 +82,24 @@ impl Sentinels {
             }
         }
         let (service, last_named, groups) = (service.into(), Mutex::default(), Mutex::default());
-        Ok(Self(Arc::new(SentinelsInner { service, sentinels, primary, shares_login, last_named, groups })))
+        Ok(Self(Arc::new(SentinelsInner {
+            service,
+            sentinels,
+            primary,
+            shares_login,
+            last_named,
+            groups,
+        })))
     }
 
     /// The name for logs: `service@host:port,host:port`. It does not depend on the order of the sentinels.
     pub(crate) fn name(&self) -> Arc<str> {
-        let mut sentinels: Vec<_> =
-            self.0.sentinels.iter().map(|sentinel| node_name(sentinel.client())).collect();
+        let mut sentinels: Vec<_> = self
+            .0
+            .sentinels
+            .iter()
+            .map(|sentinel| node_name(sentinel.client()))
+            .collect();
         sentinels.sort();
         sentinels.dedup();
         printable(&format!("{}@{}", self.0.service, sentinels.join(","))).into()
@@ -96,8 +112,11 @@ impl Sentinels {
         if let Some(member) = Self::groups_here(&groups, runtime).find_map(Group::join) {
             return member;
         }
-        let machine = SentinelMachine::new(self.0.sentinels.iter().map(|it| node_name(it.client())));
-        let here = runtime.here().map(|here| Box::new(here) as Box<dyn Any + Send + Sync>);
+        let machine =
+            SentinelMachine::new(self.0.sentinels.iter().map(|it| node_name(it.client())));
+        let here = runtime
+            .here()
+            .map(|here| Box::new(here) as Box<dyn Any + Send + Sync>);
         let (group, member) = Group::start(self.name(), here, machine);
         groups.retain(|group| group.strong_count() > 0);
         groups.push(Arc::downgrade(&group));
@@ -163,7 +182,10 @@ impl Sentinels {
             Ok(connection) => return Ok(connection),
             Err(cause) => cause,
         };
-        match member.group().with(|machine| machine.majority_against(&primary).cloned()) {
+        match member
+            .group()
+            .with(|machine| machine.majority_against(&primary).cloned())
+        {
             Some(other) => self.connect_to(runtime, &other, attempt, pushes).await,
             None => Err(failure),
         }
@@ -177,7 +199,11 @@ impl Sentinels {
         attempt: &Attempt,
         pushes: Option<&PushSender>,
     ) -> Result<R::Connection, Cause> {
-        let SentinelsInner { sentinels, primary: settings, .. } = &*self.0;
+        let SentinelsInner {
+            sentinels,
+            primary: settings,
+            ..
+        } = &*self.0;
         let server = settings.announced(&primary.host, primary.port, self.hosts())?;
         let name = node_name(server.client());
         *lock(&self.0.last_named) = Some(Arc::clone(&name));
@@ -192,31 +218,50 @@ impl Sentinels {
             }
         };
         let connected = timeout::timeout_at(runtime, attempt.deadline, connect).await;
-        connected.unwrap_or_else(|| Err(no_connection())).map_err(|cause| {
-            let may_need_tls = sentinels.iter().any(|sentinel| is_tls(sentinel.client()))
-                && !is_tls(server.client())
-                && cause.kind() != CauseKind::Server;
-            cause.at(Party::Primary, &name).and(if may_need_tls { NO_TLS } else { "" })
-        })
+        connected
+            .unwrap_or_else(|| Err(no_connection()))
+            .map_err(|cause| {
+                let may_need_tls = sentinels.iter().any(|sentinel| is_tls(sentinel.client()))
+                    && !is_tls(server.client())
+                    && cause.kind() != CauseKind::Server;
+                cause
+                    .at(Party::Primary, &name)
+                    .and(if may_need_tls { NO_TLS } else { "" })
+            })
     }
 
     /// Asks all sentinels. Fails if some of them reply, and others cannot be asked, or if the user may not ask the replicas.
-    pub(crate) async fn check(&self, runtime: &impl Connect, deadline: Instant) -> Result<(), Cause> {
+    pub(crate) async fn check(
+        &self,
+        runtime: &impl Connect,
+        deadline: Instant,
+    ) -> Result<(), Cause> {
         let member = self.join(runtime);
         fresh_view(runtime, &member, deadline).await;
         let connect = |attempt| async move { self.connect(runtime, &attempt, None).await };
         // The caller reports a primary that cannot be reached.
         if let Ok(primary) = within(runtime, Duration::ZERO, &Progress::default(), connect).await {
-            let reply = checked(primary.call(cmd("WAIT").arg(0).arg(1).to_owned()).await, &self.0.primary);
+            let reply = checked(
+                primary.call(cmd("WAIT").arg(0).arg(1).to_owned()).await,
+                &self.0.primary,
+            );
             member.on_wait_refused(runtime.now(), reply.err().filter(is_refusal));
         }
-        member.group().missing().or_else(|| member.group().refusal()).map_or(Ok(()), Err)
+        member
+            .group()
+            .missing()
+            .or_else(|| member.group().refusal())
+            .map_or(Ok(()), Err)
     }
 
     /// Returns how long the primary may be silent until most sentinels consider it down, while they are followed.
     pub(crate) fn down_after(&self) -> Option<Duration> {
         let reported = |it: &mut SentinelMachine| -> Vec<_> {
-            it.roster.sentinels.iter().filter_map(|it| Some(it.report()?.down_after)).collect()
+            it.roster
+                .sentinels
+                .iter()
+                .filter_map(|it| Some(it.report()?.down_after))
+                .collect()
         };
         let mut times = Group::all(&lock(&self.0.groups)).last()?.with(reported);
         times.sort_unstable();
@@ -231,13 +276,21 @@ impl Sentinels {
 
     /// Returns the hosts of the URL. The certificate of a server that they name may be for one of them.
     fn hosts(&self) -> impl Iterator<Item = &str> {
-        self.0.sentinels.iter().filter_map(|it| match it.client().get_connection_info().addr() {
-            ConnectionAddr::Tcp(host, _) | ConnectionAddr::TcpTls { host, .. } => Some(host.as_str()),
-            _ => None,
-        })
+        self.0
+            .sentinels
+            .iter()
+            .filter_map(|it| match it.client().get_connection_info().addr() {
+                ConnectionAddr::Tcp(host, _) | ConnectionAddr::TcpTls { host, .. } => {
+                    Some(host.as_str())
+                }
+                _ => None,
+            })
     }
 
-    fn groups_here(groups: &[Weak<Group>], runtime: &impl Runtime) -> impl Iterator<Item = Arc<Group>> {
+    fn groups_here(
+        groups: &[Weak<Group>],
+        runtime: &impl Runtime,
+    ) -> impl Iterator<Item = Arc<Group>> {
         let here = runtime.here();
         Group::all(groups)
             .filter(move |it| it.runtime.as_ref().and_then(|it| it.downcast_ref()) == here.as_ref())
@@ -263,8 +316,14 @@ async fn wait_for_view(
     is_final: impl Fn(&View) -> bool,
 ) -> View {
     loop {
-        let Some(view) = member.view(runtime.now()) else { return View::default() };
-        if is_final(&view) || timeout::timeout_at(runtime, deadline, member.changed()).await.is_none() {
+        let Some(view) = member.view(runtime.now()) else {
+            return View::default();
+        };
+        if is_final(&view)
+            || timeout::timeout_at(runtime, deadline, member.changed())
+                .await
+                .is_none()
+        {
             return view;
         }
     }

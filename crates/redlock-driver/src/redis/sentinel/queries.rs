@@ -47,10 +47,19 @@ impl Sentinels {
         let (info, primary) = (sentinel.client().get_connection_info(), &self.0.primary);
         let first = Box::pin(self.open_as(runtime, sentinel.clone(), attempt, pushes)).await;
         let may_log_in = self.0.shares_login && info.redis_settings().password().is_none();
-        if !may_log_in || !first.as_ref().map_or_else(wants_login, |(_, first)| first.wants_login) {
+        if !may_log_in
+            || !first
+                .as_ref()
+                .map_or_else(wants_login, |(_, first)| first.wants_login)
+        {
             return first;
         }
-        let login = primary.client().get_connection_info().redis_settings().clone().set_db(0);
+        let login = primary
+            .client()
+            .get_connection_info()
+            .redis_settings()
+            .clone()
+            .set_db(0);
         let client = Client::open(info.clone().set_redis_settings(login));
         let sentinel = primary.at(client.map_err(|error| primary.explain(&error))?);
         match Box::pin(self.open_as(runtime, sentinel, attempt, pushes)).await {
@@ -68,7 +77,8 @@ impl Sentinels {
         pushes: &PushSender,
     ) -> Result<(SentinelConnection<R::Connection>, FirstReport), Cause> {
         let dialled_at = runtime.now();
-        let (connection, is_subscribed) = match server.connect(runtime, attempt, Some(pushes)).await {
+        let (connection, is_subscribed) = match server.connect(runtime, attempt, Some(pushes)).await
+        {
             Ok(connection) => (connection, true),
             // The sentinel has no RESP3, or the runtime no push messages. Queries need neither.
             Err(cause) if cause.kind() != CauseKind::Unreachable && !wants_login(&cause) => {
@@ -76,34 +86,78 @@ impl Sentinels {
             }
             Err(cause) => return Err(cause),
         };
-        let (mut opened, asked_at) =
-            (SentinelConnection { connection, server, is_subscribed }, runtime.now());
+        let (mut opened, asked_at) = (
+            SentinelConnection {
+                connection,
+                server,
+                is_subscribed,
+            },
+            runtime.now(),
+        );
         // The `redis` crate expects one reply to a command, so each channel has its own.
         let channels = CHANNELS.iter().filter(|_| is_subscribed);
-        let subscribe = |channel| opened.connection.call(cmd("SUBSCRIBE").arg(channel).to_owned());
-        let (subscribed, reply) =
-            join(join_all(channels.map(subscribe)), self.ask(&opened, Query::ALL)).await;
-        let (refusal, reply) =
-            (subscribed.into_iter().find_map(|it| checked(it, &opened.server).err()), reply?);
+        let subscribe = |channel| {
+            opened
+                .connection
+                .call(cmd("SUBSCRIBE").arg(channel).to_owned())
+        };
+        let (subscribed, reply) = join(
+            join_all(channels.map(subscribe)),
+            self.ask(&opened, Query::ALL),
+        )
+        .await;
+        let (refusal, reply) = (
+            subscribed
+                .into_iter()
+                .find_map(|it| checked(it, &opened.server).err()),
+            reply?,
+        );
         opened.is_subscribed &= refusal.is_none();
-        let not_listed = reply.1.as_ref().and_then(|listing| listing.peers.as_ref().err());
-        let no_replicas = reply.0.replicas.as_ref().and_then(|list| list.as_ref().err());
-        let wants_login = refusal.iter().chain(not_listed).chain(no_replicas).any(wants_login);
-        Ok((opened, FirstReport { dialled_at, asked_at, reply, wants_login }))
+        let not_listed = reply
+            .1
+            .as_ref()
+            .and_then(|listing| listing.peers.as_ref().err());
+        let no_replicas = reply
+            .0
+            .replicas
+            .as_ref()
+            .and_then(|list| list.as_ref().err());
+        let wants_login = refusal
+            .iter()
+            .chain(not_listed)
+            .chain(no_replicas)
+            .any(wants_login);
+        Ok((
+            opened,
+            FirstReport {
+                dialled_at,
+                asked_at,
+                reply,
+                wants_login,
+            },
+        ))
     }
 
     /// Asks a sentinel for the primary, and for the lists of a query.
     pub(super) async fn ask(
         &self,
         sentinel: &SentinelConnection<impl Connection>,
-        Query { listed, has_replicas }: Query,
+        Query {
+            listed,
+            has_replicas,
+        }: Query,
     ) -> Result<(SentinelReport, Option<Listing>), Cause> {
         let Some(listed) = listed else {
-            let (report, listing) = join(self.report(sentinel, has_replicas), self.list(sentinel)).await;
+            let (report, listing) =
+                join(self.report(sentinel, has_replicas), self.list(sentinel)).await;
             return Ok((report?, Some(listing)));
         };
         let report = self.report(sentinel, has_replicas).await?;
-        let listing = if report.sentinels == listed { None } else { Some(self.list(sentinel).await) };
+        let listing = if report.sentinels == listed {
+            None
+        } else {
+            Some(self.list(sentinel).await)
+        };
         Ok((report, listing))
     }
 
@@ -114,8 +168,13 @@ impl Sentinels {
     ) -> Result<SentinelReport, Cause> {
         let service = &*self.0.service;
         let unknown = || Problem::UnknownService.cause().and(format!(" {service}"));
-        let list =
-            async { if has_replicas { Some(sentinel.query(&["REPLICAS", service]).await) } else { None } };
+        let list = async {
+            if has_replicas {
+                Some(sentinel.query(&["REPLICAS", service]).await)
+            } else {
+                None
+            }
+        };
         let (state, list) = join(sentinel.query(&["MASTER", service]), list).await;
         let state: Fields = state.map_err(|cause| match cause.problem() {
             Problem::UnknownService => unknown(),
@@ -141,30 +200,46 @@ impl Sentinels {
                 .ok_or_else(unknown)?,
         };
         let epoch = number("config-epoch").unwrap_or(0);
-        let promoted_for =
-            if stage == FailoverStage::Promoted { Some(0) } else { number("role-reported-time") };
+        let promoted_for = if stage == FailoverStage::Promoted {
+            Some(0)
+        } else {
+            number("role-reported-time")
+        };
         let replica_count = field("num-slaves").parse().unwrap_or(0);
         let replicas = match list {
             Some(Err(cause)) if !is_refusal(&cause) => return Err(cause),
-            list => list.map(|list| list.map(|it: Vec<_>| read_replicas(&state, stage, replica_count, &it))),
+            list => list.map(|list| {
+                list.map(|it: Vec<_>| read_replicas(&state, stage, replica_count, &it))
+            }),
         };
         Ok(SentinelReport {
             quorum: field("quorum").parse().unwrap_or(0),
             replica_count,
             replicas,
             epoch,
-            primary: Primary { host: host.into(), port },
+            primary: Primary {
+                host: host.into(),
+                port,
+            },
             stage,
-            sentinels: field("num-other-sentinels").parse().unwrap_or(0_usize).saturating_add(1),
-            promoted_for: promoted_for.filter(|_| epoch > 0).map(Duration::from_millis),
+            sentinels: field("num-other-sentinels")
+                .parse()
+                .unwrap_or(0_usize)
+                .saturating_add(1),
+            promoted_for: promoted_for
+                .filter(|_| epoch > 0)
+                .map(Duration::from_millis),
             down_after: Duration::from_millis(number("down-after-milliseconds").unwrap_or(0)),
         })
     }
 
     async fn list(&self, sentinel: &SentinelConnection<impl Connection>) -> Listing {
         let others = ["SENTINELS", &*self.0.service];
-        let (id, peers) =
-            join(sentinel.query::<String>(&["MYID"]), sentinel.query::<Vec<Fields>>(&others)).await;
+        let (id, peers) = join(
+            sentinel.query::<String>(&["MYID"]),
+            sentinel.query::<Vec<Fields>>(&others),
+        )
+        .await;
         let peer = |fields: &Fields| {
             let (host, port) = address(fields)?;
             Some(Peer {
@@ -174,13 +249,21 @@ impl Sentinels {
                 is_down: has_flag(fields, "s_down"),
             })
         };
-        Listing { id: id.ok().map(Into::into), peers: peers.map(|it| it.iter().filter_map(peer).collect()) }
+        Listing {
+            id: id.ok().map(Into::into),
+            peers: peers.map(|it| it.iter().filter_map(peer).collect()),
+        }
     }
 }
 
 impl<C: Connection> SentinelConnection<C> {
     async fn query<T: FromRedisValue>(&self, words: &[&str]) -> Result<T, Cause> {
-        let reply = checked(self.connection.call(cmd("SENTINEL").arg(words).to_owned()).await, &self.server)?;
+        let reply = checked(
+            self.connection
+                .call(cmd("SENTINEL").arg(words).to_owned())
+                .await,
+            &self.server,
+        )?;
         redis::from_redis_value(reply).map_err(|_| Cause::new(CauseKind::UnexpectedReply))
     }
 }
@@ -191,7 +274,9 @@ pub(super) fn is_news(message: &PushInfo, service: &str) -> bool {
         (PushKind::Disconnection, _) => true,
         (PushKind::Message, [Value::BulkString(channel), Value::BulkString(text)]) => {
             // `+switch-master NAME ...`, and `+elected-leader master NAME ...`.
-            let name = text.split(|byte| *byte == b' ').nth(usize::from(channel != SWITCH.as_bytes()));
+            let name = text
+                .split(|byte| *byte == b' ')
+                .nth(usize::from(channel != SWITCH.as_bytes()));
             name == Some(service.as_bytes())
         }
         _ => false,
@@ -208,12 +293,18 @@ fn read_replicas(
 ) -> Vec<ListedReplica> {
     let read = |listed| {
         // Until the end of its failover, the leader lists the new primary in place of the old one.
-        let fields =
-            if stage == FailoverStage::Promoted && has_flag(listed, "promoted") { primary } else { listed };
+        let fields = if stage == FailoverStage::Promoted && has_flag(listed, "promoted") {
+            primary
+        } else {
+            listed
+        };
         let field = |name: &str| fields.get(name).map_or("", String::as_str);
         let silence = Duration::from_millis(field("last-ok-ping-reply").parse().unwrap_or(0));
         let state = match field("master-link-status") {
-            _ if has_flag(fields, "s_down") || silence > LONGEST_SILENCE || field("runid").is_empty() => {
+            _ if has_flag(fields, "s_down")
+                || silence > LONGEST_SILENCE
+                || field("runid").is_empty() =>
+            {
                 ReplicaState::Down
             }
             // Even with the priority 0, because `WAIT` counts its confirmation like any other.
@@ -222,19 +313,26 @@ fn read_replicas(
             _ => ReplicaState::NotInSync,
         };
         let (host, port) = address(fields).unwrap_or_default();
-        ListedReplica { name: address_name(&host, port), id: field("runid").into(), state }
+        ListedReplica {
+            name: address_name(&host, port),
+            id: field("runid").into(),
+            state,
+        }
     };
     // A replica with `replica-announced no` is counted and not listed, and can be promoted.
-    let hidden = (1..=count.saturating_sub(list.len()).min(MOST_HIDDEN)).map(|number| ListedReplica {
-        name: format!("{number} with replica-announced no").into(),
-        id: "".into(),
-        state: ReplicaState::InSync,
-    });
+    let hidden =
+        (1..=count.saturating_sub(list.len()).min(MOST_HIDDEN)).map(|number| ListedReplica {
+            name: format!("{number} with replica-announced no").into(),
+            id: "".into(),
+            state: ReplicaState::InSync,
+        });
     list.iter().map(read).chain(hidden).collect()
 }
 
 fn has_flag(fields: &Fields, flag: &str) -> bool {
-    fields.get("flags").is_some_and(|flags| flags.split(',').any(|it| it == flag))
+    fields
+        .get("flags")
+        .is_some_and(|flags| flags.split(',').any(|it| it == flag))
 }
 
 fn address(fields: &Fields) -> Option<(String, u16)> {
@@ -247,7 +345,9 @@ fn wants_login(cause: &Cause) -> bool {
 
 /// Turns an error of the connection or of the server into a cause without the password.
 pub(super) fn checked(reply: RedisResult<Value>, server: &Server) -> Result<Value, Cause> {
-    reply.and_then(Value::extract_error).map_err(|error| server.explain_reply(error))
+    reply
+        .and_then(Value::extract_error)
+        .map_err(|error| server.explain_reply(error))
 }
 
 /// A sentinel promotes no replica that has not replied to it for 5 s. Another sentinel may have had a reply 1 s later.

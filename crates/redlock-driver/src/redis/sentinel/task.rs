@@ -28,19 +28,37 @@ use crate::runtime::{Runtime, lock, random_seed, timeout};
 /// Follows all sentinels until the group has no members.
 pub(super) async fn follow<R: Connect>(runtime: &R, sentinels: &Sentinels, group: &Arc<Group>) {
     let settings = &Mutex::default();
-    let (mut followers, mut timer) = (Vec::<(usize, BoxFuture<'_, ()>)>::new(), MovableSleep::default());
+    let (mut followers, mut timer) = (
+        Vec::<(usize, BoxFuture<'_, ()>)>::new(),
+        MovableSleep::default(),
+    );
     poll_fn(|cx| {
         group.task.register(cx.waker());
         if group.is_over() {
             return Poll::Ready(());
         }
-        let roster: Vec<_> =
-            group.with(|it| it.roster.sentinels.iter().map(|it| (it.key, it.found.clone())).collect());
+        let roster: Vec<_> = group.with(|it| {
+            it.roster
+                .sentinels
+                .iter()
+                .map(|it| (it.key, it.found.clone()))
+                .collect()
+        });
         followers.retain(|(key, _)| roster.iter().any(|it| it.0 == *key));
         for (key, found) in roster {
             if followers.iter().all(|it| it.0 != key) {
-                followers
-                    .push((key, Follower { runtime, sentinels, group, settings, key }.run(found).boxed()));
+                followers.push((
+                    key,
+                    Follower {
+                        runtime,
+                        sentinels,
+                        group,
+                        settings,
+                        key,
+                    }
+                    .run(found)
+                    .boxed(),
+                ));
             }
         }
         followers.retain_mut(|(_, follower)| follower.poll_unpin(cx).is_pending());
@@ -49,7 +67,10 @@ pub(super) async fn follow<R: Connect>(runtime: &R, sentinels: &Sentinels, group
         if due.is_some_and(|due| due <= now) {
             group.input(now, |_| ());
         }
-        if timer.poll(runtime, group.with(|machine| machine.next_timeout(now)), cx).is_ready() {
+        if timer
+            .poll(runtime, group.with(|machine| machine.next_timeout(now)), cx)
+            .is_ready()
+        {
             group.input(runtime.now(), |_| ());
         }
         Poll::Pending
@@ -73,10 +94,19 @@ impl<R: Connect> Follower<'_, R> {
     async fn run(self, found: Option<Peer>) {
         let (runtime, mut failures) = (self.runtime, 0_u32);
         // An address of the URL may be about to lead to the same sentinel. If that is silent, both fail together.
-        let is_doubtful = found.is_some() && self.group.with(|machine| machine.roster.is_asking_url());
+        let is_doubtful =
+            found.is_some() && self.group.with(|machine| machine.roster.is_asking_url());
         // A short process ends before it dials the sentinels that are reported as down.
-        let is_down = self.group.with(|it| it.roster.get(self.key).is_some_and(|it| it.failure.is_some()));
-        let mut delay = if is_doubtful || is_down { FIRST_REPORTS } else { Duration::ZERO };
+        let is_down = self.group.with(|it| {
+            it.roster
+                .get(self.key)
+                .is_some_and(|it| it.failure.is_some())
+        });
+        let mut delay = if is_doubtful || is_down {
+            FIRST_REPORTS
+        } else {
+            Duration::ZERO
+        };
         loop {
             let began = runtime.now();
             let open = async {
@@ -94,7 +124,11 @@ impl<R: Connect> Follower<'_, R> {
             // A silent sentinel counts as failed long before this limit. If it is still awaited at the limit, this process was
             // paused during the attempt.
             let is_awaited = |it: &mut SentinelMachine| {
-                it.open_time.is_some() && it.roster.get(self.key).is_some_and(|it| it.failure.is_none())
+                it.open_time.is_some()
+                    && it
+                        .roster
+                        .get(self.key)
+                        .is_some_and(|it| it.failure.is_none())
             };
             if !was_open
                 && runtime.now().saturating_since(began) >= DIAL_TIMEOUT
@@ -103,11 +137,18 @@ impl<R: Connect> Follower<'_, R> {
                 continue;
             }
             let has_lasted = runtime.now().saturating_since(began) > INTERVAL;
-            (failures, delay) =
-                (if was_open && has_lasted { 0 } else { failures.saturating_add(1) }, Duration::ZERO);
+            (failures, delay) = (
+                if was_open && has_lasted {
+                    0
+                } else {
+                    failures.saturating_add(1)
+                },
+                Duration::ZERO,
+            );
             // A connection that breaks says nothing of its sentinel, so calls wait for the next one.
             if !was_open || failures > 1 {
-                self.group.input(runtime.now(), |machine| machine.on_failure(self.key, cause));
+                self.group
+                    .input(runtime.now(), |machine| machine.on_failure(self.key, cause));
                 let random = random_seed(runtime).unwrap_or(u64::MAX);
                 timeout::sleep(runtime, backoff::pause(failures, backoff::NEEDED, random)).await;
             }
@@ -127,7 +168,10 @@ impl<R: Connect> Follower<'_, R> {
                     }
                 }
             };
-            let next = select(pin!(self.ask_until_replaced(&opened)), pin!(renew)).await.factor_first().0;
+            let next = select(pin!(self.ask_until_replaced(&opened)), pin!(renew))
+                .await
+                .factor_first()
+                .0;
             match next {
                 Ok(next) => opened = next,
                 Err(cause) => return cause,
@@ -138,9 +182,16 @@ impl<R: Connect> Follower<'_, R> {
     /// Sends the queries that are due. If one has no reply in time, another connection is opened, and the first of the two
     /// that brings a report is kept.
     async fn ask_until_replaced(&self, opened: &Opened<R>) -> Result<Opened<R>, Cause> {
-        let Self { runtime, group, key, .. } = *self;
+        let Self {
+            runtime,
+            group,
+            key,
+            ..
+        } = *self;
         let replace = || async {
-            let round_trip = group.with(|it| it.roster.get(key).map(|it| it.round_trip)).unwrap_or_default();
+            let round_trip = group
+                .with(|it| it.roster.get(key).map(|it| it.round_trip))
+                .unwrap_or_default();
             sleep_awake(runtime, LEAD + 2 * round_trip).await;
             self.or_report(true, self.open(&opened.server)).await
         };
@@ -155,21 +206,31 @@ impl<R: Connect> Follower<'_, R> {
                         Err(cause) => return Poll::Ready(Err(cause)),
                     };
                     group.input(now, |machine| machine.on_report(now, key, asked_at, reply));
-                    (replacement, round_trip) = (None, round_trip.min(now.saturating_since(asked_at)));
+                    (replacement, round_trip) =
+                        (None, round_trip.min(now.saturating_since(asked_at)));
                 }
                 if !queries.is_empty()
-                    && let Poll::Ready(next) =
-                        replacement.get_or_insert_with(|| replace().boxed()).poll_unpin(cx)
+                    && let Poll::Ready(next) = replacement
+                        .get_or_insert_with(|| replace().boxed())
+                        .poll_unpin(cx)
                 {
                     return Poll::Ready(next);
                 }
                 if queries.len() >= most_queries(round_trip) {
                     return Poll::Pending;
                 }
-                ready!(timer.poll(runtime, group.with(|it| it.next_query(key, opened.is_subscribed)), cx));
+                ready!(timer.poll(
+                    runtime,
+                    group.with(|it| it.next_query(key, opened.is_subscribed)),
+                    cx
+                ));
                 let now = runtime.now();
                 let query = group.with(|machine| machine.begin_query(now, key));
-                queries.push(self.sentinels.ask(opened, query).map(move |reply| (now, reply)));
+                queries.push(
+                    self.sentinels
+                        .ask(opened, query)
+                        .map(move |reply| (now, reply)),
+                );
             }
         })
         .await
@@ -180,11 +241,21 @@ impl<R: Connect> Follower<'_, R> {
     async fn or_report<T>(&self, is_own_start: bool, open: impl Future<Output = T>) -> T {
         let began = self.runtime.now();
         let report = async {
-            let usual =
-                poll_fn(|_| self.group.with(|it| it.open_time).map_or(Poll::Pending, Poll::Ready)).await;
-            timeout::sleep_until(self.runtime, began.saturating_add(usual * u32::from(is_own_start))).await;
+            let usual = poll_fn(|_| {
+                self.group
+                    .with(|it| it.open_time)
+                    .map_or(Poll::Pending, Poll::Ready)
+            })
+            .await;
+            timeout::sleep_until(
+                self.runtime,
+                began.saturating_add(usual * u32::from(is_own_start)),
+            )
+            .await;
             sleep_awake(self.runtime, PATIENCE).await;
-            self.group.input(self.runtime.now(), |machine| machine.on_failure(self.key, no_report()));
+            self.group.input(self.runtime.now(), |machine| {
+                machine.on_failure(self.key, no_report())
+            });
             pending().await
         };
         match select(pin!(open), pin!(report)).await {
@@ -194,10 +265,21 @@ impl<R: Connect> Follower<'_, R> {
 
     /// Opens a connection, and passes on its first report.
     async fn open(&self, server: &Server) -> Result<Opened<R>, Cause> {
-        let (&Self { runtime, group, key, .. }, pushes) = (self, &self.pushes());
+        let (
+            &Self {
+                runtime,
+                group,
+                key,
+                ..
+            },
+            pushes,
+        ) = (self, &self.pushes());
         let attempt = |attempt: Attempt| async move {
             let attempt = attempt.with_fallback(true);
-            let (opened, first) = self.sentinels.open(runtime, server, &attempt, pushes).await?;
+            let (opened, first) = self
+                .sentinels
+                .open(runtime, server, &attempt, pushes)
+                .await?;
             match attempt.resolved().failure {
                 // The last address of a name may belong to a sentinel of another deployment by now.
                 Some(cause) if !group.with(|it| it.roster.recognises(&first.reply)) => Err(cause),
@@ -211,7 +293,11 @@ impl<R: Connect> Follower<'_, R> {
         let now = runtime.now();
         group.input(now, |machine| {
             machine.open_time = Some(now.saturating_since(first.dialled_at));
-            machine.roster.get_mut(key).into_iter().for_each(|it| it.schedule.on_opened(first.asked_at));
+            machine
+                .roster
+                .get_mut(key)
+                .into_iter()
+                .for_each(|it| it.schedule.on_opened(first.asked_at));
             machine.on_report(now, key, first.asked_at, first.reply);
         });
         Ok(opened)
@@ -220,18 +306,34 @@ impl<R: Connect> Follower<'_, R> {
     fn server(&self, found: Option<&Peer>) -> Result<Server, Cause> {
         let settings = lock(self.settings).clone();
         match found.zip(settings) {
-            Some((peer, settings)) => settings.announced(&peer.host, peer.port, self.sentinels.hosts()),
-            None => self.sentinels.0.sentinels.get(self.key).cloned().ok_or_else(no_report),
+            Some((peer, settings)) => {
+                settings.announced(&peer.host, peer.port, self.sentinels.hosts())
+            }
+            None => self
+                .sentinels
+                .0
+                .sentinels
+                .get(self.key)
+                .cloned()
+                .ok_or_else(no_report),
         }
     }
 
     /// Returns the receiver of a connection's events. An event only causes a query, so no lease depends on it. With
     /// events, an idle node learns of a failover before its next query, and sends no calls to the old primary.
     fn pushes(&self) -> PushSender {
-        let (group, sentinels, key) = (Arc::downgrade(self.group), self.sentinels.clone(), self.key);
+        let (group, sentinels, key) =
+            (Arc::downgrade(self.group), self.sentinels.clone(), self.key);
         PushSender::new(move |message| {
-            if let Some(group) = group.upgrade().filter(|_| is_news(&message, &sentinels.0.service)) {
-                group.with(|it| it.roster.get_mut(key).map(|it| it.schedule.ask_at(Instant::EPOCH)));
+            if let Some(group) = group
+                .upgrade()
+                .filter(|_| is_news(&message, &sentinels.0.service))
+            {
+                group.with(|it| {
+                    it.roster
+                        .get_mut(key)
+                        .map(|it| it.schedule.ask_at(Instant::EPOCH))
+                });
                 group.task.wake();
             }
         })
@@ -254,9 +356,12 @@ impl<'a> MovableSleep<'a> {
         cx: &mut Context<'_>,
     ) -> Poll<()> {
         if self.deadline() != deadline {
-            self.0 = deadline.map(|deadline| (deadline, timeout::sleep_until(runtime, deadline).boxed()));
+            self.0 = deadline
+                .map(|deadline| (deadline, timeout::sleep_until(runtime, deadline).boxed()));
         }
-        let Some((deadline, sleep)) = &mut self.0 else { return Poll::Pending };
+        let Some((deadline, sleep)) = &mut self.0 else {
+            return Poll::Pending;
+        };
         if runtime.now() < *deadline {
             ready!(sleep.poll_unpin(cx));
         }

@@ -42,7 +42,8 @@ where
     let lent = Lent(Arc::new(Mutex::new(Some(stream))), Arc::default());
     let settings = without_names(client.get_connection_info().redis_settings());
     // Dropping the `redis` crate's connection also drops its clones of the stream.
-    let opened = MultiplexedConnection::new_with_config(&settings, lent.clone(), dial_settings()).await;
+    let opened =
+        MultiplexedConnection::new_with_config(&settings, lent.clone(), dial_settings()).await;
     drop(opened.map_err(|error| lent.max_clients_error().unwrap_or(error))?);
     let (source, sink) = split(lent.take_back()?);
     Ok(StreamConnection::new(source, sink))
@@ -62,7 +63,8 @@ pub async fn listen(
 ) -> RedisResult<MultiplexedConnection> {
     let settings = without_names(client.get_connection_info().redis_settings());
     let config = dial_settings().set_push_sender(pushes);
-    let (connection, task) = MultiplexedConnection::new_with_config(&settings, stream, config).await?;
+    let (connection, task) =
+        MultiplexedConnection::new_with_config(&settings, stream, config).await?;
     fork::spawn(runtime, task).map_err(io::Error::other)?;
     Ok(connection)
 }
@@ -84,7 +86,12 @@ pub async fn happy_eyeballs<S>(
     loop {
         running.extend(attempts.next());
         let ended = if attempts.peek().is_some() {
-            timeout::timeout_at(runtime, runtime.now().saturating_add(ATTEMPT_DELAY), running.next()).await
+            timeout::timeout_at(
+                runtime,
+                runtime.now().saturating_add(ATTEMPT_DELAY),
+                running.next(),
+            )
+            .await
         } else {
             Some(running.next().await)
         };
@@ -146,7 +153,10 @@ impl<S: Unpin> Lent<S> {
         self.1.load(Ordering::Relaxed).then(error)
     }
 
-    fn with<T>(&self, poll: impl FnOnce(Pin<&mut S>) -> Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+    fn with<T>(
+        &self,
+        poll: impl FnOnce(Pin<&mut S>) -> Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
         match &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
             Some(stream) => poll(Pin::new(stream)),
             None => Poll::Ready(Err(not_connected())),
@@ -159,17 +169,27 @@ fn not_connected() -> io::Error {
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for Lent<S> {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, room: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        room: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let read = self.with(|stream| stream.poll_read(cx, room));
         let error = room.filled().strip_prefix(b"-ERR ");
-        self.1
-            .fetch_or(error.is_some_and(|text| text.starts_with(MAX_CLIENTS.as_bytes())), Ordering::Relaxed);
+        self.1.fetch_or(
+            error.is_some_and(|text| text.starts_with(MAX_CLIENTS.as_bytes())),
+            Ordering::Relaxed,
+        );
         read
     }
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for Lent<S> {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.with(|stream| stream.poll_write(cx, bytes))
     }
 
@@ -202,16 +222,28 @@ mod tests {
             // After a refusal the next address is tried at once.
             (vec![(refused, 0), (Ok(2), 5)], Ok(2), 5),
             // A silent address delays the next one by 100 ms, and may still succeed later.
-            (vec![(refused, 9_000), (refused, 9_000), (Ok(3), 5)], Ok(3), 205),
+            (
+                vec![(refused, 9_000), (refused, 9_000), (Ok(3), 5)],
+                Ok(3),
+                205,
+            ),
             (vec![(Ok(1), 400), (refused, 5)], Ok(1), 400),
             (vec![(refused, 10), (refused, 10)], refused, 20),
-            (vec![(refused, 0), (Err(io::ErrorKind::AddrNotAvailable), 0)], refused, 0),
+            (
+                vec![(refused, 0), (Err(io::ErrorKind::AddrNotAvailable), 0)],
+                refused,
+                0,
+            ),
             (vec![], Err(io::ErrorKind::NotFound), 0),
         ];
         for (attempts, expected, millis) in table {
             let server = FakeServer::new([]);
-            let started = attempts.iter().map(|(result, after)| attempt(*result, *after));
-            let found = happy_eyeballs(&server, started).await.map_err(|error| error.kind());
+            let started = attempts
+                .iter()
+                .map(|(result, after)| attempt(*result, *after));
+            let found = happy_eyeballs(&server, started)
+                .await
+                .map_err(|error| error.kind());
             let after = server.now().since_epoch().as_millis();
             assert!(
                 found == expected && (millis..=millis + 5).contains(&after),

@@ -12,8 +12,8 @@ use futures_util::task::AtomicWaker;
 use redis::aio::MultiplexedConnection;
 use redis::io::AsyncDNSResolver;
 use redis::{
-    AsyncConnectionConfig, Client, Cmd, ConnectionAddr, ErrorKind, RedisConnectionInfo, RedisFuture,
-    RedisResult, Value, cmd,
+    AsyncConnectionConfig, Client, Cmd, ConnectionAddr, ErrorKind, RedisConnectionInfo,
+    RedisFuture, RedisResult, Value, cmd,
 };
 use redlock_core::ConnectStep;
 
@@ -40,7 +40,10 @@ pub fn dial_settings() -> AsyncConnectionConfig {
 ///
 /// # Errors
 /// The error of the server or the network.
-pub async fn dial(client: &Client, config: &AsyncConnectionConfig) -> RedisResult<MultiplexedConnection> {
+pub async fn dial(
+    client: &Client,
+    config: &AsyncConnectionConfig,
+) -> RedisResult<MultiplexedConnection> {
     dial_in_steps(client, config, &Route::new(Vec::new(), None)).await
 }
 
@@ -74,12 +77,20 @@ async fn dial_in_steps(
     let logs_in = matches!(info.addr(), ConnectionAddr::TcpTls { .. })
         && !settings.protocol().supports_resp3()
         && settings.lib_name().is_none();
-    let sent = if logs_in { without_names(&RedisConnectionInfo::default()) } else { settings.clone() };
+    let sent = if logs_in {
+        without_names(&RedisConnectionInfo::default())
+    } else {
+        settings.clone()
+    };
     let client = Client::open(info.set_redis_settings(sent))?;
     let connecting = client.get_multiplexed_async_connection_with_config(config);
     let connection = report_tcp_handshake(connecting, route).await?;
     if logs_in {
-        route.reach(if settings.password().is_some() { ConnectStep::Login } else { ConnectStep::Reply });
+        route.reach(if settings.password().is_some() {
+            ConnectStep::Login
+        } else {
+            ConnectStep::Reply
+        });
         log_in(&connection.clone().into(), &settings).await?;
     }
     Ok(connection)
@@ -123,26 +134,38 @@ async fn log_in(
     settings: &RedisConnectionInfo,
 ) -> RedisResult<()> {
     let send = async |command: Option<Cmd>| match command {
-        Some(command) => connection.call(command).await.and_then(Value::extract_error).map(drop),
+        Some(command) => connection
+            .call(command)
+            .await
+            .and_then(Value::extract_error)
+            .map(drop),
         None => Ok(()),
     };
-    let auth = |user| Some(cmd("AUTH").arg::<Option<&str>>(user).arg(settings.password()?).to_owned());
+    let auth = |user| {
+        Some(
+            cmd("AUTH")
+                .arg::<Option<&str>>(user)
+                .arg(settings.password()?)
+                .to_owned(),
+        )
+    };
     let select = || (settings.db() != 0).then(|| cmd("SELECT").arg(settings.db()).to_owned());
     let first = auth(settings.username()).or_else(|| select().is_none().then(|| cmd("PING")));
     let mut replies = join(send(first), send(select())).await;
     // A server without users, such as a proxy, takes only a password.
-    if replies
-        .0
-        .as_ref()
-        .is_err_and(|it| it.detail().is_some_and(|text| text.contains("wrong number of arguments")))
-    {
+    if replies.0.as_ref().is_err_and(|it| {
+        it.detail()
+            .is_some_and(|text| text.contains("wrong number of arguments"))
+    }) {
         replies = join(send(auth(None)), send(select())).await;
     }
     match replies.0 {
         Err(error) if error.code().is_none() => Err(error),
-        Err(_) if settings.password().is_some() => {
-            Err((ErrorKind::AuthenticationFailed, "Password authentication failed").into())
-        }
+        Err(_) if settings.password().is_some() => Err((
+            ErrorKind::AuthenticationFailed,
+            "Password authentication failed",
+        )
+            .into()),
         // To `PING` any reply will do, also a refusal.
         _ => replies.1,
     }
@@ -165,7 +188,11 @@ impl AsyncDNSResolver for FixedAddress {
 /// (`CLIENT SETINFO`), some users may not send it, and some proxies close the connection when they receive it.
 pub(crate) fn without_names(settings: &RedisConnectionInfo) -> RedisConnectionInfo {
     let settings = settings.clone();
-    if settings.lib_name().is_some() { settings } else { settings.set_skip_set_lib_name() }
+    if settings.lib_name().is_some() {
+        settings
+    } else {
+        settings.set_skip_set_lib_name()
+    }
 }
 
 /// A connection that an adapter has opened.

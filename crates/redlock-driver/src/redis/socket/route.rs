@@ -40,11 +40,21 @@ impl Route {
     /// Makes a route whose steps are not reported.
     #[must_use]
     pub fn new(addresses: Vec<SocketAddr>, pushes: Option<PushSender>) -> Self {
-        Self { addresses, pushes, on_step: Arc::new(drop) }
+        Self {
+            addresses,
+            pushes,
+            on_step: Arc::new(drop),
+        }
     }
 
-    pub(crate) fn reporting_to(self, on_step: impl Fn(ConnectStep) + Send + Sync + 'static) -> Self {
-        Self { on_step: Arc::new(on_step), ..self }
+    pub(crate) fn reporting_to(
+        self,
+        on_step: impl Fn(ConnectStep) + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            on_step: Arc::new(on_step),
+            ..self
+        }
     }
 
     /// Reports that this step begins.
@@ -55,6 +65,8 @@ impl Route {
 
 impl fmt::Debug for Route {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Route").field("addresses", &self.addresses).finish_non_exhaustive()
+        f.debug_struct("Route")
+            .field("addresses", &self.addresses)
+            .finish_non_exhaustive()
     }
 }

@@ -67,7 +67,9 @@ pub fn connect_listening<R: Runtime>(
     client: &Client,
     pushes: PushSender,
 ) -> impl Future<Output = RedisResult<Option<AdapterConnection>>> + Send + 'static + use<R> {
-    let opening = open(runtime.clone(), client.clone(), Some(pushes), |stream| stream);
+    let opening = open(runtime.clone(), client.clone(), Some(pushes), |stream| {
+        stream
+    });
     async { opening.await.map(Some) }
 }
 
@@ -103,11 +105,21 @@ pub async fn connect_route<S: AsyncRead + Send + Unpin + 'static>(
     if matches!(info.addr(), ConnectionAddr::TcpTls { .. }) {
         return Ok(dial_route(&client, &route).await?.into());
     }
-    let stream =
-        happy_eyeballs(&runtime, route.addresses.clone().into_iter().map(TcpStream::connect)).await?;
+    let stream = happy_eyeballs(
+        &runtime,
+        route.addresses.clone().into_iter().map(TcpStream::connect),
+    )
+    .await?;
     set_tcp_options(&stream, info.tcp_settings())?;
     route.reach(ConnectStep::Login);
-    log_in(&runtime, &client, Either::Left(stream), route.pushes, source).await
+    log_in(
+        &runtime,
+        &client,
+        Either::Left(stream),
+        route.pushes,
+        source,
+    )
+    .await
 }
 
 #[cfg(unix)]
@@ -128,10 +140,19 @@ async fn open<S: AsyncRead + Send + Unpin + 'static>(
         }
         #[cfg(unix)]
         ConnectionAddr::Unix(path) => {
-            log_in(&runtime, &client, Either::Right(UnixStream::connect(path).await?), pushes, source).await
+            log_in(
+                &runtime,
+                &client,
+                Either::Right(UnixStream::connect(path).await?),
+                pushes,
+                source,
+            )
+            .await
         }
         _ => {
-            let config = pushes.into_iter().fold(dial_settings(), |it, pushes| it.set_push_sender(pushes));
+            let config = pushes
+                .into_iter()
+                .fold(dial_settings(), |it, pushes| it.set_push_sender(pushes));
             Ok(dial(&client, &config).await?.into())
         }
     }
@@ -146,7 +167,9 @@ async fn log_in<S: AsyncRead + Send + Unpin + 'static>(
 ) -> RedisResult<AdapterConnection> {
     let halves = |stream: Compat<Stream>| (source(stream.get_ref().clone()).compat(), stream);
     Ok(match pushes {
-        Some(pushes) => listen(runtime, client, stream.compat(), pushes).await?.into(),
+        Some(pushes) => listen(runtime, client, stream.compat(), pushes)
+            .await?
+            .into(),
         None => handshake(client, stream.compat(), halves).await?.into(),
     })
 }

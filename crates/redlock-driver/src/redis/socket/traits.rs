@@ -111,11 +111,17 @@ pub trait Connection: Clone + Send + Sync + 'static {
         &self,
         commands: PackedPipeline,
     ) -> impl Future<Output = redis::RedisResult<Vec<redis::Value>>> + Send + 'static {
-        let calls: Vec<_> =
-            commands.to_pipeline().cmd_iter().map(|command| self.call(command.clone())).collect();
+        let calls: Vec<_> = commands
+            .to_pipeline()
+            .cmd_iter()
+            .map(|command| self.call(command.clone()))
+            .collect();
         async move {
             let replies = join_all(calls).await;
-            replies.into_iter().map(|reply| reply.or_else(server_error)).collect()
+            replies
+                .into_iter()
+                .map(|reply| reply.or_else(server_error))
+                .collect()
         }
     }
 }
@@ -141,8 +147,13 @@ impl AnyConnection {
     }
 
     /// Sends a command, and converts its reply.
-    pub async fn query<T: redis::FromRedisValue>(&self, command: &redis::Cmd) -> redis::RedisResult<T> {
-        Ok(redis::from_redis_value(self.0.call(command.clone()).await?.extract_error()?)?)
+    pub async fn query<T: redis::FromRedisValue>(
+        &self,
+        command: &redis::Cmd,
+    ) -> redis::RedisResult<T> {
+        Ok(redis::from_redis_value(
+            self.0.call(command.clone()).await?.extract_error()?,
+        )?)
     }
 
     /// Sends `command key arguments` for each key, all at once, and converts the replies.
@@ -155,10 +166,19 @@ impl AnyConnection {
         let mut commands = PackedPipeline::with_capacity(keys.len());
         for key in keys {
             commands.push([command.as_bytes(), key.as_bytes()], arguments.len());
-            arguments.iter().for_each(|argument| commands.word(argument.as_bytes()));
+            arguments
+                .iter()
+                .for_each(|argument| commands.word(argument.as_bytes()));
         }
-        let replies = if keys.is_empty() { Vec::new() } else { self.0.call_all(commands).await? };
-        Ok(replies.into_iter().map(|reply| Ok(redis::from_redis_value(reply.extract_error()?)?)).collect())
+        let replies = if keys.is_empty() {
+            Vec::new()
+        } else {
+            self.0.call_all(commands).await?
+        };
+        Ok(replies
+            .into_iter()
+            .map(|reply| Ok(redis::from_redis_value(reply.extract_error()?)?))
+            .collect())
     }
 }
 
@@ -175,8 +195,10 @@ impl Connection for AnyConnection {
 trait ErasedConnection: Send + Sync {
     fn call(&self, command: redis::Cmd) -> BoxFuture<'static, redis::RedisResult<redis::Value>>;
 
-    fn call_all(&self, commands: PackedPipeline)
-    -> BoxFuture<'static, redis::RedisResult<Vec<redis::Value>>>;
+    fn call_all(
+        &self,
+        commands: PackedPipeline,
+    ) -> BoxFuture<'static, redis::RedisResult<Vec<redis::Value>>>;
 }
 
 impl<C: Connection> ErasedConnection for C {
@@ -234,7 +256,11 @@ where
                     .await
                     .or_else(server_error)
                     .map(|value| vec![value]),
-                _ => connection.req_packed_commands(&commands, 0, commands.len()).await,
+                _ => {
+                    connection
+                        .req_packed_commands(&commands, 0, commands.len())
+                        .await
+                }
             }
         }
     }

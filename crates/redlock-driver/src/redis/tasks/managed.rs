@@ -14,7 +14,9 @@ use crate::redis::endpoint::Endpoint;
 use crate::redis::rules::NodeMachine;
 use crate::redis::rules::pipeline::Entry;
 use crate::redis::socket::Connect;
-use crate::request::{HealthTracker, KeyWatch, OpenReleases, ReplySink, Request, RequestId, SendOptions};
+use crate::request::{
+    HealthTracker, KeyWatch, OpenReleases, ReplySink, Request, RequestId, SendOptions,
+};
 use crate::runtime::{OnDrop, lock, timeout};
 
 /// One Redis server, or the primary that sentinels name. It connects at the first request, and stays connected until
@@ -29,7 +31,12 @@ impl<R: Connect> ManagedConnection<R> {
         name: Arc<str>,
         options: ManagedOptions,
     ) -> Arc<Self> {
-        Arc::new(Self(Arc::new(Shared::new(runtime, endpoint.into(), name, options))))
+        Arc::new(Self(Arc::new(Shared::new(
+            runtime,
+            endpoint.into(),
+            name,
+            options,
+        ))))
     }
 
     pub(crate) fn health(&self) -> &HealthTracker {
@@ -73,9 +80,12 @@ impl<R: Connect> ManagedConnection<R> {
     ) -> impl Future<Output = Result<R::Connection, Cause>> + Send + 'static + use<R> {
         let shared = Arc::clone(&self.0);
         async move {
-            let Shared { runtime, endpoint, .. } = &*shared;
+            let Shared {
+                runtime, endpoint, ..
+            } = &*shared;
             let progress = Progress::default();
-            let note = |is_connected| endpoint.note_steps(progress.steps(runtime.now()), is_connected);
+            let note =
+                |is_connected| endpoint.note_steps(progress.steps(runtime.now()), is_connected);
             let dropped = OnDrop::new(|| note(false));
             let connect = |attempt| async move { endpoint.connect(runtime, &attempt, None).await };
             let connected = within(runtime, Duration::ZERO, &progress, connect).await;
@@ -85,13 +95,22 @@ impl<R: Connect> ManagedConnection<R> {
     }
 
     /// Fails if the node has sentinels, and cannot ask all of them.
-    pub(crate) fn check(&self) -> impl Future<Output = Result<(), Cause>> + Send + 'static + use<R> {
+    pub(crate) fn check(
+        &self,
+    ) -> impl Future<Output = Result<(), Cause>> + Send + 'static + use<R> {
         let shared = Arc::clone(&self.0);
         async move {
-            let Shared { runtime, endpoint: Endpoint::Sentinel(sentinels), .. } = &*shared else {
+            let Shared {
+                runtime,
+                endpoint: Endpoint::Sentinel(sentinels),
+                ..
+            } = &*shared
+            else {
                 return Ok(());
             };
-            sentinels.check(runtime, runtime.now().saturating_add(DIAL_TIMEOUT)).await
+            sentinels
+                .check(runtime, runtime.now().saturating_add(DIAL_TIMEOUT))
+                .await
         }
     }
 
@@ -173,7 +192,11 @@ pub(crate) async fn reply_to(
 ) -> Result<Reply, Fault> {
     let (sender, reply) = oneshot::channel();
     let sink = Arc::new(OneReply(Mutex::new(Some(sender))));
-    let options = request.details.as_ref().map(|details| details.options).unwrap_or_default();
+    let options = request
+        .details
+        .as_ref()
+        .map(|details| details.options)
+        .unwrap_or_default();
     let id = send(request, sink, options).map_err(|_| Fault::NotExecuted(no_runtime()))?;
     let cancel = OnDrop::new(|| cancel(id));
     let reply = reply.await;
@@ -203,7 +226,10 @@ impl<R: Connect> ManagedConnection<R> {
         last_id: Arc<AtomicU64>,
         health: Arc<HealthTracker>,
     ) -> Arc<Self> {
-        let options = ManagedOptions { health, ..self.0.options };
+        let options = ManagedOptions {
+            health,
+            ..self.0.options
+        };
         let mut shared = Shared::new(self.0.runtime.clone(), endpoint, name, options);
         shared.router = Some(router);
         shared.lock().machine.join_cluster(last_id);

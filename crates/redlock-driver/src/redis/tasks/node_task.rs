@@ -24,7 +24,10 @@ use crate::redis::socket::Connect;
 use crate::runtime::{fork, random_seed};
 
 /// Starts the task. If there is no runtime here, the state has no task afterwards.
-pub(super) fn start<'a, R: Connect>(shared: &'a Arc<Shared<R>>, mut state: Locked<'a, R>) -> Locked<'a, R> {
+pub(super) fn start<'a, R: Connect>(
+    shared: &'a Arc<Shared<R>>,
+    mut state: Locked<'a, R>,
+) -> Locked<'a, R> {
     let (connections, new_calls) = (Vec::new(), Vec::new());
     state.task = Some(TaskState {
         connections,
@@ -34,7 +37,9 @@ pub(super) fn start<'a, R: Connect>(shared: &'a Arc<Shared<R>>, mut state: Locke
         wakes_at: None,
         waker: None,
     });
-    state.machine.seed(random_seed(&shared.runtime).unwrap_or_default());
+    state
+        .machine
+        .seed(random_seed(&shared.runtime).unwrap_or_default());
     let sentinels = SentinelLink::new(shared).inspect(|_| state.machine.follow_sentinels());
     drop(state);
     let task = NodeTask {
@@ -80,10 +85,15 @@ impl<R: Connect> Future for NodeTask<R> {
         let this = self.get_mut();
         let shared = Arc::clone(&this.shared);
         let mut state = shared.lock();
-        let Some(task) = &mut state.task else { return Poll::Ready(()) };
+        let Some(task) = &mut state.task else {
+            return Poll::Ready(());
+        };
         this.calls.append(&mut task.new_calls);
         (task.polls, task.has_missed_call) = (task.polls + 1, false);
-        let waker = task.waker.take().filter(|waker| waker.will_wake(cx.waker()));
+        let waker = task
+            .waker
+            .take()
+            .filter(|waker| waker.will_wake(cx.waker()));
         let budget = match shared.router {
             Some(_) => WakeBudget::ALL,
             // The next requests of all callers then share one check.
@@ -95,7 +105,8 @@ impl<R: Connect> Future for NodeTask<R> {
         // Replies come before timeouts: after a pause of the process, both are there.
         this.read(cx, budget);
         let mut state = this.poll_machine(&shared, cx);
-        if state.machine.is_closed() || (state.is_dropped && !state.machine.has_pending_releases()) {
+        if state.machine.is_closed() || (state.is_dropped && !state.machine.has_pending_releases())
+        {
             return Poll::Ready(());
         }
         // Other tasks run before a batch is written: they may have more to send. While replies are left, the callers
@@ -120,14 +131,25 @@ impl<R: Connect> NodeTask<R> {
     /// Reads replies and delivers them, until enough callers were woken.
     fn read(&mut self, cx: &mut Context<'_>, mut budget: WakeBudget) {
         loop {
-            let ended = if self.replies.is_empty() { next_ended(&mut self.calls, cx) } else { None };
+            let ended = if self.replies.is_empty() {
+                next_ended(&mut self.calls, cx)
+            } else {
+                None
+            };
             if ended.is_none() && self.replies.is_empty() {
                 return;
             }
             let now = self.shared.runtime.now();
             if let Some((batch, values)) = ended {
                 let machine = &mut self.shared.lock().machine;
-                machine.on_replies(now, batch, CallResult { values, at_once: false });
+                machine.on_replies(
+                    now,
+                    batch,
+                    CallResult {
+                        values,
+                        at_once: false,
+                    },
+                );
                 machine.take_replies(&mut self.replies);
             }
             while !budget.is_spent()
@@ -155,7 +177,9 @@ impl<R: Connect> NodeTask<R> {
                 continue;
             }
             let next = state.machine.next_timeout();
-            let Some(task) = &mut state.task else { return state };
+            let Some(task) = &mut state.task else {
+                return state;
+            };
             task.wakes_at = task.wakes_at.filter(|_| self.timer.is_some());
             let Some(next) = next.filter(|next| task.wakes_at.is_none_or(|at| *next < at)) else {
                 return state;
@@ -176,7 +200,9 @@ impl<R: Connect> NodeTask<R> {
         }
         self.sentinels.iter_mut().for_each(|it| it.poll(cx));
         if let Some(dialled) = poll_some(&mut self.dial, cx) {
-            self.sentinels.iter_mut().for_each(|it| it.on_dialled(dialled.is_ok()));
+            self.sentinels
+                .iter_mut()
+                .for_each(|it| it.on_dialled(dialled.is_ok()));
             // The dial may have brought a new map of slots.
             self.shared.reroute();
             self.on_dialled(dialled, cx);
@@ -187,7 +213,11 @@ impl<R: Connect> NodeTask<R> {
     fn on_dialled(&mut self, dialled: Result<Dialled<R::Connection>, Cause>, cx: &Context<'_>) {
         let shared = Arc::clone(&self.shared);
         let node = &shared.name;
-        let Dialled { connection, uptime, resolved } = match dialled {
+        let Dialled {
+            connection,
+            uptime,
+            resolved,
+        } = match dialled {
             Ok(dialled) => dialled,
             Err(cause) => {
                 debug!(target: log_target::CONNECTIONS, %node, %cause, "could not connect");
@@ -210,20 +240,26 @@ impl<R: Connect> NodeTask<R> {
         if state.machine.has_new_dial() {
             return;
         }
-        let (Some(generation), Some(task)) =
-            (state.machine.on_dialled(now, uptime, resolved), &mut state.task)
-        else {
+        let (Some(generation), Some(task)) = (
+            state.machine.on_dialled(now, uptime, resolved),
+            &mut state.task,
+        ) else {
             return;
         };
         task.connections.push((generation, Arc::clone(&open)));
         // These dials have had a reply, to `ROLE` or `CLUSTER SLOTS`. Others may succeed at a server that is frozen.
-        if matches!(shared.endpoint, Endpoint::Sentinel(_) | Endpoint::Cluster(_, None)) {
+        if matches!(
+            shared.endpoint,
+            Endpoint::Sentinel(_) | Endpoint::Cluster(_, None)
+        ) {
             state.machine.report_connected(now);
         }
         Shared::<R>::unlock(state, now);
         debug!(target: log_target::CONNECTIONS, %node, generation, "connected");
         let uptime_from = asks_uptime.then(|| open.0.clone());
-        shared.tracking.set_timeout(shared.lock().machine.connect_timeout);
+        shared
+            .tracking
+            .set_timeout(shared.lock().machine.connect_timeout);
         let tracking = dial::check_tracking(Arc::clone(&shared), open.0.clone());
         let server = dial::watch_uptime(shared, generation, uptime_from);
         (self.watch, self.watched) = (Some(join(tracking, server).map(drop).boxed()), generation);
@@ -231,15 +267,20 @@ impl<R: Connect> NodeTask<R> {
 
     fn carry_out_all(&mut self) {
         loop {
-            let Some(output) = self.shared.lock().machine.poll_output() else { return };
+            let Some(output) = self.shared.lock().machine.poll_output() else {
+                return;
+            };
             log(&self.shared.name, &output);
             match output {
                 Output::Dial => self.dial = Some(Box::pin(dial::dial(Arc::clone(&self.shared)))),
                 Output::CancelDial => self.dial = None,
                 Output::Redirected => self.shared.reroute(),
-                Output::AskSentinels(reply_at) => self.sentinels.iter_mut().for_each(|it| it.cover(reply_at)),
+                Output::AskSentinels(reply_at) => {
+                    self.sentinels.iter_mut().for_each(|it| it.cover(reply_at))
+                }
                 Output::WaitRefused(error) => {
-                    if let Some(member) = self.sentinels.as_ref().and_then(|it| it.member.as_ref()) {
+                    if let Some(member) = self.sentinels.as_ref().and_then(|it| it.member.as_ref())
+                    {
                         member.on_wait_refused(self.shared.runtime.now(), error);
                     }
                 }
@@ -251,7 +292,10 @@ impl<R: Connect> NodeTask<R> {
                 Output::Left(_, Reason::Broken(_)) | Output::Moved | Output::Failover { .. } => {
                     self.shared.tracking.disconnect();
                 }
-                Output::Read | Output::Health(_) | Output::NotReplaced(_) | Output::Redial { .. } => {}
+                Output::Read
+                | Output::Health(_)
+                | Output::NotReplaced(_)
+                | Output::Redial { .. } => {}
             }
         }
     }
@@ -259,9 +303,12 @@ impl<R: Connect> NodeTask<R> {
     fn close(&mut self, generation: u64) {
         let _closed = self.shared.lock().task.as_mut().and_then(|task| {
             self.calls.append(&mut task.new_calls);
-            task.connections.extract_if(.., |open| open.0 == generation).next()
+            task.connections
+                .extract_if(.., |open| open.0 == generation)
+                .next()
         });
-        self.calls.retain(|(batch, _)| batch.generation != generation);
+        self.calls
+            .retain(|(batch, _)| batch.generation != generation);
         self.watch.take_if(|_| self.watched == generation);
     }
 }
@@ -284,7 +331,9 @@ impl<R: Connect> Drop for NodeTask<R> {
 /// Polls a future if there is one, and drops it when it has ended.
 #[inline]
 fn poll_some<T>(future: &mut Option<BoxFuture<'static, T>>, cx: &mut Context<'_>) -> Option<T> {
-    let Poll::Ready(output) = future.as_mut()?.as_mut().poll(cx) else { return None };
+    let Poll::Ready(output) = future.as_mut()?.as_mut().poll(cx) else {
+        return None;
+    };
     *future = None;
     Some(output)
 }
@@ -309,7 +358,10 @@ fn log(node: &str, output: &Output) {
         Output::Left(generation, Reason::Replaced) => {
             debug!(target: log_target::CONNECTIONS, %node, generation, "connection replaced by a new one");
         }
-        Output::Redial { class: ErrorClass::Replica, count: 1 } => {
+        Output::Redial {
+            class: ErrorClass::Replica,
+            count: 1,
+        } => {
             warn!(
                 target: log_target::CONNECTIONS, %node,
                 "the server is a replica: connecting again, because the address may lead to the primary by now"
@@ -356,13 +408,17 @@ pub(super) struct SentinelLink<R: Connect> {
 impl<R: Connect> SentinelLink<R> {
     /// Returns `None` if the node has no sentinels.
     pub(super) fn new(shared: &Arc<Shared<R>>) -> Option<Self> {
-        matches!(shared.endpoint, Endpoint::Sentinel(_))
-            .then(|| Self { shared: Arc::clone(shared), member: None })
+        matches!(shared.endpoint, Endpoint::Sentinel(_)).then(|| Self {
+            shared: Arc::clone(shared),
+            member: None,
+        })
     }
 
     /// Joins the group, and passes on its view if that has changed.
     pub(super) fn poll(&mut self, cx: &Context<'_>) {
-        let Endpoint::Sentinel(sentinels) = &self.shared.endpoint else { return };
+        let Endpoint::Sentinel(sentinels) = &self.shared.endpoint else {
+            return;
+        };
         if self
             .member
             .get_or_insert_with(|| sentinels.join(&self.shared.runtime))
@@ -378,15 +434,21 @@ impl<R: Connect> SentinelLink<R> {
 
     /// Asks for evidence for a reply that was read at this time, or is expected then.
     pub(super) fn cover(&mut self, reply_at: Instant) {
-        self.member.iter().for_each(|member| member.cover(self.shared.runtime.now(), reply_at));
+        self.member
+            .iter()
+            .for_each(|member| member.cover(self.shared.runtime.now(), reply_at));
         // The queries of another node may have brought the evidence already.
         self.take_view();
     }
 
     /// Notes the result of a dial. If the verdict changes because of it, the machine replaces that dial.
     pub(super) fn on_dialled(&mut self, is_open: bool) {
-        let verdict =
-            self.shared.input(|machine, _| machine.verdict().filter(|_| !machine.has_new_dial()).cloned());
+        let verdict = self.shared.input(|machine, _| {
+            machine
+                .verdict()
+                .filter(|_| !machine.has_new_dial())
+                .cloned()
+        });
         if let (Some(Verdict::Primary(primary)), Some(member)) = (verdict, &self.member) {
             member.on_dialled(self.shared.runtime.now(), &primary, is_open);
             self.take_view();
@@ -399,7 +461,11 @@ impl<R: Connect> SentinelLink<R> {
         // Without a view, the group has run on a runtime that has stopped, and that `Runtime::here` cannot tell from this
         // one. The terms of the next group cannot be compared with the earlier ones, so the node leaves its connections.
         self.member.take_if(|_| view.is_none());
-        let view = view.unwrap_or_else(|| View { term: u64::MAX, ..View::default() });
-        self.shared.input(|machine, now| machine.on_view(now, &view));
+        let view = view.unwrap_or_else(|| View {
+            term: u64::MAX,
+            ..View::default()
+        });
+        self.shared
+            .input(|machine, now| machine.on_view(now, &view));
     }
 }

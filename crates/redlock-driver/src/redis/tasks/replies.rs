@@ -28,7 +28,12 @@ impl WakeBudget {
     pub(super) const ALL: Self = Self::new(usize::MAX);
 
     pub(super) const fn new(unanswered: usize) -> Self {
-        Self { unanswered, replies: 0, callers: 0, nodes: 0 }
+        Self {
+            unanswered,
+            replies: 0,
+            callers: 0,
+            nodes: 0,
+        }
     }
 
     /// Notes that a reply was delivered, and what [`ReplySink::on_reply`](crate::request::ReplySink) has returned.
@@ -80,10 +85,13 @@ fn poll_first<K>(
     calls: &mut [(K, BatchCall)],
     cx: &mut Context<'_>,
 ) -> Option<(usize, RedisResult<Vec<Value>>)> {
-    calls.iter_mut().enumerate().find_map(|(at, (_, call))| match call.as_mut().poll(cx) {
-        Poll::Ready(result) => Some((at, result)),
-        Poll::Pending => None,
-    })
+    calls
+        .iter_mut()
+        .enumerate()
+        .find_map(|(at, (_, call))| match call.as_mut().poll(cx) {
+            Poll::Ready(result) => Some((at, result)),
+            Poll::Pending => None,
+        })
 }
 
 #[cfg(test)]
@@ -108,7 +116,10 @@ mod tests {
                 budget.on_reply(nodes);
                 replies += 1;
             }
-            assert_eq!(replies, expected, "{unanswered} unanswered on {nodes} nodes");
+            assert_eq!(
+                replies, expected,
+                "{unanswered} unanswered on {nodes} nodes"
+            );
         }
     }
 
@@ -121,10 +132,16 @@ mod tests {
         let mut polls = 0;
         let first = poll_fn(move |_| {
             polls += 1;
-            if polls == 1 { Poll::Pending } else { Poll::Ready(Ok(vec![Value::Nil])) }
+            if polls == 1 {
+                Poll::Pending
+            } else {
+                Poll::Ready(Ok(vec![Value::Nil]))
+            }
         });
-        let mut calls: Vec<(u64, BatchCall)> =
-            vec![(1, Box::pin(first)), (2, Box::pin(ready(Ok(vec![Value::Okay]))))];
+        let mut calls: Vec<(u64, BatchCall)> = vec![
+            (1, Box::pin(first)),
+            (2, Box::pin(ready(Ok(vec![Value::Okay])))),
+        ];
         let cx = &mut Context::from_waker(Waker::noop());
         assert_eq!(next_ended(&mut calls, cx), Some((1, Ok(vec![Value::Nil]))));
         assert_eq!(next_ended(&mut calls, cx), Some((2, Ok(vec![Value::Okay]))));

@@ -73,14 +73,34 @@ pub(super) type Sink = Arc<dyn ReplySink>;
 pub(super) type Locked<'a, R> = MutexGuard<'a, ManagedState<<R as Connect>::Connection>>;
 
 impl<R: Connect> Shared<R> {
-    pub(super) fn new(runtime: R, endpoint: Endpoint, name: Arc<str>, options: ManagedOptions) -> Self {
-        let tracking =
-            Arc::new(TrackingConnection::new(runtime.clone(), endpoint.clone(), Arc::clone(&name)));
+    pub(super) fn new(
+        runtime: R,
+        endpoint: Endpoint,
+        name: Arc<str>,
+        options: ManagedOptions,
+    ) -> Self {
+        let tracking = Arc::new(TrackingConnection::new(
+            runtime.clone(),
+            endpoint.clone(),
+            Arc::clone(&name),
+        ));
         let mut machine = NodeMachine::new(options.restart_guard);
         (machine.replicas, machine.health) = (options.replicas, Arc::clone(&options.health));
         machine.patience = endpoint.is_tls().then(Patience::default);
-        let state = Mutex::new(ManagedState { machine, is_dropped: false, task: None });
-        Self { runtime, endpoint, name, options, tracking, router: None, state }
+        let state = Mutex::new(ManagedState {
+            machine,
+            is_dropped: false,
+            task: None,
+        });
+        Self {
+            runtime,
+            endpoint,
+            name,
+            options,
+            tracking,
+            router: None,
+            state,
+        }
     }
 
     pub(super) fn lock(&self) -> Locked<'_, R> {
@@ -97,7 +117,9 @@ impl<R: Connect> Shared<R> {
 
     /// Lets the cluster take the requests that belong to another primary.
     pub(super) fn reroute(&self) {
-        let (Some(router), Endpoint::Cluster(_, primary)) = (&self.router, &self.endpoint) else { return };
+        let (Some(router), Endpoint::Cluster(_, primary)) = (&self.router, &self.endpoint) else {
+            return;
+        };
         match router.upgrade() {
             Some(router) => router.reroute(primary),
             None => self.input(|machine, _| machine.fail_leaving(&Cause::new(CauseKind::Closed))),
@@ -111,7 +133,11 @@ impl<R: Connect> Shared<R> {
         state.machine.take_replies(&mut replies);
         let is_asleep = state.task.as_ref().is_some_and(|task| task.waker.is_some());
         let wakes = is_asleep && (state.is_dropped || state.needs_task());
-        let waker = state.task.as_mut().filter(|_| wakes).and_then(|task| task.waker.take());
+        let waker = state
+            .task
+            .as_mut()
+            .filter(|_| wakes)
+            .and_then(|task| task.waker.take());
         drop(state);
         if let Some(waker) = waker {
             waker.wake();
@@ -124,8 +150,12 @@ impl<R: Connect> Shared<R> {
     /// Writes the next batch on this thread. The first poll of a call gives the commands their place in the order of
     /// the connection.
     pub(super) fn write<'a>(&'a self, mut state: Locked<'a, R>, now: Instant) -> Locked<'a, R> {
-        let Some(Batch { id, commands }) = state.machine.poll_write(now) else { return state };
-        let Some(task) = &state.task else { return state };
+        let Some(Batch { id, commands }) = state.machine.poll_write(now) else {
+            return state;
+        };
+        let Some(task) = &state.task else {
+            return state;
+        };
         let Some((_, open)) = task.connections.iter().find(|open| open.0 == id.generation) else {
             return state;
         };
@@ -142,7 +172,14 @@ impl<R: Connect> Shared<R> {
                 return state;
             }
             (Poll::Ready(values), ..) => {
-                state.machine.on_replies(now, id, CallResult { values, at_once: true });
+                state.machine.on_replies(
+                    now,
+                    id,
+                    CallResult {
+                        values,
+                        at_once: true,
+                    },
+                );
             }
             (Poll::Pending, ..) => {}
         }
@@ -155,8 +192,12 @@ impl<R: Connect> Shared<R> {
 impl<C> ManagedState<C> {
     /// Whether there is work that neither a socket nor the timer wakes the task for.
     pub(super) fn needs_task(&self) -> bool {
-        let (machine, Some(task)) = (&self.machine, &self.task) else { return false };
-        let is_earlier = machine.next_timeout().is_some_and(|next| task.wakes_at.is_none_or(|at| next < at));
+        let (machine, Some(task)) = (&self.machine, &self.task) else {
+            return false;
+        };
+        let is_earlier = machine
+            .next_timeout()
+            .is_some_and(|next| task.wakes_at.is_none_or(|at| next < at));
         machine.can_write()
             || machine.has_output()
             || machine.is_closed()

@@ -34,8 +34,17 @@ impl<C: Connection> UnmanagedConnection<C> {
     /// Makes a node of this connection, without I/O.
     pub(crate) fn new(connection: C, runtime: Option<AnyRuntime>) -> Arc<Self> {
         let mut machine = Machine::unmanaged();
-        machine.seed(runtime.as_ref().and_then(|runtime| random_seed(runtime).ok()).unwrap_or_default());
-        Arc::new(Self { connection, runtime, machine: Mutex::new(machine) })
+        machine.seed(
+            runtime
+                .as_ref()
+                .and_then(|runtime| random_seed(runtime).ok())
+                .unwrap_or_default(),
+        );
+        Arc::new(Self {
+            connection,
+            runtime,
+            machine: Mutex::new(machine),
+        })
     }
 
     /// Sends a request when the future is first polled, and resolves to the reply, however late. Dropping the future
@@ -82,8 +91,14 @@ impl<C: Connection> UnmanagedConnection<C> {
             let abort = OnDrop::new(|| self.input(|machine, now| machine.on_aborted(now, id)));
             let mut call = pin!(self.connection.call_all(commands));
             let result = match poll!(call.as_mut()) {
-                Poll::Ready(values) => CallResult { values, at_once: true },
-                Poll::Pending => CallResult { values: call.await, at_once: false },
+                Poll::Ready(values) => CallResult {
+                    values,
+                    at_once: true,
+                },
+                Poll::Pending => CallResult {
+                    values: call.await,
+                    at_once: false,
+                },
             };
             abort.disarm();
             batch = self.input(|machine, now| {
@@ -95,12 +110,16 @@ impl<C: Connection> UnmanagedConnection<C> {
 
     /// Passes an input to the machine, delivers its replies, and starts a task for its next timeout.
     fn input<T>(self: &Arc<Self>, input: impl FnOnce(&mut Machine, Instant) -> T) -> T {
-        let now = self.runtime.as_ref().map_or(Instant::EPOCH, AnyRuntime::now);
+        let now = self
+            .runtime
+            .as_ref()
+            .map_or(Instant::EPOCH, AnyRuntime::now);
         let (mut machine, mut replies) = (lock(&self.machine), VecDeque::new());
         let before = machine.next_timeout();
         let output = input(&mut machine, now);
         // A timeout that is long overdue has lost its task to a runtime that stopped.
-        let is_new = |next: &Instant| before != Some(*next) || now.saturating_since(*next) > OVERDUE;
+        let is_new =
+            |next: &Instant| before != Some(*next) || now.saturating_since(*next) > OVERDUE;
         let timeout = machine.next_timeout().filter(is_new);
         machine.take_replies(&mut replies);
         drop(machine);
@@ -119,14 +138,21 @@ impl<C: Connection> UnmanagedConnection<C> {
         let _ = fork::spawn(&runtime.clone(), async move {
             // The task ends soon after another has taken its place.
             while runtime.now() < at && lock(&self.machine).next_timeout() == Some(at) {
-                runtime.sleep_until(at.min(runtime.now().saturating_add(OVERDUE))).await;
+                runtime
+                    .sleep_until(at.min(runtime.now().saturating_add(OVERDUE)))
+                    .await;
             }
             let batches: Vec<_> = self.input(|machine, now| {
                 machine.handle_timeout(now);
                 std::iter::from_fn(|| machine.poll_write(now)).collect()
             });
             let calls = join_all(batches.into_iter().map(|batch| self.execute(Some(batch))));
-            timeout::timeout_at(&runtime, runtime.now().saturating_add(UNMANAGED_TIMEOUT), calls).await;
+            timeout::timeout_at(
+                &runtime,
+                runtime.now().saturating_add(UNMANAGED_TIMEOUT),
+                calls,
+            )
+            .await;
         });
     }
 }
@@ -155,7 +181,10 @@ mod tests {
 
     async fn resending() -> (FakeServer, Arc<UnmanagedConnection<FakeConnection>>) {
         let (server, node) = connected().await;
-        let node = UnmanagedConnection::new(node.connection.clone(), Some(AnyRuntime::new(server.clone())));
+        let node = UnmanagedConnection::new(
+            node.connection.clone(),
+            Some(AnyRuntime::new(server.clone())),
+        );
         (server, node)
     }
 
@@ -181,8 +210,14 @@ mod tests {
             &[("EVAL 01", b":1\r\n")],
             &[("EVAL 01", b":1\r\n")],
             &[("EVAL 01", denied), ("DELIFEQ 01", b":1\r\n")],
-            &[("DELIFEQ 01", b"-ERR unknown command 'DELIFEQ'\r\n"), ("DELEX 01", b":1\r\n")],
-            &[("DELEX 01", b"-ERR unknown command 'DELEX'\r\n"), ("EVAL 01", b":1\r\n")],
+            &[
+                ("DELIFEQ 01", b"-ERR unknown command 'DELIFEQ'\r\n"),
+                ("DELEX 01", b":1\r\n"),
+            ],
+            &[
+                ("DELEX 01", b"-ERR unknown command 'DELEX'\r\n"),
+                ("EVAL 01", b":1\r\n"),
+            ],
         ];
         for turn in turns {
             let sent = tokio::spawn(node.send(&delete(1, 10)));
@@ -229,7 +264,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn unanswered_commands_are_bounded() {
         let (_bench, node) = connected().await;
-        let _sent: Vec<_> = (0..ROOM_FOR_ACQUIRES).map(|_| tokio::spawn(node.send(&extend(1, 10)))).collect();
+        let _sent: Vec<_> = (0..ROOM_FOR_ACQUIRES)
+            .map(|_| tokio::spawn(node.send(&extend(1, 10))))
+            .collect();
         for _ in 0..1_000 {
             tokio::task::yield_now().await;
         }
@@ -267,7 +304,10 @@ mod tests {
         after(1).await;
         server.reply(0, 0, redis::parse_redis_value(b"-MOVED 1 host:1\r\n"));
         refused.await.unwrap().unwrap();
-        let sent = [tokio::spawn(node.send(&delete(1, 1_000))), tokio::spawn(node.send(&delete(2, 1_000)))];
+        let sent = [
+            tokio::spawn(node.send(&delete(1, 1_000))),
+            tokio::spawn(node.send(&delete(2, 1_000))),
+        ];
         after(1).await;
         server.hang_up(0);
         for sent in sent {

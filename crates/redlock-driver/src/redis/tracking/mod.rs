@@ -85,7 +85,9 @@ impl<R: Connect> TrackingConnection<R> {
     /// Closes the connection, because the next server may be another one. The watches end.
     pub(crate) fn disconnect(&self) {
         self.change(|state| match state.phase {
-            TrackingPhase::Connecting { .. } | TrackingPhase::Up { .. } => Some(TrackingPhase::Idle),
+            TrackingPhase::Connecting { .. } | TrackingPhase::Up { .. } => {
+                Some(TrackingPhase::Idle)
+            }
             TrackingPhase::Idle | TrackingPhase::BackingOff(_) | TrackingPhase::Closed => None,
         });
     }
@@ -93,7 +95,9 @@ impl<R: Connect> TrackingConnection<R> {
     /// Ends the watches of the keys whose slots have moved. A server reports no move of a key that does not exist.
     pub(crate) fn end_watches(&self, has_moved: impl Fn(&str) -> bool) {
         let subscribers = lock(&self.state).subscribers_of(has_moved);
-        subscribers.iter().for_each(|subscriber| subscriber.on_moved());
+        subscribers
+            .iter()
+            .for_each(|subscriber| subscriber.on_moved());
     }
 
     /// Closes the connection, and opens no further one.
@@ -112,7 +116,9 @@ impl<R: Connect> TrackingConnection<R> {
                 }
                 TrackingPhase::Connecting { is_late: false, .. } => return Lookup::Pending,
                 TrackingPhase::BackingOff(until) if now < *until => return Lookup::Unavailable,
-                TrackingPhase::Connecting { .. } | TrackingPhase::Closed => return Lookup::Unavailable,
+                TrackingPhase::Connecting { .. } | TrackingPhase::Closed => {
+                    return Lookup::Unavailable;
+                }
                 TrackingPhase::Idle | TrackingPhase::BackingOff(_) => {}
             }
             state.connect()
@@ -141,7 +147,9 @@ impl<R: Connect> TrackingConnection<R> {
                 // All keys have changed: the server was flushed.
                 _ => self.notify(TrackingState::all_subscribers),
             },
-            PushKind::Disconnection => self.on_disconnect(generation, &Cause::new(CauseKind::Disconnected)),
+            PushKind::Disconnection => {
+                self.on_disconnect(generation, &Cause::new(CauseKind::Disconnected))
+            }
             _ => {}
         }
     }
@@ -166,7 +174,10 @@ impl<R: Connect> TrackingConnection<R> {
         }
     }
 
-    fn notify(&self, subscribers: impl FnOnce(&TrackingState<R::Connection>) -> Vec<Arc<Subscriber>>) {
+    fn notify(
+        &self,
+        subscribers: impl FnOnce(&TrackingState<R::Connection>) -> Vec<Arc<Subscriber>>,
+    ) {
         let subscribers = subscribers(&lock(&self.state));
         for subscriber in subscribers {
             subscriber.on_changed();
@@ -198,6 +209,8 @@ impl<R: Connect> TrackingConnection<R> {
 
 impl<R: Connect> fmt::Debug for TrackingConnection<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TrackingConnection").field("name", &self.name).finish_non_exhaustive()
+        f.debug_struct("TrackingConnection")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
     }
 }

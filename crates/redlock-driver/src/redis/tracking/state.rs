@@ -58,7 +58,10 @@ impl<C> TrackingState<C> {
 
     /// Enters the phase of a new attempt, and returns its generation.
     pub(super) fn connect(&mut self) -> u64 {
-        self.phase = TrackingPhase::Connecting { replaced: Arc::new(CancelSignal::new()), is_late: false };
+        self.phase = TrackingPhase::Connecting {
+            replaced: Arc::new(CancelSignal::new()),
+            is_late: false,
+        };
         self.generation += 1;
         self.generation
     }
@@ -70,19 +73,28 @@ impl<C> TrackingState<C> {
         now: Instant,
         connection: C,
     ) -> Option<TrackingPhase<C>> {
-        let TrackingPhase::Connecting { replaced, .. } = &self.phase else { return None };
+        let TrackingPhase::Connecting { replaced, .. } = &self.phase else {
+            return None;
+        };
         if self.generation != generation {
             return None;
         }
         (self.used, self.connected_at) = (now, now);
-        Some(TrackingPhase::Up { connection, replaced: Arc::clone(replaced) })
+        Some(TrackingPhase::Up {
+            connection,
+            replaced: Arc::clone(replaced),
+        })
     }
 
     /// Returns the phase when the attempt of this generation takes longer than watches wait.
     pub(super) fn late(&self, generation: u64) -> Option<TrackingPhase<C>> {
-        let TrackingPhase::Connecting { replaced, .. } = &self.phase else { return None };
-        (self.generation == generation)
-            .then(|| TrackingPhase::Connecting { replaced: Arc::clone(replaced), is_late: true })
+        let TrackingPhase::Connecting { replaced, .. } = &self.phase else {
+            return None;
+        };
+        (self.generation == generation).then(|| TrackingPhase::Connecting {
+            replaced: Arc::clone(replaced),
+            is_late: true,
+        })
     }
 
     /// When to connect again after a failure; `None` if the failure is known.
@@ -91,7 +103,9 @@ impl<C> TrackingState<C> {
             TrackingPhase::Connecting { .. } => {}
             TrackingPhase::Up { .. } if now.saturating_since(self.connected_at) < PROVEN => {}
             TrackingPhase::Up { .. } => self.failures = 0,
-            TrackingPhase::Idle | TrackingPhase::BackingOff(_) | TrackingPhase::Closed => return None,
+            TrackingPhase::Idle | TrackingPhase::BackingOff(_) | TrackingPhase::Closed => {
+                return None;
+            }
         }
         self.failures = self.failures.saturating_add(1);
         let refused = match cause.kind() {
@@ -100,8 +114,11 @@ impl<C> TrackingState<C> {
             CauseKind::Server => cause.code().is_none_or(|code| code == "ERR"),
             _ => false,
         };
-        let pause =
-            if refused { REFUSED } else { backoff::pause(self.failures, backoff::BACKGROUND, random) };
+        let pause = if refused {
+            REFUSED
+        } else {
+            backoff::pause(self.failures, backoff::BACKGROUND, random)
+        };
         Some(now.saturating_add(pause))
     }
 
@@ -114,19 +131,37 @@ impl<C> TrackingState<C> {
         let backs_off = matches!(self.phase, TrackingPhase::BackingOff(until) if now < until);
         if self.watches >= MOST_WATCHES
             || backs_off
-            || matches!(self.phase, TrackingPhase::Closed | TrackingPhase::Connecting { is_late: true, .. })
+            || matches!(
+                self.phase,
+                TrackingPhase::Closed | TrackingPhase::Connecting { is_late: true, .. }
+            )
         {
             return None;
         }
         self.watches += 1;
         let subscriber = Arc::new(Subscriber::default());
-        self.subscribers.entry(Arc::clone(key)).or_default().push(Arc::clone(&subscriber));
+        self.subscribers
+            .entry(Arc::clone(key))
+            .or_default()
+            .push(Arc::clone(&subscriber));
         Some(subscriber)
     }
 
-    pub(super) fn unsubscribe(&mut self, now: Instant, key: &Arc<str>, subscriber: &Arc<Subscriber>) {
-        let Some(subscribers) = self.subscribers.get_mut(key) else { return };
-        let Some(at) = subscribers.iter().position(|other| Arc::ptr_eq(other, subscriber)) else { return };
+    pub(super) fn unsubscribe(
+        &mut self,
+        now: Instant,
+        key: &Arc<str>,
+        subscriber: &Arc<Subscriber>,
+    ) {
+        let Some(subscribers) = self.subscribers.get_mut(key) else {
+            return;
+        };
+        let Some(at) = subscribers
+            .iter()
+            .position(|other| Arc::ptr_eq(other, subscriber))
+        else {
+            return;
+        };
         subscribers.swap_remove(at);
         if subscribers.is_empty() {
             self.subscribers.remove(key);
@@ -137,11 +172,18 @@ impl<C> TrackingState<C> {
 
     pub(super) fn subscribers(&self, key: &[u8]) -> Vec<Arc<Subscriber>> {
         let key = str::from_utf8(key).ok();
-        key.and_then(|key| self.subscribers.get(key)).cloned().unwrap_or_default()
+        key.and_then(|key| self.subscribers.get(key))
+            .cloned()
+            .unwrap_or_default()
     }
 
     pub(super) fn subscribers_of(&self, matches: impl Fn(&str) -> bool) -> Vec<Arc<Subscriber>> {
-        self.subscribers.iter().filter(|(key, _)| matches(key)).flat_map(|(_, all)| all).cloned().collect()
+        self.subscribers
+            .iter()
+            .filter(|(key, _)| matches(key))
+            .flat_map(|(_, all)| all)
+            .cloned()
+            .collect()
     }
 
     pub(super) fn all_subscribers(&self) -> Vec<Arc<Subscriber>> {
@@ -153,12 +195,17 @@ impl<C: Clone> Clone for TrackingPhase<C> {
     fn clone(&self) -> Self {
         match self {
             Self::Idle => Self::Idle,
-            Self::Connecting { replaced, is_late } => {
-                Self::Connecting { replaced: Arc::clone(replaced), is_late: *is_late }
-            }
-            Self::Up { connection, replaced } => {
-                Self::Up { connection: connection.clone(), replaced: Arc::clone(replaced) }
-            }
+            Self::Connecting { replaced, is_late } => Self::Connecting {
+                replaced: Arc::clone(replaced),
+                is_late: *is_late,
+            },
+            Self::Up {
+                connection,
+                replaced,
+            } => Self::Up {
+                connection: connection.clone(),
+                replaced: Arc::clone(replaced),
+            },
             Self::BackingOff(until) => Self::BackingOff(*until),
             Self::Closed => Self::Closed,
         }

@@ -22,7 +22,10 @@ impl<R: Connect> TrackingConnection<R> {
     /// Starts the task, for a phase of [`TrackingPhase::Connecting`].
     pub(super) fn start_task(self: &Arc<Self>, generation: u64) {
         // Made before the task runs: a runtime that stops may drop it unpolled.
-        let guard = TaskGuard { tracking: Arc::downgrade(self), generation };
+        let guard = TaskGuard {
+            tracking: Arc::downgrade(self),
+            generation,
+        };
         let replaced = match &lock(&self.state).phase {
             TrackingPhase::Connecting { replaced, .. } => replaced.cancelled(),
             // The tracking connection was closed after the caller had decided to dial.
@@ -60,7 +63,9 @@ async fn run<R: Connect>(
     endpoint: Endpoint,
     generation: u64,
 ) {
-    let Some(limit) = tracking.upgrade().map(|tracking| *lock(&tracking.timeout)) else { return };
+    let Some(limit) = tracking.upgrade().map(|tracking| *lock(&tracking.timeout)) else {
+        return;
+    };
     let receiver = Weak::clone(tracking);
     let pushes = PushSender::new(move |message| {
         if let Some(tracking) = receiver.upgrade() {
@@ -68,22 +73,35 @@ async fn run<R: Connect>(
         }
     });
     let progress = Progress::default();
-    let mut connecting =
-        pin!(within(&runtime, limit, &progress, |attempt| connect(&runtime, &endpoint, attempt, &pushes)));
-    let connected =
-        match timeout::timeout_at(&runtime, runtime.now().saturating_add(limit), &mut connecting).await {
-            Some(connected) => connected,
-            None => {
-                tracking.upgrade().map(|tracking| tracking.change(|state| state.late(generation)));
-                connecting.await
-            }
-        };
+    let mut connecting = pin!(within(&runtime, limit, &progress, |attempt| connect(
+        &runtime, &endpoint, attempt, &pushes
+    )));
+    let connected = match timeout::timeout_at(
+        &runtime,
+        runtime.now().saturating_add(limit),
+        &mut connecting,
+    )
+    .await
     {
-        let Some(tracking) = tracking.upgrade() else { return };
+        Some(connected) => connected,
+        None => {
+            tracking
+                .upgrade()
+                .map(|tracking| tracking.change(|state| state.late(generation)));
+            connecting.await
+        }
+    };
+    {
+        let Some(tracking) = tracking.upgrade() else {
+            return;
+        };
         match connected {
             Ok(connection) => {
                 let now = runtime.now();
-                if tracking.change(|state| state.connected(generation, now, connection)).is_none() {
+                if tracking
+                    .change(|state| state.connected(generation, now, connection))
+                    .is_none()
+                {
                     return;
                 }
                 debug!(target: log_target::TRACKING_DIALS, node = %tracking.name, generation, "tracking keys");
@@ -92,7 +110,9 @@ async fn run<R: Connect>(
         }
     }
     while let Some(tracking) = tracking.upgrade() {
-        let Some(until) = tracking.needed_until(generation) else { return };
+        let Some(until) = tracking.needed_until(generation) else {
+            return;
+        };
         drop(tracking);
         timeout::sleep_until(&runtime, until).await;
     }
@@ -106,7 +126,9 @@ async fn connect<R: Connect>(
     pushes: &PushSender,
 ) -> Result<R::Connection, Cause> {
     let connection = endpoint.connect(runtime, &attempt, Some(pushes)).await?;
-    let reply = connection.call(cmd("CLIENT").arg("TRACKING").arg("ON").to_owned()).await;
+    let reply = connection
+        .call(cmd("CLIENT").arg("TRACKING").arg("ON").to_owned())
+        .await;
     match reply.and_then(Value::extract_error) {
         Ok(Value::Okay) => Ok(connection),
         Ok(_) => Err(Cause::new(CauseKind::UnexpectedReply)),

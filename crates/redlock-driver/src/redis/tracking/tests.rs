@@ -14,7 +14,11 @@ use crate::redis::testing::{FakeDial, FakeServer};
 use crate::request::{KeyState, KeyWatch, ValueDigest};
 
 fn tracking(server: &FakeServer) -> Arc<TrackingConnection<FakeServer>> {
-    Arc::new(TrackingConnection::new(server.clone(), FakeServer::client().into(), "node".into()))
+    Arc::new(TrackingConnection::new(
+        server.clone(),
+        FakeServer::client().into(),
+        "node".into(),
+    ))
 }
 
 fn watch(tracking: &Arc<TrackingConnection<FakeServer>>, key: &str) -> Box<dyn KeyWatch> {
@@ -49,7 +53,10 @@ fn error(line: &[u8]) -> RedisResult<Value> {
 }
 
 /// Makes a watch that is connected and has sent its first `GET`.
-async fn connected(server: &FakeServer, tracking: &Arc<TrackingConnection<FakeServer>>) -> Box<dyn KeyWatch> {
+async fn connected(
+    server: &FakeServer,
+    tracking: &Arc<TrackingConnection<FakeServer>>,
+) -> Box<dyn KeyWatch> {
     let mut watch = watch(tracking, "k");
     assert_eq!(see(&mut watch).await, None);
     server.reply(0, 0, okay());
@@ -63,9 +70,15 @@ async fn key_is_read_once_for_each_change() {
     let server = FakeServer::new([]);
     let tracking = tracking(&server);
     let mut watch = connected(&server, &tracking).await;
-    assert_eq!((server.words(0, 0), server.words(0, 1)), (words("CLIENT TRACKING ON"), words("GET k")));
+    assert_eq!(
+        (server.words(0, 0), server.words(0, 1)),
+        (words("CLIENT TRACKING ON"), words("GET k"))
+    );
     server.reply(0, 1, text("a"));
-    assert_eq!(see(&mut watch).await, Some(KeyState::Held(ValueDigest::of(b"a"))));
+    assert_eq!(
+        see(&mut watch).await,
+        Some(KeyState::Held(ValueDigest::of(b"a")))
+    );
     // A change of another key is ignored.
     server.invalidate(0, Some("other"));
     assert_eq!(see(&mut watch).await, None);
@@ -142,7 +155,11 @@ async fn loading_server_has_not_refused() {
     let server = FakeServer::new([]);
     let tracking = tracking(&server);
     let mut first = connected(&server, &tracking).await;
-    server.reply(0, 1, error(b"-LOADING Redis is loading the dataset in memory\r\n"));
+    server.reply(
+        0,
+        1,
+        error(b"-LOADING Redis is loading the dataset in memory\r\n"),
+    );
     assert_eq!(see(&mut first).await, Some(KeyState::Ended));
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(see(&mut watch(&tracking, "k")).await, None);
@@ -152,8 +169,14 @@ async fn loading_server_has_not_refused() {
 #[tokio::test(start_paused = true)]
 async fn key_that_cannot_be_read_ends_no_other_watch() {
     for (line, state) in [
-        ("-WRONGTYPE Operation against a key\r\n", KeyState::Held(ValueDigest::of(&[]))),
-        ("-NOPERM No permissions to access a key\r\n", KeyState::Ended),
+        (
+            "-WRONGTYPE Operation against a key\r\n",
+            KeyState::Held(ValueDigest::of(&[])),
+        ),
+        (
+            "-NOPERM No permissions to access a key\r\n",
+            KeyState::Ended,
+        ),
     ] {
         let server = FakeServer::new([]);
         let tracking = tracking(&server);
@@ -165,7 +188,10 @@ async fn key_that_cannot_be_read_ends_no_other_watch() {
         server.reply(0, 2, error(line.as_bytes()));
         assert_eq!(see(&mut second).await, Some(state));
         server.invalidate(0, Some("k"));
-        assert_eq!((see(&mut first).await, server.dropped()), (Some(KeyState::Changed), 0));
+        assert_eq!(
+            (see(&mut first).await, server.dropped()),
+            (Some(KeyState::Changed), 0)
+        );
     }
 }
 
@@ -175,7 +201,11 @@ async fn failed_read_closes_the_connection() {
     let tracking = tracking(&server);
     let mut watch = connected(&server, &tracking).await;
     tokio::time::sleep(Duration::from_secs(4)).await;
-    assert_eq!((see(&mut watch).await, server.dropped()), (None, 0), "the server may be slow");
+    assert_eq!(
+        (see(&mut watch).await, server.dropped()),
+        (None, 0),
+        "the server may be slow"
+    );
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(see(&mut watch).await, Some(KeyState::Ended));
     assert_eq!(server.dropped(), 1);
@@ -184,7 +214,11 @@ async fn failed_read_closes_the_connection() {
 #[tokio::test(start_paused = true)]
 async fn late_connection_ends_the_watches_and_may_finish() {
     let server = FakeServer::new(
-        [vec![FakeDial::AcceptAfter(Duration::from_secs(3))], vec![FakeDial::Hang; 9]].concat(),
+        [
+            vec![FakeDial::AcceptAfter(Duration::from_secs(3))],
+            vec![FakeDial::Hang; 9],
+        ]
+        .concat(),
     );
     let tracking = tracking(&server);
     let mut watch: Box<dyn KeyWatch> = Box::new(tracking.watch(&"k".into()).unwrap());
@@ -205,7 +239,11 @@ async fn failures_back_off() {
     for _ in 0..60_000 {
         watch_once(&tracking).await;
     }
-    assert!((10..100).contains(&server.dialled()), "{}", server.dialled());
+    assert!(
+        (10..100).contains(&server.dialled()),
+        "{}",
+        server.dialled()
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -277,7 +315,11 @@ async fn closing_or_dropping_ends_the_task() {
             drop((watch, tracking));
             tokio::time::sleep(Duration::from_millis(1)).await;
             assert!(weak.upgrade().is_none());
-            assert_eq!(server.dropped(), usize::from(!dialling), "close: {close}, dialling: {dialling}");
+            assert_eq!(
+                server.dropped(),
+                usize::from(!dialling),
+                "close: {close}, dialling: {dialling}"
+            );
         }
     }
 }

@@ -46,7 +46,10 @@ enum WatchStep {
 
 impl<R: Connect> TrackingConnection<R> {
     /// Watches a key; `None` if there are too many watches, or there will be no connection soon.
-    pub(crate) fn watch(self: &Arc<Self>, key: &Arc<str>) -> Option<impl KeyWatch + 'static + use<R>> {
+    pub(crate) fn watch(
+        self: &Arc<Self>,
+        key: &Arc<str>,
+    ) -> Option<impl KeyWatch + 'static + use<R>> {
         let now = self.runtime.now();
         let subscriber = lock(&self.state).subscribe(now, key)?;
         Some(TrackedKey {
@@ -87,7 +90,9 @@ impl<R: Connect> KeyReader<R> {
         let reply = self.connection.call(cmd(name).arg(&*self.key).to_owned());
         let reply = timeout::timeout_at(&self.runtime, deadline, reply).await;
         let reply = reply.ok_or_else(|| Cause::new(CauseKind::Timeout))?;
-        reply.and_then(Value::extract_error).map_err(|error| codec::connect_cause(&error, None))
+        reply
+            .and_then(Value::extract_error)
+            .map_err(|error| codec::connect_cause(&error, None))
     }
 
     /// Touches the key when it expires, and resolves only if that fails or the key has no expiry.
@@ -105,7 +110,8 @@ impl<R: Connect> KeyReader<R> {
                 Ok(_) => PAUSE,
                 // The user has no permission for `PTTL`, so the key is read again and again.
                 Err(cause)
-                    if name == "PTTL" && (cause.problem().is_forbidden() || cause.code() == Some("ERR")) =>
+                    if name == "PTTL"
+                        && (cause.problem().is_forbidden() || cause.code() == Some("ERR")) =>
                 {
                     name = "GET";
                     Duration::ZERO
@@ -133,15 +139,19 @@ impl<R: Connect> KeyWatch for TrackedKey<R> {
                 WatchStep::Read => match self.tracking.look_up() {
                     Lookup::Found(connection, generation) => {
                         self.subscriber.take_changed();
-                        self.step =
-                            WatchStep::Reading(generation, self.reader(connection).send("GET").boxed());
+                        self.step = WatchStep::Reading(
+                            generation,
+                            self.reader(connection).send("GET").boxed(),
+                        );
                     }
                     Lookup::Pending => return Poll::Pending,
                     Lookup::Unavailable => self.step = WatchStep::Ended,
                 },
                 WatchStep::Reading(generation, reply) => {
                     let generation = *generation;
-                    let Poll::Ready(reply) = reply.poll_unpin(cx) else { return Poll::Pending };
+                    let Poll::Ready(reply) = reply.poll_unpin(cx) else {
+                        return Poll::Pending;
+                    };
                     let state = match reply {
                         Ok(Value::Nil) => Ok(KeyState::Free),
                         Ok(Value::BulkString(value)) => Ok(KeyState::Held(ValueDigest::of(&value))),
@@ -151,7 +161,9 @@ impl<R: Connect> KeyWatch for TrackedKey<R> {
                             Ok(KeyState::Held(ValueDigest::of(&[])))
                         }
                         // After the first read, the end of the watch makes its caller ask and follow the redirect.
-                        Err(cause) if !self.has_read && matches!(cause.code(), Some("ASK" | "MOVED")) => {
+                        Err(cause)
+                            if !self.has_read && matches!(cause.code(), Some("ASK" | "MOVED")) =>
+                        {
                             let runtime = self.tracking.runtime.clone();
                             self.step = WatchStep::Redirected(
                                 async move { timeout::sleep(&runtime, PAUSE).await }.boxed(),
@@ -169,9 +181,10 @@ impl<R: Connect> KeyWatch for TrackedKey<R> {
                     });
                     self.step = match (state, self.tracking.connection()) {
                         (KeyState::Ended, _) => WatchStep::Ended,
-                        (KeyState::Held(_), Some(connection)) => {
-                            WatchStep::Tracking(generation, Some(self.reader(connection).expire().boxed()))
-                        }
+                        (KeyState::Held(_), Some(connection)) => WatchStep::Tracking(
+                            generation,
+                            Some(self.reader(connection).expire().boxed()),
+                        ),
                         _ => WatchStep::Tracking(generation, None),
                     };
                     return Poll::Ready(state);
@@ -182,7 +195,9 @@ impl<R: Connect> KeyWatch for TrackedKey<R> {
                         return Poll::Ready(KeyState::Changed);
                     }
                     if self.tracking.is_in_use(*generation) && !self.subscriber.has_moved() {
-                        let Some(lookup) = expiry else { return Poll::Pending };
+                        let Some(lookup) = expiry else {
+                            return Poll::Pending;
+                        };
                         let Err(cause) = ready!(lookup.poll_unpin(cx)) else {
                             (*expiry, self.never_expires) = (None, true);
                             return Poll::Pending;
@@ -210,7 +225,10 @@ impl<R: Connect> KeyWatch for TrackedKey<R> {
 /// Whether other keys can still be read after this failure.
 fn is_about_one_key(cause: &Cause) -> bool {
     cause.problem() == Problem::ForbiddenKey
-        || matches!(cause.code().map(ErrorClass::of), Some(ErrorClass::WrongKey | ErrorClass::Redirect))
+        || matches!(
+            cause.code().map(ErrorClass::of),
+            Some(ErrorClass::WrongKey | ErrorClass::Redirect)
+        )
 }
 
 impl<R: Connect> Drop for TrackedKey<R> {

@@ -20,7 +20,8 @@ use redlock_core::{CauseKind, Config, Instant, NodeId, Outcome, QuorumError};
 use super::fairness_rules::Start;
 use super::line::Position;
 use crate::wait::times::{
-    LONGEST_BACKOFF, MOMENT, OVERLOAD_BACKOFF, QUIET_BEHIND, SHORTEST_REPLY, quiet, random_pause, retry_delay,
+    LONGEST_BACKOFF, MOMENT, OVERLOAD_BACKOFF, QUIET_BEHIND, SHORTEST_REPLY, quiet, random_pause,
+    retry_delay,
 };
 
 /// Follows one caller from its first pause until it has the lease or gives up.
@@ -218,7 +219,13 @@ impl WaitMachine {
         (self.backoff_until, self.watches) = (backoff, Watches::Open);
         self.stage = match (position, self.stage) {
             (None, _) => WaitStage::Outside,
-            (Some(Position { node, is_first: false }), _) => WaitStage::Behind(node),
+            (
+                Some(Position {
+                    node,
+                    is_first: false,
+                }),
+                _,
+            ) => WaitStage::Behind(node),
             (Some(Position { node, .. }), WaitStage::Behind(_)) => WaitStage::Next(node),
             (Some(_), _) => WaitStage::First,
         };
@@ -230,7 +237,11 @@ impl WaitMachine {
         let can_be_woken = mem::replace(&mut self.watches, Watches::Open) != Watches::Unavailable;
         // If thousands of callers asked in each `retry_delay`, they would take the processor from renewals.
         self.paced_until = now.saturating_add(MOMENT * waiters.saturating_sub(UNPACED_WAITERS) / 2);
-        self.troubles = if votes.is_refused { 0 } else { self.troubles.saturating_add(1) };
+        self.troubles = if votes.is_refused {
+            0
+        } else {
+            self.troubles.saturating_add(1)
+        };
         self.has_met_others |= votes.is_refused;
         if self.stage != WaitStage::Joining || self.owes_attempt {
             (self.since, self.owes_attempt) = (now, false);
@@ -239,12 +250,14 @@ impl WaitMachine {
             WaitStage::Behind(_) => {}
             // The first in line cannot reach a majority, and the next may have better connections. One failure is not
             // enough to leave, because the next scheduled attempt may have cut that attempt short.
-            WaitStage::Next(_) | WaitStage::First if self.troubles > 1 => self.stage = WaitStage::Outside,
+            WaitStage::Next(_) | WaitStage::First if self.troubles > 1 => {
+                self.stage = WaitStage::Outside
+            }
             WaitStage::Next(_) | WaitStage::First => self.stage = WaitStage::First,
             WaitStage::Outside | WaitStage::Joining if votes.is_refused => {
                 // The same votes each time come from a holder that lacks these nodes, and not from a race.
-                let is_split =
-                    votes.granted != 0 && mem::replace(&mut self.granted, votes.granted) != votes.granted;
+                let is_split = votes.granted != 0
+                    && mem::replace(&mut self.granted, votes.granted) != votes.granted;
                 if was_woken || is_split {
                     self.back_off(now);
                 }
@@ -306,15 +319,18 @@ pub(crate) struct Votes {
 impl Votes {
     pub(crate) fn of(attempt: &QuorumError) -> Self {
         let outcomes = || attempt.nodes.iter().map(|node| &node.outcome);
-        let usable =
-            outcomes().filter(|it| !matches!(it, Outcome::Fault(_) | Outcome::Silent { .. })).count();
+        let usable = outcomes()
+            .filter(|it| !matches!(it, Outcome::Fault(_) | Outcome::Silent { .. }))
+            .count();
         Self {
             is_refused: usable >= attempt.required && outcomes().any(|it| *it == Outcome::No),
             is_late: outcomes().any(|it| match it {
                 Outcome::Fault(fault) => fault.cause().kind() == CauseKind::Timeout,
                 other => matches!(other, Outcome::Silent { .. }),
             }),
-            granted: outcomes().fold(0, |bits, it| bits.rotate_left(1) | u64::from(*it == Outcome::Yes)),
+            granted: outcomes().fold(0, |bits, it| {
+                bits.rotate_left(1) | u64::from(*it == Outcome::Yes)
+            }),
         }
     }
 }

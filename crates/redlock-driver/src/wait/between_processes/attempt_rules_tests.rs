@@ -7,8 +7,16 @@ use super::*;
 const NOW: Instant = Instant::EPOCH;
 const QUIET: Duration = Duration::from_secs(5);
 const NODE: NodeId = NodeId::new(1);
-const TAKEN: Votes = Votes { is_refused: true, is_late: false, granted: 0 };
-const TROUBLE: Votes = Votes { is_refused: false, is_late: true, granted: 0 };
+const TAKEN: Votes = Votes {
+    is_refused: true,
+    is_late: false,
+    granted: 0,
+};
+const TROUBLE: Votes = Votes {
+    is_refused: false,
+    is_late: true,
+    granted: 0,
+};
 
 fn refused(may_join: bool) -> WaitMachine {
     let mut machine = WaitMachine::new(may_join, &Config::default(), 1);
@@ -18,7 +26,13 @@ fn refused(may_join: bool) -> WaitMachine {
 
 fn first() -> WaitMachine {
     let mut machine = refused(true);
-    machine.on_position(NOW, Some(Position { node: NODE, is_first: true }));
+    machine.on_position(
+        NOW,
+        Some(Position {
+            node: NODE,
+            is_first: true,
+        }),
+    );
     machine
 }
 
@@ -27,10 +41,19 @@ fn caller_leaves_out_attempts_until_it_is_the_first() {
     let mut machine = refused(true);
     for (is_first, quiet) in [(false, LONGEST_BACKOFF), (true, QUIET_BEHIND)] {
         assert_eq!(machine.skip_until().saturating_since(NOW), quiet);
-        machine.on_position(NOW, Some(Position { node: NODE, is_first }));
+        machine.on_position(
+            NOW,
+            Some(Position {
+                node: NODE,
+                is_first,
+            }),
+        );
     }
     assert_eq!(machine.step(NOW), WaitStep::WatchLine(NODE));
-    assert_eq!(machine.skip_until().saturating_since(NOW), machine.retry_delay / 2);
+    assert_eq!(
+        machine.skip_until().saturating_since(NOW),
+        machine.retry_delay / 2
+    );
 }
 
 #[test]
@@ -53,7 +76,8 @@ fn late_replies_cause_a_backoff_only_among_others() {
         })
     };
     assert!(!backs_off(true, |it| it.on_attempt_failed(NOW, TROUBLE, 0)));
-    assert!(backs_off(false, |it| _ = [TAKEN, TROUBLE].map(|votes| it.on_attempt_failed(NOW, votes, 0))));
+    assert!(backs_off(false, |it| _ = [TAKEN, TROUBLE]
+        .map(|votes| it.on_attempt_failed(NOW, votes, 0))));
     assert!(!backs_off(true, |it| {
         it.on_attempt_failed(NOW, TAKEN, 0);
         it.on_position(NOW, None);
@@ -73,7 +97,13 @@ fn first_that_cannot_reach_a_majority_leaves_the_line() {
     });
     assert_eq!(
         stages,
-        [WaitStage::First, WaitStage::First, WaitStage::First, WaitStage::Outside, WaitStage::Joining]
+        [
+            WaitStage::First,
+            WaitStage::First,
+            WaitStage::First,
+            WaitStage::Outside,
+            WaitStage::Joining
+        ]
     );
 }
 
@@ -85,7 +115,10 @@ fn first_that_cannot_be_woken_stays_out_of_the_line_until_it_can() {
         machine.on_attempt_failed(NOW, TAKEN, 0);
         machine.stage
     });
-    assert_eq!(stages, [WaitStage::Outside, WaitStage::Outside, WaitStage::Joining]);
+    assert_eq!(
+        stages,
+        [WaitStage::Outside, WaitStage::Outside, WaitStage::Joining]
+    );
 }
 
 #[test]
@@ -94,38 +127,72 @@ fn only_votes_that_change_cause_a_backoff() {
         let mut machine = refused(false);
         let backoff = |attempt| {
             let now = NOW.saturating_add(Duration::from_secs(10 * attempt));
-            machine.on_attempt_failed(now, Votes { granted: granted(attempt), ..TAKEN }, 0);
+            machine.on_attempt_failed(
+                now,
+                Votes {
+                    granted: granted(attempt),
+                    ..TAKEN
+                },
+                0,
+            );
             machine.skip_until().saturating_since(now)
         };
         (0..100).map(backoff).max().unwrap()
     };
     assert_eq!(longest(|attempt| attempt % 2), Duration::ZERO);
-    assert!((LONGEST_BACKOFF / 2..LONGEST_BACKOFF).contains(&longest(|attempt| 1 << (attempt % 3))));
+    assert!(
+        (LONGEST_BACKOFF / 2..LONGEST_BACKOFF).contains(&longest(|attempt| 1 << (attempt % 3)))
+    );
 }
 
 /// Gives the machine random inputs that a `Waiter` could give it.
 #[test]
 fn each_silence_has_a_bound_and_an_event_that_ends_it() {
     for seed in 0..500 {
-        let (mut machine, mut now) = (WaitMachine::new(seed % 4 > 0, &Config::default(), seed), NOW);
-        let starts = [Start::InLine("a".into()), Start::AfterPause, Start::AfterMoment];
-        starts.get(seed as usize % 5).inspect(|start| machine.start(now, start));
+        let (mut machine, mut now) = (
+            WaitMachine::new(seed % 4 > 0, &Config::default(), seed),
+            NOW,
+        );
+        let starts = [
+            Start::InLine("a".into()),
+            Start::AfterPause,
+            Start::AfterMoment,
+        ];
+        starts
+            .get(seed as usize % 5)
+            .inspect(|start| machine.start(now, start));
         for number in 0..200 {
-            let [time, input, a, b, c, ..] = FixedState::with_seed(seed).hash_one(number).to_le_bytes();
+            let [time, input, a, b, c, ..] =
+                FixedState::with_seed(seed).hash_one(number).to_le_bytes();
             now = now.saturating_add(Duration::from_millis(u64::from(time).pow(2) / 16));
             match (input % 4, machine.step(now)) {
                 (0, _) if machine.stage != WaitStage::Outside => {
-                    machine.on_position(now, (a > 40).then_some(Position { node: NODE, is_first: b < 128 }));
+                    machine.on_position(
+                        now,
+                        (a > 40).then_some(Position {
+                            node: NODE,
+                            is_first: b < 128,
+                        }),
+                    );
                 }
                 (1, WaitStep::WatchRefusals) => {
-                    machine.on_watches([Watches::Open, Watches::Taken, Watches::Unavailable][a as usize % 3]);
+                    machine.on_watches(
+                        [Watches::Open, Watches::Taken, Watches::Unavailable][a as usize % 3],
+                    );
                 }
                 (2, WaitStep::WatchRefusals | WaitStep::WatchLine(_) | WaitStep::Ask) => {
                     machine.on_woken(true);
-                    assert!(machine.skip_until() <= now, "a woken caller asks: {machine:?}");
+                    assert!(
+                        machine.skip_until() <= now,
+                        "a woken caller asks: {machine:?}"
+                    );
                 }
                 _ => {
-                    let votes = Votes { is_refused: a > 64, is_late: b < 64, granted: (c % 4).into() };
+                    let votes = Votes {
+                        is_refused: a > 64,
+                        is_late: b < 64,
+                        granted: (c % 4).into(),
+                    };
                     machine.on_attempt_failed(now, votes, 0);
                 }
             }
@@ -137,8 +204,14 @@ fn each_silence_has_a_bound_and_an_event_that_ends_it() {
                 WaitStep::WatchLine(_) => machine.retry_delay / 2,
                 WaitStep::WatchRefusals | WaitStep::Ask => Duration::ZERO,
             };
-            assert!(machine.skip_until().saturating_since(now) <= longest, "seed {seed}: {machine:?}");
-            assert!(machine.may_join || machine.stage == WaitStage::Outside, "seed {seed}: {machine:?}");
+            assert!(
+                machine.skip_until().saturating_since(now) <= longest,
+                "seed {seed}: {machine:?}"
+            );
+            assert!(
+                machine.may_join || machine.stage == WaitStage::Outside,
+                "seed {seed}: {machine:?}"
+            );
         }
     }
 }

@@ -1,6 +1,9 @@
 //! Decides how a manager asks for a resource that it has just held.
 
-#![expect(clippy::disallowed_types, reason = "each lease uses the map twice, and its hasher is fixed")]
+#![expect(
+    clippy::disallowed_types,
+    reason = "each lease uses the map twice, and its hasher is fixed"
+)]
 
 use std::collections::HashMap;
 use std::hash::BuildHasher as _;
@@ -104,7 +107,10 @@ impl RecentLeases {
             Series::default()
         });
         series.leases += 1;
-        (id, retry_delay.and_then(|retry_delay| series.start(id, came, now, retry_delay)))
+        (
+            id,
+            retry_delay.and_then(|retry_delay| series.start(id, came, now, retry_delay)),
+        )
     }
 
     /// Removes a lease from its series. `ended` is `None` if it was never held.
@@ -123,7 +129,10 @@ impl RecentLeases {
             let mut next = series.clone();
             let would_wait = next.start(id, now, now, retry_delay).is_some();
             if !would_wait {
-                *series = Series { ended: series.ended, ..next };
+                *series = Series {
+                    ended: series.ended,
+                    ..next
+                };
             }
             would_wait
         })
@@ -154,7 +163,9 @@ impl SeriesShard {
         let (mut in_use, mut contended) = (0, 0);
         self.series.retain(|_, series| {
             let is_fresh = mem::take(&mut series.is_fresh);
-            let is_recent = series.ended.is_some_and(|ended| now.saturating_since(ended) <= LINE_MEMORY);
+            let is_recent = series
+                .ended
+                .is_some_and(|ended| now.saturating_since(ended) <= LINE_MEMORY);
             if series.leases > 0 {
                 in_use += 1;
             } else if is_recent && series.contention.is_some() && contended < MAX_PLACES {
@@ -166,16 +177,28 @@ impl SeriesShard {
         });
         (self.added, self.needed) = (0, in_use + contended);
         // This frees memory only after a burst, so that steady use allocates nothing.
-        self.series.shrink_to(4 * self.series.len().max(SWEEP_INTERVAL));
+        self.series
+            .shrink_to(4 * self.series.len().max(SWEEP_INTERVAL));
     }
 }
 
 impl Series {
-    fn start(&mut self, id: SeriesId, came: Instant, now: Instant, retry_delay: Duration) -> Option<Start> {
-        let idle = self.ended.take().map_or(Duration::MAX, |ended| came.saturating_since(ended));
+    fn start(
+        &mut self,
+        id: SeriesId,
+        came: Instant,
+        now: Instant,
+        retry_delay: Duration,
+    ) -> Option<Start> {
+        let idle = self
+            .ended
+            .take()
+            .map_or(Duration::MAX, |ended| came.saturating_since(ended));
         let lasted = now.saturating_since(*self.since.get_or_insert(now));
         let start = match &self.contention {
-            Some(Contention::Line(key)) if idle <= LINE_MEMORY => Some(Start::InLine(Arc::clone(key))),
+            Some(Contention::Line(key)) if idle <= LINE_MEMORY => {
+                Some(Start::InLine(Arc::clone(key)))
+            }
             _ if idle > RECENT => None,
             Some(Contention::NoLine) if lasted / 2 > retry_delay => Some(Start::AfterPause),
             _ => return self.give_chance(id, lasted),
@@ -188,7 +211,10 @@ impl Series {
         // The first interval differs between resources, because the server would be idle if callers that began together
         // paused together. A pause takes up to 2 ms, so a shorter interval would cost a lone caller over 2 % of its leases.
         let shortest = Duration::from_micros(100_000 + id.0 % 100_000);
-        let interval = self.yielded.saturating_mul(3).clamp(shortest, LONGEST_INTERVAL);
+        let interval = self
+            .yielded
+            .saturating_mul(3)
+            .clamp(shortest, LONGEST_INTERVAL);
         (lasted.saturating_sub(self.yielded) >= interval).then(|| {
             self.yielded = lasted;
             Start::AfterMoment
@@ -225,28 +251,50 @@ mod tests {
     }
 
     /// Ends a lease at each of these milliseconds, and returns the starts of callers that come `idle` later.
-    fn starts(contention: Option<Contention>, ends: std::ops::Range<u64>, idle: u64) -> Vec<(u64, Start)> {
+    fn starts(
+        contention: Option<Contention>,
+        ends: std::ops::Range<u64>,
+        idle: u64,
+    ) -> Vec<(u64, Start)> {
         let recent = RecentLeases::default();
         let (id, _) = recent.enter("a", at(0), at(0), None);
-        contention.into_iter().for_each(|contention| recent.on_contention(id, contention));
+        contention
+            .into_iter()
+            .for_each(|contention| recent.on_contention(id, contention));
         let start = |end| {
             recent.leave(id, Some(at(end)));
-            Some((end, recent.enter("a", at(end + idle), at(end + idle), RETRY_DELAY).1?))
+            Some((
+                end,
+                recent
+                    .enter("a", at(end + idle), at(end + idle), RETRY_DELAY)
+                    .1?,
+            ))
         };
         ends.filter_map(start).collect()
     }
 
     /// Begins and ends a lease on each of `count` names, all at the same instant.
-    fn use_names(recent: &RecentLeases, prefix: &str, count: usize, contention: Option<&Contention>) {
+    fn use_names(
+        recent: &RecentLeases,
+        prefix: &str,
+        count: usize,
+        contention: Option<&Contention>,
+    ) {
         for number in 0..count {
             let (id, _) = recent.enter(&format!("{prefix}:{number}"), at(0), at(0), RETRY_DELAY);
-            contention.into_iter().for_each(|contention| recent.on_contention(id, contention.clone()));
+            contention
+                .into_iter()
+                .for_each(|contention| recent.on_contention(id, contention.clone()));
             recent.leave(id, Some(at(0)));
         }
     }
 
     fn capacity(recent: &RecentLeases) -> usize {
-        recent.shards.iter().map(|shard| lock(shard).series.capacity()).sum()
+        recent
+            .shards
+            .iter()
+            .map(|shard| lock(shard).series.capacity())
+            .sum()
     }
 
     #[test]
@@ -258,7 +306,10 @@ mod tests {
         use_names(&recent, "other", 1_000_000, None);
         assert!(capacity(&recent) < 16_000, "{}", capacity(&recent));
         recent.leave(held, Some(at(0)));
-        for name in (0..MAX_PLACES).map(|number| format!("released:{number}")).chain(["held".to_owned()]) {
+        for name in (0..MAX_PLACES)
+            .map(|number| format!("released:{number}"))
+            .chain(["held".to_owned()])
+        {
             assert_eq!(
                 recent.enter(&name, at(900), at(900), RETRY_DELAY).1,
                 Some(Start::InLine("b".into())),
@@ -295,7 +346,10 @@ mod tests {
     #[test]
     fn lone_manager_gives_a_chance_each_second() {
         let all = starts(None, 0..10_000, 0);
-        assert!((11..=12).contains(&all.len()) && (100..=200).contains(&all[0].0), "{all:?}");
+        assert!(
+            (11..=12).contains(&all.len()) && (100..=200).contains(&all[0].0),
+            "{all:?}"
+        );
         assert!(all.iter().all(|(_, start)| *start == Start::AfterMoment));
         assert_eq!(starts(None, 0..10_000, 101), []);
     }

@@ -19,7 +19,10 @@ pub struct IdleWaiter<R> {
 
 impl<R: Runtime> IdleWaiter<R> {
     pub(crate) fn new(waiter: Waiter<R>, config: &Config) -> Self {
-        Self { waiter, retry_delay: retry_delay(config) }
+        Self {
+            waiter,
+            retry_delay: retry_delay(config),
+        }
     }
 
     /// Waits until the worker is to look again, and until `end` at most. Must be polled within a task of the runtime.
@@ -27,7 +30,11 @@ impl<R: Runtime> IdleWaiter<R> {
     /// `is_empty` is false if the last look has failed. `due` is when the next item can be claimed.
     pub async fn wait(&mut self, is_empty: bool, due: Option<Instant>, end: Instant) {
         let (waiter, node) = (&mut self.waiter, [NodeId::new(0)]);
-        waiter.on_attempt_failed(Votes { is_refused: is_empty, is_late: false, granted: 0 });
+        waiter.on_attempt_failed(Votes {
+            is_refused: is_empty,
+            is_late: false,
+            granted: 0,
+        });
         // A claim that has failed may give an item back, and so report a change to its own worker.
         let refused = if is_empty { &node[..] } else { &[] };
         let runtime = waiter.runtime.clone();
@@ -37,7 +44,11 @@ impl<R: Runtime> IdleWaiter<R> {
             && advice.hints.is_empty()
         {
             let due = due.filter(|_| !matches!(waiter.machine.stage(), WaitStage::Behind(_)));
-            until = advice.skip_until.max(retry_at).min(due.unwrap_or(end)).min(end);
+            until = advice
+                .skip_until
+                .max(retry_at)
+                .min(due.unwrap_or(end))
+                .min(end);
         }
     }
 

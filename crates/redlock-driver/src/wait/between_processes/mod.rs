@@ -72,7 +72,10 @@ impl<R: Runtime> Waiter<R> {
         trigger: Trigger,
         has_permit: bool,
     ) -> Self {
-        let (wakes, seed) = (config.wake_on_release(), random_seed(runtime).unwrap_or_default());
+        let (wakes, seed) = (
+            config.wake_on_release(),
+            random_seed(runtime).unwrap_or_default(),
+        );
         Self {
             runtime: runtime.clone(),
             lines: Arc::clone(lines),
@@ -112,7 +115,8 @@ impl<R: Runtime> Waiter<R> {
 
     pub(crate) fn on_attempt_failed(&mut self, votes: Votes) {
         let waiters = u32::try_from(Arc::strong_count(&self.lines.waiters)).unwrap_or(u32::MAX);
-        self.machine.on_attempt_failed(self.runtime.now(), votes, waiters);
+        self.machine
+            .on_attempt_failed(self.runtime.now(), votes, waiters);
         // Nodes that reported nothing in the last pause are asked again.
         self.watch.watches.retain(|_, it| it.watch.is_some());
         // The lease may have followed the waiter of another resource meanwhile, so the next advice is sent even if it is
@@ -122,10 +126,12 @@ impl<R: Runtime> Waiter<R> {
 
     /// Returns what is known of other clients.
     pub(crate) fn contention(&self) -> Option<Contention> {
-        self.machine.has_met_others().then(|| match self.machine.stage() {
-            WaitStage::Outside => Contention::NoLine,
-            _ => Contention::Line(Arc::clone(self.key())),
-        })
+        self.machine
+            .has_met_others()
+            .then(|| match self.machine.stage() {
+                WaitStage::Outside => Contention::NoLine,
+                _ => Contention::Line(Arc::clone(self.key())),
+            })
     }
 
     /// Whether the key is known to have no expiry, so that it is no lease.
@@ -137,20 +143,28 @@ impl<R: Runtime> Waiter<R> {
     pub(crate) fn poll(&mut self, refused: &[NodeId], cx: &mut Context<'_>) -> Poll<Advice> {
         self.poll_place(cx);
         let Poll::Ready(hints) = self.poll_hints(refused, cx) else {
-            self.place.take_if(|_| self.machine.stage() == WaitStage::Outside);
+            self.place
+                .take_if(|_| self.machine.stage() == WaitStage::Outside);
             let skip_until = self.machine.skip_until();
             let is_new = self.skip_until.replace(skip_until) != Some(skip_until);
             return if is_new {
-                Poll::Ready(Advice { skip_until, hints: Vec::new(), is_taken: self.machine.is_taken() })
+                Poll::Ready(Advice {
+                    skip_until,
+                    hints: Vec::new(),
+                    is_taken: self.machine.is_taken(),
+                })
             } else {
                 Poll::Pending
             };
         };
         let polls_refusals = self.machine.step(self.runtime.now()) == WaitStep::WatchRefusals;
-        self.machine.on_woken(self.watch.trigger != Some(Trigger::Change));
+        self.machine
+            .on_woken(self.watch.trigger != Some(Trigger::Change));
         // A renewal causes a hint too. If it was a release, the next read of the key causes another one.
-        let is_taken =
-            (!self.watch.was_held(|node| !polls_refusals || refused.contains(node))).then_some(false);
+        let is_taken = (!self
+            .watch
+            .was_held(|node| !polls_refusals || refused.contains(node)))
+        .then_some(false);
         Poll::Ready(Advice {
             skip_until: *self.skip_until.insert(self.machine.skip_until()),
             hints,
@@ -160,8 +174,12 @@ impl<R: Runtime> Waiter<R> {
 
     fn poll_place(&mut self, cx: &mut Context<'_>) {
         while self.machine.stage() != WaitStage::Outside {
-            let join = || self.lines.join(&self.runtime, &self.watch.key, self.operation_timeout);
-            let Poll::Ready(position) = self.place.get_or_insert_with(join).poll_next_unpin(cx) else {
+            let join = || {
+                self.lines
+                    .join(&self.runtime, &self.watch.key, self.operation_timeout)
+            };
+            let Poll::Ready(position) = self.place.get_or_insert_with(join).poll_next_unpin(cx)
+            else {
                 return;
             };
             self.line_node = position.map(|position| position.node);
@@ -205,7 +223,10 @@ impl<R: Runtime> Waiter<R> {
     }
 
     fn all_nodes(&self) -> Vec<NodeId> {
-        (0..=u8::MAX).take(self.watch.nodes.len()).map(NodeId::new).collect()
+        (0..=u8::MAX)
+            .take(self.watch.nodes.len())
+            .map(NodeId::new)
+            .collect()
     }
 
     fn poll_probe(&mut self, cx: &mut Context<'_>) -> Poll<()> {
@@ -215,15 +236,20 @@ impl<R: Runtime> Waiter<R> {
             return Poll::Pending;
         }
         let (runtime, limit) = (&self.runtime, self.operation_timeout);
-        let probe = || replies_are_back(runtime.clone(), Arc::clone(nodes), Arc::clone(key), limit).boxed();
+        let probe =
+            || replies_are_back(runtime.clone(), Arc::clone(nodes), Arc::clone(key), limit).boxed();
         self.probe.get_or_insert_with(probe).poll_unpin(cx)
     }
 
     fn poll_refusals(&mut self, refused: &[NodeId], cx: &mut Context<'_>) -> Poll<Vec<NodeId>> {
         // A `Transport` of the user's may miss changes. A transport that keeps a line is that of `redlock-etcd`, which
         // misses none.
-        let is_reliable =
-            self.place.is_some() || self.watch.nodes.iter().all(|it| it.abilities().has_reliable_watches);
+        let is_reliable = self.place.is_some()
+            || self
+                .watch
+                .nodes
+                .iter()
+                .all(|it| it.abilities().has_reliable_watches);
         match self.watch.poll(refused, cx) {
             Ok(node) => return Poll::Ready(vec![node]),
             Err(Watches::Taken) if !is_reliable => {}
@@ -235,16 +261,24 @@ impl<R: Runtime> Waiter<R> {
             return Poll::Pending;
         }
         // After a split vote, a lease ignores hints for a random time. So a free key is reported again and again.
-        let (since, at) = *self.repeat.get_or_insert_with(|| (now, now.saturating_add(2 * MOMENT)));
+        let (since, at) = *self
+            .repeat
+            .get_or_insert_with(|| (now, now.saturating_add(2 * MOMENT)));
         ready!(self.poll_sleep(at, cx));
-        self.repeat = Some((since, now.saturating_add(at.saturating_since(since).min(32 * MOMENT))));
+        self.repeat = Some((
+            since,
+            now.saturating_add(at.saturating_since(since).min(32 * MOMENT)),
+        ));
         Poll::Ready(free)
     }
 
     fn poll_sleep(&mut self, end: Instant, cx: &mut Context<'_>) -> Poll<()> {
         let sleep = || {
             let runtime = self.runtime.clone();
-            (end, async move { timeout::sleep_until(&runtime, end).await }.boxed())
+            (
+                end,
+                async move { timeout::sleep_until(&runtime, end).await }.boxed(),
+            )
         };
         self.sleep.take_if(|(known, _)| *known != end);
         ready!(self.sleep.get_or_insert_with(sleep).1.poll_unpin(cx));
@@ -264,14 +298,23 @@ async fn replies_are_back<R: Runtime>(
     operation_timeout: Duration,
 ) {
     let seed = random_seed(&runtime).unwrap_or_default();
-    for node in nodes.iter().cycle().skip(seed as usize % nodes.len().max(1)) {
+    for node in nodes
+        .iter()
+        .cycle()
+        .skip(seed as usize % nodes.len().max(1))
+    {
         // A node that is down fails the read at once. Without a minimum for the pause, a paused clock would never advance.
         let pause = SHORTEST_REPLY / 8 + random_pause(seed, runtime.now(), SHORTEST_REPLY * 3 / 8);
         timeout::sleep(&runtime, pause).await;
         let sent_at = runtime.now();
-        let read = Request::read(Arc::clone(&key), sent_at.saturating_add(reply_timeout(operation_timeout)));
+        let read = Request::read(
+            Arc::clone(&key),
+            sent_at.saturating_add(reply_timeout(operation_timeout)),
+        );
         let reply = timeout::timeout_at(&runtime, read.deadline, node.send_and_wait(&read)).await;
-        if matches!(reply, Some(Ok(_))) && runtime.now().saturating_since(sent_at) < operation_timeout / 2 {
+        if matches!(reply, Some(Ok(_)))
+            && runtime.now().saturating_since(sent_at) < operation_timeout / 2
+        {
             return;
         }
     }

@@ -29,7 +29,11 @@ pub(super) struct ReleaseWatch {
 
 impl ReleaseWatch {
     /// Returns one of these nodes at which the key may have been released, or else what their watches can tell.
-    pub(super) fn poll(&mut self, nodes: &[NodeId], cx: &mut Context<'_>) -> Result<NodeId, Watches> {
+    pub(super) fn poll(
+        &mut self,
+        nodes: &[NodeId],
+        cx: &mut Context<'_>,
+    ) -> Result<NodeId, Watches> {
         let (mut taken, mut unavailable) = (0, 0);
         for node in nodes {
             match self.poll_node(*node, cx) {
@@ -48,13 +52,21 @@ impl ReleaseWatch {
 
     /// Returns those of these nodes that have reported the key as free, and no change since.
     pub(super) fn free(&self, nodes: &[NodeId]) -> Vec<NodeId> {
-        nodes.iter().copied().filter(|node| self.watches.get(node).is_some_and(|it| it.is_free)).collect()
+        nodes
+            .iter()
+            .copied()
+            .filter(|node| self.watches.get(node).is_some_and(|it| it.is_free))
+            .collect()
     }
 
     /// Whether the last reads have shown a holder: at all nodes that were read, or at so many that no attempt can succeed.
     /// Only nodes for which `is_polled` is true count, because the reads of the others may be outdated.
     pub(super) fn was_held(&self, is_polled: impl Fn(&NodeId) -> bool) -> bool {
-        let watches = || self.watches.iter().filter(|(node, it)| it.watch.is_some() && is_polled(node));
+        let watches = || {
+            self.watches
+                .iter()
+                .filter(|(node, it)| it.watch.is_some() && is_polled(node))
+        };
         let reads = || watches().filter_map(|(_, it)| it.last_read);
         let held = reads().filter(|read| *read != KeyState::Free).count();
         held > self.nodes.len() - quorum(self.nodes.len()) || (held > 0 && held == reads().count())
@@ -63,14 +75,19 @@ impl ReleaseWatch {
     /// Whether the key has no expiry at so many nodes that no attempt can succeed.
     pub(super) fn never_expires(&self) -> bool {
         let watches = self.watches.values().filter_map(|it| it.watch.as_ref());
-        watches.filter(|watch| watch.never_expires()).count() > self.nodes.len() - quorum(self.nodes.len())
+        watches.filter(|watch| watch.never_expires()).count()
+            > self.nodes.len() - quorum(self.nodes.len())
     }
 
     /// Ends all watches for a backoff. If the holder has stayed afterwards, its renewals are not taken for releases: each
     /// would cause another failed attempt, and a longer backoff.
     pub(super) fn pause(&mut self) {
-        let reads = mem::take(&mut self.watches).into_values().filter_map(|it| it.last_read);
-        self.earlier_holder = reads.chain(self.earlier_holder).find(|read| *read != KeyState::Free);
+        let reads = mem::take(&mut self.watches)
+            .into_values()
+            .filter_map(|it| it.last_read);
+        self.earlier_holder = reads
+            .chain(self.earlier_holder)
+            .find(|read| *read != KeyState::Free);
     }
 
     /// Reads the key at the node of the line once, if there are other nodes, and ends all watches.
@@ -98,9 +115,18 @@ impl ReleaseWatch {
 
     /// Returns whether the key may have been released at this node, and its watch.
     fn poll_node(&mut self, node: NodeId, cx: &mut Context<'_>) -> (bool, &NodeWatch) {
-        let open = || self.trigger.and_then(|_| self.nodes.get(node.index())?.watch(&self.key));
-        let watch = self.watches.entry(node).or_insert_with(|| NodeWatch::new(open(), self.earlier_holder));
-        (self.trigger.is_some_and(|trigger| watch.poll(trigger, cx)), watch)
+        let open = || {
+            self.trigger
+                .and_then(|_| self.nodes.get(node.index())?.watch(&self.key))
+        };
+        let watch = self
+            .watches
+            .entry(node)
+            .or_insert_with(|| NodeWatch::new(open(), self.earlier_holder));
+        (
+            self.trigger.is_some_and(|trigger| watch.poll(trigger, cx)),
+            watch,
+        )
     }
 }
 
@@ -137,13 +163,18 @@ pub(super) struct NodeWatch {
 
 impl NodeWatch {
     pub(super) fn new(watch: Option<Box<dyn KeyWatch>>, earlier_read: Option<KeyState>) -> Self {
-        Self { watch, earlier_read, ..Self::default() }
+        Self {
+            watch,
+            earlier_read,
+            ..Self::default()
+        }
     }
 
     /// Returns whether the key may have been released since the last call.
     pub(super) fn poll(&mut self, trigger: Trigger, cx: &mut Context<'_>) -> bool {
         while let Some(Poll::Ready(state)) = self.watch.as_mut().map(|watch| watch.poll_state(cx)) {
-            let (reports_change, has_worked) = (mem::take(&mut self.reports_next_change), self.has_worked);
+            let (reports_change, has_worked) =
+                (mem::take(&mut self.reports_next_change), self.has_worked);
             let is_read = matches!(state, KeyState::Free | KeyState::Held(_));
             let is_same = is_read && self.last_read.replace(state) == Some(state);
             let is_event = match (state, trigger) {
@@ -159,8 +190,13 @@ impl NodeWatch {
                     false
                 }
             };
-            (self.is_free, self.has_worked) = (state == KeyState::Free && trigger != Trigger::Change, true);
-            self.is_taken = if is_read { !self.is_free } else { self.is_taken && !is_event };
+            (self.is_free, self.has_worked) =
+                (state == KeyState::Free && trigger != Trigger::Change, true);
+            self.is_taken = if is_read {
+                !self.is_free
+            } else {
+                self.is_taken && !is_event
+            };
             if is_event {
                 return true;
             }

@@ -45,15 +45,31 @@ fn free_key_and_first_change_of_a_held_one_are_reported() {
 
 #[test]
 fn change_by_a_renewing_holder_is_read_first() {
-    let renewals = [held(1), CHANGED, held(1), CHANGED, held(1), CHANGED, held(1), CHANGED, KeyState::Free];
+    let renewals = [
+        held(1),
+        CHANGED,
+        held(1),
+        CHANGED,
+        held(1),
+        CHANGED,
+        held(1),
+        CHANGED,
+        KeyState::Free,
+    ];
     assert_eq!(releases(&renewals), [1, 8]);
     // The next holder is not known to renew.
-    assert_eq!(releases(&[held(1), CHANGED, held(1), CHANGED, held(2), CHANGED]), [1, 5]);
+    assert_eq!(
+        releases(&[held(1), CHANGED, held(1), CHANGED, held(2), CHANGED]),
+        [1, 5]
+    );
 }
 
 #[test]
 fn taking_a_free_key_is_not_reported() {
-    assert_eq!(releases(&[KeyState::Free, CHANGED, held(1), CHANGED]), [0, 3]);
+    assert_eq!(
+        releases(&[KeyState::Free, CHANGED, held(1), CHANGED]),
+        [0, 3]
+    );
 }
 
 #[test]
@@ -65,6 +81,14 @@ fn deleting_our_own_key_is_read_first() {
 
 #[test]
 fn each_new_value_of_a_counter_is_reported() {
-    let states = [KeyState::Free, CHANGED, held(1), CHANGED, held(1), CHANGED, held(2)];
+    let states = [
+        KeyState::Free,
+        CHANGED,
+        held(1),
+        CHANGED,
+        held(1),
+        CHANGED,
+        held(2),
+    ];
     assert_eq!(events(Trigger::Change, &states), [0, 2, 6]);
 }

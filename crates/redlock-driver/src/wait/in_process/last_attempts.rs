@@ -51,7 +51,11 @@ impl LastAttempts {
                         state.shared.insert(wanted.clone(), receiver.shared());
                         (wanted, sender)
                     });
-                    return Ok(LastAttempt { state: Arc::clone(&self.0), shared, failure: None });
+                    return Ok(LastAttempt {
+                        state: Arc::clone(&self.0),
+                        shared,
+                        failure: None,
+                    });
                 };
                 failure.clone()
             };
@@ -66,7 +70,9 @@ impl Drop for LastAttempt {
     fn drop(&mut self) {
         let mut state = lock(&self.state);
         state.asking -= 1;
-        let Some((wanted, sender)) = self.shared.take() else { return };
+        let Some((wanted, sender)) = self.shared.take() else {
+            return;
+        };
         let _receiver = state.shared.remove(&wanted);
         drop(state);
         if let Some(failure) = self.failure.take() {

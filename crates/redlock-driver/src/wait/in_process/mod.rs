@@ -48,13 +48,20 @@ impl AcquireMode {
         match self {
             Self::Once => Duration::ZERO,
             Self::Attempts => retry_delay(config).saturating_mul(config.attempts().get() - 1),
-            Self::Within(patience) => patience.saturating_sub(config.operation_timeout().min(patience / 4)),
+            Self::Within(patience) => {
+                patience.saturating_sub(config.operation_timeout().min(patience / 4))
+            }
         }
     }
 
     /// The attempts or the time that are left after the wait for a permit. Each `retry_delay` of that wait uses up one
     /// attempt, but the last attempt is always made.
-    pub(crate) fn remaining_patience(self, config: &Config, begun: Instant, waited: Duration) -> Patience {
+    pub(crate) fn remaining_patience(
+        self,
+        config: &Config,
+        begun: Instant,
+        waited: Duration,
+    ) -> Patience {
         match self {
             Self::Once => Patience::Attempts(1),
             Self::Attempts => {
@@ -98,9 +105,22 @@ impl PermitGate {
     ) -> Result<(Turn, Duration), Error> {
         let (number, is_granted) = lock(&self.permits).enter(spec.resources());
         // The permit is made before it is granted, so that dropping this future removes the caller from those that wait.
-        let (permit, config) = (Permit { gate: Arc::clone(self), number, spec: spec.clone() }, spec.config());
+        let (permit, config) = (
+            Permit {
+                gate: Arc::clone(self),
+                number,
+                spec: spec.clone(),
+            },
+            spec.config(),
+        );
         if is_granted {
-            return Ok((Turn { permit: Some(permit), ..Turn::default() }, Duration::ZERO));
+            return Ok((
+                Turn {
+                    permit: Some(permit),
+                    ..Turn::default()
+                },
+                Duration::ZERO,
+            ));
         }
         let max_permit_wait = mode.max_permit_wait(config);
         if max_permit_wait.is_zero() {
@@ -110,17 +130,30 @@ impl PermitGate {
         Box::pin(async move {
             let begun = runtime.now();
             let granted = async {
-                let granted = self
-                    .wait_until(number, |caller| caller.waits_at.is_none().then(|| caller.has_turn = false));
-                let timeout = timeout::sleep_in_task(runtime, begun.saturating_add(max_permit_wait));
+                let granted = self.wait_until(number, |caller| {
+                    caller.waits_at.is_none().then(|| caller.has_turn = false)
+                });
+                let timeout =
+                    timeout::sleep_in_task(runtime, begun.saturating_add(max_permit_wait));
                 match select(pin!(granted), pin!(timeout)).await {
                     Either::Left((granted, _)) => granted.map(|()| true).ok_or(Error::Closed),
-                    Either::Right((slept, _)) => slept.map(|()| false).map_err(|_| Error::NoRuntime),
+                    Either::Right((slept, _)) => {
+                        slept.map(|()| false).map_err(|_| Error::NoRuntime)
+                    }
                 }
             };
-            let turn = if self.limit_reservations(runtime, number, config, granted, |_| ()).await? {
-                let passed_on = lock(&self.permits).find(number).map_or(0, |caller| caller.waited_at);
-                Turn { permit: Some(permit), passed_on, last_attempt: None }
+            let turn = if self
+                .limit_reservations(runtime, number, config, granted, |_| ())
+                .await?
+            {
+                let passed_on = lock(&self.permits)
+                    .find(number)
+                    .map_or(0, |caller| caller.waited_at);
+                Turn {
+                    permit: Some(permit),
+                    passed_on,
+                    last_attempt: None,
+                }
             } else {
                 drop(permit);
                 let wanted = (spec.clone(), matches!(mode, AcquireMode::Within(_)));
@@ -164,11 +197,17 @@ impl PermitGate {
             loop {
                 let changed = self.wait_until(number, |caller| {
                     let (now, ttl) = (runtime.now(), config.ttl().as_duration());
-                    mem::take(&mut caller.has_changed)
-                        .then(|| (caller.reservation.end(now, ttl), mem::take(&mut caller.has_turn)))
+                    mem::take(&mut caller.has_changed).then(|| {
+                        (
+                            caller.reservation.end(now, ttl),
+                            mem::take(&mut caller.has_turn),
+                        )
+                    })
                 });
                 let ended = async move {
-                    let Some(end) = end else { return pending().await };
+                    let Some(end) = end else {
+                        return pending().await;
+                    };
                     // Without a runtime, the reservation ends at once.
                     let _ = timeout::sleep_in_task(runtime, end).await;
                 };
@@ -193,13 +232,23 @@ impl PermitGate {
     }
 
     /// Waits until `look` returns something. Returns `None` if the gate is closed, or the caller has left it.
-    async fn wait_until<T>(&self, number: u64, look: impl Fn(&mut Caller) -> Option<T>) -> Option<T> {
+    async fn wait_until<T>(
+        &self,
+        number: u64,
+        look: impl Fn(&mut Caller) -> Option<T>,
+    ) -> Option<T> {
         poll_fn(|cx| {
             let mut permits = lock(&self.permits);
             let is_open = !permits.is_closed;
-            let Some(caller) = permits.find(number).filter(|_| is_open) else { return Poll::Ready(None) };
+            let Some(caller) = permits.find(number).filter(|_| is_open) else {
+                return Poll::Ready(None);
+            };
             let found = look(caller);
-            let _stale = if found.is_none() { caller.waker.replace(cx.waker().clone()) } else { None };
+            let _stale = if found.is_none() {
+                caller.waker.replace(cx.waker().clone())
+            } else {
+                None
+            };
             drop(permits);
             found.map_or(Poll::Pending, |found| Poll::Ready(Some(found)))
         })
@@ -214,13 +263,18 @@ impl Permit {
 
     /// Whether the caller reserves this one of its resources.
     pub(crate) fn reserves(&self, index: usize) -> bool {
-        lock(&self.gate.permits).find(self.number).is_some_and(|caller| caller.reservation.is_reserved(index))
+        lock(&self.gate.permits)
+            .find(self.number)
+            .is_some_and(|caller| caller.reservation.is_reserved(index))
     }
 
     /// Whether another caller waits for it.
     pub(crate) fn has_waiters(&self) -> bool {
         let permits = lock(&self.gate.permits);
-        self.spec.resources().iter().any(|resource| permits.has_waiters(resource))
+        self.spec
+            .resources()
+            .iter()
+            .any(|resource| permits.has_waiters(resource))
     }
 
     /// Notes which of several resources a node has refused. The others may be free, so the next callers get them.

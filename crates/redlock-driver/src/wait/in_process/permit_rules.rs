@@ -5,7 +5,10 @@
 //!
 //! A [`Reservation`] holds up only later callers, so the reservations of one manager never form a circle.
 
-#![expect(clippy::disallowed_types, reason = "each lease uses the map twice, and nothing iterates over it")]
+#![expect(
+    clippy::disallowed_types,
+    reason = "each lease uses the map twice, and nothing iterates over it"
+)]
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
@@ -54,7 +57,10 @@ impl Resource {
     fn is_free_for(&self, number: u64) -> bool {
         match self.owner {
             Some(owner) => owner == number,
-            None => self.reserved_by.first().is_none_or(|first| *first >= number),
+            None => self
+                .reserved_by
+                .first()
+                .is_none_or(|first| *first >= number),
         }
     }
 
@@ -71,12 +77,21 @@ impl Permits {
         let is_free = !names.iter().any(|name| self.resources.contains_key(name));
         if is_free {
             for name in names {
-                self.resources
-                    .insert(Arc::clone(name), Resource { owner: Some(number), ..Resource::default() });
+                self.resources.insert(
+                    Arc::clone(name),
+                    Resource {
+                        owner: Some(number),
+                        ..Resource::default()
+                    },
+                );
             }
         }
         if !is_free || names.len() > 1 {
-            let caller = Caller { resources: names.into(), wanted: 0..names.len(), ..Caller::default() };
+            let caller = Caller {
+                resources: names.into(),
+                wanted: 0..names.len(),
+                ..Caller::default()
+            };
             self.callers.insert(number, caller);
         }
         if !is_free {
@@ -93,7 +108,10 @@ impl Permits {
     /// Passes on all permits of a caller but that of the resource which the nodes have refused.
     pub(super) fn on_refused(&mut self, number: u64, taken: usize) -> WakeOnDrop {
         let mut woken = WakeOnDrop::default();
-        let Some(caller) = self.find(number).filter(|caller| taken < caller.resources.len()) else {
+        let Some(caller) = self
+            .find(number)
+            .filter(|caller| taken < caller.resources.len())
+        else {
             return woken;
         };
         // If the nodes refuse the same resource again, the caller has its permit already, and nothing is passed on.
@@ -104,7 +122,9 @@ impl Permits {
         self.wait_for(number, taken);
         self.change(&names, |index, resource| {
             resource.waiting.remove(&number);
-            resource.owner.take_if(|owner| *owner == number && index != taken);
+            resource
+                .owner
+                .take_if(|owner| *owner == number && index != taken);
         });
         self.advance(number, &mut woken);
         self.serve(&names, woken)
@@ -112,7 +132,9 @@ impl Permits {
 
     /// Gives a caller that has its lease the permits that are free, so that the next callers wait behind it.
     pub(super) fn on_acquired(&mut self, number: u64) -> WakeOnDrop {
-        let Some(caller) = self.callers.remove(&number) else { return WakeOnDrop::default() };
+        let Some(caller) = self.callers.remove(&number) else {
+            return WakeOnDrop::default();
+        };
         for name in caller.resources.iter() {
             let resource = self.resources.entry(Arc::clone(name)).or_default();
             resource.owner.get_or_insert(number);
@@ -123,27 +145,43 @@ impl Permits {
     }
 
     pub(super) fn end_reservation(&mut self, number: u64) -> WakeOnDrop {
-        let Some(caller) = self.find(number) else { return WakeOnDrop::default() };
+        let Some(caller) = self.find(number) else {
+            return WakeOnDrop::default();
+        };
         caller.reservation.clear();
         let names = Arc::clone(&caller.resources);
-        self.change(&names, |_, resource| _ = resource.reserved_by.remove(&number));
+        self.change(&names, |_, resource| {
+            _ = resource.reserved_by.remove(&number)
+        });
         self.serve(&names, WakeOnDrop::default())
     }
 
     /// Removes a caller, and passes its permits on.
     pub(super) fn leave(&mut self, number: u64, names: &[Arc<str>]) -> WakeOnDrop {
-        let woken = self.callers.remove(&number).and_then(|caller| caller.waker).into_iter().collect();
+        let woken = self
+            .callers
+            .remove(&number)
+            .and_then(|caller| caller.waker)
+            .into_iter()
+            .collect();
         let is_used = self.change(names, |_, resource| {
             resource.owner.take_if(|owner| *owner == number);
             resource.waiting.remove(&number);
             resource.reserved_by.remove(&number);
         });
-        if is_used { self.serve(names, woken) } else { woken }
+        if is_used {
+            self.serve(names, woken)
+        } else {
+            woken
+        }
     }
 
     pub(super) fn close(&mut self) -> WakeOnDrop {
         self.is_closed = true;
-        self.callers.values_mut().filter_map(|caller| caller.waker.take()).collect()
+        self.callers
+            .values_mut()
+            .filter_map(|caller| caller.waker.take())
+            .collect()
     }
 
     pub(super) fn is_used(&self, name: &str) -> bool {
@@ -151,14 +189,18 @@ impl Permits {
     }
 
     pub(super) fn has_waiters(&self, name: &str) -> bool {
-        self.resources.get(name).is_some_and(|resource| !resource.waiting.is_empty())
+        self.resources
+            .get(name)
+            .is_some_and(|resource| !resource.waiting.is_empty())
     }
 
     /// Changes these resources, and forgets those that no caller uses. Returns whether any is left.
     fn change(&mut self, names: &[Arc<str>], mut change: impl FnMut(usize, &mut Resource)) -> bool {
         let mut is_used = false;
         for (index, name) in names.iter().enumerate() {
-            let Some((name, mut resource)) = self.resources.remove_entry(name) else { continue };
+            let Some((name, mut resource)) = self.resources.remove_entry(name) else {
+                continue;
+            };
             change(index, &mut resource);
             if !resource.is_unused() {
                 self.resources.insert(name, resource);
@@ -173,21 +215,37 @@ impl Permits {
         loop {
             let next = names.iter().filter_map(|name| {
                 let resource = self.resources.get(name)?;
-                Some((*resource.waiting.first().filter(|first| resource.is_free_for(**first))?, name))
+                Some((
+                    *resource
+                        .waiting
+                        .first()
+                        .filter(|first| resource.is_free_for(**first))?,
+                    name,
+                ))
             });
-            let Some((number, name)) = next.min() else { return woken };
-            self.change(std::slice::from_ref(name), |_, resource| _ = resource.waiting.remove(&number));
+            let Some((number, name)) = next.min() else {
+                return woken;
+            };
+            self.change(std::slice::from_ref(name), |_, resource| {
+                _ = resource.waiting.remove(&number)
+            });
             self.advance(number, &mut woken);
         }
     }
 
     /// Gives a caller that waits nowhere its permits, or lets it wait at the first resource that is in use.
     fn advance(&mut self, number: u64, woken: &mut WakeOnDrop) {
-        let Some(caller) = self.callers.get_mut(&number) else { return };
+        let Some(caller) = self.callers.get_mut(&number) else {
+            return;
+        };
         let (names, resources) = (&caller.resources, &mut self.resources);
-        let is_in_use =
-            |index: &usize| resources.get(&names[*index]).is_some_and(|it| !it.is_free_for(number));
-        let waited = std::mem::replace(&mut caller.waits_at, caller.wanted.clone().find(is_in_use)).is_some();
+        let is_in_use = |index: &usize| {
+            resources
+                .get(&names[*index])
+                .is_some_and(|it| !it.is_free_for(number))
+        };
+        let waited = std::mem::replace(&mut caller.waits_at, caller.wanted.clone().find(is_in_use))
+            .is_some();
         (caller.has_changed, caller.has_turn) = (true, waited && caller.waits_at.is_none());
         woken.extend(caller.waker.take());
         let Some(index) = caller.waits_at else {
@@ -196,7 +254,11 @@ impl Permits {
             }
             return;
         };
-        resources.entry(Arc::clone(&names[index])).or_default().waiting.insert(number);
+        resources
+            .entry(Arc::clone(&names[index]))
+            .or_default()
+            .waiting
+            .insert(number);
         caller.waited_at = index;
         let names = Arc::clone(names);
         if self.wait_for(number, index) {
@@ -207,17 +269,33 @@ impl Permits {
     /// Notes that a caller has to wait for this resource, and marks those that it reserves. Returns whether a
     /// reservation has ended.
     fn wait_for(&mut self, number: u64, index: usize) -> bool {
-        let Some(caller) = self.callers.get_mut(&number).filter(|it| it.resources.len() > 1) else {
+        let Some(caller) = self
+            .callers
+            .get_mut(&number)
+            .filter(|it| it.resources.len() > 1)
+        else {
             return false;
         };
-        let (names, ends) = (Arc::clone(&caller.resources), caller.reservation.is_reserved(index));
+        let (names, ends) = (
+            Arc::clone(&caller.resources),
+            caller.reservation.is_reserved(index),
+        );
         caller.reservation.wait_for(index);
-        for (_, name) in names.iter().enumerate().filter(|(index, _)| caller.reservation.is_reserved(*index))
+        for (_, name) in names
+            .iter()
+            .enumerate()
+            .filter(|(index, _)| caller.reservation.is_reserved(*index))
         {
-            self.resources.entry(Arc::clone(name)).or_default().reserved_by.insert(number);
+            self.resources
+                .entry(Arc::clone(name))
+                .or_default()
+                .reserved_by
+                .insert(number);
         }
         if ends {
-            self.change(&names, |_, resource| _ = resource.reserved_by.remove(&number));
+            self.change(&names, |_, resource| {
+                _ = resource.reserved_by.remove(&number)
+            });
         }
         ends
     }
@@ -232,11 +310,19 @@ mod tests {
     use super::*;
 
     fn names(letters: &str) -> Vec<Arc<str>> {
-        letters.chars().map(|letter| letter.to_string().into()).collect()
+        letters
+            .chars()
+            .map(|letter| letter.to_string().into())
+            .collect()
     }
 
     fn owners(permits: &Permits) -> [Option<u64>; 2] {
-        ["a", "b"].map(|name| permits.resources.get(name).and_then(|resource| resource.owner))
+        ["a", "b"].map(|name| {
+            permits
+                .resources
+                .get(name)
+                .and_then(|resource| resource.owner)
+        })
     }
 
     #[test]
@@ -262,7 +348,10 @@ mod tests {
         for seed in 0..200 {
             let (mut permits, mut callers) = (Permits::default(), Vec::new());
             for step in 0..100 {
-                let random = FixedState::with_seed(seed).hash_one(step).to_le_bytes().map(usize::from);
+                let random = FixedState::with_seed(seed)
+                    .hash_one(step)
+                    .to_le_bytes()
+                    .map(usize::from);
                 if callers.is_empty() || random[0] % 3 == 0 {
                     let names = names(["a", "b", "c", "ab", "bc", "ac", "abc"][random[1] % 7]);
                     callers.push((permits.enter(&names).0, names));
@@ -279,15 +368,25 @@ mod tests {
                 for (number, caller) in &permits.callers {
                     let resource = |index: usize| &permits.resources[&caller.resources[index]];
                     match caller.waits_at.map(resource) {
-                        Some(at) => assert!(at.waiting.contains(number) && !at.is_free_for(*number)),
-                        None => assert!(caller.wanted.clone().all(|it| resource(it).owner == Some(*number))),
+                        Some(at) => {
+                            assert!(at.waiting.contains(number) && !at.is_free_for(*number))
+                        }
+                        None => assert!(
+                            caller
+                                .wanted
+                                .clone()
+                                .all(|it| resource(it).owner == Some(*number))
+                        ),
                     }
                 }
             }
             for (number, names) in callers {
                 drop(permits.leave(number, &names));
             }
-            assert!(permits.resources.is_empty() && permits.callers.is_empty(), "seed {seed}: {permits:?}");
+            assert!(
+                permits.resources.is_empty() && permits.callers.is_empty(),
+                "seed {seed}: {permits:?}"
+            );
         }
     }
 }

@@ -58,8 +58,13 @@ impl Reservation {
         // Callers of two managers may each reserve what the other waits for. One of them then waits for an earlier name
         // than it reserves, and must give way soon.
         let span = |(index, wait): (&usize, &Duration)| {
-            self.is_reserved(*index)
-                .then(|| if *index < awaited { wait.saturating_mul(4) } else { *wait / 4 })
+            self.is_reserved(*index).then(|| {
+                if *index < awaited {
+                    wait.saturating_mul(4)
+                } else {
+                    *wait / 4
+                }
+            })
         };
         let end = now.saturating_add(self.waits.iter().filter_map(span).min()?.min(ttl));
         self.end = Some(self.end.map_or(end, |earlier| earlier.min(end)));
@@ -83,7 +88,8 @@ mod tests {
             reservation.wait_for(*index);
             let (since, end) = (now, reservation.end(now, Duration::from_secs(10)));
             now = now.saturating_add(Duration::from_millis(*millis));
-            end.filter(|end| *end <= now).inspect(|_| reservation.clear());
+            end.filter(|end| *end <= now)
+                .inspect(|_| reservation.clear());
             end.map(|end| end.saturating_since(since).as_millis())
         };
         waits.iter().map(span).collect()
@@ -91,13 +97,26 @@ mod tests {
 
     #[test]
     fn busy_resource_beside_a_long_holder_is_never_reserved() {
-        let spans = spans(&[(0, 40), (1, 5_000), (0, 40), (1, 5_000), (0, 40), (1, 5_000)]);
+        let spans = spans(&[
+            (0, 40),
+            (1, 5_000),
+            (0, 40),
+            (1, 5_000),
+            (0, 40),
+            (1, 5_000),
+        ]);
         assert_eq!(spans, [None, None, Some(1_250), None, Some(1_250), None]);
     }
 
     #[test]
     fn reservation_outlasts_an_equal_wait_but_no_ttl() {
-        assert_eq!(spans(&[(0, 900), (1, 900), (0, 900), (1, 900)]), [None, None, Some(225), Some(3_600)]);
-        assert_eq!(spans(&[(1, 60_000), (0, 60_000), (1, 0)]), [None, None, Some(10_000)]);
+        assert_eq!(
+            spans(&[(0, 900), (1, 900), (0, 900), (1, 900)]),
+            [None, None, Some(225), Some(3_600)]
+        );
+        assert_eq!(
+            spans(&[(1, 60_000), (0, 60_000), (1, 0)]),
+            [None, None, Some(10_000)]
+        );
     }
 }

@@ -19,7 +19,10 @@ async fn member_that_takes_no_requests_is_skipped() {
     let servers = EtcdCluster::start(1);
     let relay = GrpcRelay::start(&servers).await;
     for error in [
-        (Code::FailedPrecondition, "etcdserver: rpc not supported for learner"),
+        (
+            Code::FailedPrecondition,
+            "etcdserver: rpc not supported for learner",
+        ),
         (Code::FailedPrecondition, "etcdserver: not capable"),
         (Code::Unknown, "etcdserver: too many requests"),
     ] {
@@ -28,9 +31,19 @@ async fn member_that_takes_no_requests_is_skipped() {
             for _ in 0..10_000 {
                 relay.refuse(method, error);
             }
-            let manager = locker(EtcdNode::new([relay.address(), &servers.urls()[0]]), patient());
+            let manager = locker(
+                EtcdNode::new([relay.address(), &servers.urls()[0]]),
+                patient(),
+            );
             let key = format!("{method}: {error:?}");
-            manager.lock(key.as_str()).try_acquire().await.expect(&key).release().await.unwrap();
+            manager
+                .lock(key.as_str())
+                .try_acquire()
+                .await
+                .expect(&key)
+                .release()
+                .await
+                .unwrap();
         }
     }
 }
@@ -39,13 +52,18 @@ async fn member_that_takes_no_requests_is_skipped() {
 async fn keep_alive_of_a_waiter_gets_its_reply_through_the_proxy() {
     let (servers, key) = (EtcdCluster::start(1), "r".into());
     let proxy = EtcdProxy::start(&servers);
-    let transport = EtcdNode::new([proxy.address()]).transport(&Tokio::default()).unwrap();
+    let transport = EtcdNode::new([proxy.address()])
+        .transport(&Tokio::default())
+        .unwrap();
     let mut is_first = pin!(transport.join_line(&key).unwrap());
     assert_eq!(is_first.next().await, Some(true));
     // Only from that reply does the waiter learn that it has to join again.
     let place = servers.ctl(&["get", "--prefix", "r:", "--keys-only"]);
     servers.ctl(&["lease", "revoke", place.trim().rsplit(':').next().unwrap()]);
-    assert_eq!(tokio::time::timeout(HANG_LIMIT, is_first.next()).await, Ok(Some(true)));
+    assert_eq!(
+        tokio::time::timeout(HANG_LIMIT, is_first.next()).await,
+        Ok(Some(true))
+    );
 }
 
 /// Without a timeout of its own, the watch would end with the connection, after 20 s.
@@ -53,7 +71,10 @@ async fn keep_alive_of_a_waiter_gets_its_reply_through_the_proxy() {
 async fn watch_that_does_not_open_ends() {
     let (servers, runtime, key) = (EtcdCluster::start(1), Tokio::default(), "r".into());
     let transport = node(&servers).transport(&runtime).unwrap();
-    transport.read_key(&key, runtime.now().saturating_add(HANG_LIMIT)).await.unwrap();
+    transport
+        .read_key(&key, runtime.now().saturating_add(HANG_LIMIT))
+        .await
+        .unwrap();
     servers.freeze(0);
     tokio::time::pause();
     let start = runtime.now();

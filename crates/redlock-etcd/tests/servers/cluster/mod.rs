@@ -14,7 +14,9 @@ use crate::{patient, require_password};
 
 /// Starts members with [`require_password`], whose logins take little processor time.
 fn with_password(members: usize) -> EtcdCluster {
-    let servers = EtcdCluster::builder().arg("--bcrypt-cost", "4").start(members);
+    let servers = EtcdCluster::builder()
+        .arg("--bcrypt-cost", "4")
+        .start(members);
     require_password(&servers);
     servers
 }
@@ -25,7 +27,9 @@ fn locker(node: EtcdNode, config: ConfigBuilder) -> Manager {
 
 /// Settings whose commands end before a slow login does.
 fn hasty() -> ConfigBuilder {
-    patient().operation_timeout(Duration::from_millis(300)).retry_delay(Duration::from_millis(20))
+    patient()
+        .operation_timeout(Duration::from_millis(300))
+        .retry_delay(Duration::from_millis(20))
 }
 
 /// Ends the tokens of `locker`, as their ttl would.

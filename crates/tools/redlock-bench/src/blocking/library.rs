@@ -24,8 +24,13 @@ pub(super) enum Library {
 type Cycle = Box<dyn Fn(usize) -> Result<[Duration; 2], Failure> + Sync>;
 
 impl Library {
-    pub(super) const ALL: [Self; 5] =
-        [Self::BareCommands, Self::Redlock, Self::RedlockRs, Self::Redsync, Self::Rslock];
+    pub(super) const ALL: [Self; 5] = [
+        Self::BareCommands,
+        Self::Redlock,
+        Self::RedlockRs,
+        Self::Redsync,
+        Self::Rslock,
+    ];
 
     pub(super) const fn name(self) -> &'static str {
         match self {
@@ -39,7 +44,9 @@ impl Library {
 
     /// Makes one manager for all threads. The bare commands get connections for each thread.
     pub(super) fn connect(self, urls: &[String], threads: usize) -> Result<Cycle, Failure> {
-        let names: Vec<_> = (0..threads).map(|thread| format!("blocking:{thread}")).collect();
+        let names: Vec<_> = (0..threads)
+            .map(|thread| format!("blocking:{thread}"))
+            .collect();
         Ok(match self {
             Self::BareCommands => bare_commands(urls, names)?,
             Self::Redlock => {
@@ -49,13 +56,19 @@ impl Library {
                     urls => Manager::redlock(urls.iter().map(String::as_str), Config::default())?,
                 };
                 let locks: Vec<_> = names.into_iter().map(|name| manager.lock(name)).collect();
-                Box::new(move |thread| timed(|| Ok(locks[thread].acquire()?), |lease| Ok(lease.release()?)))
+                Box::new(move |thread| {
+                    timed(
+                        || Ok(locks[thread].acquire()?),
+                        |lease| Ok(lease.release()?),
+                    )
+                })
             }
             Self::RedlockRs => {
                 let manager = Arc::new(redlock_rs::RedLock::new(urls.to_vec()));
                 Box::new(move |thread| {
                     let acquire = || {
-                        let lock = manager.lock(names[thread].as_bytes(), TTL.as_millis() as usize)?;
+                        let lock =
+                            manager.lock(names[thread].as_bytes(), TTL.as_millis() as usize)?;
                         Ok(lock.ok_or("redlock 2: not acquired")?)
                     };
                     timed(acquire, |lock| {
@@ -69,12 +82,17 @@ impl Library {
                 let nodes = urls.iter().map(|url| RedisInstance::new(url.as_str()));
                 let manager = Redsync::new(nodes.collect::<Result<_, _>>()?);
                 Box::new(move |thread| {
-                    timed(|| Ok(manager.lock(&names[thread], TTL)?), |lock| Ok(manager.unlock(&lock)?))
+                    timed(
+                        || Ok(manager.lock(&names[thread], TTL)?),
+                        |lock| Ok(manager.unlock(&lock)?),
+                    )
                 })
             }
             Self::Rslock => {
-                let runtime =
-                    tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+                let runtime = tokio::runtime::Builder::new_multi_thread()
+                    .worker_threads(1)
+                    .enable_all()
+                    .build()?;
                 let manager = rslock::LockManager::new(urls.to_vec());
                 Box::new(move |thread| {
                     let acquire = || {
@@ -96,23 +114,33 @@ fn bare_commands(urls: &[String], names: Vec<String>) -> Result<Cycle, Failure> 
     let connect = |url: &String| redis::Client::open(url.as_str())?.get_connection();
     let mut clients = Vec::new();
     for _ in &names {
-        clients.push(Mutex::new(urls.iter().map(connect).collect::<Result<Vec<_>, _>>()?));
+        clients.push(Mutex::new(
+            urls.iter().map(connect).collect::<Result<Vec<_>, _>>()?,
+        ));
     }
     let options = SetOptions::default()
         .conditional_set(ExistenceCheck::NX)
         .with_expiration(SetExpiry::PX(TTL.as_millis() as u64));
     Ok(Box::new(move |thread| {
-        let clients = || clients[thread].lock().unwrap_or_else(PoisonError::into_inner);
+        let clients = || {
+            clients[thread]
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+        };
         let acquire = || {
             for client in clients().iter_mut() {
-                let set: Option<String> = client.set_options(&names[thread], "token", options.clone())?;
+                let set: Option<String> =
+                    client.set_options(&names[thread], "token", options.clone())?;
                 set.ok_or("the bare commands found a key")?;
             }
             Ok(())
         };
         let release = |()| {
             for client in clients().iter_mut() {
-                release.key(&names[thread]).arg("token").invoke::<()>(client)?;
+                release
+                    .key(&names[thread])
+                    .arg("token")
+                    .invoke::<()>(client)?;
             }
             Ok(())
         };

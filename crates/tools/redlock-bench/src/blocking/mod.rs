@@ -34,10 +34,30 @@ const MAX_TIME: Duration = Duration::from_secs(10);
 
 impl Blocking {
     pub(crate) const ALL: [Self; 4] = [
-        Self { name: "1 node", nodes: 1, threads: 1, frozen: false },
-        Self { name: "1 node, 16 threads", nodes: 1, threads: 16, frozen: false },
-        Self { name: "3 nodes", nodes: 3, threads: 1, frozen: false },
-        Self { name: "3 nodes, 1 frozen", nodes: 3, threads: 1, frozen: true },
+        Self {
+            name: "1 node",
+            nodes: 1,
+            threads: 1,
+            frozen: false,
+        },
+        Self {
+            name: "1 node, 16 threads",
+            nodes: 1,
+            threads: 16,
+            frozen: false,
+        },
+        Self {
+            name: "3 nodes",
+            nodes: 3,
+            threads: 1,
+            frozen: false,
+        },
+        Self {
+            name: "3 nodes, 1 frozen",
+            nodes: 3,
+            threads: 1,
+            frozen: true,
+        },
     ];
 
     pub(crate) fn run(&self, servers: &[Server], rounds: usize) -> Result<(), Failure> {
@@ -55,7 +75,8 @@ impl Blocking {
                 || format!("no end within {} s", MAX_TIME.as_secs()),
                 |medians| {
                     let cell = |place: usize| {
-                        let ratio = baseline.map(|bare| format!("({:>5.2})", medians[place] / bare[place]));
+                        let ratio =
+                            baseline.map(|bare| format!("({:>5.2})", medians[place] / bare[place]));
                         format!("{:>8.0} {:7}", medians[place], ratio.unwrap_or_default())
                     };
                     format!("{} | {}", cell(0), cell(1))
@@ -88,8 +109,14 @@ impl Blocking {
             ready.send(())?;
             may_go.recv()?;
             thread::scope(|scope| {
-                let run = move |thread| (0..cycles).map(|_| cycle(thread)).collect::<Result<Vec<_>, _>>();
-                let others: Vec<_> = (1..threads).map(|thread| scope.spawn(move || run(thread))).collect();
+                let run = move |thread| {
+                    (0..cycles)
+                        .map(|_| cycle(thread))
+                        .collect::<Result<Vec<_>, _>>()
+                };
+                let others: Vec<_> = (1..threads)
+                    .map(|thread| scope.spawn(move || run(thread)))
+                    .collect();
                 let mut times = run(0)?;
                 for other in others {
                     times.extend(other.join().map_err(|_| "a library panicked")??);
@@ -115,9 +142,13 @@ impl Blocking {
         }
         match times {
             Ok(times) => {
-                let (mut acquires, mut releases): (Vec<_>, Vec<_>) =
-                    times?.into_iter().map(|[acquire, release]| (micros(acquire), micros(release))).unzip();
-                Ok(quantile(&mut acquires, 50).zip(quantile(&mut releases, 50)).map(Into::into))
+                let (mut acquires, mut releases): (Vec<_>, Vec<_>) = times?
+                    .into_iter()
+                    .map(|[acquire, release]| (micros(acquire), micros(release)))
+                    .unzip();
+                Ok(quantile(&mut acquires, 50)
+                    .zip(quantile(&mut releases, 50))
+                    .map(Into::into))
             }
             Err(RecvTimeoutError::Timeout) => {
                 // The thread ends when the thawed node replies. It must not disturb the next library.
@@ -131,7 +162,13 @@ impl Blocking {
 
 fn medians(rounds: &[[f64; 2]]) -> Option<[f64; 2]> {
     let median = |place: usize| {
-        quantile(&mut rounds.iter().filter_map(|round| round.get(place).copied()).collect::<Vec<_>>(), 50)
+        quantile(
+            &mut rounds
+                .iter()
+                .filter_map(|round| round.get(place).copied())
+                .collect::<Vec<_>>(),
+            50,
+        )
     };
     Some([median(0)?, median(1)?])
 }

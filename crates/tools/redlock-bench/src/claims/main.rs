@@ -32,16 +32,24 @@ type Cost = [f64; 3];
 
 #[tokio::main]
 async fn main() -> Result<(), Failure> {
-    let items = std::env::args().nth(1).map_or(Ok(5_000), |number| number.parse())?;
+    let items = std::env::args()
+        .nth(1)
+        .map_or(Ok(5_000), |number| number.parse())?;
     for (disk, appendonly, workers, items) in [
         ("in memory", false, 32, items),
         ("in memory", false, 1, items / 5),
         ("each write on disk", true, 32, items),
     ] {
         println!("{items} items, {workers} at a time, {disk}; medians of {ROUNDS} rounds");
-        println!("items a second (ratio to the list), and µs of processor time for an item: server + client");
+        println!(
+            "items a second (ratio to the list), and µs of processor time for an item: server + client"
+        );
         let server = Server::builder().appendonly(appendonly).start();
-        let load = Load { server: &server, workers, items };
+        let load = Load {
+            server: &server,
+            workers,
+            items,
+        };
         let [mut bare, mut ours, mut many, mut apalis] = [const { Vec::new() }; 4];
         for round in 0..ROUNDS {
             bare.push(bare_list(load, &format!("list-{round}")).await?);
@@ -66,8 +74,13 @@ async fn main() -> Result<(), Failure> {
         ];
         for (name, rounds) in all.into_iter().filter(|(_, rounds)| !rounds.is_empty()) {
             let [added, done] = [0, 1].map(|figure| {
-                let ([time, server, client], [bare, ..]) = (micros(rounds, figure), micros(&bare, figure));
-                format!("{:>8.0} ({:.2}) {server:>5.1} + {client:>5.1}", 1e6 / time, bare / time)
+                let ([time, server, client], [bare, ..]) =
+                    (micros(rounds, figure), micros(&bare, figure));
+                format!(
+                    "{:>8.0} ({:.2}) {server:>5.1} + {client:>5.1}",
+                    1e6 / time,
+                    bare / time
+                )
             });
             println!("  {name:<15} added {added}   completed {done}");
         }
@@ -93,19 +106,34 @@ fn measure(server: &Server) -> Result<impl FnOnce() -> Result<Cost, Failure>, Fa
     let (before, watch) = (used()?, Stopwatch::start());
     Ok(move || {
         let (took, after) = (watch.elapsed(), used()?);
-        Ok([took.as_secs_f64(), after[0] - before[0], after[1] - before[1]])
+        Ok([
+            took.as_secs_f64(),
+            after[0] - before[0],
+            after[1] - before[1],
+        ])
     })
 }
 
 /// A worker moves an item to a second list, and removes it there. Items have no lease, no attempts and no unique id.
-async fn bare_list(Load { server, workers, items }: Load<'_>, name: &str) -> Result<Figures, Failure> {
-    let connection = redis::Client::open(server.url())?.get_multiplexed_async_connection().await?;
+async fn bare_list(
+    Load {
+        server,
+        workers,
+        items,
+    }: Load<'_>,
+    name: &str,
+) -> Result<Figures, Failure> {
+    let connection = redis::Client::open(server.url())?
+        .get_multiplexed_async_connection()
+        .await?;
     let cost = measure(server)?;
     each_worker(workers, |worker| {
         let (mut connection, ready) = (connection.clone(), name.to_owned());
         async move {
             for number in (worker..items).step_by(workers) {
-                connection.lpush(&ready, format!("{number}:payload")).await?;
+                connection
+                    .lpush(&ready, format!("{number}:payload"))
+                    .await?;
             }
             Ok(())
         }
@@ -114,7 +142,8 @@ async fn bare_list(Load { server, workers, items }: Load<'_>, name: &str) -> Res
     let added = cost()?;
     let cost = measure(server)?;
     each_worker(workers, |_| {
-        let (mut connection, ready, taken) = (connection.clone(), name.to_owned(), format!("{name}:taken"));
+        let (mut connection, ready, taken) =
+            (connection.clone(), name.to_owned(), format!("{name}:taken"));
         async move {
             while let Some(item) = connection.rpoplpush(&ready, &taken).await? {
                 connection.lrem(&taken, 1, item).await?;
@@ -128,7 +157,11 @@ async fn bare_list(Load { server, workers, items }: Load<'_>, name: &str) -> Res
 
 /// With `at_once`, one caller adds all items with one call of `add_many`.
 async fn claims(
-    Load { server, workers, items }: Load<'_>,
+    Load {
+        server,
+        workers,
+        items,
+    }: Load<'_>,
     name: &str,
     at_once: bool,
 ) -> Result<Figures, Failure> {
@@ -137,8 +170,14 @@ async fn claims(
     queue.counts().await?;
     let cost = measure(server)?;
     if at_once {
-        let items: Vec<_> = (0..items).map(|number| (number.to_string(), "payload")).collect();
-        queue.add_many(&items).await.into_iter().try_for_each(|added| added.map(drop))?;
+        let items: Vec<_> = (0..items)
+            .map(|number| (number.to_string(), "payload"))
+            .collect();
+        queue
+            .add_many(&items)
+            .await
+            .into_iter()
+            .try_for_each(|added| added.map(drop))?;
     } else {
         each_worker(workers, |worker| {
             let queue = queue.clone();
@@ -169,10 +208,19 @@ async fn claims(
     Ok([added, done])
 }
 
-async fn apalis_storage(Load { server, workers, items }: Load<'_>, name: &str) -> Result<Figures, Failure> {
+async fn apalis_storage(
+    Load {
+        server,
+        workers,
+        items,
+    }: Load<'_>,
+    name: &str,
+) -> Result<Figures, Failure> {
     let connection = apalis_redis::connect(server.url()).await?;
     // As many tasks a fetch as there are workers.
-    let config = apalis_redis::Config::default().queue(name).batch_size(workers);
+    let config = apalis_redis::Config::default()
+        .queue(name)
+        .batch_size(workers);
     let storage = RedisStorage::<String>::new(connection).with_config(config);
     let cost = measure(server)?;
     each_worker(workers, |worker| {
@@ -209,7 +257,9 @@ async fn each_worker<F>(workers: usize, work: impl Fn(usize) -> F) -> Result<(),
 where
     F: Future<Output = Result<(), Failure>> + Send + 'static,
 {
-    let running: Vec<_> = (0..workers).map(|worker| tokio::spawn(work(worker))).collect();
+    let running: Vec<_> = (0..workers)
+        .map(|worker| tokio::spawn(work(worker)))
+        .collect();
     for worker in running {
         worker.await??;
     }

@@ -16,7 +16,12 @@ static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 fn main() -> Result<(), Failure> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    match arguments.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
+    match arguments
+        .iter()
+        .map(String::as_str)
+        .collect::<Vec<_>>()
+        .as_slice()
+    {
         [] => measure(),
         ["repeat", times] => repeat(times.parse()?),
         _ => Err("usage: redlock-bench-core [repeat TIMES]".into()),
@@ -80,10 +85,19 @@ impl Figures {
 
     fn print(mut self, name: &str) {
         self.nanos.sort_unstable_by(f64::total_cmp);
-        let at =
-            |percent: usize| self.nanos.get(self.nanos.len() * percent / 100).copied().unwrap_or(f64::NAN);
+        let at = |percent: usize| {
+            self.nanos
+                .get(self.nanos.len() * percent / 100)
+                .copied()
+                .unwrap_or(f64::NAN)
+        };
         let round = format!("{name}, {NODES} nodes");
-        println!("{round:<24} | {:>6.0} | {:>6.0} | {:>11.2}", at(50), at(99), self.most_allocations);
+        println!(
+            "{round:<24} | {:>6.0} | {:>6.0} | {:>11.2}",
+            at(50),
+            at(99),
+            self.most_allocations
+        );
     }
 }
 

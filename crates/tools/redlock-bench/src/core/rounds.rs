@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use redlock_core::{
-    CommandId, Config, Event, Instant, Intent, LeaseMachine, LeaseSpec, Output, Patience, ReleaseOutcome,
-    Reply, Token,
+    CommandId, Config, Event, Instant, Intent, LeaseMachine, LeaseSpec, Output, Patience,
+    ReleaseOutcome, Reply, Token,
 };
 
 /// Any error: the program prints it and ends.
@@ -14,7 +14,9 @@ pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
 pub(crate) const NODES: usize = 5;
 
 pub(crate) fn spec() -> Result<LeaseSpec, Failure> {
-    let nodes: Vec<Arc<str>> = (0..NODES).map(|node| format!("node {node}").into()).collect();
+    let nodes: Vec<Arc<str>> = (0..NODES)
+        .map(|node| format!("node {node}").into())
+        .collect();
     Ok(LeaseSpec::new("bench:core", nodes, Config::default())?)
 }
 
@@ -29,7 +31,11 @@ pub(crate) struct Rounds {
 impl Rounds {
     pub(crate) fn new(spec: &LeaseSpec) -> Self {
         let machine = LeaseMachine::new(spec.clone(), Token::from_bytes([7; Token::LEN]), 42);
-        Self { machine, now: Instant::EPOCH, pending: [None; NODES] }
+        Self {
+            machine,
+            now: Instant::EPOCH,
+            pending: [None; NODES],
+        }
     }
 
     /// Acquires the lease, and runs until all nodes have replied.

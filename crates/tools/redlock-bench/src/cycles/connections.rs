@@ -36,7 +36,8 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
         }
         wanted
     };
-    let workload = |name, tasks| Workload::new(name, 1, tasks, (10_000 / tasks).min(2_000), Outage::None);
+    let workload =
+        |name, tasks| Workload::new(name, 1, tasks, (10_000 / tasks).min(2_000), Outage::None);
     for (name, tasks) in [("TLS, alone", 1), ("TLS, 64 tasks", 64)] {
         if wants(name) {
             // It fails if there is one already.
@@ -45,8 +46,13 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
             let authority = Authority::new();
             let server = TlsServer::start(&authority, &authority.identity("127.0.0.1"), false);
             let root_cert = Some(authority.certificate().into_bytes());
-            let client =
-                Client::build_with_tls(server.url(), TlsCertificates { client_tls: None, root_cert })?;
+            let client = Client::build_with_tls(
+                server.url(),
+                TlsCertificates {
+                    client_tls: None,
+                    root_cert,
+                },
+            )?;
             compare(&workload(name, tasks), &client, 0, options.rounds())?;
         }
     }
@@ -60,8 +66,18 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
             let (primary, replica) = (Server::start(), Server::start());
             replica.follow(&primary);
             // A new replica gets writes only after its first report, up to a second later.
-            redis::pipe().set("ready", 1).cmd("WAIT").arg(1).arg(10_000).exec(&mut primary.connection())?;
-            compare(&workload(name, tasks), &Client::open(primary.url())?, replicas, options.rounds())?;
+            redis::pipe()
+                .set("ready", 1)
+                .cmd("WAIT")
+                .arg(1)
+                .arg(10_000)
+                .exec(&mut primary.connection())?;
+            compare(
+                &workload(name, tasks),
+                &Client::open(primary.url())?,
+                replicas,
+                options.rounds(),
+            )?;
         }
     }
     // A round is longer than the others, so that it has many queries to the sentinels.
@@ -86,7 +102,10 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
             }
             compare_with(&workload, options.rounds(), async |kind| match kind {
                 Kind::Baseline => connect(kind, &primary, 0).await,
-                _ => Ok(Subject::Redlock(Manager::single(url.as_str(), Config::default())?)),
+                _ => Ok(Subject::Redlock(Manager::single(
+                    url.as_str(),
+                    Config::default(),
+                )?)),
             })?;
         }
     }
@@ -95,7 +114,11 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
             let server = Server::start();
             let relay = Relay::start(server.address());
             relay.delay_replies(Duration::from_millis(millis));
-            let client = Client::open(if millis > 0 { relay.url() } else { server.url() })?;
+            let client = Client::open(if millis > 0 {
+                relay.url()
+            } else {
+                server.url()
+            })?;
             figures::print(name, &in_one_thread(after_silence(&client))?);
         }
     }
@@ -104,14 +127,26 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
 
 async fn connect(kind: Kind, client: &Client, replicas: u32) -> Result<Subject, Failure> {
     Ok(if kind == Kind::Baseline {
-        Subject::Baseline(Arc::new(Baseline::connect(&[client.get_connection_info().clone()]).await?))
+        Subject::Baseline(Arc::new(
+            Baseline::connect(&[client.get_connection_info().clone()]).await?,
+        ))
     } else {
-        Subject::Redlock(Manager::single(client.clone(), Config::builder().replicas(replicas).build()?)?)
+        Subject::Redlock(Manager::single(
+            client.clone(),
+            Config::builder().replicas(replicas).build()?,
+        )?)
     })
 }
 
-fn compare(workload: &Workload, client: &Client, replicas: u32, rounds: usize) -> Result<(), Failure> {
-    compare_with(workload, rounds, async |kind| connect(kind, client, replicas).await)
+fn compare(
+    workload: &Workload,
+    client: &Client,
+    replicas: u32,
+    rounds: usize,
+) -> Result<(), Failure> {
+    compare_with(workload, rounds, async |kind| {
+        connect(kind, client, replicas).await
+    })
 }
 
 fn compare_with(
@@ -145,11 +180,16 @@ async fn after_silence(client: &Client) -> Result<[Vec<Figures>; 2], Failure> {
         for subject in &subjects {
             tokio::time::sleep(Duration::from_millis(1_500) / (2 * PAIRS)).await;
             let ((times, cpu), before) = (&mut cycles[subject.kind() as usize], cpu_time()?);
-            times.push(subject.cycle("bench:silence", &mut Stragglers::default()).await?);
+            times.push(
+                subject
+                    .cycle("bench:silence", &mut Stragglers::default())
+                    .await?,
+            );
             *cpu += cpu_time()?.saturating_sub(before);
         }
         // The first round connects.
-        for ((times, cpu), measured) in cycles.into_iter().zip(&mut measured).filter(|_| round > 0) {
+        for ((times, cpu), measured) in cycles.into_iter().zip(&mut measured).filter(|_| round > 0)
+        {
             let elapsed = times.iter().flatten().sum();
             measured.extend(Figures::new(times, elapsed, cpu));
         }

@@ -30,12 +30,24 @@ pub(crate) fn compare(
         for round in 0..rounds {
             for kind in rotated(round) {
                 let runtime = workload.threads.runtime()?;
-                runtime.block_on(run_rounds(workload, servers, &[kind], round..round + 1, &mut measured))?;
+                runtime.block_on(run_rounds(
+                    workload,
+                    servers,
+                    &[kind],
+                    round..round + 1,
+                    &mut measured,
+                ))?;
             }
         }
     } else {
         let runtime = workload.threads.runtime()?;
-        runtime.block_on(run_rounds(workload, servers, &Kind::ALL, 0..rounds, &mut measured))?;
+        runtime.block_on(run_rounds(
+            workload,
+            servers,
+            &Kind::ALL,
+            0..rounds,
+            &mut measured,
+        ))?;
     }
     figures::print(workload.name, &measured);
     Ok(figures::rate_ratios(&measured))

@@ -53,7 +53,10 @@ impl Outage {
 impl Workload {
     pub(crate) const ALL: [Self; 10] = [
         Self::new("alone, 1 node", 1, 1, 2_000, Outage::None),
-        Self { threads: Threads::All, ..Self::new("alone, on all threads", 1, 1, 2_000, Outage::None) },
+        Self {
+            threads: Threads::All,
+            ..Self::new("alone, on all threads", 1, 1, 2_000, Outage::None)
+        },
         Self::new("alone, 3 nodes", 3, 1, 1_000, Outage::None),
         Self::new("alone, 5 nodes", 5, 1, 1_000, Outage::None),
         Self::new("64 tasks, 1 node", 1, 64, 150, Outage::None),
@@ -73,18 +76,39 @@ impl Workload {
     ) -> Self {
         // With a single task, a second thread would only wake up and go to sleep again. That makes round trips longer
         // or shorter, differently for each subject.
-        let threads = if tasks == 1 { Threads::One } else { Threads::All };
-        Self { name, nodes, tasks, cycles, outage, threads }
+        let threads = if tasks == 1 {
+            Threads::One
+        } else {
+            Threads::All
+        };
+        Self {
+            name,
+            nodes,
+            tasks,
+            cycles,
+            outage,
+            threads,
+        }
     }
 
     /// Runs a tenth of a round, without figures.
     pub(super) async fn warm_up(&self, subject: &Subject) -> Result<(), Failure> {
-        Self { cycles: self.cycles.div_ceil(10), ..*self }.run(subject, 0).await.map(drop)
+        Self {
+            cycles: self.cycles.div_ceil(10),
+            ..*self
+        }
+        .run(subject, 0)
+        .await
+        .map(drop)
     }
 
     /// Runs one round of a subject. During an outage `rslock` runs only 3 cycles, because each takes it very long.
     #[expect(clippy::disallowed_methods, reason = "a bench measures real time")]
-    pub(super) async fn run(&self, subject: &Subject, round: usize) -> Result<Option<Figures>, Failure> {
+    pub(super) async fn run(
+        &self,
+        subject: &Subject,
+        round: usize,
+    ) -> Result<Option<Figures>, Failure> {
         let is_slow = self.outage != Outage::None && subject.kind() == Kind::Rslock;
         let cycles = if is_slow { 3 } else { self.cycles };
         let cpu_before = cpu_time()?;
@@ -92,7 +116,8 @@ impl Workload {
         let mut tasks = JoinSet::new();
         for task in 0..self.tasks {
             let subject = subject.clone();
-            let resource: Arc<str> = format!("bench:{}:{round}:{task}", subject.kind().name()).into();
+            let resource: Arc<str> =
+                format!("bench:{}:{round}:{task}", subject.kind().name()).into();
             tasks.spawn(async move {
                 let mut times = Vec::with_capacity(cycles);
                 let mut stragglers = Stragglers::default();

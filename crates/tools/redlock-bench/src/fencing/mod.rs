@@ -29,23 +29,49 @@ impl Fencing {
         Self::alone("fenced, 1 node", 1),
         Self::alone("fenced, 3 nodes", 3),
         Self::alone("fenced, 5 nodes", 5),
-        Self { delay: Duration::from_millis(1), ..Self::alone("fenced, 3 nodes, 1 ms away", 3) },
-        Self { delay: Duration::from_millis(1), ..Self::alone("fenced, 5 nodes, 1 ms away", 5) },
-        Self { clients: 8, ..Self::alone("fenced, 3 nodes, 8 clients", 3) },
-        Self { clients: 64, ..Self::alone("fenced, 3 nodes, 64 clients", 3) },
-        Self { clients: 8, ..Self::alone("fenced, 5 nodes, 8 clients", 5) },
-        Self { clients: 64, ..Self::alone("fenced, 5 nodes, 64 clients", 5) },
+        Self {
+            delay: Duration::from_millis(1),
+            ..Self::alone("fenced, 3 nodes, 1 ms away", 3)
+        },
+        Self {
+            delay: Duration::from_millis(1),
+            ..Self::alone("fenced, 5 nodes, 1 ms away", 5)
+        },
+        Self {
+            clients: 8,
+            ..Self::alone("fenced, 3 nodes, 8 clients", 3)
+        },
+        Self {
+            clients: 64,
+            ..Self::alone("fenced, 3 nodes, 64 clients", 3)
+        },
+        Self {
+            clients: 8,
+            ..Self::alone("fenced, 5 nodes, 8 clients", 5)
+        },
+        Self {
+            clients: 64,
+            ..Self::alone("fenced, 5 nodes, 64 clients", 5)
+        },
     ];
 
     const fn alone(name: &'static str, nodes: usize) -> Self {
-        Self { name, nodes, clients: 1, delay: Duration::ZERO }
+        Self {
+            name,
+            nodes,
+            clients: 1,
+            delay: Duration::ZERO,
+        }
     }
 
     pub(crate) fn run(&self, servers: &[Server]) -> Result<(), Failure> {
         let mut urls = urls(servers);
         let relays: Vec<_> = match self.delay {
             Duration::ZERO => Vec::new(),
-            _ => servers.iter().map(|server| Relay::start(server.address())).collect(),
+            _ => servers
+                .iter()
+                .map(|server| Relay::start(server.address()))
+                .collect(),
         };
         for (url, relay) in urls.iter_mut().zip(&relays) {
             relay.delay_replies(self.delay);
@@ -54,12 +80,21 @@ impl Fencing {
         let (cost, stats) = if self.clients == 1 {
             in_one_thread(compare(&urls))?
         } else {
-            let stats = Threads::All.runtime()?.block_on(contend(&urls, self.clients))?;
+            let stats = Threads::All
+                .runtime()?
+                .block_on(contend(&urls, self.clients))?;
             (String::new(), stats)
         };
-        let Stats { acquired, fencing_disagreements: repeated, .. } = stats;
+        let Stats {
+            acquired,
+            fencing_disagreements: repeated,
+            ..
+        } = stats;
         let share = 100.0 * repeated as f64 / acquired as f64;
-        println!("{:<27} | {cost:>28} | {acquired:>8} | {repeated:>8} ({share:.2} %)", self.name);
+        println!(
+            "{:<27} | {cost:>28} | {acquired:>8} | {repeated:>8} ({share:.2} %)",
+            self.name
+        );
         Ok(())
     }
 }

@@ -38,7 +38,11 @@ pub(crate) const ALL: [Workload; 4] = [
         clients: &[(300, [0, 1, 1]), (300, [1, 0, 1]), (300, [1, 1, 0])],
         prepare: |servers| servers[2].kill(),
     },
-    Workload { name: "one counter, ahead and different", clients: &[(500, [2; 3])], prepare: set_ahead },
+    Workload {
+        name: "one counter, ahead and different",
+        clients: &[(500, [2; 3])],
+        prepare: set_ahead,
+    },
 ];
 
 const SECONDS: u32 = 3;
@@ -46,7 +50,8 @@ const COUNTER: &str = "fence";
 
 impl Workload {
     pub(crate) fn run(&self) -> Result<(), Failure> {
-        let [unique, shared] = [false, true].map(|is_shared| in_one_thread(self.measure(is_shared)));
+        let [unique, shared] =
+            [false, true].map(|is_shared| in_one_thread(self.measure(is_shared)));
         println!("{:<39} | {:>24} | {:>24}", self.name, unique?, shared?);
         Ok(())
     }
@@ -71,7 +76,11 @@ impl Workload {
         }
         let results = clients.join_all().await.concat();
         let failed = results.iter().filter(|(_, result)| result.is_err()).count();
-        let slowest = results.iter().map(|(time, _)| time.as_millis()).max().unwrap_or_default();
+        let slowest = results
+            .iter()
+            .map(|(time, _)| time.as_millis())
+            .max()
+            .unwrap_or_default();
         Ok(format!("{failed} of {}, {slowest} ms", results.len()))
     }
 }
@@ -87,7 +96,11 @@ async fn run_client(
     for number in 0..SECONDS * rate {
         ticks.tick().await;
         let lock = manager.lock(format!("{client}:{number}"));
-        let lock = if is_shared { lock.shared_fencing(COUNTER) } else { lock.fencing(COUNTER) };
+        let lock = if is_shared {
+            lock.shared_fencing(COUNTER)
+        } else {
+            lock.fencing(COUNTER)
+        };
         acquires.spawn(async move {
             let watch = Stopwatch::start();
             let acquired = lock.acquire().await;

@@ -25,7 +25,9 @@ const LEASES: usize = 10_000;
 const DURATION: Duration = Duration::from_secs(26);
 
 pub(crate) fn run(server: &Server) -> Result<(), Failure> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()?;
     let manager = subject::manager(&urls(std::slice::from_ref(server)))?;
     let lock = |index: usize| manager.lock(key(index)).auto_renew(Renewal::ThirdOfTtl);
     runtime.block_on(async {
@@ -37,7 +39,8 @@ pub(crate) fn run(server: &Server) -> Result<(), Failure> {
     })?;
     let before = resident()?;
     let leases: Vec<Lease> = runtime.block_on(async {
-        let requests = stream::iter(0..LEASES).map(|index| async move { lock(index).acquire().await });
+        let requests =
+            stream::iter(0..LEASES).map(|index| async move { lock(index).acquire().await });
         // Keeps the order of the keys.
         requests.buffered(64).try_collect().await
     })?;
@@ -60,7 +63,9 @@ pub(crate) fn run(server: &Server) -> Result<(), Failure> {
     let lost = leases.iter().filter(|lease| !lease.is_valid()).count();
     print(bytes, grown, renewals, lost, used);
     runtime.block_on(async move {
-        stream::iter(leases).for_each_concurrent(64, async |lease| drop(lease.release().await)).await;
+        stream::iter(leases)
+            .for_each_concurrent(64, async |lease| drop(lease.release().await))
+            .await;
         manager.close().await;
     });
     Ok(())
@@ -78,7 +83,10 @@ fn watch(
     stopped: &Receiver<()>,
 ) -> Result<(Renewals, Duration), Failure> {
     let ttl = config.ttl();
-    let validity = config.drift().validity(ttl).ok_or("a lease that is never valid")?;
+    let validity = config
+        .drift()
+        .validity(ttl)
+        .ok_or("a lease that is never valid")?;
     let mut renewals = Renewals::new(leases.len(), ttl.as_duration() / 3);
     let epoch = origin();
     loop {
@@ -121,13 +129,23 @@ fn origin() -> Instant {
 /// Returns the resident memory of this process, in bytes.
 fn resident() -> Result<u64, Failure> {
     let status = fs::read_to_string("/proc/self/status")?;
-    let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.trim().strip_suffix(" kB"));
-    Ok(kib.ok_or("no VmRSS in /proc/self/status")?.trim().parse::<u64>()? * 1024)
+    let kib = status
+        .lines()
+        .find_map(|line| line.strip_prefix("VmRSS:")?.trim().strip_suffix(" kB"));
+    Ok(kib
+        .ok_or("no VmRSS in /proc/self/status")?
+        .trim()
+        .parse::<u64>()?
+        * 1024)
 }
 
 fn print(bytes: f64, grown: f64, renewals: Renewals, lost: usize, used: Duration) {
     let interval = renewals.interval().as_secs_f64() * 1e3;
-    let mut late: Vec<f64> = renewals.lateness().iter().map(|late| late.as_secs_f64() * 1e3).collect();
+    let mut late: Vec<f64> = renewals
+        .lateness()
+        .iter()
+        .map(|late| late.as_secs_f64() * 1e3)
+        .collect();
     let mut at = |percent| quantile(&mut late, percent).unwrap_or(f64::NAN);
     let (p50, p99, most) = (at(50), at(99), at(100));
     println!(

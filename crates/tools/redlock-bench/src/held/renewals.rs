@@ -22,11 +22,17 @@ pub(super) struct Renewals {
 
 impl Renewals {
     pub(super) fn new(leases: usize, interval: Duration) -> Self {
-        Self { interval, last: vec![None; leases], lateness: Vec::new() }
+        Self {
+            interval,
+            last: vec![None; leases],
+            lateness: Vec::new(),
+        }
     }
 
     pub(super) fn add(&mut self, lease: usize, sample: Sample) {
-        let Some(last) = self.last.get_mut(lease) else { return };
+        let Some(last) = self.last.get_mut(lease) else {
+            return;
+        };
         let Some(before) = *last else {
             *last = Some(sample);
             return;
@@ -35,7 +41,11 @@ impl Renewals {
         let is_new = |time: Duration, before: Duration| time > before + self.interval / 2;
         if is_new(sample.requested, before.requested) && is_new(sample.arrived, before.arrived) {
             // A renewal is due one interval after the client began to request the one before.
-            self.lateness.push(sample.arrived.saturating_sub(before.requested + self.interval));
+            self.lateness.push(
+                sample
+                    .arrived
+                    .saturating_sub(before.requested + self.interval),
+            );
             *last = Some(sample);
         }
     }
@@ -55,7 +65,10 @@ mod tests {
     use super::*;
 
     fn sample(requested: u64, arrived: u64) -> Sample {
-        Sample { requested: Duration::from_millis(requested), arrived: Duration::from_millis(arrived) }
+        Sample {
+            requested: Duration::from_millis(requested),
+            arrived: Duration::from_millis(arrived),
+        }
     }
 
     #[test]
@@ -67,6 +80,9 @@ mod tests {
         renewals.add(0, sample(11_600, 11_700));
         renewals.add(0, sample(11_600, 11_701));
         renewals.add(0, sample(21_600, 21_601));
-        assert_eq!(renewals.lateness(), [Duration::from_millis(700), Duration::from_millis(1)]);
+        assert_eq!(
+            renewals.lateness(),
+            [Duration::from_millis(700), Duration::from_millis(1)]
+        );
     }
 }

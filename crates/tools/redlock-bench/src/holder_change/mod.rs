@@ -37,7 +37,11 @@ impl HolderChange {
     ];
 
     const fn new(name: &'static str, nodes: usize, between_processes: bool) -> Self {
-        Self { name, nodes, between_processes }
+        Self {
+            name,
+            nodes,
+            between_processes,
+        }
     }
 
     pub(crate) fn run(&self, servers: &[Server]) -> Result<(), Failure> {
@@ -105,7 +109,10 @@ async fn within_one_process(servers: &[Server]) -> Result<Measured, Failure> {
     for _ in 0..WARM_UP {
         lock.acquire().await?.release().await?;
     }
-    let mut measured = Measured { sent_before: command_count::executed(servers)?, ..Measured::default() };
+    let mut measured = Measured {
+        sent_before: command_count::executed(servers)?,
+        ..Measured::default()
+    };
     let mut lease = lock.acquire().await?;
     let started = Instant::now();
     while !measured.is_complete(started) {
@@ -118,7 +125,9 @@ async fn within_one_process(servers: &[Server]) -> Result<Measured, Failure> {
         let released = now()?;
         lease.release().await?;
         let (next, acquired) = waiter.await??;
-        measured.gaps.push(micros(acquired.saturating_sub(released)));
+        measured
+            .gaps
+            .push(micros(acquired.saturating_sub(released)));
         lease = next;
         // Paused as long as before the release, so that an idle processor slows both down alike.
         tokio::time::sleep(pause(measured.gaps.len())).await;
@@ -135,12 +144,17 @@ fn between_processes(servers: &[Server], nodes: &[String]) -> Result<Measured, F
     let urls = urls(servers);
     let mut ping = runtime.block_on(Ping::connect(first(&urls)?))?;
     let resource = "bench:change:two";
-    let (mut holder, mut waiter) =
-        (WorkerProcess::start(nodes, resource)?, WorkerProcess::start(nodes, resource)?);
+    let (mut holder, mut waiter) = (
+        WorkerProcess::start(nodes, resource)?,
+        WorkerProcess::start(nodes, resource)?,
+    );
     for process in [&mut holder, &mut waiter] {
         process.read_time("ready ")?;
     }
-    let mut measured = Measured { sent_before: command_count::executed(servers)?, ..Measured::default() };
+    let mut measured = Measured {
+        sent_before: command_count::executed(servers)?,
+        ..Measured::default()
+    };
     holder.send("acquire")?;
     holder.read_time("acquired ")?;
     let started = Instant::now();
@@ -150,10 +164,14 @@ fn between_processes(servers: &[Server], nodes: &[String]) -> Result<Measured, F
         holder.send("release")?;
         let acquired = waiter.read_time("acquired ")?;
         let released = holder.read_time("released ")?;
-        measured.gaps.push(micros(acquired.saturating_sub(released)));
+        measured
+            .gaps
+            .push(micros(acquired.saturating_sub(released)));
         std::mem::swap(&mut holder, &mut waiter);
         std::thread::sleep(pause(measured.gaps.len()));
-        measured.pings.push(micros(runtime.block_on(ping.round_trip())?));
+        measured
+            .pings
+            .push(micros(runtime.block_on(ping.round_trip())?));
     }
     Ok(measured)
 }

@@ -12,7 +12,11 @@ pub(super) struct Ping(MultiplexedConnection);
 impl Ping {
     /// Connects, and warms up with 100 round trips.
     pub(super) async fn connect(url: &str) -> Result<Self, Failure> {
-        let mut ping = Self(redis::Client::open(url)?.get_multiplexed_async_connection().await?);
+        let mut ping = Self(
+            redis::Client::open(url)?
+                .get_multiplexed_async_connection()
+                .await?,
+        );
         for _ in 0..100 {
             ping.round_trip().await?;
         }

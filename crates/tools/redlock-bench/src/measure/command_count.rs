@@ -9,7 +9,9 @@ use crate::failure::Failure;
 pub(crate) fn executed(servers: &[Server]) -> Result<u64, Failure> {
     let mut executed = 0;
     for server in servers {
-        let statistics: String = redis::cmd("INFO").arg("commandstats").query(&mut server.connection())?;
+        let statistics: String = redis::cmd("INFO")
+            .arg("commandstats")
+            .query(&mut server.connection())?;
         executed += statistics.lines().filter_map(calls).sum::<u64>();
     }
     Ok(executed)
@@ -30,7 +32,10 @@ mod tests {
 
     #[test]
     fn only_commands_of_the_workload_are_counted() {
-        assert_eq!(calls("cmdstat_set:calls=10,usec=1,rejected_calls=0"), Some(10));
+        assert_eq!(
+            calls("cmdstat_set:calls=10,usec=1,rejected_calls=0"),
+            Some(10)
+        );
         assert_eq!(calls("cmdstat_info:calls=2,usec=1"), None);
         assert_eq!(calls("latency_percentiles_usec_set:p50=1"), None);
     }

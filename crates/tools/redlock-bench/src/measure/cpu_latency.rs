@@ -19,7 +19,10 @@ impl CpuWakeLock {
     /// On systems other than Linux, without a driver for idle processors, and if the user may not write the request.
     pub(crate) fn acquire() -> io::Result<Self> {
         if fs::read_to_string("/sys/devices/system/cpu/cpuidle/current_driver")?.trim() == "none" {
-            return Err(io::Error::new(io::ErrorKind::Unsupported, "no driver for idle processors"));
+            return Err(io::Error::new(
+                io::ErrorKind::Unsupported,
+                "no driver for idle processors",
+            ));
         }
         let mut request = File::options().write(true).open("/dev/cpu_dma_latency")?;
         // The longest time that waking up may take, in microseconds.

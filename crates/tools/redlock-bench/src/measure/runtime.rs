@@ -26,6 +26,8 @@ impl Threads {
 }
 
 /// Runs a future on a runtime with one thread, so that no wake-up crosses threads.
-pub(crate) fn in_one_thread<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+pub(crate) fn in_one_thread<T>(
+    work: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
     Threads::One.runtime()?.block_on(work)
 }

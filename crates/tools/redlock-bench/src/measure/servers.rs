@@ -5,7 +5,8 @@ use redlock_tests::harness::{Server, own_servers};
 use crate::failure::Failure;
 
 pub(crate) fn servers(count: usize) -> Result<Vec<Server>, Failure> {
-    Ok(own_servers(count).ok_or("the bench starts servers of its own: unset REDLOCK_REDIS_ADDRS")?)
+    Ok(own_servers(count)
+        .ok_or("the bench starts servers of its own: unset REDLOCK_REDIS_ADDRS")?)
 }
 
 pub(crate) fn urls(servers: &[Server]) -> Vec<String> {

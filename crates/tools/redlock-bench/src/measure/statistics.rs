@@ -5,7 +5,9 @@ use std::time::Duration;
 /// Returns the value that `percent` of the values do not exceed.
 pub(crate) fn quantile(values: &mut [f64], percent: usize) -> Option<f64> {
     values.sort_unstable_by(f64::total_cmp);
-    values.get((values.len() * percent / 100).min(values.len().saturating_sub(1))).copied()
+    values
+        .get((values.len() * percent / 100).min(values.len().saturating_sub(1)))
+        .copied()
 }
 
 /// Returns the average, or NaN if there is no value.

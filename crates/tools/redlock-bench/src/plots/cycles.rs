@@ -10,7 +10,11 @@ pub(crate) type Row = (&'static str, Vec<(Kind, f64)>);
 
 /// Returns a picture with two bars for each workload. The bare commands are a line.
 pub(crate) fn draw(rows: &[Row]) -> Result<String, fmt::Error> {
-    let largest = rows.iter().flat_map(|(_, ratios)| ratios).map(|(_, ratio)| *ratio).fold(1.0, f64::max);
+    let largest = rows
+        .iter()
+        .flat_map(|(_, ratios)| ratios)
+        .map(|(_, ratio)| *ratio)
+        .fold(1.0, f64::max);
     let (scale, height) = (520.0 / largest, ROW * rows.len() as f64);
     let mut picture = svg::begin(TOP + height + 40.0);
     text(
@@ -20,20 +24,40 @@ pub(crate) fn draw(rows: &[Row]) -> Result<String, fmt::Error> {
         "Cycles a second, as a ratio to the bare commands: more is better",
     )?;
     let (x, grey) = (LEFT + scale, colour(Kind::Baseline));
-    writeln!(picture, "<path d='M{x:.0} {} v{height}' stroke='{grey}'/>", TOP - 5.0)?;
+    writeln!(
+        picture,
+        "<path d='M{x:.0} {} v{height}' stroke='{grey}'/>",
+        TOP - 5.0
+    )?;
     for (row, (name, ratios)) in (0_u8..).zip(rows) {
         let top = TOP + ROW * f64::from(row);
         text(&mut picture, (LEFT - 10.0, top + BAR + 4.0), "end", name)?;
         let bars = ratios.iter().filter(|(kind, _)| *kind != Kind::Baseline);
         for (y, (kind, ratio)) in [top, top + BAR].into_iter().zip(bars) {
             let (width, fill) = (ratio * scale, colour(*kind));
-            writeln!(picture, "<rect x='{LEFT}' y='{y}' width='{width:.0}' height='{BAR}' fill='{fill}'/>")?;
+            writeln!(
+                picture,
+                "<rect x='{LEFT}' y='{y}' width='{width:.0}' height='{BAR}' fill='{fill}'/>"
+            )?;
             // The line of the bare commands must not cross the number.
-            let end = if (x - 40.0..x).contains(&(LEFT + width)) { x } else { LEFT + width };
-            text(&mut picture, (end + 5.0, y + BAR - 2.0), "start", &format!("{ratio:.2}"))?;
+            let end = if (x - 40.0..x).contains(&(LEFT + width)) {
+                x
+            } else {
+                LEFT + width
+            };
+            text(
+                &mut picture,
+                (end + 5.0, y + BAR - 2.0),
+                "start",
+                &format!("{ratio:.2}"),
+            )?;
         }
     }
-    let legend = [(Kind::Redlock, "redlock"), (Kind::Rslock, "rslock"), (Kind::Baseline, "bare commands")];
+    let legend = [
+        (Kind::Redlock, "redlock"),
+        (Kind::Rslock, "rslock"),
+        (Kind::Baseline, "bare commands"),
+    ];
     svg::end(picture, TOP + height + 22.0, &legend)
 }
 

@@ -25,14 +25,22 @@ pub(super) fn begin(height: f64) -> String {
 pub(super) fn end(mut svg: String, y: f64, legend: &[(Kind, &str)]) -> Result<String, fmt::Error> {
     for (place, (kind, name)) in (0_u8..).zip(legend) {
         let x = 240.0 + 110.0 * f64::from(place);
-        writeln!(svg, "<circle cx='{x}' cy='{}' r='5' fill='{}'/>", y - 4.0, colour(*kind))?;
+        writeln!(
+            svg,
+            "<circle cx='{x}' cy='{}' r='5' fill='{}'/>",
+            y - 4.0,
+            colour(*kind)
+        )?;
         text(&mut svg, (x + 10.0, y), "start", name)?;
     }
     Ok(svg + "</svg>\n")
 }
 
 pub(super) fn text(svg: &mut String, (x, y): (f64, f64), anchor: &str, text: &str) -> fmt::Result {
-    writeln!(svg, "<text x='{x:.0}' y='{y:.0}' text-anchor='{anchor}'>{text}</text>")
+    writeln!(
+        svg,
+        "<text x='{x:.0}' y='{y:.0}' text-anchor='{anchor}'>{text}</text>"
+    )
 }
 
 pub(super) const fn colour(kind: Kind) -> &'static str {

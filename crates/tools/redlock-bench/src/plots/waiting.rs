@@ -20,9 +20,18 @@ pub(crate) struct Point {
 pub(crate) fn draw(points: &[Point]) -> Result<String, fmt::Error> {
     let mut svg = svg::begin(320.0);
     let rates = ["0", "50", "100", "150", "200"];
-    panel(&mut svg, 60.0, "Leases a second", &rates, points, |point| point.rate / 50.0)?;
+    panel(&mut svg, 60.0, "Leases a second", &rates, points, |point| {
+        point.rate / 50.0
+    })?;
     let costs = ["10", "100", "1,000", "10,000", "100,000"];
-    panel(&mut svg, 450.0, "Commands for each lease", &costs, points, |point| point.commands.log10() - 1.0)?;
+    panel(
+        &mut svg,
+        450.0,
+        "Commands for each lease",
+        &costs,
+        points,
+        |point| point.commands.log10() - 1.0,
+    )?;
     svg::end(svg, 305.0, &LEGEND)
 }
 
@@ -51,15 +60,25 @@ fn panel(
         for point in points.iter().filter(|point| point.kind == kind) {
             let (x, y) = (x(point), y(height(point)));
             write!(line, "{x:.0},{y:.0} ")?;
-            writeln!(svg, "<circle cx='{x:.0}' cy='{y:.0}' r='3.5' fill='{colour}'/>")?;
+            writeln!(
+                svg,
+                "<circle cx='{x:.0}' cy='{y:.0}' r='3.5' fill='{colour}'/>"
+            )?;
             if kind == Kind::Redlock {
                 text(svg, (x, 256.0), "middle", &point.clients.to_string())?;
             }
         }
-        writeln!(svg, "<polyline points='{}' fill='none' stroke='{colour}' stroke-width='2'/>", line.trim())?;
+        writeln!(
+            svg,
+            "<polyline points='{}' fill='none' stroke='{colour}' stroke-width='2'/>",
+            line.trim()
+        )?;
     }
     Ok(())
 }
 
-const LEGEND: [(Kind, &str); 3] =
-    [(Kind::Redlock, "redlock"), (Kind::Baseline, "bare line"), (Kind::Rslock, "rslock")];
+const LEGEND: [(Kind, &str); 3] = [
+    (Kind::Redlock, "redlock"),
+    (Kind::Baseline, "bare line"),
+    (Kind::Rslock, "rslock"),
+];

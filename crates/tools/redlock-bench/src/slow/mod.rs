@@ -18,11 +18,19 @@ use crate::options::{Group, Options};
 /// Each with its number of items, their size, and the bytes a second of the link.
 const IMPORTS: [(&str, usize, usize, Option<u32>); 2] = [
     ("100,000 adds", 100_000, 7, None),
-    ("1,000 adds of 60 kB, 100 Mbit/s", 1_000, 60_000, Some(12_500_000)),
+    (
+        "1,000 adds of 60 kB, 100 Mbit/s",
+        1_000,
+        60_000,
+        Some(12_500_000),
+    ),
 ];
 
 pub(crate) fn run(options: &Options) -> Result<(), Failure> {
-    let (wants, runtime) = (|name| options.wants(Group::Slow, name, false), Threads::All.runtime()?);
+    let (wants, runtime) = (
+        |name| options.wants(Group::Slow, name, false),
+        Threads::All.runtime()?,
+    );
     for (name, items, size, rate) in IMPORTS.into_iter().filter(|(name, ..)| wants(name)) {
         println!("\n{name}, beside a lease with a ttl of 3 s; medians of 3 rounds");
         runtime.block_on(import(&servers(1)?[0], items, size, rate))?;
@@ -36,24 +44,43 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn import(server: &Server, items: usize, size: usize, rate: Option<u32>) -> Result<(), Failure> {
+async fn import(
+    server: &Server,
+    items: usize,
+    size: usize,
+    rate: Option<u32>,
+) -> Result<(), Failure> {
     let url = match rate {
         Some(rate) => NarrowLink::start(server.address(), rate).url(),
         None => server.url(),
     };
-    let (payload, manager) =
-        (Arc::<[u8]>::from(vec![b'x'; size]), Manager::single(&*url, Config::default())?);
-    let lock = manager.lock("beside").ttl(Duration::from_secs(3)).auto_renew(Renewal::ThirdOfTtl);
+    let (payload, manager) = (
+        Arc::<[u8]>::from(vec![b'x'; size]),
+        Manager::single(&*url, Config::default())?,
+    );
+    let lock = manager
+        .lock("beside")
+        .ttl(Duration::from_secs(3))
+        .auto_renew(Renewal::ThirdOfTtl);
     let (lease, queue) = (lock.acquire().await?, Claims::new(&manager, "import")?);
     let patient = redis::AsyncConnectionConfig::new().set_response_timeout(None);
-    let list = redis::Client::open(url)?.get_multiplexed_async_connection_with_config(&patient).await?;
+    let list = redis::Client::open(url)?
+        .get_multiplexed_async_connection_with_config(&patient)
+        .await?;
     let add = |id: usize| {
         let (queue, payload) = (queue.clone(), Arc::clone(&payload));
         async move { queue.add(&id.to_string(), payload).await.is_ok() }
     };
     let push = |_| {
         let (mut list, payload) = (list.clone(), Arc::clone(&payload));
-        async move { redis::cmd("LPUSH").arg("list").arg(&*payload).exec_async(&mut list).await.is_ok() }
+        async move {
+            redis::cmd("LPUSH")
+                .arg("list")
+                .arg(&*payload)
+                .exec_async(&mut list)
+                .await
+                .is_ok()
+        }
     };
     let mut rounds: [Vec<_>; 3] = Default::default();
     for _ in 0..3 {
@@ -64,15 +91,22 @@ async fn import(server: &Server, items: usize, size: usize, rate: Option<u32>) -
                 _ => at_once(items, items, &add).await,
             });
             let keys = server.keys().into_iter().filter(|key| key != "beside");
-            redis::cmd("UNLINK").arg("list").arg(keys.collect::<Vec<_>>()).exec(&mut server.connection())?;
+            redis::cmd("UNLINK")
+                .arg("list")
+                .arg(keys.collect::<Vec<_>>())
+                .exec(&mut server.connection())?;
         }
     }
     let figures = rounds.map(|mut rounds| {
         rounds.sort();
-        (items as f64 / rounds[1].0.as_secs_f64(), rounds.iter().map(|round| round.1).sum::<usize>())
+        (
+            items as f64 / rounds[1].0.as_secs_f64(),
+            rounds.iter().map(|round| round.1).sum::<usize>(),
+        )
     });
-    for (name, (rate, failed)) in
-        ["bare list, 100 in flight", "100 in flight", "all at once"].iter().zip(figures)
+    for (name, (rate, failed)) in ["bare list, 100 in flight", "100 in flight", "all at once"]
+        .iter()
+        .zip(figures)
     {
         let [bare, limited] = [0, 1].map(|at| rate / figures[at].0);
         println!(
@@ -95,8 +129,10 @@ async fn at_once<F: Future<Output = bool> + Send + 'static>(
 ) -> (Duration, usize) {
     let (watch, failed) = (Stopwatch::start(), Arc::new(AtomicUsize::new(0)));
     let task = |first| {
-        let (calls, failed): (Vec<_>, _) =
-            ((first..items).step_by(tasks).map(&call).collect(), Arc::clone(&failed));
+        let (calls, failed): (Vec<_>, _) = (
+            (first..items).step_by(tasks).map(&call).collect(),
+            Arc::clone(&failed),
+        );
         tokio::spawn(async move {
             for call in calls {
                 failed.fetch_add(usize::from(!call.await), Ordering::Relaxed);
@@ -108,15 +144,27 @@ async fn at_once<F: Future<Output = bool> + Send + 'static>(
 }
 
 async fn close(server: &Server) -> Result<(), Failure> {
-    let (manager, mut leases) = (Manager::single(server.url(), Config::default())?, Vec::new());
+    let (manager, mut leases) = (
+        Manager::single(server.url(), Config::default())?,
+        Vec::new(),
+    );
     for thousand in 0..30 {
         let acquire = async |number| manager.lock(format!("{thousand}:{number}")).acquire().await;
-        leases.extend(join_all((0..1_000).map(acquire)).await.into_iter().collect::<Result<Vec<_>, _>>()?);
+        leases.extend(
+            join_all((0..1_000).map(acquire))
+                .await
+                .into_iter()
+                .collect::<Result<Vec<_>, _>>()?,
+        );
     }
     server.pause_all(Duration::from_millis(300));
     let watch = Stopwatch::start();
     manager.close().await;
-    let (took, left, counted) = (watch.elapsed(), server.keys().len(), manager.stats().not_released);
+    let (took, left, counted) = (
+        watch.elapsed(),
+        server.keys().len(),
+        manager.stats().not_released,
+    );
     println!(
         "\nclose with 30,000 leases and a pause of 300 ms: {took:.0?}, {left} keys left, {counted} counted"
     );
@@ -139,7 +187,9 @@ async fn takeovers(server: &Server) -> Result<(), Failure> {
         }
         let watch = Stopwatch::start();
         let wait = async |lock: redlock_tokio::Lock| {
-            lock.acquire_within(Duration::from_secs(60)).await.map(|_| watch.elapsed())
+            lock.acquire_within(Duration::from_secs(60))
+                .await
+                .map(|_| watch.elapsed())
         };
         let stall = async {
             sleep(Duration::from_millis(1_000 + 90 * round)).await;
@@ -155,8 +205,10 @@ async fn takeovers(server: &Server) -> Result<(), Failure> {
         }
     }
     times.sort();
-    let (late, [median, longest]) =
-        (times.iter().filter(|it| it.as_secs() > 0).count(), [99, 199].map(|at| times[at]));
+    let (late, [median, longest]) = (
+        times.iter().filter(|it| it.as_secs() > 0).count(),
+        [99, 199].map(|at| times[at]),
+    );
     println!(
         "\n200 takeovers after a stall of 2.5 s: median {median:.0?}, longest {longest:.0?}, {late} later than 1 s"
     );

@@ -40,14 +40,20 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
         ("redlock run", Program::Redlock, Sum::default()),
     ];
     for _ in 0..ROUNDS {
-        rows.iter_mut().try_for_each(|(_, program, sum)| program.contend(&etcd, sum))?;
+        rows.iter_mut()
+            .try_for_each(|(_, program, sum)| program.contend(&etcd, sum))?;
     }
-    println!("\netcd, {CONTENDERS} contenders | leases/s (ratio) | writes/lease | writes/s while all wait");
+    println!(
+        "\netcd, {CONTENDERS} contenders | leases/s (ratio) | writes/lease | writes/s while all wait"
+    );
     let mut baseline = None;
     for (name, program, sum) in rows {
         let leases = sum.leases.into_inner() as f64;
         let (rate, writes) = (leases / sum.time.as_secs_f64(), sum.writes as f64 / leases);
-        let (ratio, waiting) = (rate / *baseline.get_or_insert(rate), program.stand_by(&etcd)?);
+        let (ratio, waiting) = (
+            rate / *baseline.get_or_insert(rate),
+            program.stand_by(&etcd)?,
+        );
         println!("{name:19} | {rate:9.1} ({ratio:.2}) | {writes:12.1} | {waiting:23.1}");
     }
     Ok(())
@@ -59,9 +65,10 @@ impl Program {
         let url = etcd.urls().concat();
         let node = url.replace("http://", "etcd://");
         let (program, arguments): (_, &[&str]) = match self {
-            Self::Etcdctl => {
-                (EtcdCluster::etcdctl().into(), &["--endpoints", &url, "--dial-timeout=30s", "lock", "r"])
-            }
+            Self::Etcdctl => (
+                EtcdCluster::etcdctl().into(),
+                &["--endpoints", &url, "--dial-timeout=30s", "lock", "r"],
+            ),
             Self::Redlock => (
                 current_exe()?.with_file_name("redlock"),
                 &[
@@ -116,22 +123,32 @@ impl Program {
     /// Returns the writes per second while one process holds the lease, and the others wait.
     fn stand_by(self, etcd: &EtcdCluster) -> Result<f64, Failure> {
         // This job blocks when its output is full, and ends when that is closed.
-        let mut all = (0..=CONTENDERS).map(|_| self.start(etcd, "yes")).collect::<Result<Vec<_>, _>>()?;
+        let mut all = (0..=CONTENDERS)
+            .map(|_| self.start(etcd, "yes"))
+            .collect::<Result<Vec<_>, _>>()?;
         wait_until("each process has a key", HANG_LIMIT, || {
-            etcd.ctl(&["get", "--prefix", "r", "--keys-only"]).split_whitespace().count() == all.len()
+            etcd.ctl(&["get", "--prefix", "r", "--keys-only"])
+                .split_whitespace()
+                .count()
+                == all.len()
         });
         let before = writes(etcd);
         thread::sleep(STANDBY);
         let rate = (writes(etcd) - before) as f64 / STANDBY.as_secs_f64();
         all.iter_mut().for_each(|child| child.stdout = None);
-        all.iter_mut().try_for_each(|child| child.wait().map(drop))?;
+        all.iter_mut()
+            .try_for_each(|child| child.wait().map(drop))?;
         Ok(rate)
     }
 }
 
 fn finish(child: Child) -> Result<(), Failure> {
     let output = child.wait_with_output()?;
-    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into()) }
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(String::from_utf8_lossy(&output.stderr).into())
+    }
 }
 
 /// Returns how many entries the raft log has had.

@@ -28,10 +28,22 @@ enum Fault {
 }
 
 const ROWS: [(&str, Fault); 6] = [
-    ("each tenth waiter killed", Fault::Waiters(Signal::SIGKILL, 10)),
-    ("each tenth waiter frozen", Fault::Waiters(Signal::SIGSTOP, 10)),
-    ("first 20 waiters killed", Fault::Waiters(Signal::SIGKILL, 1)),
-    ("first 20 waiters frozen", Fault::Waiters(Signal::SIGSTOP, 1)),
+    (
+        "each tenth waiter killed",
+        Fault::Waiters(Signal::SIGKILL, 10),
+    ),
+    (
+        "each tenth waiter frozen",
+        Fault::Waiters(Signal::SIGSTOP, 10),
+    ),
+    (
+        "first 20 waiters killed",
+        Fault::Waiters(Signal::SIGKILL, 1),
+    ),
+    (
+        "first 20 waiters frozen",
+        Fault::Waiters(Signal::SIGSTOP, 1),
+    ),
     ("node of the line killed", Fault::Node(Server::kill)),
     ("node of the line frozen", Fault::Node(Server::freeze)),
 ];
@@ -39,12 +51,20 @@ const ROWS: [(&str, Fault); 6] = [
 /// Runs the chosen rows.
 pub(crate) fn run(options: &Options) -> Result<(), Failure> {
     let mut head = Head::new(HEAD.to_owned());
-    for (name, fault) in ROWS.into_iter().filter(|(name, _)| options.wants(Group::Faults, name, false)) {
+    for (name, fault) in ROWS
+        .into_iter()
+        .filter(|(name, _)| options.wants(Group::Faults, name, false))
+    {
         head.print();
         allow_connections(CLIENTS, NODES)?;
-        let summary = Threads::All.runtime()?.block_on(measure(fault, &servers(NODES)?))?;
+        let summary = Threads::All
+            .runtime()?
+            .block_on(measure(fault, &servers(NODES)?))?;
         let rate = summary.acquisitions as f64 / DURATION.as_secs_f64();
-        println!("{name:<28} | {:>16} | {rate:>8.0}", summary.longest_idle.as_millis());
+        println!(
+            "{name:<28} | {:>16} | {rate:>8.0}",
+            summary.longest_idle.as_millis()
+        );
     }
     Ok(())
 }
@@ -68,24 +88,41 @@ async fn measure(fault: Fault, servers: &[Server]) -> Result<Summary, Failure> {
     let from = now()? + LINING_UP;
     let (mut running, mut live) = (Running::default(), workers.iter());
     for place in 0..CLIENTS {
-        match processes.get_mut(place / distance).filter(|_| place % distance == 0) {
+        match processes
+            .get_mut(place / distance)
+            .filter(|_| place % distance == 0)
+        {
             Some(process) => process.send("acquire")?,
             None => {
-                running.start(live.next().ok_or("too few clients")?, HOLD, Duration::ZERO..from + DURATION);
+                running.start(
+                    live.next().ok_or("too few clients")?,
+                    HOLD,
+                    Duration::ZERO..from + DURATION,
+                );
             }
         }
         sleep(Duration::from_millis(2)).await;
     }
-    sleep(from.checked_sub(now()?).ok_or("the machine is too busy: the clients were late")?).await;
+    sleep(
+        from.checked_sub(now()?)
+            .ok_or("the machine is too busy: the clients were late")?,
+    )
+    .await;
     match fault {
-        Fault::Waiters(signal, _) => processes.iter().try_for_each(|process| process.signal(signal))?,
+        Fault::Waiters(signal, _) => processes
+            .iter()
+            .try_for_each(|process| process.signal(signal))?,
         Fault::Node(hit) => {
             let has_line = |server: &&Server| !server.keys_matching("*:redlock-line*").is_empty();
             hit(servers.iter().find(has_line).ok_or("no node has a line")?);
         }
     }
     lease.release().await?;
-    Summary::of(running.finish().await?, workers.len(), from..from + DURATION)
+    Summary::of(
+        running.finish().await?,
+        workers.len(),
+        from..from + DURATION,
+    )
 }
 
 const HEAD: &str = "faults, 3 nodes, 200 clients | longest idle, ms | leases/s";

@@ -24,7 +24,10 @@ use crate::workers::running::Running;
 pub(crate) fn run(options: &Options) -> Result<(), Failure> {
     let mut head = Head::new(HEAD.to_owned());
     let mut points = Vec::new();
-    for row in Row::all().into_iter().filter(|row| options.wants(Group::Waiting, &row.name(), false)) {
+    for row in Row::all()
+        .into_iter()
+        .filter(|row| options.wants(Group::Waiting, &row.name(), false))
+    {
         head.print();
         let measured = row.run()?;
         if (row.setting, row.nodes) == (Setting::Near, 5) {
@@ -58,11 +61,19 @@ impl Row {
         let mut rows = Vec::new();
         for setting in [Setting::Near, Setting::Zones] {
             for nodes in [1, 3, 5] {
-                rows.extend(CLIENTS.map(|clients| Self { setting, nodes, clients }));
+                rows.extend(CLIENTS.map(|clients| Self {
+                    setting,
+                    nodes,
+                    clients,
+                }));
             }
         }
         let polling = [(1, 64), (3, 8), (3, 256), (5, 64)];
-        rows.extend(polling.map(|(nodes, clients)| Self { setting: Setting::NoTracking, nodes, clients }));
+        rows.extend(polling.map(|(nodes, clients)| Self {
+            setting: Setting::NoTracking,
+            nodes,
+            clients,
+        }));
         rows
     }
 
@@ -73,7 +84,10 @@ impl Row {
             Setting::NoTracking => "no tracking",
         };
         let plural = if self.nodes == 1 { "" } else { "s" };
-        format!("{setting}, {} node{plural}, {} clients", self.nodes, self.clients)
+        format!(
+            "{setting}, {} node{plural}, {} clients",
+            self.nodes, self.clients
+        )
     }
 
     /// Measures each subject, and prints one line.
@@ -83,13 +97,23 @@ impl Row {
         let zones = Zones::start(&servers, u64::from(self.setting == Setting::Zones))?;
         let has_tracking = self.setting != Setting::NoTracking;
         for server in servers.iter().filter(|_| !has_tracking) {
-            redis::cmd("ACL").arg(&["SETUSER", "default", "-client"]).exec(&mut server.connection())?;
+            redis::cmd("ACL")
+                .arg(&["SETUSER", "default", "-client"])
+                .exec(&mut server.connection())?;
         }
         // The connections of a subject end with its runtime.
-        let measure = |kind| Threads::All.runtime()?.block_on(self.measure(kind, &servers, &zones));
+        let measure = |kind| {
+            Threads::All
+                .runtime()?
+                .block_on(self.measure(kind, &servers, &zones))
+        };
         let (ours, in_order) = measure(Kind::Redlock)?;
         let keys = keys_left(&servers);
-        let line = if has_tracking { Some(measure(Kind::Baseline)?.0) } else { None };
+        let line = if has_tracking {
+            Some(measure(Kind::Baseline)?.0)
+        } else {
+            None
+        };
         let (rslock, _) = measure(Kind::Rslock)?;
         let cell = |point: Point| format!("{:>4.0} ({:>5.0})", point.rate, point.commands);
         println!(
@@ -105,11 +129,20 @@ impl Row {
     }
 
     /// Returns the cost once all clients wait, and the share of turns that were in order.
-    async fn measure(self, kind: Kind, servers: &[Server], zones: &Zones) -> Result<(Point, f64), Failure> {
+    async fn measure(
+        self,
+        kind: Kind,
+        servers: &[Server],
+        zones: &Zones,
+    ) -> Result<(Point, f64), Failure> {
         let workers = connect(kind, zones, self.clients).await?;
         let clients = u32::try_from(self.clients)?;
         // Places are renewed, and order shows, only if clients wait for about a whole round.
-        let round = if kind == Kind::Redlock { 3 * HOLD / 2 * clients } else { Duration::ZERO };
+        let round = if kind == Kind::Redlock {
+            3 * HOLD / 2 * clients
+        } else {
+            Duration::ZERO
+        };
         let (start, warm_up, duration) = (now()?, WARM_UP + ARRIVAL * clients, DURATION.max(round));
         let end = start + warm_up + duration + MARGIN;
         let mut running = Running::default();
@@ -128,13 +161,24 @@ impl Row {
         let leases = summary.acquisitions as f64;
         let rate = leases / until.saturating_sub(from).as_secs_f64();
         let commands = (after - before) as f64 / leases.max(1.0);
-        Ok((Point { kind, clients: self.clients, rate, commands }, summary.in_order as f64 / leases.max(1.0)))
+        Ok((
+            Point {
+                kind,
+                clients: self.clients,
+                rate,
+                commands,
+            },
+            summary.in_order as f64 / leases.max(1.0),
+        ))
     }
 }
 
 fn keys_left(servers: &[Server]) -> usize {
     let pattern = format!("*{}*", resource(Kind::Redlock));
-    servers.iter().map(|server| server.keys_matching(&pattern).len()).sum()
+    servers
+        .iter()
+        .map(|server| server.keys_matching(&pattern).len())
+        .sum()
 }
 
 const HEAD: &str = "\

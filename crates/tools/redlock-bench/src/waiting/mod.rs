@@ -27,13 +27,18 @@ fn resource(kind: Kind) -> String {
 /// Connects clients, a few at a time.
 async fn connect(kind: Kind, zones: &Zones, clients: usize) -> Result<Vec<Worker>, Failure> {
     let connect = async |id| Worker::connect(kind, &zones.urls(id), &resource(kind), id).await;
-    stream::iter(0..clients).map(connect).buffered(32).try_collect().await
+    stream::iter(0..clients)
+        .map(connect)
+        .buffered(32)
+        .try_collect()
+        .await
 }
 
 /// Raises the limit of open files to two connections from each client to each node. Call it before relays start.
 fn allow_connections(clients: usize, nodes: usize) -> Result<(), Failure> {
     let needed = (2 * clients * (nodes + 1) + 256) as u64;
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
-    setrlimit(Resource::RLIMIT_NOFILE, soft.max(needed), hard)
-        .map_err(|_| format!("{clients} clients need {needed} open files, and the limit is {hard}").into())
+    setrlimit(Resource::RLIMIT_NOFILE, soft.max(needed), hard).map_err(|_| {
+        format!("{clients} clients need {needed} open files, and the limit is {hard}").into()
+    })
 }

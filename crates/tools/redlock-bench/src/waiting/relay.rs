@@ -29,12 +29,18 @@ pub(super) struct Zones {
 impl Zones {
     /// Starts relays that delay bytes by `millis` each way, and by up to 1 ms more. With 0, all nodes are near.
     pub(super) fn start(servers: &[Server], millis: u64) -> Result<Self, Failure> {
-        let mut zones = Self { near: urls(servers), far: urls(servers), relays: Vec::new() };
+        let mut zones = Self {
+            near: urls(servers),
+            far: urls(servers),
+            relays: Vec::new(),
+        };
         for (index, server) in servers.iter().enumerate().filter(|_| millis > 0) {
             // In real zones all clients have the same names for the nodes. With a host for each node, they sort alike.
             let host = format!("127.0.0.{}", 2 + index);
             let bind = format!("127.0.0.1 {host}");
-            redis::cmd("CONFIG").arg(&["SET", "bind", &bind]).exec(&mut server.connection())?;
+            redis::cmd("CONFIG")
+                .arg(&["SET", "bind", &bind])
+                .exec(&mut server.connection())?;
             let address = format!("{host}:{}", server.port());
             zones.near[index] = format!("redis://{address}/");
             let mut relay = Command::new(std::env::current_exe()?)
@@ -70,8 +76,13 @@ impl Drop for Zones {
 
 /// Runs the child: prints its URL, and relays until its parent closes the pipe.
 pub(crate) fn main(arguments: &[String]) -> Result<(), Failure> {
-    let [target, millis] = arguments else { return Err("a relay needs an address and a delay".into()) };
-    let (target, delay) = (target.parse::<SocketAddr>()?, Duration::from_millis(millis.parse()?));
+    let [target, millis] = arguments else {
+        return Err("a relay needs an address and a delay".into());
+    };
+    let (target, delay) = (
+        target.parse::<SocketAddr>()?,
+        Duration::from_millis(millis.parse()?),
+    );
     in_one_thread(async {
         let socket = TcpSocket::new_v4()?;
         socket.bind((target.ip(), 0).into())?;
@@ -92,7 +103,10 @@ async fn serve(mut client: TcpStream, target: SocketAddr, delay: Duration) -> io
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
     let ((requests, to_client), (replies, to_server)) = (client.split(), server.split());
-    let (sent, received) = tokio::join!(copy(requests, to_server, delay), copy(replies, to_client, delay));
+    let (sent, received) = tokio::join!(
+        copy(requests, to_server, delay),
+        copy(replies, to_client, delay)
+    );
     sent.and(received)
 }
 
@@ -101,7 +115,11 @@ async fn copy(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, delay: Duration) ->
     let read = async move {
         let mut buffer = [0; 4096];
         while let Ok(length @ 1..) = from.read(&mut buffer).await {
-            if sender.send((Instant::now() + delay, buffer[..length].to_vec())).await.is_err() {
+            if sender
+                .send((Instant::now() + delay, buffer[..length].to_vec()))
+                .await
+                .is_err()
+            {
                 break;
             }
         }

@@ -27,7 +27,12 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
         let [never, once, more] =
             [0, 1, 2].map(|runs| rounds.iter().filter(|it| it.runs.min(2) == runs).count());
         let errors: usize = rounds.iter().map(|round| round.errors).sum();
-        let longest = rounds.iter().map(|round| round.took).max().unwrap_or_default().as_millis();
+        let longest = rounds
+            .iter()
+            .map(|round| round.took)
+            .max()
+            .unwrap_or_default()
+            .as_millis();
         println!("{name:<20} | {once:>8} | {never:>5} | {more:>10} | {errors:>6} | {longest:>17}");
     }
     Ok(())
@@ -36,15 +41,24 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
 fn measure(millis: u64, at_once: usize) -> Result<Vec<Round>, Failure> {
     let program = std::env::current_exe()?.with_file_name("redlock");
     if !program.is_file() {
-        return Err(format!("{} was not built: run `cargo xtask bench`", program.display()).into());
+        return Err(format!(
+            "{} was not built: run `cargo xtask bench`",
+            program.display()
+        )
+        .into());
     }
     let servers = servers(SITES)?;
     let zones = Zones::start(&servers, millis)?;
     let share = |first| -> Vec<_> {
-        (first..ROUNDS).step_by(at_once).map(|number| round(&program, &zones, number)).collect()
+        (first..ROUNDS)
+            .step_by(at_once)
+            .map(|number| round(&program, &zones, number))
+            .collect()
     };
     thread::scope(|scope| {
-        let threads: Vec<_> = (0..at_once).map(|first| scope.spawn(move || share(first))).collect();
+        let threads: Vec<_> = (0..at_once)
+            .map(|first| scope.spawn(move || share(first)))
+            .collect();
         let mut rounds = Vec::new();
         for thread in threads {
             rounds.extend(thread.join().map_err(|_| "a round has panicked")?);
@@ -66,11 +80,29 @@ fn round(program: &Path, zones: &Zones, number: usize) -> Result<Round, Failure>
     let mut children = Vec::new();
     for site in 0..SITES {
         let mut command = Command::new("sh");
-        command.args(["-c", r#"echo; read line; exec "$0" "$@""#]).arg(program).arg("run");
+        command
+            .args(["-c", r#"echo; read line; exec "$0" "$@""#])
+            .arg(program)
+            .arg("run");
         command.args(zones.urls(site).iter().flat_map(|url| ["--node", url]));
-        command.args(["--resource", &format!("report-{number}"), "--at-least", "30s", "--", "echo", "ran"]);
-        let mut child = command.stdin(barrier.try_clone()?).stdout(Stdio::piped()).spawn()?;
-        child.stdout.as_mut().ok_or("a shell without a pipe")?.read_exact(&mut [0])?;
+        command.args([
+            "--resource",
+            &format!("report-{number}"),
+            "--at-least",
+            "30s",
+            "--",
+            "echo",
+            "ran",
+        ]);
+        let mut child = command
+            .stdin(barrier.try_clone()?)
+            .stdout(Stdio::piped())
+            .spawn()?;
+        child
+            .stdout
+            .as_mut()
+            .ok_or("a shell without a pipe")?
+            .read_exact(&mut [0])?;
         children.push(child);
     }
     let (started, mut runs, mut errors) = (now()?, 0, 0);
@@ -80,9 +112,14 @@ fn round(program: &Path, zones: &Zones, number: usize) -> Result<Round, Failure>
         runs += usize::from(output.stdout == b"ran\n");
         errors += usize::from(!matches!(output.status.code(), Some(0 | 75)));
     }
-    Ok(Round { runs, errors, took: now()? - started })
+    Ok(Round {
+        runs,
+        errors,
+        took: now()? - started,
+    })
 }
 
-const HEAD: &str = "sites, 200 rounds    | ran once | never | more often | errors | longest round, ms";
+const HEAD: &str =
+    "sites, 200 rounds    | ran once | never | more often | errors | longest round, ms";
 const SITES: usize = 3;
 const ROUNDS: usize = 200;

@@ -41,7 +41,9 @@ impl Worker {
             Kind::Rslock => {
                 let manager = LockManager::new(urls.to_vec());
                 let lock = manager.lock(warm_up.as_bytes(), TTL).await;
-                manager.unlock(&lock.map_err(|error| format!("rslock: {error:?}"))?).await;
+                manager
+                    .unlock(&lock.map_err(|error| format!("rslock: {error:?}"))?)
+                    .await;
                 Self::Rslock(manager, resource.to_owned())
             }
         })
@@ -59,20 +61,30 @@ impl Worker {
         while let requested = now()?
             && requested < span.end
         {
-            let mut record = HoldRecord { worker, requested, acquired: span.end, released: span.end };
+            let mut record = HoldRecord {
+                worker,
+                requested,
+                acquired: span.end,
+                released: span.end,
+            };
             let work = async {
                 let acquired = now()?;
                 sleep(hold).await;
                 (record.acquired, record.released) = (acquired, now()?);
                 Ok(())
             };
-            timeout(span.end - requested, self.with_lease(work)).await.unwrap_or(Ok(()))?;
+            timeout(span.end - requested, self.with_lease(work))
+                .await
+                .unwrap_or(Ok(()))?;
             records.push(record);
         }
         Ok(records)
     }
 
-    async fn with_lease(&mut self, work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+    async fn with_lease(
+        &mut self,
+        work: impl Future<Output = Result<(), Failure>>,
+    ) -> Result<(), Failure> {
         match self {
             Self::Line(line) => {
                 line.acquire().await?;

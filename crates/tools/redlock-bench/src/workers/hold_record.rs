@@ -48,20 +48,32 @@ impl Summary {
         workers: usize,
         span: Range<Duration>,
     ) -> Result<Self, Failure> {
-        let longest_wait =
-            records.iter().map(|record| record.acquired.saturating_sub(record.requested)).max();
+        let longest_wait = records
+            .iter()
+            .map(|record| record.acquired.saturating_sub(record.requested))
+            .max();
         records.sort_unstable_by_key(|record| record.acquired);
         let counts = |record: &HoldRecord| record.was_acquired() && span.contains(&record.acquired);
         let (mut in_order, mut previous) = (0, vec![Duration::ZERO; workers]);
         for (at, record) in records.iter().enumerate() {
             let previous = std::mem::replace(&mut previous[record.worker], record.acquired);
-            let overtook = records[at + 1..].iter().any(|later| later.requested < previous);
+            let overtook = records[at + 1..]
+                .iter()
+                .any(|later| later.requested < previous);
             in_order += usize::from(counts(record) && !overtook);
         }
         records.retain(counts);
-        let freed = [span.start].into_iter().chain(records.iter().map(|record| record.released));
-        let taken = records.iter().map(|record| record.acquired).chain([span.end]);
-        let longest_idle = freed.zip(taken).map(|(freed, taken)| taken.saturating_sub(freed)).max();
+        let freed = [span.start]
+            .into_iter()
+            .chain(records.iter().map(|record| record.released));
+        let taken = records
+            .iter()
+            .map(|record| record.acquired)
+            .chain([span.end]);
+        let longest_idle = freed
+            .zip(taken)
+            .map(|(freed, taken)| taken.saturating_sub(freed))
+            .max();
         let mut changes = 0;
         for (earlier, later) in records.iter().zip(records.iter().skip(1)) {
             changes += usize::from(earlier.worker != later.worker);
@@ -69,7 +81,12 @@ impl Summary {
                 return Err(format!("two holders at once: {earlier:?} and {later:?}").into());
             }
         }
-        let wins = |worker| records.iter().filter(|record| record.worker == worker).count();
+        let wins = |worker| {
+            records
+                .iter()
+                .filter(|record| record.worker == worker)
+                .count()
+        };
         let wins: Vec<usize> = (0..workers).map(wins).collect();
         Ok(Self {
             acquisitions: records.len(),
@@ -88,8 +105,14 @@ mod tests {
     use super::*;
 
     fn record(worker: usize, [requested, acquired, released]: [u64; 3]) -> HoldRecord {
-        let [requested, acquired, released] = [requested, acquired, released].map(Duration::from_millis);
-        HoldRecord { worker, requested, acquired, released }
+        let [requested, acquired, released] =
+            [requested, acquired, released].map(Duration::from_millis);
+        HoldRecord {
+            worker,
+            requested,
+            acquired,
+            released,
+        }
     }
 
     const SPAN: Range<Duration> = Duration::ZERO..Duration::from_millis(12);
@@ -104,7 +127,10 @@ mod tests {
             record(2, [0, 9, 9]),
         ];
         let summary = Summary::of(records, 3, SPAN).unwrap();
-        assert_eq!((summary.in_order, summary.longest_idle), (2, Duration::from_millis(4)));
+        assert_eq!(
+            (summary.in_order, summary.longest_idle),
+            (2, Duration::from_millis(4))
+        );
         assert_eq!((summary.acquisitions, summary.changes), (4, 2));
         assert_eq!((summary.least_wins, summary.most_wins), (0, 3));
         assert_eq!(
@@ -116,7 +142,11 @@ mod tests {
 
     #[test]
     fn two_holders_at_once_are_an_error() {
-        let error = Summary::of(vec![record(0, [0, 1, 5]), record(1, [0, 4, 6])], 2, SPAN).unwrap_err();
-        assert!(error.to_string().starts_with("two holders at once"), "{error}");
+        let error =
+            Summary::of(vec![record(0, [0, 1, 5]), record(1, [0, 4, 6])], 2, SPAN).unwrap_err();
+        assert!(
+            error.to_string().starts_with("two holders at once"),
+            "{error}"
+        );
     }
 }

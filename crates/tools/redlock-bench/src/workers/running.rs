@@ -17,7 +17,8 @@ impl Running {
     /// Starts a clone of the worker, so that the connections stay open after its end.
     pub(crate) fn start(&mut self, worker: &Worker, hold: Duration, span: Range<Duration>) {
         let (mut worker, id) = (worker.clone(), self.0.len());
-        self.0.spawn(async move { worker.contend(id, hold, span).await });
+        self.0
+            .spawn(async move { worker.contend(id, hold, span).await });
     }
 
     /// Waits for the end of all workers, and returns their records.

@@ -38,7 +38,11 @@ impl WorkerProcess {
         let (Some(input), Some(output)) = (child.stdin.take(), child.stdout.take()) else {
             return Err("a child process without pipes".into());
         };
-        Ok(Self { child, input, output: BufReader::new(output) })
+        Ok(Self {
+            child,
+            input,
+            output: BufReader::new(output),
+        })
     }
 
     pub(crate) fn send(&mut self, command: &str) -> Result<(), Failure> {
@@ -57,7 +61,9 @@ impl WorkerProcess {
     /// Reads a reply of the form `NAME NANOS`.
     pub(crate) fn read_time(&mut self, name: &str) -> Result<Duration, Failure> {
         let line = self.read_line()?;
-        let nanos = line.strip_prefix(name).ok_or_else(|| format!("expected {name:?}, got {line:?}"))?;
+        let nanos = line
+            .strip_prefix(name)
+            .ok_or_else(|| format!("expected {name:?}, got {line:?}"))?;
         monotonic::parse(nanos)
     }
 
@@ -87,7 +93,12 @@ async fn handle_commands(urls: &[String], resource: &str) -> Result<(), Failure>
     let manager = subject::manager(urls)?;
     // Opens connections, loads scripts and fills caches.
     for _ in 0..20 {
-        manager.lock(format!("{resource}:warm-up:{}", std::process::id())).acquire().await?.release().await?;
+        manager
+            .lock(format!("{resource}:warm-up:{}", std::process::id()))
+            .acquire()
+            .await?
+            .release()
+            .await?;
     }
     let lock = manager.lock(resource);
     let mut lease: Option<Lease> = None;

@@ -12,11 +12,17 @@ pub(super) fn check(participants: &Participants, handle: usize) -> Result<(), In
         return Ok(());
     }
     let others = participants.rivals(handle);
-    match others.into_iter().find(|other| *other != handle && participants.is_held(*other)) {
+    match others
+        .into_iter()
+        .find(|other| *other != handle && participants.is_held(*other))
+    {
         None => Ok(()),
         Some(other) => {
             let claim = |handle: usize| {
-                let end = participants.handles[handle].machine.valid_until().unwrap_or_default();
+                let end = participants.handles[handle]
+                    .machine
+                    .valid_until()
+                    .unwrap_or_default();
                 format!(
                     "{} holds {} until {} ms",
                     participants.name(handle),
@@ -24,7 +30,10 @@ pub(super) fn check(participants: &Participants, handle: usize) -> Result<(), In
                     format_ms(participants.true_time(handle, end))
                 )
             };
-            Err(InvariantViolation::new("exclusion", format!("{}, and {}", claim(other), claim(handle))))
+            Err(InvariantViolation::new(
+                "exclusion",
+                format!("{}, and {}", claim(other), claim(handle)),
+            ))
         }
     }
 }

@@ -35,7 +35,11 @@ struct ReturnedToken {
 impl Fencing {
     pub(super) fn new(options: &Options) -> Self {
         let wall_clock_error = options.wall_clock_error.map(|micros| micros * 1_000);
-        Self { wall_clock_error, drift_ppm: options.drift_ppm.into(), ..Self::default() }
+        Self {
+            wall_clock_error,
+            drift_ppm: options.drift_ppm.into(),
+            ..Self::default()
+        }
     }
 
     pub(super) fn reset(&mut self, handle: usize) {
@@ -55,17 +59,26 @@ impl Fencing {
     ) -> Result<(), InvariantViolation> {
         let resource = participants.handles[handle].resource;
         let begun = self.begun[handle];
-        let ordered = rivals(&self.earlier, resource).filter(|earlier| self.clocks_tell(earlier.at, begun));
+        let ordered =
+            rivals(&self.earlier, resource).filter(|earlier| self.clocks_tell(earlier.at, begun));
         let by_clock = ordered.clone().count() as u64;
-        let larger =
-            ordered.chain(rivals(&self.tokens, resource)).find(|earlier| token <= earlier.token).copied();
+        let larger = ordered
+            .chain(rivals(&self.tokens, resource))
+            .find(|earlier| token <= earlier.token)
+            .copied();
         self.by_clock += by_clock;
         if let Some(larger) = larger {
-            let what =
-                format!("{} got fencing token {token} after {}", participants.name(handle), larger.token);
+            let what = format!(
+                "{} got fencing token {token} after {}",
+                participants.name(handle),
+                larger.token
+            );
             return Err(InvariantViolation::new("fencing", what));
         }
-        self.tokens[resource].push(ReturnedToken { token, at: participants.now });
+        self.tokens[resource].push(ReturnedToken {
+            token,
+            at: participants.now,
+        });
         Ok(())
     }
 
@@ -74,7 +87,8 @@ impl Fencing {
         // A machine adds the time of an acquire by its own clock, which may run fast. Counters may be ahead of the
         // clocks by the number of acquires.
         let drift = returned / MILLION * self.drift_ppm;
-        self.wall_clock_error.is_some_and(|error| begun > returned + 2 * error + drift + MS)
+        self.wall_clock_error
+            .is_some_and(|error| begun > returned + 2 * error + drift + MS)
     }
 
     /// Returns how many tokens were compared with one from before a loss.
@@ -95,6 +109,9 @@ fn rivals(
     tokens: &[Vec<ReturnedToken>; RESOURCES],
     resource: usize,
 ) -> impl Iterator<Item = &ReturnedToken> + Clone {
-    let tokens = tokens.iter().enumerate().filter(move |(other, _)| overlap(*other, resource));
+    let tokens = tokens
+        .iter()
+        .enumerate()
+        .filter(move |(other, _)| overlap(*other, resource));
     tokens.flat_map(|(_, tokens)| tokens)
 }

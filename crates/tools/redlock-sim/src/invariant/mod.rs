@@ -136,7 +136,12 @@ impl Oracle {
 
 /// Inputs and outputs of the machines.
 impl Oracle {
-    pub(crate) fn before_input(&mut self, handle: usize, machine: &LeaseMachine, machine_time: Instant) {
+    pub(crate) fn before_input(
+        &mut self,
+        handle: usize,
+        machine: &LeaseMachine,
+        machine_time: Instant,
+    ) {
         self.deadline.before_input(handle, machine_time);
         self.bounds.before_input(handle, machine);
     }
@@ -171,7 +176,10 @@ impl Oracle {
         event: &Event,
     ) -> Result<(), InvariantViolation> {
         if self.checks_fencing
-            && let Event::Acquired { fencing: Some(fencing), .. } = event
+            && let Event::Acquired {
+                fencing: Some(fencing),
+                ..
+            } = event
         {
             self.fencing.acquired(participants, handle, *fencing)?;
         }
@@ -179,17 +187,25 @@ impl Oracle {
             return Ok(());
         }
         let ended = self.one_final_event.event(participants, handle, event)?;
-        ended.into_iter().for_each(|kind| self.deadline.ended(handle, kind));
+        ended
+            .into_iter()
+            .for_each(|kind| self.deadline.ended(handle, kind));
         match event {
             Event::Released(ReleaseOutcome::Released) => {
                 self.spans.released(participants, handle)?;
-                if self.requests_repeat { Ok(()) } else { self.verdict.released(participants, handle) }
+                if self.requests_repeat {
+                    Ok(())
+                } else {
+                    self.verdict.released(participants, handle)
+                }
             }
             Event::Acquired { .. } => {
                 self.spans.acquired(participants, handle);
                 Ok(())
             }
-            Event::Lost { reason: LossReason::Refused } => refusal::check(participants, handle),
+            Event::Lost {
+                reason: LossReason::Refused,
+            } => refusal::check(participants, handle),
             _ => Ok(()),
         }
     }
@@ -230,7 +246,10 @@ impl Oracle {
                 let state = participants.handles[handle].machine.state();
                 return Err(InvariantViolation::new(
                     "terminal",
-                    format!("{} never comes to rest: {state:?}", participants.name(handle)),
+                    format!(
+                        "{} never comes to rest: {state:?}",
+                        participants.name(handle)
+                    ),
                 ));
             }
             self.one_final_event.at_rest(participants, handle)?;

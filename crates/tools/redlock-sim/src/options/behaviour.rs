@@ -32,7 +32,11 @@ impl UserBehaviour {
             abandon: if choices.chance(500) { 150 } else { 0 },
             invalid_request: if choices.chance(300) { 100 } else { 0 },
             acquire_until: choices.pick(&[300, 0, 1_000]),
-            timer_delay: if choices.chance(400) { ttl / choices.pick(&[50, 10, 2]) } else { 0 },
+            timer_delay: if choices.chance(400) {
+                ttl / choices.pick(&[50, 10, 2])
+            } else {
+                0
+            },
             early_timer: if choices.chance(200) { 100 } else { 0 },
         }
     }

@@ -20,7 +20,12 @@ pub(crate) struct ClientOptions {
 }
 
 impl ClientOptions {
-    pub(super) fn draw(choices: &mut Choices, scale: u64, drift_ppm: u32, resources: usize) -> Self {
+    pub(super) fn draw(
+        choices: &mut Choices,
+        scale: u64,
+        drift_ppm: u32,
+        resources: usize,
+    ) -> Self {
         let handles = 1 + usize::from(choices.chance(150));
         Self {
             clock: Clock::new(0, 0),
@@ -46,7 +51,9 @@ fn draw_config(choices: &mut Choices, scale: u64, drift_ppm: u32) -> Config {
         builder = builder.operation_timeout(span(choices.between(MS, (millis * MS).max(MS))));
     }
     let drift = DriftFactor::new(factor).unwrap_or_default();
-    let validity = Ttl::from_millis(millis).and_then(|ttl| drift.validity(ttl)).unwrap_or_default();
+    let validity = Ttl::from_millis(millis)
+        .and_then(|ttl| drift.validity(ttl))
+        .unwrap_or_default();
     let validity = u64::try_from(validity.as_nanos()).unwrap_or_default();
     if choices.chance(600) {
         let own = choices.chance(500) && validity > MS;

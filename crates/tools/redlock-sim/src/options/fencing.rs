@@ -35,7 +35,9 @@ impl Options {
             }
         }
         if choices.chance(500) {
-            self.clients.iter_mut().for_each(|client| client.shares_counter = choices.chance(700));
+            self.clients
+                .iter_mut()
+                .for_each(|client| client.shares_counter = choices.chance(700));
         }
     }
 }

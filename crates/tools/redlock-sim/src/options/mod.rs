@@ -102,16 +102,28 @@ impl Options {
         let scale = choices.pick(&[100, 8, 20, 50, 1_000]);
         let ttl = scale * MS;
         let drift_ppm = choices.pick(&[10_000, 0, 1_000, 50_000, 200_000]);
-        let resources = if choices.chance(200) { SINGLE_RESOURCES } else { 1 };
+        let resources = if choices.chance(200) {
+            SINGLE_RESOURCES
+        } else {
+            1
+        };
         let clients: Vec<ClientOptions> = (0..2 + choices.below(3))
             .map(|_| ClientOptions::draw(choices, scale, drift_ppm, resources))
             .collect();
-        let longest = clients.iter().map(|client| client.config.ttl().as_millis()).max().unwrap_or(scale);
+        let longest = clients
+            .iter()
+            .map(|client| client.config.ttl().as_millis())
+            .max()
+            .unwrap_or(scale);
         let mut options = Self {
             servers: vec![0; servers],
             routes: vec![(0..servers).collect(); clients.len()],
             clients,
-            fenced: [servers == 1 && choices.chance(600), servers == 1 && choices.chance(600), false],
+            fenced: [
+                servers == 1 && choices.chance(600),
+                servers == 1 && choices.chance(600),
+                false,
+            ],
             has_sets: false,
             wall_clock_error: None,
             drift_ppm,
@@ -124,7 +136,9 @@ impl Options {
             fault_phase: ttl * choices.between(2, 6),
             restart_guard: None,
         };
-        options.faults.extend(TOLERATED.into_iter().filter(|_| choices.chance(250)));
+        options
+            .faults
+            .extend(TOLERATED.into_iter().filter(|_| choices.chance(250)));
         options.draw_clocks(choices);
         options.apply_mode(choices, mode);
         if options.network.repeat_request > 0 && mode != Mode::TwiceSent {
@@ -149,7 +163,10 @@ impl Options {
         if choices.chance(250) {
             self.has_sets = true;
             self.fenced = [self.fenced[0]; RESOURCES];
-            let handles = self.clients.iter_mut().flat_map(|client| &mut client.handles);
+            let handles = self
+                .clients
+                .iter_mut()
+                .flat_map(|client| &mut client.handles);
             handles.for_each(|resource| *resource = choices.index(RESOURCES));
         }
     }
@@ -164,7 +181,10 @@ impl Options {
         for client in &mut self.clients {
             if choices.chance(700) {
                 let span = choices.between(MS, 4 * self.ttl);
-                let config = client.config.to_builder().hold_at_least(Duration::from_nanos(span));
+                let config = client
+                    .config
+                    .to_builder()
+                    .hold_at_least(Duration::from_nanos(span));
                 client.config = config.build().unwrap_or_default();
                 self.longest_ttl = self.longest_ttl.max(span.next_multiple_of(MS));
             }
@@ -177,7 +197,8 @@ impl Options {
         let limit = i32::try_from(self.drift_ppm / 2).unwrap_or_default();
         let worst = choices.chance(400);
         let mut rate = |slowest_or_fastest: i32| {
-            let speed = i32::try_from(choices.below(u64::from(limit.unsigned_abs()) + 1)).unwrap_or_default();
+            let speed = i32::try_from(choices.below(u64::from(limit.unsigned_abs()) + 1))
+                .unwrap_or_default();
             let slow = choices.chance(500);
             if worst {
                 slowest_or_fastest
@@ -255,7 +276,9 @@ impl Options {
             }
         }
         // All handles compete for the same resource.
-        self.clients.iter_mut().for_each(|client| client.handles.fill(0));
+        self.clients
+            .iter_mut()
+            .for_each(|client| client.handles.fill(0));
     }
 
     /// Gives all clients the shortest restart guard that the settings with the longest ttl accept.
@@ -264,7 +287,12 @@ impl Options {
         for client in &mut self.clients {
             let drift = client.config.drift();
             let guard = longest + Ttl::new(longest).map_or(Duration::ZERO, |ttl| drift.drift(ttl));
-            client.config = client.config.to_builder().restart_guard(guard).build().unwrap_or_default();
+            client.config = client
+                .config
+                .to_builder()
+                .restart_guard(guard)
+                .build()
+                .unwrap_or_default();
             self.restart_guard = client.config.restart_guard();
         }
     }
@@ -281,7 +309,11 @@ impl Options {
         let by_clock = self.wall_clock_error.is_some();
         let builder = Config::builder().ttl(span).fencing_by_clock(by_clock);
         let builder = builder.drift_factor(f64::from(self.drift_ppm) / 1e6);
-        builder.retry_delay(span / 10).operation_timeout(span).build().unwrap_or_default()
+        builder
+            .retry_delay(span / 10)
+            .operation_timeout(span)
+            .build()
+            .unwrap_or_default()
     }
 
     fn share_a_server(&mut self, choices: &mut Choices, mode: Mode) {
@@ -293,7 +325,11 @@ impl Options {
         // The lease must outlive its key on the server that two nodes share.
         self.faults = vec![FaultKind::Cut, FaultKind::Cut, FaultKind::Isolate];
         for client in &mut self.clients {
-            let renewed = client.config.to_builder().auto_renew(Renewal::ThirdOfTtl).build();
+            let renewed = client
+                .config
+                .to_builder()
+                .auto_renew(Renewal::ThirdOfTtl)
+                .build();
             client.config = renewed.unwrap_or_default();
         }
         let from = choices.index(self.servers.len());

@@ -1,8 +1,8 @@
 //! Counts what a scenario covers: see [`Coverage`].
 
 use redlock_core::{
-    Command, Event, ExtendError, Instant, Intent, LossReason, NotAcquired, NotAcquiredReason, Override,
-    ReleaseOutcome, Reply, Token,
+    Command, Event, ExtendError, Instant, Intent, LossReason, NotAcquired, NotAcquiredReason,
+    Override, ReleaseOutcome, Reply, Token,
 };
 
 use crate::options::RESOURCES;
@@ -51,7 +51,13 @@ impl CoverageCounter {
         self.history[handle].hinted = Some(token);
     }
 
-    pub(crate) fn sent(&mut self, handle: usize, server: usize, command: &Command, summary: &mut Summary) {
+    pub(crate) fn sent(
+        &mut self,
+        handle: usize,
+        server: usize,
+        command: &Command,
+        summary: &mut Summary,
+    ) {
         if let Intent::CompareAndDelete { token } = command.intent {
             let sent = &mut self.history[handle].deletes_sent;
             if sent.contains(&(server, token)) {
@@ -80,7 +86,11 @@ impl CoverageCounter {
         *newest = id.max(*newest);
         if matches!(request.overridden, Some(Override::TakeOver(_))) {
             let is_accepted = matches!(reply, Reply::Ok | Reply::Text(_));
-            summary.count(if is_accepted { Coverage::TicketAccepted } else { Coverage::TicketRefused });
+            summary.count(if is_accepted {
+                Coverage::TicketAccepted
+            } else {
+                Coverage::TicketRefused
+            });
         }
         match request.command.intent {
             Intent::CompareAndDelete { .. } => record.deletes_done.push((server, token)),
@@ -95,10 +105,21 @@ impl CoverageCounter {
     }
 
     /// Adds the statistics that the machine itself keeps.
-    pub(crate) fn drained(&mut self, participants: &Participants, handle: usize, summary: &mut Summary) {
-        let (machine, record) = (&participants.handles[handle].machine, &mut self.history[handle]);
+    pub(crate) fn drained(
+        &mut self,
+        participants: &Participants,
+        handle: usize,
+        summary: &mut Summary,
+    ) {
+        let (machine, record) = (
+            &participants.handles[handle].machine,
+            &mut self.history[handle],
+        );
         let stats = machine.stats();
-        summary.count_many(Coverage::ForgottenCleanup, stats.forgotten_cleanups - record.forgotten);
+        summary.count_many(
+            Coverage::ForgottenCleanup,
+            stats.forgotten_cleanups - record.forgotten,
+        );
         summary.count_many(Coverage::StaleReply, stats.stale_replies - record.stale);
         (record.forgotten, record.stale) = (stats.forgotten_cleanups, stats.stale_replies);
         record.end = machine.valid_until();
@@ -117,7 +138,9 @@ impl CoverageCounter {
     ) {
         let holder = &mut self.holders[participants.handles[handle].resource];
         let coverage = match event {
-            Event::Acquired { fencing, attempt, .. } => {
+            Event::Acquired {
+                fencing, attempt, ..
+            } => {
                 if matches!(*holder, Some((other, true)) if other != handle) {
                     summary.count(Coverage::TakenOver);
                 }
@@ -127,7 +150,8 @@ impl CoverageCounter {
                 if *attempt > 1 {
                     summary.count(Coverage::AcquiredLater);
                 }
-                if self.history[handle].hinted == Some(participants.handles[handle].machine.token()) {
+                if self.history[handle].hinted == Some(participants.handles[handle].machine.token())
+                {
                     summary.count(Coverage::AcquiredByHint);
                 }
                 if fencing.is_some() {
@@ -137,9 +161,10 @@ impl CoverageCounter {
                 }
                 Coverage::Acquired
             }
-            Event::AttemptFailed { retry_at, cause, .. }
-                if cause.reason == NotAcquiredReason::FencingDisagreement
-                    && *retry_at <= participants.machine_time(handle) =>
+            Event::AttemptFailed {
+                retry_at, cause, ..
+            } if cause.reason == NotAcquiredReason::FencingDisagreement
+                && *retry_at <= participants.machine_time(handle) =>
             {
                 Coverage::FencingRepeated
             }
@@ -147,8 +172,14 @@ impl CoverageCounter {
                 return count_failure(failure, summary);
             }
             Event::Extended { valid_until } => {
-                let longer = self.history[handle].end.is_none_or(|end| end < *valid_until);
-                if longer { Coverage::Lengthened } else { Coverage::Shortened }
+                let longer = self.history[handle]
+                    .end
+                    .is_none_or(|end| end < *valid_until);
+                if longer {
+                    Coverage::Lengthened
+                } else {
+                    Coverage::Shortened
+                }
             }
             Event::ExtendFailed(ExtendError::NotExtended(_)) => Coverage::NotExtended,
             Event::ExtendFailed(ExtendError::LockLost(_)) => Coverage::ExtensionLost,

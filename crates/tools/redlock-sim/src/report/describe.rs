@@ -12,7 +12,11 @@ use crate::system::participants::Participants;
 
 /// Describes the options of the scenario.
 pub(crate) fn options(options: &Options, hints: &HintOptions) -> String {
-    let speeds: Vec<String> = options.servers.iter().map(|ppm| speed((*ppm).into())).collect();
+    let speeds: Vec<String> = options
+        .servers
+        .iter()
+        .map(|ppm| speed((*ppm).into()))
+        .collect();
     let mut text = format!(
         "servers with clocks {}; drift factor {}",
         speeds.join(", "),
@@ -41,7 +45,11 @@ pub(crate) fn options(options: &Options, hints: &HintOptions) -> String {
             text += &format!(", longest hold {} ms", millis(max_hold));
         }
         let route = &options.routes[number];
-        if route.iter().enumerate().any(|(node, server)| node != *server) {
+        if route
+            .iter()
+            .enumerate()
+            .any(|(node, server)| node != *server)
+        {
             text += &format!(", whose nodes are the servers {route:?}");
         }
     }
@@ -57,7 +65,10 @@ pub(crate) fn options(options: &Options, hints: &HintOptions) -> String {
         ("garbled answers", network.garble),
     ];
     for (name, chance) in chances.into_iter().filter(|(_, chance)| *chance > 0) {
-        text += &format!(", {name} {}", percent(i64::try_from(chance * 1_000).unwrap_or_default()));
+        text += &format!(
+            ", {name} {}",
+            percent(i64::try_from(chance * 1_000).unwrap_or_default())
+        );
     }
     if network.in_order {
         text += ", in order";
@@ -75,11 +86,17 @@ pub(crate) fn options(options: &Options, hints: &HintOptions) -> String {
             ("made up", hints.spurious),
         ];
         for (name, chance) in chances.into_iter().filter(|(_, chance)| *chance > 0) {
-            text += &format!(", {name} {}", percent(i64::try_from(chance * 1_000).unwrap_or_default()));
+            text += &format!(
+                ", {name} {}",
+                percent(i64::try_from(chance * 1_000).unwrap_or_default())
+            );
         }
     }
     if let Some(error) = options.wall_clock_error {
-        text += &format!("\nwall clocks wrong by up to {} ms", format_ms(error * 1_000));
+        text += &format!(
+            "\nwall clocks wrong by up to {} ms",
+            format_ms(error * 1_000)
+        );
     }
     text += &format!(
         "\ntroubles: {:?}; timers late by up to {} ms\n",
@@ -91,7 +108,11 @@ pub(crate) fn options(options: &Options, hints: &HintOptions) -> String {
 
 /// Formats the drift of a clock.
 fn speed(ppm: i64) -> String {
-    if ppm == 0 { "exact".to_owned() } else { format!("{:+.3} %", ppm as f64 / 10_000.0) }
+    if ppm == 0 {
+        "exact".to_owned()
+    } else {
+        format!("{:+.3} %", ppm as f64 / 10_000.0)
+    }
 }
 
 fn percent(ppm: i64) -> String {
@@ -107,7 +128,10 @@ pub(crate) fn acquire(patience: Patience, machine_time: Instant) -> String {
         Patience::Attempts(0 | 1) => "asks for the lease, once".to_owned(),
         Patience::Attempts(attempts) => format!("asks for the lease, {attempts} times"),
         Patience::Until(end) => {
-            format!("asks for the lease, for {} ms", millis(end.saturating_since(machine_time)))
+            format!(
+                "asks for the lease, for {} ms",
+                millis(end.saturating_since(machine_time))
+            )
         }
     }
 }
@@ -127,24 +151,49 @@ pub(crate) fn command(participants: &Participants, request: &Request) -> String 
         }
         Intent::CompareAndDelete { .. } => String::new(),
     };
-    let proposal = request.extras.proposal.map_or_else(String::new, |number| format!(", proposal {number}"));
-    let (name, id, token) =
-        (participants.name(request.handle), request.command.id, participants.token_name(intent.token()));
-    let what = if request.delayed_release.is_some() { "delayed-release" } else { intent.name() };
+    let proposal = request
+        .extras
+        .proposal
+        .map_or_else(String::new, |number| format!(", proposal {number}"));
+    let (name, id, token) = (
+        participants.name(request.handle),
+        request.command.id,
+        participants.token_name(intent.token()),
+    );
+    let what = if request.delayed_release.is_some() {
+        "delayed-release"
+    } else {
+        intent.name()
+    };
     match request.overridden {
-        Some(Override::RaiseCounter(number)) => format!("{name} {id} raise-counter {token} to {number}"),
+        Some(Override::RaiseCounter(number)) => {
+            format!("{name} {id} raise-counter {token} to {number}")
+        }
         Some(Override::TakeOver(ticket)) => {
-            format!("{name} {id} take-over {} as {token}{ttl}{proposal}", participants.token_name(ticket))
+            format!(
+                "{name} {id} take-over {} as {token}{ttl}{proposal}",
+                participants.token_name(ticket)
+            )
         }
         None => format!("{name} {id} {what} {token}{ttl}{proposal}"),
     }
 }
 
 pub(crate) fn sent(participants: &Participants, request: &Request, arrives: Option<u64>) -> String {
-    let delivery =
-        arrives.map_or_else(|| "never arrives".to_owned(), |at| format!("arrives at {}", format_ms(at)));
-    let breaks = if request.gets_reply { "" } else { ", and its answer gets lost" };
-    format!("  {} -> server {}: {delivery}{breaks}", command(participants, request), request.server)
+    let delivery = arrives.map_or_else(
+        || "never arrives".to_owned(),
+        |at| format!("arrives at {}", format_ms(at)),
+    );
+    let breaks = if request.gets_reply {
+        ""
+    } else {
+        ", and its answer gets lost"
+    };
+    format!(
+        "  {} -> server {}: {delivery}{breaks}",
+        command(participants, request),
+        request.server
+    )
 }
 
 pub(crate) fn executed(
@@ -152,7 +201,12 @@ pub(crate) fn executed(
     request: &Request,
     result: &Result<Reply, Fault>,
 ) -> String {
-    format!("server {}: {} = {}", request.server, command(participants, request), outcome(result))
+    format!(
+        "server {}: {} = {}",
+        request.server,
+        command(participants, request),
+        outcome(result)
+    )
 }
 
 pub(crate) fn reply(
@@ -162,16 +216,29 @@ pub(crate) fn reply(
     matched_id: CommandId,
     result: &Result<Reply, Fault>,
 ) -> String {
-    let mistake =
-        if id == matched_id { String::new() } else { format!(", taken for the answer to {matched_id}") };
-    format!("{} hears {id} = {}{mistake}", participants.name(handle), outcome(result))
+    let mistake = if id == matched_id {
+        String::new()
+    } else {
+        format!(", taken for the answer to {matched_id}")
+    };
+    format!(
+        "{} hears {id} = {}{mistake}",
+        participants.name(handle),
+        outcome(result)
+    )
 }
 
 pub(crate) fn event(participants: &Participants, handle: usize, event: &Event) -> String {
-    let until = |end: &Instant| format!("until {}", format_ms(participants.true_time(handle, *end)));
+    let until =
+        |end: &Instant| format!("until {}", format_ms(participants.true_time(handle, *end)));
     let what = match event {
-        Event::Acquired { valid_until, fencing, .. } => {
-            let fencing = fencing.map_or_else(String::new, |token| format!(", fencing token {token}"));
+        Event::Acquired {
+            valid_until,
+            fencing,
+            ..
+        } => {
+            let fencing =
+                fencing.map_or_else(String::new, |token| format!(", fencing token {token}"));
             format!("HOLDS the lease {}{fencing}", until(valid_until))
         }
         Event::AcquireFailed(failure) => format!("does not get the lease: {}", failure.reason),
@@ -180,7 +247,10 @@ pub(crate) fn event(participants: &Participants, handle: usize, event: &Event) -
         }
         Event::Extended { valid_until } => format!("has extended, HOLDS {}", until(valid_until)),
         Event::ExtendFailed(error) => {
-            format!("has not extended: {}", redlock_core::Error::from(error.clone()))
+            format!(
+                "has not extended: {}",
+                redlock_core::Error::from(error.clone())
+            )
         }
         Event::Renewed { valid_until } => format!("has renewed, HOLDS {}", until(valid_until)),
         Event::RenewFailed { failures, .. } => format!("has not renewed, {failures} in a row"),

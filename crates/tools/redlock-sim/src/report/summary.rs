@@ -226,7 +226,12 @@ pub struct Summary {
 
 impl Default for Summary {
     fn default() -> Self {
-        Self { scenarios: 0, events: 0, times: [0; Coverage::ALL.len()], seen: [0; Coverage::ALL.len()] }
+        Self {
+            scenarios: 0,
+            events: 0,
+            times: [0; Coverage::ALL.len()],
+            seen: [0; Coverage::ALL.len()],
+        }
     }
 }
 
@@ -265,8 +270,14 @@ impl Summary {
     pub fn add(&mut self, other: &Self) {
         self.scenarios += other.scenarios;
         self.events += other.events;
-        self.times.iter_mut().zip(other.times).for_each(|(sum, more)| *sum += more);
-        self.seen.iter_mut().zip(other.seen).for_each(|(sum, more)| *sum += more);
+        self.times
+            .iter_mut()
+            .zip(other.times)
+            .for_each(|(sum, more)| *sum += more);
+        self.seen
+            .iter_mut()
+            .zip(other.seen)
+            .for_each(|(sum, more)| *sum += more);
     }
 
     pub(crate) const fn count(&mut self, coverage: Coverage) {
@@ -289,7 +300,11 @@ impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{:<24}{:>14}{:>14}", "", "times", "scenarios")?;
         for coverage in Coverage::ALL {
-            let never = if self.times(coverage) == 0 && !coverage.is_exceptional() { "  NEVER" } else { "" };
+            let never = if self.times(coverage) == 0 && !coverage.is_exceptional() {
+                "  NEVER"
+            } else {
+                ""
+            };
             let name = format!("{coverage:?}");
             writeln!(
                 f,
@@ -324,7 +339,13 @@ mod tests {
         assert_eq!(both.scenarios(), 2);
         assert_eq!(both.times(Coverage::Acquired), 4);
         assert_eq!(both.scenarios_with(Coverage::Acquired), 2);
-        assert!(both.missing().all(|coverage| coverage != Coverage::Acquired));
-        assert!(both.to_string().contains("Renewed                              0             0  NEVER"));
+        assert!(
+            both.missing()
+                .all(|coverage| coverage != Coverage::Acquired)
+        );
+        assert!(
+            both.to_string()
+                .contains("Renewed                              0             0  NEVER")
+        );
     }
 }

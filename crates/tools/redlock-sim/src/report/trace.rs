@@ -11,7 +11,9 @@ pub struct Trace {
 impl Trace {
     /// Creates a trace that records. The default one does not.
     pub(crate) const fn recording() -> Self {
-        Self { lines: Some(Vec::new()) }
+        Self {
+            lines: Some(Vec::new()),
+        }
     }
 
     /// Records a line. `line` is called only if the trace records.

@@ -4,7 +4,8 @@ use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 
 use redlock_core::{
-    Command, CommandExtras, CommandId, DelayedRelease, Fault, Instant, Intent, NodeId, Override, Reply,
+    Command, CommandExtras, CommandId, DelayedRelease, Fault, Instant, Intent, NodeId, Override,
+    Reply,
 };
 
 /// An event of the simulation. The engine handles the events in order of time.
@@ -133,12 +134,18 @@ struct ScheduledEvent {
 
 impl EventQueue {
     pub(crate) fn add(&mut self, at: u64, event: SimEvent) {
-        self.scheduled.push(Reverse(ScheduledEvent { at, number: self.added, event }));
+        self.scheduled.push(Reverse(ScheduledEvent {
+            at,
+            number: self.added,
+            event,
+        }));
         self.added += 1;
     }
 
     pub(crate) fn next(&mut self) -> Option<(u64, SimEvent)> {
-        self.scheduled.pop().map(|Reverse(entry)| (entry.at, entry.event))
+        self.scheduled
+            .pop()
+            .map(|Reverse(entry)| (entry.at, entry.event))
     }
 }
 

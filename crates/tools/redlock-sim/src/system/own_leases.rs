@@ -29,11 +29,19 @@ impl OwnLeases {
             Mode::NamedRevision => true,
             _ => return None,
         };
-        Some(Self { names_revision, changed: BTreeMap::new() })
+        Some(Self {
+            names_revision,
+            changed: BTreeMap::new(),
+        })
     }
 
     /// Returns the command that has the same effect on a server that counts the ttl from now on.
-    pub(crate) fn command(&self, now: u64, request: &Request, drift_ppm: i32) -> Result<Command, Fault> {
+    pub(crate) fn command(
+        &self,
+        now: u64,
+        request: &Request,
+        drift_ppm: i32,
+    ) -> Result<Command, Fault> {
         let mut command = request.command.clone();
         if let Intent::CompareAndPexpire { ttl, .. } = &mut command.intent {
             let refused = || Fault::NotExecuted(Cause::new(CauseKind::Server));
@@ -43,7 +51,10 @@ impl OwnLeases {
             }
             let rate = MILLION.saturating_add_signed(drift_ppm.into());
             let age = Duration::from_nanos((now - request.sent) * rate / MILLION);
-            let left = ttl.as_duration().checked_sub(age).and_then(|left| Ttl::new(left).ok());
+            let left = ttl
+                .as_duration()
+                .checked_sub(age)
+                .and_then(|left| Ttl::new(left).ok());
             // Without its lease, the extension changes nothing.
             *ttl = left.ok_or_else(refused)?;
         }

@@ -80,13 +80,16 @@ impl Participants {
             mode,
             clients: Vec::with_capacity(CLIENTS.len()),
             handles: Vec::with_capacity(2 * CLIENTS.len()),
-            servers: drifts.map(|(index, drift)| Server::new(*drift, offsets_ms(index), mode)).collect(),
+            servers: drifts
+                .map(|(index, drift)| Server::new(*drift, offsets_ms(index), mode))
+                .collect(),
             restart_guard: options.restart_guard,
             specs: Vec::with_capacity(2 * CLIENTS.len()),
         };
         for (client, route) in options.clients.iter().zip(&options.routes) {
             let wall_clock_error = options.wall_clock_error.map(|_| client.wall_clock_error);
-            let number = participants.add_client(client.clock.clone(), wall_clock_error, route.clone());
+            let number =
+                participants.add_client(client.clock.clone(), wall_clock_error, route.clone());
             for resource in &client.handles {
                 participants.add_handle(
                     number,
@@ -107,7 +110,15 @@ impl Participants {
         route: Vec<usize>,
     ) -> usize {
         let (guards, inbox) = (self.new_restart_guards(), VecDeque::new());
-        let client = Client { clock, wall_clock_error, route, guards, paused: false, fault_id: 0, inbox };
+        let client = Client {
+            clock,
+            wall_clock_error,
+            route,
+            guards,
+            paused: false,
+            fault_id: 0,
+            inbox,
+        };
         self.clients.push(client);
         self.clients.len() - 1
     }
@@ -121,13 +132,22 @@ impl Participants {
         shares_counter: bool,
     ) -> Result<usize, InvariantViolation> {
         let nodes = self.clients[client].route.len();
-        let names: Vec<Arc<str>> = NODES.iter().take(nodes).map(|name| Arc::from(*name)).collect();
-        let keys: Vec<Arc<str>> = NAMES[resource].iter().map(|name| Arc::from(*name)).collect();
+        let names: Vec<Arc<str>> = NODES
+            .iter()
+            .take(nodes)
+            .map(|name| Arc::from(*name))
+            .collect();
+        let keys: Vec<Arc<str>> = NAMES[resource]
+            .iter()
+            .map(|name| Arc::from(*name))
+            .collect();
         let mut spec = LeaseSpec::new(Arc::clone(&keys[0]), names, config)
             .and_then(|spec| spec.for_resources(keys))
             .map_err(InvariantViolation::setup)?;
         if let Some(counter) = counter {
-            spec = spec.with_fencing(counter).map_err(InvariantViolation::setup)?;
+            spec = spec
+                .with_fencing(counter)
+                .map_err(InvariantViolation::setup)?;
         }
         if shares_counter {
             spec = spec.with_shared_counter();
@@ -151,8 +171,12 @@ impl Participants {
 
     /// Creates the restart guards of a new process, which has seen no server yet.
     pub(crate) fn new_restart_guards(&self) -> Vec<RestartGuard> {
-        self.restart_guard
-            .map_or_else(Vec::new, |guard| self.servers.iter().map(|_| RestartGuard::new(guard)).collect())
+        self.restart_guard.map_or_else(Vec::new, |guard| {
+            self.servers
+                .iter()
+                .map(|_| RestartGuard::new(guard))
+                .collect()
+        })
     }
 
     /// Replaces a handle's machine, as a restart of its process does. The new one knows nothing of the old.
@@ -167,7 +191,12 @@ impl Participants {
         handle.timer = None;
     }
 
-    fn make_machine(&self, spec: &LeaseSpec, handle: usize, incarnation: u32) -> (LeaseMachine, Sabotage) {
+    fn make_machine(
+        &self,
+        spec: &LeaseSpec,
+        handle: usize,
+        incarnation: u32,
+    ) -> (LeaseMachine, Sabotage) {
         let base = base_token(handle, incarnation);
         let seed = (handle as u64) << 32 | u64::from(incarnation);
         let sabotage = Sabotage::new(self.mode, base, spec.nodes().len());
@@ -180,7 +209,9 @@ impl Participants {
     /// Returns the current time as the handle's machine sees it.
     pub(crate) fn machine_time(&self, handle: usize) -> Instant {
         let handle = &self.handles[handle];
-        handle.sabotage.machine_time(self.clients[handle.client].clock.read(self.now))
+        handle
+            .sabotage
+            .machine_time(self.clients[handle.client].clock.read(self.now))
     }
 
     /// Returns what the wall clock of the handle's client shows, in microseconds since 1970.
@@ -192,12 +223,16 @@ impl Participants {
     /// Returns the true time at which the handle's machine will see `machine_time`.
     pub(crate) fn true_time(&self, handle: usize, machine_time: Instant) -> u64 {
         let handle = &self.handles[handle];
-        self.clients[handle.client].clock.true_time(handle.sabotage.local_time(machine_time))
+        self.clients[handle.client]
+            .clock
+            .true_time(handle.sabotage.local_time(machine_time))
     }
 
     /// Returns whether the handle holds the lease, by its own clock.
     pub(crate) fn is_held(&self, handle: usize) -> bool {
-        self.handles[handle].machine.is_held(self.machine_time(handle))
+        self.handles[handle]
+            .machine
+            .is_held(self.machine_time(handle))
     }
 
     /// Returns the keys of the handle's lease.
@@ -213,30 +248,41 @@ impl Participants {
     /// Returns whether the server has the token at all keys of the handle.
     pub(crate) fn has_all(&self, server: &Server, handle: usize, token: Token) -> bool {
         let token = token.to_hex();
-        self.keys(handle).iter().all(|key| server.value(self.now, key) == Some(token.as_str()))
+        self.keys(handle)
+            .iter()
+            .all(|key| server.value(self.now, key) == Some(token.as_str()))
     }
 
     /// Returns whether the server has the token at any key of the handle.
     pub(crate) fn has_any(&self, server: &Server, handle: usize, token: Token) -> bool {
         let token = token.to_hex();
-        self.keys(handle).iter().any(|key| server.value(self.now, key) == Some(token.as_str()))
+        self.keys(handle)
+            .iter()
+            .any(|key| server.value(self.now, key) == Some(token.as_str()))
     }
 
     /// Returns when the last of the handle's keys expires at the server. `None` if the server has none of them.
     pub(crate) fn expires_at(&self, server: usize, handle: usize) -> Option<u64> {
-        self.keys(handle).iter().filter_map(|key| self.servers[server].expires_at(self.now, key)).max()
+        self.keys(handle)
+            .iter()
+            .filter_map(|key| self.servers[server].expires_at(self.now, key))
+            .max()
     }
 
     /// Returns the handles that compete for a resource of this handle, and the handle itself.
     pub(crate) fn rivals(&self, handle: usize) -> impl Iterator<Item = usize> {
         let resource = self.handles[handle].resource;
-        (0..self.handles.len()).filter(move |other| overlap(self.handles[*other].resource, resource))
+        (0..self.handles.len())
+            .filter(move |other| overlap(self.handles[*other].resource, resource))
     }
 
     /// Returns the letter of the handle's client, with a `'` for its second handle.
     pub(crate) fn name(&self, handle: usize) -> String {
         let client = self.handles[handle].client;
-        let strokes = self.handles[..handle].iter().filter(|other| other.client == client).count();
+        let strokes = self.handles[..handle]
+            .iter()
+            .filter(|other| other.client == client)
+            .count();
         format!("{}{}", CLIENTS[client], "'".repeat(strokes))
     }
 
@@ -248,8 +294,15 @@ impl Participants {
     /// the process `~2` follows, then `~3`.
     pub(crate) fn token_name(&self, token: Token) -> String {
         let [handle, e, f, g, h, .., a, b, c, d] = *token.as_bytes();
-        let (incarnation, attempt) = (u32::from_be_bytes([e, f, g, h]), u32::from_be_bytes([a, b, c, d]));
-        let incarnation = if incarnation == 0 { String::new() } else { format!("~{}", incarnation + 1) };
+        let (incarnation, attempt) = (
+            u32::from_be_bytes([e, f, g, h]),
+            u32::from_be_bytes([a, b, c, d]),
+        );
+        let incarnation = if incarnation == 0 {
+            String::new()
+        } else {
+            format!("~{}", incarnation + 1)
+        };
         format!("{}{attempt}{incarnation}", self.name(handle.into()))
     }
 }

@@ -16,7 +16,10 @@ pub(crate) struct RestartGuard {
 
 impl RestartGuard {
     pub(crate) const fn new(guard: Duration) -> Self {
-        Self { quarantine: Quarantine::new(guard), server_run: None }
+        Self {
+            quarantine: Quarantine::new(guard),
+            server_run: None,
+        }
     }
 
     /// Connects to the server's current run if necessary, and checks whether the command may be sent. `local` is the
@@ -33,7 +36,8 @@ impl RestartGuard {
     ) -> (u64, Result<(), Fault>) {
         let run = server.restarts();
         if self.server_run.replace(run) != Some(run) {
-            self.quarantine.observe(local, &run.to_string(), server.uptime(now));
+            self.quarantine
+                .observe(local, &run.to_string(), server.uptime(now));
         }
         (run, self.quarantine.check(local, intent))
     }

@@ -46,23 +46,45 @@ impl Server {
         node.jump_clock_forward(Duration::from_nanos(offset_ms * MS));
         node.set_clock_drift(Instant::EPOCH, drift_ppm);
         let (state, own_leases) = (ServerState::Up, OwnLeases::of(mode));
-        Self { node, drift_ppm, state, fault_id: 0, requests: Vec::new(), last_id: 0, own_leases }
+        Self {
+            node,
+            drift_ppm,
+            state,
+            fault_id: 0,
+            requests: Vec::new(),
+            last_id: 0,
+            own_leases,
+        }
     }
 
     /// Passes a request to the node. Replies come out of [`next_reply`](Self::next_reply).
     ///
     /// # Errors
     /// Returns the request if the node refuses it.
-    pub(crate) fn submit(&mut self, now: u64, request: Request) -> Result<(), Box<(Request, Fault)>> {
+    pub(crate) fn submit(
+        &mut self,
+        now: u64,
+        request: Request,
+    ) -> Result<(), Box<(Request, Fault)>> {
         self.last_id += 1;
-        let altered = self.own_leases.as_ref().map(|leases| leases.command(now, &request, self.drift_ppm));
+        let altered = self
+            .own_leases
+            .as_ref()
+            .map(|leases| leases.command(now, &request, self.drift_ppm));
         let command = match &altered {
             None => &request.command,
             Some(Ok(command)) => command,
             Some(Err(fault)) => return Err(Box::new((request, fault.clone()))),
         };
         let script = MemoryScript::of(request.overridden, request.delayed_release);
-        match self.node.submit_script(instant(now), self.last_id, command, &request.extras, script, None) {
+        match self.node.submit_script(
+            instant(now),
+            self.last_id,
+            command,
+            &request.extras,
+            script,
+            None,
+        ) {
             Ok(()) => {
                 self.requests.push((self.last_id, request));
                 Ok(())
@@ -97,7 +119,11 @@ impl Server {
 
     /// Ends the process. Commands that it was executing fail, and new ones are refused.
     pub(crate) fn crash(&mut self, keeps_data: bool) {
-        self.state = if keeps_data { ServerState::Down } else { ServerState::DownWithoutData };
+        self.state = if keeps_data {
+            ServerState::Down
+        } else {
+            ServerState::DownWithoutData
+        };
         self.node.restart_with_data();
         self.node.refuse(true);
     }

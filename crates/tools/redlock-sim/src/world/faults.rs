@@ -20,7 +20,9 @@ impl World {
         let next = self.participants.now + self.choices.between(low, high);
         self.events.add(next, SimEvent::FaultStarts);
         let fault = self.choices.pick(&self.options.faults);
-        let span = self.choices.between(self.options.ttl / 10, 2 * self.options.ttl);
+        let span = self
+            .choices
+            .between(self.options.ttl / 10, 2 * self.options.ttl);
         let server = self.choices.index(self.participants.servers.len());
         match fault {
             FaultKind::Cut => self.cut_link(server, span),
@@ -37,23 +39,32 @@ impl World {
                 let client = self.choices.index(self.participants.clients.len());
                 self.restart_client(client);
             }
-            FaultKind::Freeze | FaultKind::CrashKeeping | FaultKind::CrashLosing | FaultKind::ReadOnly => {
+            FaultKind::Freeze
+            | FaultKind::CrashKeeping
+            | FaultKind::CrashLosing
+            | FaultKind::ReadOnly => {
                 return self.impair_server(server, fault, span);
             }
             FaultKind::Forget => {
-                self.trace
-                    .record(self.participants.now, || format!("server {server} restarts without its data"));
+                self.trace.record(self.participants.now, || {
+                    format!("server {server} restarts without its data")
+                });
                 self.participants.servers[server].restart_empty();
                 return self.collect_replies(server);
             }
             FaultKind::Jump => {
                 self.trace.record(self.participants.now, || {
-                    format!("the clock of server {server} jumps by {} ms", format_ms(span))
+                    format!(
+                        "the clock of server {server} jumps by {} ms",
+                        format_ms(span)
+                    )
                 });
                 self.participants.servers[server].jump_clock(span);
             }
             FaultKind::LoseCounters => {
-                self.trace.record(self.participants.now, || format!("server {server} loses its counters"));
+                self.trace.record(self.participants.now, || {
+                    format!("server {server} loses its counters")
+                });
                 let now = self.participants.now;
                 for handle in &self.participants.handles {
                     if let Some(counter) = handle.machine.spec().fencing_key() {
@@ -72,9 +83,16 @@ impl World {
         self.count(Coverage::Cut, |_| {
             let (name, what) = (
                 Participants::client_name(client),
-                if direction == Direction::Request { "requests" } else { "answers" },
+                if direction == Direction::Request {
+                    "requests"
+                } else {
+                    "answers"
+                },
             );
-            format!("{what} between {name} and server {server} get lost until {}", format_ms(until))
+            format!(
+                "{what} between {name} and server {server} get lost until {}",
+                format_ms(until)
+            )
         });
         self.network.cut(client, server, direction, until);
     }
@@ -82,7 +100,10 @@ impl World {
     fn isolate_server(&mut self, server: usize, span: u64) {
         let until = self.participants.now + span;
         self.count(Coverage::Isolated, |_| {
-            format!("server {server} cannot be reached until {}", format_ms(until))
+            format!(
+                "server {server} cannot be reached until {}",
+                format_ms(until)
+            )
         });
         for client in 0..self.participants.clients.len() {
             self.network.cut(client, server, Direction::Request, until);
@@ -104,14 +125,22 @@ impl World {
             }
             FaultKind::CrashKeeping => {
                 target.crash(true);
-                (Coverage::CrashedKeeping, "crashes, but keeps its data", span)
+                (
+                    Coverage::CrashedKeeping,
+                    "crashes, but keeps its data",
+                    span,
+                )
             }
             FaultKind::CrashLosing => {
                 target.crash(false);
                 // Longer than any key can live, on the slowest clock that the drift factor allows.
                 let longest = self.options.longest_ttl;
                 let drift = longest / MILLION * u64::from(self.options.drift_ppm) + 2 * MS;
-                (Coverage::CrashedLosing, "crashes, and loses its data", longest + drift + span / 4)
+                (
+                    Coverage::CrashedLosing,
+                    "crashes, and loses its data",
+                    longest + drift + span / 4,
+                )
             }
             _ => {
                 target.make_read_only();
@@ -119,8 +148,16 @@ impl World {
             }
         };
         let until = self.participants.now + span;
-        self.count(coverage, |_| format!("server {server} {what}; until {}", format_ms(until)));
-        self.events.add(until, SimEvent::FaultEnds(FaultEnd::Server { server, fault_id: number }));
+        self.count(coverage, |_| {
+            format!("server {server} {what}; until {}", format_ms(until))
+        });
+        self.events.add(
+            until,
+            SimEvent::FaultEnds(FaultEnd::Server {
+                server,
+                fault_id: number,
+            }),
+        );
         // The commands that the server was executing when it crashed have failed.
         self.collect_replies(server)
     }
@@ -137,7 +174,11 @@ impl World {
             self.summary.count(Coverage::PausedHolding);
         }
         self.count(Coverage::Paused, |_| {
-            format!("{} is suspended until {}", Participants::client_name(client), format_ms(until))
+            format!(
+                "{} is suspended until {}",
+                Participants::client_name(client),
+                format_ms(until)
+            )
         });
         let number = self.next_fault_id();
         let now = self.participants.now;
@@ -147,13 +188,22 @@ impl World {
         if self.participants.mode == Mode::StoppedClock {
             target.clock.stop(now);
         }
-        self.events.add(until, SimEvent::FaultEnds(FaultEnd::Client { client, fault_id: number }));
+        self.events.add(
+            until,
+            SimEvent::FaultEnds(FaultEnd::Client {
+                client,
+                fault_id: number,
+            }),
+        );
     }
 
     /// Replaces the process of a client. The new one knows nothing of the old, whose keys remain.
     fn restart_client(&mut self, client: usize) {
         self.count(Coverage::Died, |_| {
-            format!("the process of {} dies; another begins", Participants::client_name(client))
+            format!(
+                "the process of {} dies; another begins",
+                Participants::client_name(client)
+            )
         });
         for handle in 0..self.participants.handles.len() {
             if self.participants.handles[handle].client == client {
@@ -192,7 +242,8 @@ impl World {
             ServerState::Frozen | ServerState::ReadOnly | ServerState::Down => {}
         }
         target.recover(now);
-        self.trace.record(now, || format!("server {server} is well again"));
+        self.trace
+            .record(now, || format!("server {server} is well again"));
         self.collect_replies(server)
     }
 
@@ -203,13 +254,17 @@ impl World {
             return Ok(());
         }
         self.participants.clients[client].clock.start(now);
-        self.trace.record(now, || format!("{} goes on", Participants::client_name(client)));
+        self.trace.record(now, || {
+            format!("{} goes on", Participants::client_name(client))
+        });
         let (timers_first, all_at_once) = (self.choices.chance(300), self.choices.chance(500));
         let handles: Vec<usize> = (0..self.participants.handles.len())
             .filter(|handle| self.participants.handles[*handle].client == client)
             .collect();
         if timers_first {
-            handles.iter().try_for_each(|handle| self.run_timer(*handle))?;
+            handles
+                .iter()
+                .try_for_each(|handle| self.run_timer(*handle))?;
         }
         while let Some(message) = self.participants.clients[client].inbox.pop_front() {
             let (handle, accepted) = match message {
@@ -228,7 +283,9 @@ impl World {
 
     /// Ends all faults and starts the healing phase. Only a server that has lost its data stays down for its time.
     pub(super) fn start_healing(&mut self) -> Step {
-        self.trace.record(self.participants.now, || "nothing goes wrong any more".to_owned());
+        self.trace.record(self.participants.now, || {
+            "nothing goes wrong any more".to_owned()
+        });
         self.healing = true;
         self.network.make_reliable();
         for server in 0..self.participants.servers.len() {
@@ -247,6 +304,7 @@ impl World {
 
     fn count(&mut self, coverage: Coverage, line: impl FnOnce(&Participants) -> String) {
         self.summary.count(coverage);
-        self.trace.record(self.participants.now, || line(&self.participants));
+        self.trace
+            .record(self.participants.now, || line(&self.participants));
     }
 }

@@ -20,7 +20,12 @@ impl World {
         if changes_key(&request.command, reply) {
             let changed = request.extras.keys(&request.command);
             for handle in 0..self.participants.handles.len() {
-                if self.participants.keys(handle).iter().any(|key| changed.contains(key)) {
+                if self
+                    .participants
+                    .keys(handle)
+                    .iter()
+                    .any(|key| changed.contains(key))
+                {
                     self.watched_nodes(handle, request.server)
                         .into_iter()
                         .for_each(|node| self.send_hint(handle, node));
@@ -30,7 +35,9 @@ impl World {
         let (options, choices) = (&self.hints.options, &mut self.hints.choices);
         if !self.healing && choices.chance(options.spurious) {
             let handle = choices.index(self.participants.handles.len());
-            let nodes = self.participants.clients[self.participants.handles[handle].client].route.len();
+            let nodes = self.participants.clients[self.participants.handles[handle].client]
+                .route
+                .len();
             let node = self.hints.choices.index(nodes);
             self.summary.count(Coverage::HintMadeUp);
             self.send_hint(handle, NodeId::new(u8::try_from(node).unwrap_or_default()));
@@ -48,8 +55,15 @@ impl World {
                     None => self.send_hint(handle, node),
                     Some(until) => {
                         let incarnation = self.participants.handles[handle].incarnation;
-                        let late = self.hints.choices.between(0, self.hints.options.expiry_delay);
-                        let expires = SimEvent::KeyExpires(Hint { handle, incarnation, node });
+                        let late = self
+                            .hints
+                            .choices
+                            .between(0, self.hints.options.expiry_delay);
+                        let expires = SimEvent::KeyExpires(Hint {
+                            handle,
+                            incarnation,
+                            node,
+                        });
                         self.events.add(until.saturating_add(late), expires);
                     }
                 }
@@ -60,13 +74,14 @@ impl World {
     /// Returns whether the machine that a hint is for still watches the node.
     pub(super) fn awaits_hint(&self, hint: Hint) -> bool {
         let handle = &self.participants.handles[hint.handle];
-        handle.incarnation == hint.incarnation && handle.machine.watched().any(|node| node == hint.node)
+        handle.incarnation == hint.incarnation
+            && handle.machine.watched().any(|node| node == hint.node)
     }
 
     /// Sends a hint if the key has expired. If it lives longer by now, checks again when it expires.
     pub(super) fn expire_key(&mut self, hint: Hint) {
-        let server =
-            self.participants.clients[self.participants.handles[hint.handle].client].route[hint.node.index()];
+        let server = self.participants.clients[self.participants.handles[hint.handle].client].route
+            [hint.node.index()];
         let unreachable = matches!(
             self.participants.servers[server].state,
             ServerState::Frozen | ServerState::Down | ServerState::DownWithoutData
@@ -74,7 +89,10 @@ impl World {
         match self.participants.expires_at(server, hint.handle) {
             None if unreachable => {}
             None => self.send_hint(hint.handle, hint.node),
-            Some(until) => self.events.add(until.max(self.participants.now + 1), SimEvent::KeyExpires(hint)),
+            Some(until) => self.events.add(
+                until.max(self.participants.now + 1),
+                SimEvent::KeyExpires(hint),
+            ),
         }
     }
 
@@ -82,19 +100,27 @@ impl World {
     fn watched_nodes(&self, handle: usize, server: usize) -> Vec<NodeId> {
         let handle = &self.participants.handles[handle];
         let route = &self.participants.clients[handle.client].route;
-        handle.machine.watched().filter(|node| route[node.index()] == server).collect()
+        handle
+            .machine
+            .watched()
+            .filter(|node| route[node.index()] == server)
+            .collect()
     }
 
     /// Sends a hint to its client.
     fn send_hint(&mut self, handle: usize, node: NodeId) {
         let HintDelivery { options, choices } = &mut self.hints;
-        let (client, incarnation) =
-            (self.participants.handles[handle].client, self.participants.handles[handle].incarnation);
+        let (client, incarnation) = (
+            self.participants.handles[handle].client,
+            self.participants.handles[handle].incarnation,
+        );
         let server = self.participants.clients[client].route[node.index()];
         let (low, high) = options.delay;
         let mut at = self.participants.now + choices.between(low, high);
         if !self.healing {
-            if self.network.is_cut(self.participants.now, client, server, Direction::Reply)
+            if self
+                .network
+                .is_cut(self.participants.now, client, server, Direction::Reply)
                 || choices.chance(options.lose)
             {
                 return self.summary.count(Coverage::HintLost);
@@ -105,10 +131,24 @@ impl World {
             if choices.chance(options.repeat) {
                 let again = at + choices.between(0, options.straggler_delay);
                 self.summary.count(Coverage::HintRepeated);
-                self.events.add(again, SimEvent::HintArrives(Hint { handle, incarnation, node }));
+                self.events.add(
+                    again,
+                    SimEvent::HintArrives(Hint {
+                        handle,
+                        incarnation,
+                        node,
+                    }),
+                );
             }
         }
-        self.events.add(at, SimEvent::HintArrives(Hint { handle, incarnation, node }));
+        self.events.add(
+            at,
+            SimEvent::HintArrives(Hint {
+                handle,
+                incarnation,
+                node,
+            }),
+        );
     }
 
     /// Delivers a hint to its client.
@@ -118,19 +158,30 @@ impl World {
             client.inbox.push_back(hint.into());
             return Ok(());
         }
-        if self.handle_hint(hint) { self.drain(hint.handle) } else { Ok(()) }
+        if self.handle_hint(hint) {
+            self.drain(hint.handle)
+        } else {
+            Ok(())
+        }
     }
 
     /// Passes a hint to its machine, if that still exists.
     pub(super) fn handle_hint(&mut self, hint: Hint) -> bool {
-        let Hint { handle, incarnation, node } = hint;
+        let Hint {
+            handle,
+            incarnation,
+            node,
+        } = hint;
         if self.participants.handles[handle].incarnation != incarnation {
             return false;
         }
         if self.awaits_hint(hint) {
             self.summary.count(Coverage::Hinted);
             self.trace.record(self.participants.now, || {
-                format!("{} is told that its key may have gone at {node}", self.participants.name(handle))
+                format!(
+                    "{} is told that its key may have gone at {node}",
+                    self.participants.name(handle)
+                )
             });
         }
         let machine_time = self.before_input(handle);
@@ -152,6 +203,8 @@ fn changes_key(command: &Command, reply: &Reply) -> bool {
     match command.intent {
         Intent::SetNxPx { .. } => *reply == Reply::Ok,
         Intent::FencedAcquire { .. } => matches!(reply, Reply::Text(_)),
-        Intent::CompareAndDelete { .. } | Intent::CompareAndPexpire { .. } => *reply == Reply::Int(1),
+        Intent::CompareAndDelete { .. } | Intent::CompareAndPexpire { .. } => {
+            *reply == Reply::Int(1)
+        }
     }
 }

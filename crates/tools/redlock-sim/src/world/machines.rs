@@ -36,7 +36,9 @@ impl World {
 
     fn handle_timeout(&mut self, handle: usize) -> Step {
         let machine_time = self.before_input(handle);
-        self.participants.handles[handle].machine.handle_timeout(machine_time);
+        self.participants.handles[handle]
+            .machine
+            .handle_timeout(machine_time);
         self.drained[handle].timed = true;
         self.drain(handle)
     }
@@ -44,7 +46,11 @@ impl World {
     /// Records that a machine is about to get an input. Returns the time to pass to it.
     pub(super) fn before_input(&mut self, handle: usize) -> Instant {
         let machine_time = self.participants.machine_time(handle);
-        self.oracle.before_input(handle, &self.participants.handles[handle].machine, machine_time);
+        self.oracle.before_input(
+            handle,
+            &self.participants.handles[handle].machine,
+            machine_time,
+        );
         self.drained[handle].inputs += 1;
         machine_time
     }
@@ -68,7 +74,8 @@ impl World {
                         describe::event(&self.participants, handle, &event)
                     });
                     pausing |= matches!(event, Event::AttemptFailed { .. });
-                    self.coverage.event(&self.participants, handle, &event, &mut self.summary);
+                    self.coverage
+                        .event(&self.participants, handle, &event, &mut self.summary);
                     self.oracle.event(&self.participants, handle, &event)?;
                 }
                 Output::Wait(wait) => {
@@ -78,7 +85,8 @@ impl World {
             }
             drained.outputs += 1;
         }
-        self.coverage.drained(&self.participants, handle, &mut self.summary);
+        self.coverage
+            .drained(&self.participants, handle, &mut self.summary);
         if self.oracle.drained(&self.participants, handle, &drained)? {
             self.summary.count(Coverage::LeftNothing);
         }
@@ -92,8 +100,13 @@ impl World {
 
     /// Sets the timer of a handle, unless an earlier one is set.
     fn set_timer(&mut self, handle: usize) {
-        let Some(at) = self.participants.handles[handle].next_timeout else { return };
-        let mut due = self.participants.true_time(handle, at).max(self.participants.now);
+        let Some(at) = self.participants.handles[handle].next_timeout else {
+            return;
+        };
+        let mut due = self
+            .participants
+            .true_time(handle, at)
+            .max(self.participants.now);
         if !self.healing && self.options.behaviour.timer_delay > 0 {
             due += self.choices.between(0, self.options.behaviour.timer_delay);
         }

@@ -26,10 +26,15 @@ impl World {
     pub(crate) fn run(&mut self) -> Step {
         match self.run_phases() {
             Err(broken)
-                if self.participants.mode.checked_invariant().is_some_and(|it| it != broken.invariant) => {}
+                if self
+                    .participants
+                    .mode
+                    .checked_invariant()
+                    .is_some_and(|it| it != broken.invariant) => {}
             outcome => outcome?,
         }
-        self.summary.count_many(Coverage::FencedByClock, self.oracle.fencing_by_clock());
+        self.summary
+            .count_many(Coverage::FencedByClock, self.oracle.fencing_by_clock());
         self.summary.finish(self.event_count);
         Ok(())
     }
@@ -37,7 +42,8 @@ impl World {
     fn run_phases(&mut self) -> Step {
         let interval = self.choices.between(0, self.options.fault_interval.1);
         self.events.add(interval, SimEvent::FaultStarts);
-        self.events.add(self.options.fault_phase, SimEvent::HealingStarts);
+        self.events
+            .add(self.options.fault_phase, SimEvent::HealingStarts);
         self.process_events()?;
         if self.participants.mode == Mode::Sound {
             self.check_newcomer()?;
@@ -57,7 +63,10 @@ impl World {
             self.participants.now = at.max(self.participants.now);
             self.event_count += 1;
             if self.event_count > MAX_EVENTS {
-                return Err(InvariantViolation::new("terminal", "this goes on for ever".to_owned()));
+                return Err(InvariantViolation::new(
+                    "terminal",
+                    "this goes on for ever".to_owned(),
+                ));
             }
             match event {
                 SimEvent::RequestArrives(request) => self.deliver_request(*request)?,
@@ -77,19 +86,27 @@ impl World {
     /// Checks that a new client can acquire and release the lease after the healing phase.
     fn check_newcomer(&mut self) -> Step {
         let route = (0..self.participants.servers.len()).collect();
-        let client =
-            self.participants.add_client(Clock::new(0, 0), self.options.wall_clock_error.map(|_| 0), route);
+        let client = self.participants.add_client(
+            Clock::new(0, 0),
+            self.options.wall_clock_error.map(|_| 0),
+            route,
+        );
         let config = self.options.newcomer_config();
         let resource = if self.options.has_sets { BOTH } else { 0 };
         let counter = self.options.counter(resource);
-        let handle = self.participants.add_handle(client, resource, config, counter, false)?;
+        let handle = self
+            .participants
+            .add_handle(client, resource, config, counter, false)?;
         self.reset_handle(handle);
         let patience = Patience::Until(
-            self.participants.machine_time(handle).saturating_add(self.options.longest_wait()),
+            self.participants
+                .machine_time(handle)
+                .saturating_add(self.options.longest_wait()),
         );
         let before = self.summary.times(Coverage::Acquired);
         self.acquire_with(handle, patience)?;
-        self.events.add(self.participants.now, SimEvent::UserActs(handle));
+        self.events
+            .add(self.participants.now, SimEvent::UserActs(handle));
         self.process_events()?;
         if self.summary.times(Coverage::Acquired) == before {
             return Err(InvariantViolation::new(

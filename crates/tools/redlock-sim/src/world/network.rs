@@ -51,7 +51,13 @@ impl Network {
     pub(super) fn new(options: NetworkOptions, clients: usize, servers: usize) -> Self {
         // One more client comes at the end of the scenario.
         let links = vec![Link::default(); (clients + 1) * servers];
-        Self { options, links, servers, slow_until: 0, reliable: false }
+        Self {
+            options,
+            links,
+            servers,
+            slow_until: 0,
+            reliable: false,
+        }
     }
 
     pub(super) fn cut(&mut self, client: usize, server: usize, direction: Direction, until: u64) {
@@ -69,7 +75,13 @@ impl Network {
     }
 
     /// Returns whether all messages in this direction get lost at the moment.
-    pub(super) fn is_cut(&self, now: u64, client: usize, server: usize, direction: Direction) -> bool {
+    pub(super) fn is_cut(
+        &self,
+        now: u64,
+        client: usize,
+        server: usize,
+        direction: Direction,
+    ) -> bool {
         self.links[client * self.servers + server].cut_until[direction as usize] > now
     }
 
@@ -124,8 +136,13 @@ impl Network {
         if let Some(delivery) = self.join(now, client, server, Direction::Request) {
             return (delivery, true);
         }
-        let window = self.options.batch_window.filter(|_| !self.reliable).unwrap_or_default();
-        let mut arrives = self.arrival_time(choices, now + window, client, server, Direction::Request);
+        let window = self
+            .options
+            .batch_window
+            .filter(|_| !self.reliable)
+            .unwrap_or_default();
+        let mut arrives =
+            self.arrival_time(choices, now + window, client, server, Direction::Request);
         // The connection may break while the command is in flight. Then the reply is lost, and the command may take
         // longer.
         let breaks = self.draws(choices, self.options.lose_reply / 2);
@@ -133,8 +150,10 @@ impl Network {
             arrives = arrives.map(|at| at + choices.between(0, self.options.straggler_delay / 2));
         }
         let delivery = Delivery { arrives, breaks };
-        self.link(client, server).packets[Direction::Request as usize] =
-            Some(SharedPacket { open_until: now + window, delivery });
+        self.link(client, server).packets[Direction::Request as usize] = Some(SharedPacket {
+            open_until: now + window,
+            delivery,
+        });
         (delivery, false)
     }
 
@@ -151,15 +170,27 @@ impl Network {
             return (delivery.arrives, true);
         }
         let arrives = self.arrival_time(choices, now, client, server, Direction::Reply);
-        let delivery = Delivery { arrives, breaks: false };
-        self.link(client, server).packets[Direction::Reply as usize] =
-            Some(SharedPacket { open_until: now, delivery });
+        let delivery = Delivery {
+            arrives,
+            breaks: false,
+        };
+        self.link(client, server).packets[Direction::Reply as usize] = Some(SharedPacket {
+            open_until: now,
+            delivery,
+        });
         (arrives, false)
     }
 
-    fn join(&self, now: u64, client: usize, server: usize, direction: Direction) -> Option<Delivery> {
+    fn join(
+        &self,
+        now: u64,
+        client: usize,
+        server: usize,
+        direction: Direction,
+    ) -> Option<Delivery> {
         let packet = self.links[client * self.servers + server].packets[direction as usize]?;
-        let open = self.options.batch_window.is_some() && !self.reliable && now <= packet.open_until;
+        let open =
+            self.options.batch_window.is_some() && !self.reliable && now <= packet.open_until;
         open.then_some(packet.delivery)
     }
 

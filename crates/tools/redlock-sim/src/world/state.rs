@@ -76,7 +76,11 @@ impl World {
         let offset = choices.below(100_000);
         let participants = Participants::new(&options, mode, |server| offset * server as u64)?;
         let mut world = Self {
-            network: Network::new(options.network.clone(), options.clients.len(), options.servers.len()),
+            network: Network::new(
+                options.network.clone(),
+                options.clients.len(),
+                options.servers.len(),
+            ),
             hints: HintDelivery::new(hints, forked),
             oracle: Oracle::new(&options, mode),
             participants,

@@ -21,7 +21,8 @@ impl World {
     /// Schedules the first action of a user.
     pub(super) fn schedule_first_action(&mut self, handle: usize) {
         self.participants.handles[handle].actions_left = MAX_ACTIONS;
-        let at = self.participants.now + self.choices.between(0, self.options.behaviour.think_time.1);
+        let at =
+            self.participants.now + self.choices.between(0, self.options.behaviour.think_time.1);
         self.events.add(at, SimEvent::UserActs(handle));
     }
 
@@ -32,7 +33,8 @@ impl World {
             if self.participants.handles[handle].machine.state() == LeaseState::Idle {
                 return Ok(());
             }
-            self.events.add(self.participants.now + high, SimEvent::UserActs(handle));
+            self.events
+                .add(self.participants.now + high, SimEvent::UserActs(handle));
             return self.give_back(handle);
         }
         let actions_left = &mut self.participants.handles[handle].actions_left;
@@ -50,8 +52,11 @@ impl World {
 
     fn choose_action(&mut self, handle: usize) -> Step {
         let behaviour = &self.options.behaviour;
-        let (abandon, invalid_request, extend) =
-            (behaviour.abandon, behaviour.invalid_request, behaviour.extend);
+        let (abandon, invalid_request, extend) = (
+            behaviour.abandon,
+            behaviour.invalid_request,
+            behaviour.extend,
+        );
         if self.choices.chance(invalid_request) {
             return self.make_invalid_request(handle);
         }
@@ -76,7 +81,9 @@ impl World {
     /// Releases or abandons the lease, in the healing phase.
     fn give_back(&mut self, handle: usize) -> Step {
         match self.participants.handles[handle].machine.state() {
-            LeaseState::Held | LeaseState::Lost(_) if self.choices.chance(300) => self.abandon(handle),
+            LeaseState::Held | LeaseState::Lost(_) if self.choices.chance(300) => {
+                self.abandon(handle)
+            }
             LeaseState::Held | LeaseState::Lost(_) => self.release(handle),
             _ => Ok(()),
         }
@@ -88,10 +95,19 @@ impl World {
         {
             return self.take_over(handle, &ticket);
         }
-        let attempts = self.participants.handles[handle].machine.spec().config().attempts().get();
+        let attempts = self.participants.handles[handle]
+            .machine
+            .spec()
+            .config()
+            .attempts()
+            .get();
         let patience = if self.choices.chance(self.options.behaviour.acquire_until) {
             let span = self.choices.between(0, 3 * self.options.ttl / 2);
-            Patience::Until(self.participants.machine_time(handle).saturating_add(Duration::from_nanos(span)))
+            Patience::Until(
+                self.participants
+                    .machine_time(handle)
+                    .saturating_add(Duration::from_nanos(span)),
+            )
         } else {
             Patience::Attempts(self.choices.pick(&[attempts, 1, 0]))
         };
@@ -99,9 +115,13 @@ impl World {
     }
 
     pub(super) fn acquire_with(&mut self, handle: usize, patience: Patience) -> Step {
-        let machine_time =
-            self.before_request(handle, |machine_time| describe::acquire(patience, machine_time));
-        let accepted = self.with_wall_clock(handle, machine_time).acquire(machine_time, patience).is_ok();
+        let machine_time = self.before_request(handle, |machine_time| {
+            describe::acquire(patience, machine_time)
+        });
+        let accepted = self
+            .with_wall_clock(handle, machine_time)
+            .acquire(machine_time, patience)
+            .is_ok();
         self.after_request(handle, RequestKind::Acquire(patience), accepted, false)
     }
 
@@ -115,7 +135,8 @@ impl World {
     }
 
     fn uses_ticket(&mut self, handle: usize) -> bool {
-        self.participants.keys(handle).len() == 1 && self.choices.chance(self.options.behaviour.hand_over)
+        self.participants.keys(handle).len() == 1
+            && self.choices.chance(self.options.behaviour.hand_over)
     }
 
     /// Hands the lease over at any moment, so that extensions, renewals and repairs are on their way.
@@ -131,20 +152,38 @@ impl World {
 
     fn take_over(&mut self, handle: usize, ticket: &Ticket) -> Step {
         let machine_time = self.before_request(handle, |_| "asks to take over".to_owned());
-        let accepted = self.with_wall_clock(handle, machine_time).take_over(machine_time, ticket).is_ok();
-        self.after_request(handle, RequestKind::Acquire(Patience::Attempts(1)), accepted, false)
+        let accepted = self
+            .with_wall_clock(handle, machine_time)
+            .take_over(machine_time, ticket)
+            .is_ok();
+        self.after_request(
+            handle,
+            RequestKind::Acquire(Patience::Attempts(1)),
+            accepted,
+            false,
+        )
     }
 
     fn extend(&mut self, handle: usize) -> Step {
         let config = self.participants.handles[handle].machine.spec().config();
         let ttl = match self.options.behaviour.extend_by_config_ttl {
             true => config.ttl().as_duration(),
-            false => Duration::from_nanos(self.choices.between(3 * MS, longest_extension(self.options.ttl))),
+            false => Duration::from_nanos(
+                self.choices
+                    .between(3 * MS, longest_extension(self.options.ttl)),
+            ),
         };
         let machine_time = self.before_request(handle, |_| describe::extend(ttl));
-        let extend =
-            if self.uses_ticket(handle) { LeaseMachine::prepare_hand_over } else { LeaseMachine::extend };
-        match extend(&mut self.participants.handles[handle].machine, machine_time, ttl) {
+        let extend = if self.uses_ticket(handle) {
+            LeaseMachine::prepare_hand_over
+        } else {
+            LeaseMachine::extend
+        };
+        match extend(
+            &mut self.participants.handles[handle].machine,
+            machine_time,
+            ttl,
+        ) {
             Ok(()) => self.after_request(handle, RequestKind::Extend, true, false),
             Err(Error::Config(_) | Error::ExtensionPending | Error::LockLost(_)) => {
                 self.after_request(handle, RequestKind::Extend, false, false)
@@ -166,7 +205,9 @@ impl World {
 
     fn abandon(&mut self, handle: usize) -> Step {
         let machine_time = self.before_request(handle, |_| "gives up".to_owned());
-        self.participants.handles[handle].machine.abandon(machine_time);
+        self.participants.handles[handle]
+            .machine
+            .abandon(machine_time);
         self.drained[handle].abandoned = true;
         self.drain(handle)
     }
@@ -174,15 +215,20 @@ impl World {
     /// Makes requests that the state does not allow. The machine must refuse them and change nothing.
     fn make_invalid_request(&mut self, handle: usize) -> Step {
         let state = self.participants.handles[handle].machine.state();
-        let machine_time = self.before_request(handle, |_| "asks for what it cannot have".to_owned());
+        let machine_time =
+            self.before_request(handle, |_| "asks for what it cannot have".to_owned());
         let machine = &mut self.participants.handles[handle].machine;
         let refused = match state {
             LeaseState::Idle => {
                 machine.release(machine_time).is_err()
-                    && machine.extend(machine_time, Duration::from_secs(1)).is_err()
+                    && machine
+                        .extend(machine_time, Duration::from_secs(1))
+                        .is_err()
             }
             LeaseState::Acquiring | LeaseState::Releasing => {
-                machine.acquire(machine_time, Patience::Attempts(1)).is_err()
+                machine
+                    .acquire(machine_time, Patience::Attempts(1))
+                    .is_err()
                     && machine.release(machine_time).is_err()
             }
             // An acquire would be allowed if the lease has just expired.
@@ -191,7 +237,10 @@ impl World {
         if !refused {
             return Err(InvariantViolation::new(
                 "bounds",
-                format!("{} was given what {state:?} forbids", self.participants.name(handle)),
+                format!(
+                    "{} was given what {state:?} forbids",
+                    self.participants.name(handle)
+                ),
             ));
         }
         self.after_request(handle, RequestKind::Extend, false, false)
@@ -205,7 +254,13 @@ impl World {
         machine_time
     }
 
-    fn after_request(&mut self, handle: usize, kind: RequestKind, accepted: bool, was_held: bool) -> Step {
+    fn after_request(
+        &mut self,
+        handle: usize,
+        kind: RequestKind,
+        accepted: bool,
+        was_held: bool,
+    ) -> Step {
         if accepted {
             let machine_time = self.participants.machine_time(handle);
             self.oracle.requested(

@@ -9,7 +9,8 @@ use std::path::Path;
 
 use quote::{ToTokens, quote};
 use syn::{
-    Attribute, Fields, Generics, Ident, ImplItem, Item, ItemImpl, ItemMod, TraitItem, UseTree, Visibility,
+    Attribute, Fields, Generics, Ident, ImplItem, Item, ItemImpl, ItemMod, TraitItem, UseTree,
+    Visibility,
 };
 
 use super::text::{attributes, text};
@@ -17,10 +18,17 @@ use super::text::{attributes, text};
 /// Returns a line for each public path, item and member. It begins with the path, or with the name of the item.
 pub(super) fn public(root: &Path) -> Result<BTreeSet<String>, String> {
     let mut api = Api::default();
-    let module = Module { folder: root.parent().unwrap_or(root), path: Some("crate"), conditions: "" };
+    let module = Module {
+        folder: root.parent().unwrap_or(root),
+        path: Some("crate"),
+        conditions: "",
+    };
     api.items(&parse(root)?, module)?;
     let is_private = |word: &str| api.private.contains(word) && !api.public.contains(word);
-    let impls = api.impls.iter().filter(|(head, _)| !head.split(is_sign).any(is_private));
+    let impls = api
+        .impls
+        .iter()
+        .filter(|(head, _)| !head.split(is_sign).any(is_private));
     api.lines.extend(impls.map(|(_, line)| line.clone()));
     Ok(api.lines)
 }
@@ -48,15 +56,26 @@ impl Api {
     fn items(&mut self, items: &[Item], module: Module<'_>) -> Result<(), String> {
         for item in items {
             match item {
-                Item::Mod(child) if !is_internal(&child.attrs) => self.module(child, items, module)?,
+                Item::Mod(child) if !is_internal(&child.attrs) => {
+                    self.module(child, items, module)?
+                }
                 Item::Impl(block) if !is_internal(&block.attrs) => self.block(block, module),
                 Item::Use(import) if is_pub(&import.vis) => {
                     for name in imported(&import.tree) {
                         self.export(&name, &attributes(&import.attrs), module);
                     }
                 }
-                Item::Macro(item) if item.attrs.iter().any(|it| it.path().is_ident("macro_export")) => {
-                    self.lines.insert(format!("crate::{}!{}", text(&item.ident), attributes(&item.attrs)));
+                Item::Macro(item)
+                    if item
+                        .attrs
+                        .iter()
+                        .any(|it| it.path().is_ident("macro_export")) =>
+                {
+                    self.lines.insert(format!(
+                        "crate::{}!{}",
+                        text(&item.ident),
+                        attributes(&item.attrs)
+                    ));
                 }
                 item => self.definition(item, module),
             }
@@ -64,34 +83,62 @@ impl Api {
         Ok(())
     }
 
-    fn module(&mut self, child: &ItemMod, siblings: &[Item], parent: Module<'_>) -> Result<(), String> {
+    fn module(
+        &mut self,
+        child: &ItemMod,
+        siblings: &[Item],
+        parent: Module<'_>,
+    ) -> Result<(), String> {
         let name = child.ident.to_string();
         let exports_all = |item: &Item| matches!(item, Item::Use(it) if is_pub(&it.vis) && imported(&it.tree).contains(&all_of(&name)));
         let path = if is_pub(&child.vis) {
             self.export(&name, &attributes(&child.attrs), parent);
             // Within a private module, it is exported by a `pub use`, which has a line of its own.
-            Some(parent.path.map_or_else(|| name.clone(), |path| format!("{path}::{name}")))
+            Some(
+                parent
+                    .path
+                    .map_or_else(|| name.clone(), |path| format!("{path}::{name}")),
+            )
         } else {
-            parent.path.filter(|_| siblings.iter().any(exports_all)).map(str::to_owned)
+            parent
+                .path
+                .filter(|_| siblings.iter().any(exports_all))
+                .map(str::to_owned)
         };
-        let own = child.attrs.iter().filter(|attribute| attribute.path().is_ident("cfg"));
-        let conditions =
-            own.fold(parent.conditions.to_owned(), |all, it| format!("{all} #[{}]", text(&it.meta)));
+        let own = child
+            .attrs
+            .iter()
+            .filter(|attribute| attribute.path().is_ident("cfg"));
+        let conditions = own.fold(parent.conditions.to_owned(), |all, it| {
+            format!("{all} #[{}]", text(&it.meta))
+        });
         let folder = parent.folder.join(&name);
-        let module = Module { folder: &folder, path: path.as_deref(), conditions: &conditions };
+        let module = Module {
+            folder: &folder,
+            path: path.as_deref(),
+            conditions: &conditions,
+        };
         match &child.content {
             Some((_, items)) => self.items(items, module),
-            None if folder.join("mod.rs").exists() => self.items(&parse(&folder.join("mod.rs"))?, module),
+            None if folder.join("mod.rs").exists() => {
+                self.items(&parse(&folder.join("mod.rs"))?, module)
+            }
             None => self.items(&parse(&folder.with_extension("rs"))?, module),
         }
     }
 
     fn export(&mut self, name: &str, attributes: &str, module: Module<'_>) {
-        self.lines.extend(module.path.map(|path| format!("{path}::{name}{attributes}{}", module.conditions)));
+        self.lines.extend(
+            module
+                .path
+                .map(|path| format!("{path}::{name}{attributes}{}", module.conditions)),
+        );
     }
 
     fn definition(&mut self, item: &Item, module: Module<'_>) {
-        let Some((attrs, visibility, name, head)) = declaration(item) else { return };
+        let Some((attrs, visibility, name, head)) = declaration(item) else {
+            return;
+        };
         if !is_pub(visibility) || is_internal(attrs) {
             // A function or a constant may be called like a module in the head of an `impl` block.
             if !matches!(item, Item::Fn(_) | Item::Const(_) | Item::Static(_)) {
@@ -101,28 +148,52 @@ impl Api {
         }
         self.public.insert(name.to_string());
         self.export(&name.to_string(), "", module);
-        self.lines.insert(format!("{name} = {head}{}{}", attributes(attrs), module.conditions));
-        self.lines.extend(members(item).iter().map(|member| format!("{name}: {member}")));
+        self.lines.insert(format!(
+            "{name} = {head}{}{}",
+            attributes(attrs),
+            module.conditions
+        ));
+        self.lines.extend(
+            members(item)
+                .iter()
+                .map(|member| format!("{name}: {member}")),
+        );
     }
 
     fn block(&mut self, block: &ItemImpl, module: Module<'_>) {
-        let (target, generics, clause) =
-            (text(&block.self_ty), &block.generics, &block.generics.where_clause);
+        let (target, generics, clause) = (
+            text(&block.self_ty),
+            &block.generics,
+            &block.generics.where_clause,
+        );
         let implemented = block.trait_.as_ref().map(|(path, _)| path);
         let head = text(quote!(impl #generics #implemented #clause));
         let members = block.items.iter().filter_map(|member| match member {
             ImplItem::Fn(it) if is_pub(&it.vis) => Some(text(&it.sig) + &attributes(&it.attrs)),
-            ImplItem::Const(it) if is_pub(&it.vis) => {
-                Some(format!("const {}: {}{}", it.ident, text(&it.ty), attributes(&it.attrs)))
-            }
+            ImplItem::Const(it) if is_pub(&it.vis) => Some(format!(
+                "const {}: {}{}",
+                it.ident,
+                text(&it.ty),
+                attributes(&it.attrs)
+            )),
             ImplItem::Type(it) => Some(format!("type {} = {}", it.ident, text(&it.ty))),
             _ => None,
         });
-        let members =
-            members.map(|member| if head == "impl" { member } else { format!("{head} {{ {member} }}") });
+        let members = members.map(|member| {
+            if head == "impl" {
+                member
+            } else {
+                format!("{head} {{ {member} }}")
+            }
+        });
         for line in members.chain(implemented.map(|_| head.clone())) {
-            let line = format!("{target}: {line}{}{}", attributes(&block.attrs), module.conditions);
-            self.impls.push((format!("{} {target}", text(implemented)), line));
+            let line = format!(
+                "{target}: {line}{}{}",
+                attributes(&block.attrs),
+                module.conditions
+            );
+            self.impls
+                .push((format!("{} {target}", text(implemented)), line));
         }
     }
 }
@@ -134,15 +205,43 @@ fn declaration(item: &Item) -> Option<(&[Attribute], &Visibility, &Ident, String
         text(quote!(#keyword #generics #clause))
     };
     Some(match item {
-        Item::Const(it) => (&it.attrs, &it.vis, &it.ident, format!("const {}", text(&it.ty))),
-        Item::Static(it) => (&it.attrs, &it.vis, &it.ident, format!("static {}", text(&it.ty))),
+        Item::Const(it) => (
+            &it.attrs,
+            &it.vis,
+            &it.ident,
+            format!("const {}", text(&it.ty)),
+        ),
+        Item::Static(it) => (
+            &it.attrs,
+            &it.vis,
+            &it.ident,
+            format!("static {}", text(&it.ty)),
+        ),
         Item::Fn(it) => (&it.attrs, &it.vis, &it.sig.ident, text(&it.sig)),
-        Item::Enum(it) => (&it.attrs, &it.vis, &it.ident, head(&it.enum_token, &it.generics)),
-        Item::Struct(it) => (&it.attrs, &it.vis, &it.ident, head(&it.struct_token, &it.generics)),
-        Item::Trait(it) => (&it.attrs, &it.vis, &it.ident, head(&it.trait_token, &it.generics)),
-        Item::Type(it) => {
-            (&it.attrs, &it.vis, &it.ident, head(&it.type_token, &it.generics) + " " + &text(&it.ty))
-        }
+        Item::Enum(it) => (
+            &it.attrs,
+            &it.vis,
+            &it.ident,
+            head(&it.enum_token, &it.generics),
+        ),
+        Item::Struct(it) => (
+            &it.attrs,
+            &it.vis,
+            &it.ident,
+            head(&it.struct_token, &it.generics),
+        ),
+        Item::Trait(it) => (
+            &it.attrs,
+            &it.vis,
+            &it.ident,
+            head(&it.trait_token, &it.generics),
+        ),
+        Item::Type(it) => (
+            &it.attrs,
+            &it.vis,
+            &it.ident,
+            head(&it.type_token, &it.generics) + " " + &text(&it.ty),
+        ),
         _ => return None,
     })
 }
@@ -153,11 +252,13 @@ fn members(item: &Item) -> Vec<String> {
         Item::Struct(item) => {
             let fields = item.fields.iter().zip(fields(&item.fields));
             fields
-                .map(
-                    |(it, field)| {
-                        if is_pub(&it.vis) { format!("field {field}") } else { "private fields".to_owned() }
-                    },
-                )
+                .map(|(it, field)| {
+                    if is_pub(&it.vis) {
+                        format!("field {field}")
+                    } else {
+                        "private fields".to_owned()
+                    }
+                })
                 .collect()
         }
         Item::Enum(item) => {
@@ -175,19 +276,34 @@ fn members(item: &Item) -> Vec<String> {
             let members = item.items.iter().map(|member| {
                 let (attrs, is_provided, head) = match member {
                     TraitItem::Fn(it) => (&it.attrs, it.default.is_some(), text(&it.sig)),
-                    TraitItem::Const(it) => {
-                        (&it.attrs, it.default.is_some(), format!("const {}: {}", it.ident, text(&it.ty)))
-                    }
+                    TraitItem::Const(it) => (
+                        &it.attrs,
+                        it.default.is_some(),
+                        format!("const {}: {}", it.ident, text(&it.ty)),
+                    ),
                     TraitItem::Type(it) => (
                         &it.attrs,
                         false,
-                        format!("type {}{}: {}", it.ident, text(&it.generics), text(&it.bounds)),
+                        format!(
+                            "type {}{}: {}",
+                            it.ident,
+                            text(&it.generics),
+                            text(&it.bounds)
+                        ),
                     ),
                     other => return text(other),
                 };
-                format!("{} {head}{}", if is_provided { "provided" } else { "required" }, attributes(attrs))
+                format!(
+                    "{} {head}{}",
+                    if is_provided { "provided" } else { "required" },
+                    attributes(attrs)
+                )
             });
-            item.supertraits.iter().map(|bound| format!("bound {}", text(bound))).chain(members).collect()
+            item.supertraits
+                .iter()
+                .map(|bound| format!("bound {}", text(bound)))
+                .chain(members)
+                .collect()
         }
         _ => Vec::new(),
     }
@@ -195,18 +311,22 @@ fn members(item: &Item) -> Vec<String> {
 
 fn fields(fields: &Fields) -> Vec<String> {
     let named = fields.members().zip(fields);
-    named.map(|(name, it)| format!("{}: {}{}", text(name), text(&it.ty), attributes(&it.attrs))).collect()
+    named
+        .map(|(name, it)| format!("{}: {}{}", text(name), text(&it.ty), attributes(&it.attrs)))
+        .collect()
 }
 
 /// Returns the names that an import gives.
 fn imported(tree: &UseTree) -> Vec<String> {
     match tree {
         UseTree::Path(path) => {
-            let names = imported(&path.tree).into_iter().map(|name| match name.as_str() {
-                "*" => all_of(&path.ident.to_string()),
-                "self" => path.ident.to_string(),
-                _ => name,
-            });
+            let names = imported(&path.tree)
+                .into_iter()
+                .map(|name| match name.as_str() {
+                    "*" => all_of(&path.ident.to_string()),
+                    "self" => path.ident.to_string(),
+                    _ => name,
+                });
             names.collect()
         }
         UseTree::Group(group) => group.items.iter().flat_map(imported).collect(),
@@ -221,11 +341,14 @@ fn all_of(module: &str) -> String {
 
 /// Whether an item is for tests, or has `pub` items that users cannot reach.
 fn is_internal(attributes: &[Attribute]) -> bool {
-    attributes.iter().map(|attribute| text(&attribute.meta)).any(|attribute| {
-        attribute == "cfg(test)"
-            || attribute.starts_with("cfg(all(test,")
-            || attribute.starts_with("allow(") && attribute.contains("unreachable_pub")
-    })
+    attributes
+        .iter()
+        .map(|attribute| text(&attribute.meta))
+        .any(|attribute| {
+            attribute == "cfg(test)"
+                || attribute.starts_with("cfg(all(test,")
+                || attribute.starts_with("allow(") && attribute.contains("unreachable_pub")
+        })
 }
 
 const fn is_pub(visibility: &Visibility) -> bool {
@@ -237,8 +360,11 @@ fn is_sign(letter: char) -> bool {
 }
 
 fn parse(file: &Path) -> Result<Vec<Item>, String> {
-    let source = fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
-    Ok(syn::parse_file(&source).map_err(|error| format!("{}: {error}", file.display()))?.items)
+    let source =
+        fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
+    Ok(syn::parse_file(&source)
+        .map_err(|error| format!("{}: {error}", file.display()))?
+        .items)
 }
 
 #[cfg(test)]
@@ -284,7 +410,11 @@ mod tests {
             ("Send", "Send + Sync"),
             ("h() {}", "h();"),
         ] {
-            assert_ne!(listing(&SOURCE.replace(from, to)), listing(SOURCE), "{from} to {to}");
+            assert_ne!(
+                listing(&SOURCE.replace(from, to)),
+                listing(SOURCE),
+                "{from} to {to}"
+            );
         }
     }
 
@@ -300,7 +430,11 @@ mod tests {
             ("V(", "/** A comment. */ V("),
         ] {
             assert!(SOURCE.contains(from));
-            assert_eq!(listing(&SOURCE.replace(from, to)), listing(SOURCE), "{from} to {to}");
+            assert_eq!(
+                listing(&SOURCE.replace(from, to)),
+                listing(SOURCE),
+                "{from} to {to}"
+            );
         }
     }
 }

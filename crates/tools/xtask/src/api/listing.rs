@@ -20,7 +20,9 @@ pub(crate) fn check() -> Result<(), String> {
     if changes.is_empty() {
         return Ok(());
     }
-    Err(format!("the public API has changed:\n{changes}If that is intended, run: cargo xtask api --write"))
+    Err(format!(
+        "the public API has changed:\n{changes}If that is intended, run: cargo xtask api --write"
+    ))
 }
 
 /// Writes the listings again.
@@ -34,18 +36,27 @@ pub(crate) fn write() -> Result<(), String> {
 fn listings() -> Result<Vec<(PathBuf, String)>, String> {
     let (workspace, root) = (Workspace::read()?, workspace_root());
     let listing = |library| {
-        let features = workspace.features(library).map(|feature| format!("feature {feature}"));
+        let features = workspace
+            .features(library)
+            .map(|feature| format!("feature {feature}"));
         let items = items::public(&root.join(format!("crates/{library}/src/lib.rs")))?;
         let text = features.chain(items).map(|line| line + "\n").collect();
         Ok((root.join(format!("tests/released/api/{library}.txt")), text))
     };
-    workspace.published_libraries().into_iter().map(listing).collect()
+    workspace
+        .published_libraries()
+        .into_iter()
+        .map(listing)
+        .collect()
 }
 
 fn difference(listed: &str, current: &str) -> String {
     let [listed, current] = [listed, current].map(|text| text.lines().collect::<BTreeSet<_>>());
     let sign = |line| if current.contains(line) { '+' } else { '-' };
-    listed.symmetric_difference(&current).map(|line| format!("  {} {line}\n", sign(line))).collect()
+    listed
+        .symmetric_difference(&current)
+        .map(|line| format!("  {} {line}\n", sign(line)))
+        .collect()
 }
 
 #[cfg(test)]

@@ -26,15 +26,25 @@ pub(crate) fn compare(options: &[&str]) -> Result<(), String> {
     let released = released::checkout(released::commits()?.last().ok_or("no commit is released")?)?;
     let program = semver_checks::provide()?;
     let workspace = Workspace::at(&released)?;
-    let builds = Workspace::read()?.target_directory().join("semver-checks/build");
+    let builds = Workspace::read()?
+        .target_directory()
+        .join("semver-checks/build");
     let mut breaks = Vec::new();
     // The program takes an item that is exported from another crate for missing, and this library has no others.
-    for library in workspace.published_libraries().into_iter().filter(|name| *name != "redlock-conformance") {
+    for library in workspace
+        .published_libraries()
+        .into_iter()
+        .filter(|name| *name != "redlock-conformance")
+    {
         for features in options {
             let mut command = Command::new(&program);
-            command.args(["semver-checks", "--package", library, features]).current_dir(workspace_root());
+            command
+                .args(["semver-checks", "--package", library, features])
+                .current_dir(workspace_root());
             // Checked as a minor release, because the version number may be unchanged, or allow breaking changes.
-            command.args(["--release-type", "minor", "--baseline-root"]).arg(&released);
+            command
+                .args(["--release-type", "minor", "--baseline-root"])
+                .arg(&released);
             // Each library gets a target folder of its own. From cargo 1.91 on, this lets them share their dependencies.
             command.env("CARGO_BUILD_BUILD_DIR", &builds);
             if let Err(reason) = execute(&mut command) {

@@ -12,8 +12,19 @@ pub(crate) fn checkout(commit: &str) -> Result<PathBuf, String> {
     Cache::at(Workspace::read()?.target_directory().join("released")).folder(commit, |folder| {
         require_history(commit)?;
         let archive = folder.join("released.tar");
-        execute(git().args(["archive", "--output"]).arg(&archive).arg(commit))?;
-        execute(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(folder))?;
+        execute(
+            git()
+                .args(["archive", "--output"])
+                .arg(&archive)
+                .arg(commit),
+        )?;
+        execute(
+            Command::new("tar")
+                .arg("-xf")
+                .arg(&archive)
+                .arg("-C")
+                .arg(folder),
+        )?;
         fs::remove_file(&archive).map_err(|error| format!("{}: {error}", archive.display()))
     })
 }
@@ -21,7 +32,8 @@ pub(crate) fn checkout(commit: &str) -> Result<PathBuf, String> {
 /// Reads which commits are released, the oldest first.
 pub(crate) fn commits() -> Result<Vec<String>, String> {
     let file = workspace_root().join("tests/released/commits");
-    let commits = fs::read_to_string(&file).map_err(|error| format!("{}: {error}", file.display()))?;
+    let commits =
+        fs::read_to_string(&file).map_err(|error| format!("{}: {error}", file.display()))?;
     Ok(commits.lines().map(str::to_owned).collect())
 }
 

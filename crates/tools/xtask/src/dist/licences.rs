@@ -10,10 +10,20 @@ use crate::cargo::{cargo, output};
 
 /// Returns the licences of the other projects in the build that `selection` describes, as arguments for cargo.
 pub(super) fn of_dependencies(selection: &[&str], target: &str) -> Result<String, String> {
-    let tree = output(cargo(&["tree", "--edges=normal,no-proc-macro", "--prefix=none"]).args(selection))?;
-    let linked: BTreeSet<_> = tree.lines().map(|line| line.trim_end_matches(" (*)")).collect();
-    let metadata =
-        ["metadata", "--locked", "--format-version=1", "--all-features", "--filter-platform", target];
+    let tree =
+        output(cargo(&["tree", "--edges=normal,no-proc-macro", "--prefix=none"]).args(selection))?;
+    let linked: BTreeSet<_> = tree
+        .lines()
+        .map(|line| line.trim_end_matches(" (*)"))
+        .collect();
+    let metadata = [
+        "metadata",
+        "--locked",
+        "--format-version=1",
+        "--all-features",
+        "--filter-platform",
+        target,
+    ];
     let metadata: Value =
         serde_json::from_str(&output(&mut cargo(&metadata))?).map_err(|error| error.to_string())?;
     let mut text = "The program contains the standard library of Rust (MIT OR Apache-2.0), the crates below, and the C library\n\
@@ -25,7 +35,11 @@ pub(super) fn of_dependencies(selection: &[&str], target: &str) -> Result<String
         let name = format!("{} v{}", field("name"), field("version"));
         if linked.contains(name.as_str()) {
             let texts = read_licences(&Path::new(field("manifest_path")).with_file_name(""));
-            text += &format!("\n==== {name} ({}) {}\n\n", field("license"), field("repository"));
+            text += &format!(
+                "\n==== {name} ({}) {}\n\n",
+                field("license"),
+                field("repository")
+            );
             text += &texts.map_err(|error| format!("the licences of {name}: {error}"))?;
         }
     }
@@ -37,9 +51,16 @@ fn read_licences(folder: &Path) -> io::Result<String> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().to_uppercase();
-        if ["LICEN", "COPY", "NOTICE"].iter().any(|start| name.starts_with(start)) && entry.path().is_file() {
+        if ["LICEN", "COPY", "NOTICE"]
+            .iter()
+            .any(|start| name.starts_with(start))
+            && entry.path().is_file()
+        {
             files.insert(entry.path());
         }
     }
-    files.iter().map(|file| Ok(fs::read_to_string(file)? + "\n")).collect()
+    files
+        .iter()
+        .map(|file| Ok(fs::read_to_string(file)? + "\n"))
+        .collect()
 }

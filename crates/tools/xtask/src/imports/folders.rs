@@ -8,7 +8,11 @@ use super::names::Imports;
 /// The folders of Sentinel and of the cluster are on several layers: a node needs them to find its server, and the router of a
 /// cluster needs the nodes.
 const LAYERS: [(&str, &str, &str); 19] = [
-    ("api", "api/", "findings lease wait node slots socket codec request runtime"),
+    (
+        "api",
+        "api/",
+        "findings lease wait node slots socket codec request runtime",
+    ),
     (
         "findings",
         "api/verify/rules/ api/verify/facts.rs api/verify/finding.rs api/verify/texts.rs api/verify/trial.rs",
@@ -16,16 +20,36 @@ const LAYERS: [(&str, &str, &str); 19] = [
     ),
     ("lease", "lease/", "wait node request runtime"),
     ("wait", "wait/", "node slots request runtime"),
-    ("node", "node/", "router tasks discovery slots connect socket codec request runtime"),
-    ("redis", "redis/", "router tasks discovery slots connect socket codec"),
-    ("router", "redis/cluster/", "tasks rules discovery slots socket request runtime"),
+    (
+        "node",
+        "node/",
+        "router tasks discovery slots connect socket codec request runtime",
+    ),
+    (
+        "redis",
+        "redis/",
+        "router tasks discovery slots connect socket codec",
+    ),
+    (
+        "router",
+        "redis/cluster/",
+        "tasks rules discovery slots socket request runtime",
+    ),
     (
         "tasks",
         "redis/tasks/",
         "tracking rules pipeline discovery verdicts connect socket codec request runtime",
     ),
-    ("tracking", "redis/tracking/", "discovery connect socket codec request runtime"),
-    ("rules", "redis/rules/", "pipeline verdicts slots connect socket codec request"),
+    (
+        "tracking",
+        "redis/tracking/",
+        "discovery connect socket codec request runtime",
+    ),
+    (
+        "rules",
+        "redis/rules/",
+        "pipeline verdicts slots connect socket codec request",
+    ),
     ("pipeline", "redis/rules/pipeline/", "connect codec request"),
     (
         "discovery",
@@ -46,8 +70,9 @@ const SHARED: [&str; 2] = ["io_cause.rs", "log_target.rs"];
 
 /// Returns the name of the layer of a file, and the layers that it may import from.
 fn layer(file: &str) -> Option<(&'static str, &'static str)> {
-    let paths =
-        LAYERS.iter().flat_map(|(name, paths, below)| paths.split(' ').map(|path| (path, (*name, *below))));
+    let paths = LAYERS
+        .iter()
+        .flat_map(|(name, paths, below)| paths.split(' ').map(|path| (path, (*name, *below))));
     paths
         .filter(|(path, _)| file.starts_with(path))
         .max_by_key(|(path, _)| path.len())
@@ -59,12 +84,19 @@ pub(super) fn check(imports: &Imports) -> Vec<String> {
     let is_allowed = |importer: &str, definer: &str| match (layer(importer), layer(definer)) {
         (None, _) => true,
         (Some(_), None) => SHARED.contains(&definer),
-        (Some((own, below)), Some((other, _))) => own == other || below.split(' ').any(|it| it == other),
+        (Some((own, below)), Some((other, _))) => {
+            own == other || below.split(' ').any(|it| it == other)
+        }
     };
-    let forbidden = imports.iter().filter(|((importer, definer), _)| !is_allowed(importer, definer));
+    let forbidden = imports
+        .iter()
+        .filter(|((importer, definer), _)| !is_allowed(importer, definer));
     forbidden
         .map(|((importer, definer), path)| {
-            format!("{importer} may not import {path} from {definer}: see {}", file!())
+            format!(
+                "{importer} may not import {path} from {definer}: see {}",
+                file!()
+            )
         })
         .collect()
 }
@@ -84,17 +116,32 @@ mod tests {
         assert_eq!(import("conformance/run.rs", "api/lease.rs"), 0);
         assert_eq!(import("api/lease.rs", "conformance/run.rs"), 1);
         assert_eq!(import("request/health.rs", "log_target.rs"), 0);
-        assert_eq!(import("redis/rules/machine.rs", "redis/rules/requests.rs"), 0);
-        assert_eq!(import("redis/rules/machine.rs", "redis/cluster/slot_rules.rs"), 0);
-        assert_eq!(import("redis/rules/machine.rs", "redis/cluster/router.rs"), 1);
-        assert_eq!(import("redis/rules/pipeline/entry.rs", "redis/rules/machine.rs"), 1);
+        assert_eq!(
+            import("redis/rules/machine.rs", "redis/rules/requests.rs"),
+            0
+        );
+        assert_eq!(
+            import("redis/rules/machine.rs", "redis/cluster/slot_rules.rs"),
+            0
+        );
+        assert_eq!(
+            import("redis/rules/machine.rs", "redis/cluster/router.rs"),
+            1
+        );
+        assert_eq!(
+            import("redis/rules/pipeline/entry.rs", "redis/rules/machine.rs"),
+            1
+        );
     }
 
     #[test]
     fn layers_import_only_from_later_ones() {
         for (place, (name, _, below)) in LAYERS.iter().enumerate() {
             for other in below.split_whitespace() {
-                assert!(LAYERS[place + 1..].iter().any(|it| it.0 == other), "{name} imports from {other}");
+                assert!(
+                    LAYERS[place + 1..].iter().any(|it| it.0 == other),
+                    "{name} imports from {other}"
+                );
             }
         }
     }

@@ -20,8 +20,14 @@ pub(super) fn imports(sources: &Sources, root: &str) -> Result<Imports, String> 
     follow_imports(&mut names);
     let mut imports = Imports::new();
     for path in &names.paths {
-        if let Some(file) = names.known.get(&resolve(&names.known, path)).filter(|file| **file != path.file) {
-            imports.entry((path.file.clone(), file.clone())).or_insert_with(|| path.words.join("::"));
+        if let Some(file) = names
+            .known
+            .get(&resolve(&names.known, path))
+            .filter(|file| **file != path.file)
+        {
+            imports
+                .entry((path.file.clone(), file.clone()))
+                .or_insert_with(|| path.words.join("::"));
         }
     }
     Ok(imports)
@@ -45,7 +51,12 @@ fn flatten(stream: TokenStream) -> Vec<String> {
                     Delimiter::Parenthesis | Delimiter::None => ("(", ")"),
                 };
                 tokens.extend(
-                    [vec![open.to_owned()], flatten(group.stream()), vec![close.to_owned()]].concat(),
+                    [
+                        vec![open.to_owned()],
+                        flatten(group.stream()),
+                        vec![close.to_owned()],
+                    ]
+                    .concat(),
                 );
             }
             TokenTree::Literal(_) => {}
@@ -79,39 +90,55 @@ struct Path<'a> {
 impl<'a> Names<'a> {
     /// Reads the file of a module, and the files of the modules that it declares.
     fn read(&mut self, sources: &'a Sources, file: &str, module: &str) -> Result<(), String> {
-        let tokens = sources.get(file).ok_or_else(|| format!("{file}: no such file"))?;
+        let tokens = sources
+            .get(file)
+            .ok_or_else(|| format!("{file}: no such file"))?;
         let tokens: Vec<&str> = tokens.iter().map(String::as_str).collect();
         let (mut rest, mut depth) = (tokens.as_slice(), 0);
-        self.known.insert(format!("{module}::"), format!("{module}::"));
+        self.known
+            .insert(format!("{module}::"), format!("{module}::"));
         self.known.insert(format!("{module}::*"), file.to_owned());
         while let [token, after @ ..] = rest {
             rest = after;
-            let path =
-                |words, import| Path { file: file.to_owned(), module: module.to_owned(), words, import };
+            let path = |words, import| Path {
+                file: file.to_owned(),
+                module: module.to_owned(),
+                words,
+                import,
+            };
             match (*token, after) {
                 ("#", ["[", "cfg", "(", "test", ")", "]", item @ ..]) => rest = after_item(item),
                 // What is in a module without a file counts as part of the module around it.
                 ("mod", [name, "{", after @ ..]) if depth == 0 => {
-                    self.known.insert(format!("{module}::{name}::"), format!("{module}::"));
+                    self.known
+                        .insert(format!("{module}::{name}::"), format!("{module}::"));
                     rest = after;
                 }
                 ("mod", [name, ..]) if depth == 0 => {
                     let child = format!("{module}::{name}");
                     let path = child.trim_start_matches("crate::").replace("::", "/");
                     let files = [format!("{path}/mod.rs"), format!("{path}.rs")];
-                    self.read(sources, &files[usize::from(!sources.contains_key(&files[0]))], &child)?;
+                    self.read(
+                        sources,
+                        &files[usize::from(!sources.contains_key(&files[0]))],
+                        &child,
+                    )?;
                 }
                 ("use", [sign, ..]) if *sign != "<" => {
-                    let (tree, after) = after.split_at(after.iter().take_while(|sign| **sign != ";").count());
+                    let (tree, after) =
+                        after.split_at(after.iter().take_while(|sign| **sign != ";").count());
                     let paths = imported(tree).into_iter();
-                    self.paths.extend(paths.map(|(words, name)| path(words, Some(name))));
+                    self.paths
+                        .extend(paths.map(|(words, name)| path(words, Some(name))));
                     rest = after;
                 }
                 ("macro_rules", ["!", name, ..])
-                | ("const" | "enum" | "fn" | "static" | "struct" | "trait" | "type" | "union", [name, ..])
-                    if depth == 0 =>
-                {
-                    self.known.insert(format!("{module}::{name}"), file.to_owned());
+                | (
+                    "const" | "enum" | "fn" | "static" | "struct" | "trait" | "type" | "union",
+                    [name, ..],
+                ) if depth == 0 => {
+                    self.known
+                        .insert(format!("{module}::{name}"), file.to_owned());
                 }
                 (first, ["::", ..]) => {
                     let more = after.chunks(2).map_while(|pair| match pair {
@@ -142,7 +169,9 @@ fn follow_imports(Names { known, paths }: &mut Names<'_>) {
             // One name can stand for an item and for a module.
             for end in ["", "::"] {
                 if let Some(value) = known.get(&format!("{name}{end}")).cloned() {
-                    known.entry(format!("{}::{import}{end}", path.module)).or_insert(value);
+                    known
+                        .entry(format!("{}::{import}{end}", path.module))
+                        .or_insert(value);
                 }
             }
         }
@@ -175,7 +204,8 @@ fn resolve(known: &BTreeMap<String, String>, path: &Path<'_>) -> String {
 fn after_item<'t, 'a>(tokens: &'t [&'a str]) -> &'t [&'a str] {
     let mut depth = 0;
     let end = tokens.iter().position(|token| {
-        depth += i32::from(["{", "(", "["].contains(token)) - i32::from(["}", ")", "]"].contains(token));
+        depth +=
+            i32::from(["{", "(", "["].contains(token)) - i32::from(["}", ")", "]"].contains(token));
         depth < 0 || (depth == 0 && ["}", ";"].contains(token))
     });
     &tokens[end.map_or(tokens.len(), |end| end + usize::from(depth == 0))..]
@@ -217,16 +247,35 @@ mod tests {
     #[test]
     fn names_are_followed_to_the_file_that_defines_them() {
         let files = [
-            ("lib.rs", "mod a; mod b; mod c; pub use api::*; mod api { pub use crate::b::{self, In as I}; }"),
-            ("a.rs", "fn f() -> serde::b::In { crate::I::new::<T>() } #[cfg(test)] use crate::c::Trait;"),
-            ("b/mod.rs", "mod inner; pub(crate) use inner::In; struct Own;"),
-            ("b/inner.rs", "struct In { #[cfg(test)] a: crate::a::f } impl super::super::c::Trait for In {}"),
-            ("c.rs", "use super::{a::*, b}; trait Trait { fn f() -> b::Own; }"),
+            (
+                "lib.rs",
+                "mod a; mod b; mod c; pub use api::*; mod api { pub use crate::b::{self, In as I}; }",
+            ),
+            (
+                "a.rs",
+                "fn f() -> serde::b::In { crate::I::new::<T>() } #[cfg(test)] use crate::c::Trait;",
+            ),
+            (
+                "b/mod.rs",
+                "mod inner; pub(crate) use inner::In; struct Own;",
+            ),
+            (
+                "b/inner.rs",
+                "struct In { #[cfg(test)] a: crate::a::f } impl super::super::c::Trait for In {}",
+            ),
+            (
+                "c.rs",
+                "use super::{a::*, b}; trait Trait { fn f() -> b::Own; }",
+            ),
         ];
-        let sources = files.map(|(file, text)| (file.to_owned(), tokens(text).unwrap())).into();
+        let sources = files
+            .map(|(file, text)| (file.to_owned(), tokens(text).unwrap()))
+            .into();
         let imports = imports(&sources, "lib.rs").unwrap();
-        let found: String =
-            imports.keys().map(|(importer, definer)| format!("{importer} {definer}\n")).collect();
+        let found: String = imports
+            .keys()
+            .map(|(importer, definer)| format!("{importer} {definer}\n"))
+            .collect();
         let expected = "a.rs b/inner.rs\nb/inner.rs c.rs\nb/mod.rs b/inner.rs\n\
                         c.rs a.rs\nc.rs b/mod.rs\nlib.rs b/inner.rs\n";
         assert_eq!(found, expected);

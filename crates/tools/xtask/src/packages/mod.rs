@@ -24,7 +24,9 @@ use crate::{cleanup, servers};
 
 /// Makes the packages, checks their files, and uses them and the git repository in programs outside of this checkout.
 pub(crate) fn run() -> Result<(), String> {
-    let program = servers::provide()?.program.ok_or("this needs a redis-server")?;
+    let program = servers::provide()?
+        .program
+        .ok_or("this needs a redis-server")?;
     let workspace = Workspace::read()?;
     let folder = cleanup::temporary_folder()?;
     let packages = folder.join("packages");
@@ -35,7 +37,10 @@ pub(crate) fn run() -> Result<(), String> {
     let target = workspace.target_directory().join("packages");
     // Cargo takes the build of an earlier commit as up to date: files in a package have a fixed time, and `cargo install`
     // does not compare those of a git checkout.
-    let ours = workspace.published().into_iter().flat_map(|name| ["--package", name]);
+    let ours = workspace
+        .published()
+        .into_iter()
+        .flat_map(|name| ["--package", name]);
     execute(cargo(&["clean"]).args(ours).env(TARGET, &target))?;
     let packages = Origin::packages(packages, &workspace)?;
     let git = Origin::git(folder.join("git"), &workspace_root())?;
@@ -49,7 +54,11 @@ pub(crate) fn run() -> Result<(), String> {
     println!("\n---- each package alone");
     // One by one, because a package that lacks a feature can be built together with one that turns it on.
     workspace.published().into_iter().try_for_each(|name| {
-        execute(cargo(&["build", "--package", name]).current_dir(&packages.folder).env(TARGET, &target))
+        execute(
+            cargo(&["build", "--package", name])
+                .current_dir(&packages.folder)
+                .env(TARGET, &target),
+        )
     })
 }
 
@@ -64,12 +73,31 @@ fn unpack(workspace: &Workspace, folder: &Path) -> Result<(), String> {
     // Cargo itself builds packages that depend on each other only if it uses crates.io without a mirror. So it must
     // neither build them here nor look for their dependencies, which it does for the lock file.
     // Those that are not published are made too, so that they do not break `cargo package --workspace`.
-    execute(&mut cargo(&["package", "--workspace", "--allow-dirty", "--no-verify", "--exclude-lockfile"]))?;
-    workspace.published().into_iter().map(origin::package).try_for_each(|package| {
-        let archive = workspace.target_directory().join("package").join(format!("{package}.crate"));
-        let files = output(Command::new("tar").arg("-xvzf").arg(archive).arg("-C").arg(folder))?;
-        contents::check(&package, &files)
-    })
+    execute(&mut cargo(&[
+        "package",
+        "--workspace",
+        "--allow-dirty",
+        "--no-verify",
+        "--exclude-lockfile",
+    ]))?;
+    workspace
+        .published()
+        .into_iter()
+        .map(origin::package)
+        .try_for_each(|package| {
+            let archive = workspace
+                .target_directory()
+                .join("package")
+                .join(format!("{package}.crate"));
+            let files = output(
+                Command::new("tar")
+                    .arg("-xvzf")
+                    .arg(archive)
+                    .arg("-C")
+                    .arg(folder),
+            )?;
+            contents::check(&package, &files)
+        })
 }
 
 /// Runs the example `quickstart` in a package of its own.
@@ -80,7 +108,11 @@ fn run_quickstart(origin: &Origin, target: &Path, server: &str) -> Result<(), St
         .and_then(|()| fs::copy(example, package.join("src/main.rs")))
         .and_then(|_| fs::write(package.join("Cargo.toml"), manifest(&origin.dependency)))
         .map_err(|error| format!("{}: {error}", package.display()))?;
-    execute(cargo(&["run", "--", server]).current_dir(&package).env(TARGET, target))
+    execute(
+        cargo(&["run", "--", server])
+            .current_dir(&package)
+            .env(TARGET, target),
+    )
 }
 
 fn manifest(dependency: &str) -> String {
@@ -100,13 +132,31 @@ tokio = {{ version = "1", features = ["macros", "rt-multi-thread", "time"] }}
 fn install_and_run(origin: &Origin, target: &Path, server: &str) -> Result<(), String> {
     // Without optimisations, so that it uses the crates that were built for the quickstart.
     let mut install = cargo(&["install", "--debug", "--root", "."]);
-    execute(install.args(&origin.program).current_dir(&origin.folder).env(TARGET, target))?;
+    execute(
+        install
+            .args(&origin.program)
+            .current_dir(&origin.folder)
+            .env(TARGET, target),
+    )?;
     let redlock = || Command::new(origin.folder.join("bin/redlock"));
-    let (version, commit) = (output(redlock().arg("--version"))?, origin::last_commit(&workspace_root())?);
+    let (version, commit) = (
+        output(redlock().arg("--version"))?,
+        origin::last_commit(&workspace_root())?,
+    );
     if !version.contains(&format!("(commit {commit:.9},")) {
-        return Err(format!("`redlock --version` does not name the commit {commit}: {version}"));
+        return Err(format!(
+            "`redlock --version` does not name the commit {commit}: {version}"
+        ));
     }
-    execute(redlock().args(["run", "--node", server, "--resource", "report", "--", "true"]))
+    execute(redlock().args([
+        "run",
+        "--node",
+        server,
+        "--resource",
+        "report",
+        "--",
+        "true",
+    ]))
 }
 
 /// The variable that names the folder into which cargo builds.

@@ -21,8 +21,12 @@ impl Origin {
     /// The unpacked packages in `folder`, which becomes a workspace. There they replace those of crates.io, whatever
     /// mirror cargo uses for that.
     pub(super) fn packages(folder: PathBuf, workspace: &Workspace) -> Result<Self, String> {
-        let members: Vec<String> =
-            workspace.published().into_iter().map(package).chain([QUICKSTART.to_owned()]).collect();
+        let members: Vec<String> = workspace
+            .published()
+            .into_iter()
+            .map(package)
+            .chain([QUICKSTART.to_owned()])
+            .collect();
         let mut manifest =
             format!("[workspace]\nresolver = \"3\"\nmembers = {members:?}\n\n[patch.crates-io]\n");
         for name in workspace.published_dependencies() {
@@ -45,14 +49,23 @@ impl Origin {
             name: "git",
             folder,
             dependency: format!("{{ git = {url:?}, rev = {commit:?}, version = {REQUIREMENT:?} }}"),
-            program: ["--git", &url, "--rev", commit, PROGRAM].map(str::to_owned).to_vec(),
+            program: ["--git", &url, "--rev", commit, PROGRAM]
+                .map(str::to_owned)
+                .to_vec(),
         })
     }
 }
 
 /// Returns the id of the last commit of the checkout in `root`.
 pub(super) fn last_commit(root: &Path) -> Result<String, String> {
-    Ok(output(Command::new("git").arg("-C").arg(root).args(["rev-parse", "HEAD"]))?.trim().to_owned())
+    Ok(output(
+        Command::new("git")
+            .arg("-C")
+            .arg(root)
+            .args(["rev-parse", "HEAD"]),
+    )?
+    .trim()
+    .to_owned())
 }
 
 /// Returns the name of a package with its version, as cargo uses it for files.

@@ -19,11 +19,19 @@ impl Server {
     pub(super) fn start(program: &Path, folder: &Path) -> Result<Self, String> {
         let socket = folder.join("redis.sock");
         let mut command = Command::new(program);
-        command.args(["--port", "0", "--save", "", "--dir"]).arg(folder).arg("--unixsocket").arg(&socket);
+        command
+            .args(["--port", "0", "--save", "", "--dir"])
+            .arg(folder)
+            .arg("--unixsocket")
+            .arg(&socket);
         let text = |error| format!("{}: {error}", program.display());
         let process = command.stdout(Stdio::null()).spawn().map_err(text)?;
         let _guard = KillOnExit::new(&process).map_err(text)?;
-        let mut server = Self { process, _guard, url: format!("redis+unix://{}", socket.display()) };
+        let mut server = Self {
+            process,
+            _guard,
+            url: format!("redis+unix://{}", socket.display()),
+        };
         while !socket.exists() {
             if let Some(status) = server.process.try_wait().map_err(text)? {
                 return Err(format!("{} did not start: {status}", program.display()));

@@ -14,7 +14,11 @@ pub(crate) struct Cache {
 impl Cache {
     /// Uses the folder that the environment names, or the user's cache directory.
     pub(crate) fn of_the_environment() -> Result<Self, String> {
-        let named = |variable| env::var_os(variable).filter(|value| !value.is_empty()).map(PathBuf::from);
+        let named = |variable| {
+            env::var_os(variable)
+                .filter(|value| !value.is_empty())
+                .map(PathBuf::from)
+        };
         let root = named(VARIABLE)
             .or_else(|| named("XDG_CACHE_HOME").map(|cache| cache.join("redlock/servers")))
             .or_else(|| named("HOME").map(|home| home.join(".cache/redlock/servers")));
@@ -42,14 +46,14 @@ impl Cache {
             return Ok(folder);
         }
         let partial = PartialFolder(self.root.join(format!(".{name}-{}", process::id())));
-        cleanup::remove_on_exit(&partial.0).and_then(|()| fs::create_dir_all(&partial.0)).map_err(
-            |error| {
+        cleanup::remove_on_exit(&partial.0)
+            .and_then(|()| fs::create_dir_all(&partial.0))
+            .map_err(|error| {
                 format!(
                     "{}: {error}\n{VARIABLE} can name another folder to keep servers in",
                     partial.0.display()
                 )
-            },
-        )?;
+            })?;
         fill(&partial.0)?;
         match fs::rename(&partial.0, &folder) {
             Ok(()) => Ok(folder),
@@ -88,7 +92,9 @@ mod tests {
 
         fn names(&self) -> Vec<String> {
             let entries = fs::read_dir(&self.0.root).unwrap();
-            entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
+            entries
+                .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+                .collect()
         }
     }
 
@@ -106,7 +112,10 @@ mod tests {
     fn folder_is_filled_once() {
         let cache = TestCache::new("once");
         let folder = cache.0.folder("a-1", write("first")).unwrap();
-        assert_eq!(cache.0.folder("a-1", |_| Err("again".to_owned())), Ok(folder.clone()));
+        assert_eq!(
+            cache.0.folder("a-1", |_| Err("again".to_owned())),
+            Ok(folder.clone())
+        );
         assert_eq!(fs::read_to_string(folder.join("file")).unwrap(), "first");
     }
 
@@ -131,7 +140,10 @@ mod tests {
             fs::create_dir(&other).unwrap();
             write("fast")(&other)
         });
-        assert_eq!(fs::read_to_string(slow.unwrap().join("file")).unwrap(), "fast");
+        assert_eq!(
+            fs::read_to_string(slow.unwrap().join("file")).unwrap(),
+            "fast"
+        );
         assert_eq!(cache.names(), ["a-1"]);
     }
 }

@@ -44,7 +44,12 @@ impl Entry {
     }
 
     const fn redis(name: &'static str, source: Source) -> Self {
-        Self { name, source, kind: EntryKind::Redis, limits: &[] }
+        Self {
+            name,
+            source,
+            kind: EntryKind::Redis,
+            limits: &[],
+        }
     }
 }
 
@@ -63,58 +68,106 @@ static CATALOGUE: [&Entry; 7] = [
     },
     &Entry {
         name: "haproxy",
-        source: Source::System(SystemProgram { name: "haproxy", packages: &["haproxy"] }),
+        source: Source::System(SystemProgram {
+            name: "haproxy",
+            packages: &["haproxy"],
+        }),
         kind: EntryKind::Proxy,
         limits: limits::HAPROXY,
     },
     &Entry {
         name: "twemproxy",
-        source: Source::System(SystemProgram { name: "nutcracker", packages: &["nutcracker"] }),
+        source: Source::System(SystemProgram {
+            name: "nutcracker",
+            packages: &["nutcracker"],
+        }),
         kind: EntryKind::Proxy,
         limits: limits::TWEMPROXY,
     },
 ];
 
 /// The Valkey that `cargo xtask check` uses beside the system's Redis. Supports DELIFEQ and SET IFEQ.
-pub(super) static DEFAULT_VALKEY: Entry = Entry::redis("valkey-9.1", Source::Conda("valkey-server", "9.1.0"));
+pub(super) static DEFAULT_VALKEY: Entry =
+    Entry::redis("valkey-9.1", Source::Conda("valkey-server", "9.1.0"));
 
 // The server is a link to a program of the tools. So those are needed beside it, also if the system has them.
-pub(super) const REDIS: SystemProgram =
-    SystemProgram { name: "redis-server", packages: &["redis-server", "redis-tools"] };
-pub(super) const VALKEY: SystemProgram =
-    SystemProgram { name: "valkey-server", packages: &["valkey-server", "valkey-tools"] };
+pub(super) const REDIS: SystemProgram = SystemProgram {
+    name: "redis-server",
+    packages: &["redis-server", "redis-tools"],
+};
+pub(super) const VALKEY: SystemProgram = SystemProgram {
+    name: "valkey-server",
+    packages: &["valkey-server", "valkey-tools"],
+};
 
-pub(super) const ETCD: SystemProgram =
-    SystemProgram { name: "etcd", packages: &["etcd-server", "etcd-client"] };
+pub(super) const ETCD: SystemProgram = SystemProgram {
+    name: "etcd",
+    packages: &["etcd-server", "etcd-client"],
+};
 
 /// Checks the metrics and alerts of the example service.
-pub(super) const PROMTOOL: SystemProgram = SystemProgram { name: "promtool", packages: &["prometheus"] };
+pub(super) const PROMTOOL: SystemProgram = SystemProgram {
+    name: "promtool",
+    packages: &["prometheus"],
+};
 
 /// Starts the database of the example service.
-pub(super) const POSTGRES: SystemProgram = SystemProgram { name: "pg_ctl", packages: &["postgresql"] };
+pub(super) const POSTGRES: SystemProgram = SystemProgram {
+    name: "pg_ctl",
+    packages: &["postgresql"],
+};
 
 /// The programs that the long job `program` runs under `redlock run`.
 pub(super) const SERVICES: [SystemProgram; 5] = [
-    SystemProgram { name: "celery", packages: &["python3-celery", "python3-redis"] },
-    SystemProgram { name: "gunicorn", packages: &["python3-gunicorn"] },
-    SystemProgram { name: "nginx", packages: &["nginx"] },
-    SystemProgram { name: "tini", packages: &["tini"] },
-    SystemProgram { name: "dumb-init", packages: &["dumb-init"] },
+    SystemProgram {
+        name: "celery",
+        packages: &["python3-celery", "python3-redis"],
+    },
+    SystemProgram {
+        name: "gunicorn",
+        packages: &["python3-gunicorn"],
+    },
+    SystemProgram {
+        name: "nginx",
+        packages: &["nginx"],
+    },
+    SystemProgram {
+        name: "tini",
+        packages: &["tini"],
+    },
+    SystemProgram {
+        name: "dumb-init",
+        packages: &["dumb-init"],
+    },
 ];
 
 /// Parses `all`, or names between commas, and returns the entries in the order of the catalogue.
 pub(crate) fn select(words: &str) -> Result<Vec<&'static Entry>, String> {
-    let names: Vec<&str> = words.split(',').map(str::trim).filter(|name| !name.is_empty()).collect();
-    let known = || CATALOGUE.iter().map(|entry| entry.name).collect::<Vec<_>>().join(", ");
+    let names: Vec<&str> = words
+        .split(',')
+        .map(str::trim)
+        .filter(|name| !name.is_empty())
+        .collect();
+    let known = || {
+        CATALOGUE
+            .iter()
+            .map(|entry| entry.name)
+            .collect::<Vec<_>>()
+            .join(", ")
+    };
     if names.is_empty() {
         return Err(format!("which servers? There are {}", known()));
     }
-    let is_known = |name: &&str| *name == "all" || CATALOGUE.iter().any(|entry| entry.name == *name);
+    let is_known =
+        |name: &&str| *name == "all" || CATALOGUE.iter().any(|entry| entry.name == *name);
     if let Some(unknown) = names.iter().find(|name| !is_known(name)) {
         return Err(format!("no such server: {unknown}; there are {}", known()));
     }
     let all = names.contains(&"all");
-    Ok(CATALOGUE.into_iter().filter(|entry| all || names.contains(&entry.name)).collect())
+    Ok(CATALOGUE
+        .into_iter()
+        .filter(|entry| all || names.contains(&entry.name))
+        .collect())
 }
 
 #[cfg(test)]
@@ -124,17 +177,31 @@ mod tests {
     use super::*;
 
     fn names(words: &str) -> Vec<&'static str> {
-        select(words).unwrap().iter().map(|entry| entry.name).collect()
+        select(words)
+            .unwrap()
+            .iter()
+            .map(|entry| entry.name)
+            .collect()
     }
 
     #[test]
     fn servers_are_selected_by_name() {
         let distinct: BTreeSet<_> = names("all").into_iter().collect();
         assert_eq!(distinct.len(), CATALOGUE.len());
-        assert_eq!(names("valkey-9.1, redis-6.2,valkey-9.1"), ["redis-6.2", "valkey-9.1"]);
+        assert_eq!(
+            names("valkey-9.1, redis-6.2,valkey-9.1"),
+            ["redis-6.2", "valkey-9.1"]
+        );
         assert_eq!(names("redis-6.2,all").len(), CATALOGUE.len());
         let error = select("redis-6.2,redis-5").unwrap_err();
-        assert!(error.starts_with("no such server: redis-5; there are redis-6.2, redis,"), "{error}");
-        assert!(select(" , ").unwrap_err().starts_with("which servers? There are redis-6.2,"));
+        assert!(
+            error.starts_with("no such server: redis-5; there are redis-6.2, redis,"),
+            "{error}"
+        );
+        assert!(
+            select(" , ")
+                .unwrap_err()
+                .starts_with("which servers? There are redis-6.2,")
+        );
     }
 }

@@ -16,12 +16,22 @@ pub(super) fn unpack(program: &str, packages: &[&str]) -> Result<PathBuf, String
         let archives = folder.join("archives");
         fs::create_dir_all(archives.join("partial")).map_err(text)?;
         download(packages, folder, &cache)?;
-        for file in fs::read_dir(&archives).map_err(text)?.flatten().map(|entry| entry.path()) {
+        for file in fs::read_dir(&archives)
+            .map_err(text)?
+            .flatten()
+            .map(|entry| entry.path())
+        {
             if file.extension().is_some_and(|extension| extension == "deb") {
-                output(Command::new("dpkg-deb").arg("--extract").args([&file, folder]))?;
+                output(
+                    Command::new("dpkg-deb")
+                        .arg("--extract")
+                        .args([&file, folder]),
+                )?;
             }
         }
-        fs::remove_dir_all(archives).and_then(|()| write_script(folder, program)).map_err(text)
+        fs::remove_dir_all(archives)
+            .and_then(|()| write_script(folder, program))
+            .map_err(text)
     })?;
     Ok(folder.join(program))
 }
@@ -29,17 +39,42 @@ pub(super) fn unpack(program: &str, packages: &[&str]) -> Result<PathBuf, String
 /// Downloads packages to `archives` in `folder`, with those of their dependencies that the system lacks.
 fn download(packages: &[&str], folder: &Path, cache: &Cache) -> Result<(), String> {
     output(Command::new("apt-get").arg("--version"))?;
-    println!("  fetching {} with apt-get, without installing", packages.join(", "));
+    println!(
+        "  fetching {} with apt-get, without installing",
+        packages.join(", ")
+    );
     let file = folder.join("apt.conf");
     let apt_get = |more: &str, arguments: &[&str]| {
-        let settings = format!("{SETTINGS}Dir::Cache::archives \"{}/archives\";\n{more}", folder.display());
+        let settings = format!(
+            "{SETTINGS}Dir::Cache::archives \"{}/archives\";\n{more}",
+            folder.display()
+        );
         fs::write(&file, settings).map_err(|error| format!("{}: {error}", file.display()))?;
-        output(Command::new("apt-get").arg("-qq").arg("--config-file").arg(&file).args(arguments)).map(drop)
+        output(
+            Command::new("apt-get")
+                .arg("-qq")
+                .arg("--config-file")
+                .arg(&file)
+                .args(arguments),
+        )
+        .map(drop)
     };
-    let get = [&["--download-only", "--reinstall", "--no-install-recommends", "install"], packages].concat();
+    let get = [
+        &[
+            "--download-only",
+            "--reinstall",
+            "--no-install-recommends",
+            "install",
+        ],
+        packages,
+    ]
+    .concat();
     apt_get("", &get).or_else(|_| {
         // The system's lists of packages may be missing or outdated, and only root can update those.
-        let lists = format!("Dir::State::lists \"{}\";\n", cache.folder("apt-lists", |_| Ok(()))?.display());
+        let lists = format!(
+            "Dir::State::lists \"{}\";\n",
+            cache.folder("apt-lists", |_| Ok(()))?.display()
+        );
         // A source that fails may be one that is not needed.
         let failure = apt_get(&lists, &["update"]).err().unwrap_or_default();
         apt_get(&lists, &get).map_err(|reason| format!("{reason}\n{failure}").trim_end().to_owned())
@@ -63,12 +98,18 @@ fn write_script(folder: &Path, program: &str) -> io::Result<()> {
     const MODULES: &str = "usr/lib/python3/dist-packages";
     // Debian's scripts for programs in Python work only when they are installed.
     let is_module = folder.join(MODULES).join(program).exists();
-    let (file, arguments) =
-        if is_module { ("python3", format!(" -m {program}")) } else { (program, String::new()) };
+    let (file, arguments) = if is_module {
+        ("python3", format!(" -m {program}"))
+    } else {
+        (program, String::new())
+    };
     let path = match path_in(folder, file) {
         Some(path) => format!("${{0%/*}}/{path}"),
         // Python and the server of PostgreSQL are dependencies, which are not downloaded if the system has them.
-        None => format!("/{}", path_in(Path::new("/"), file).ok_or(io::ErrorKind::NotFound)?),
+        None => format!(
+            "/{}",
+            path_in(Path::new("/"), file).ok_or(io::ErrorKind::NotFound)?
+        ),
     };
     let libraries = format!("${{0%/*}}/usr/lib/{}-linux-gnu", env::consts::ARCH);
     let variables = format!("LD_LIBRARY_PATH=\"{libraries}\" PYTHONPATH=\"${{0%/*}}/{MODULES}\"");
@@ -76,13 +117,24 @@ fn write_script(folder: &Path, program: &str) -> io::Result<()> {
     // A file that this process has written may still be open in a child of another thread, and could not be started.
     let text = folder.join("script");
     fs::write(&text, script)?;
-    output(Command::new("install").args([text, folder.join(program)])).map(drop).map_err(io::Error::other)
+    output(Command::new("install").args([text, folder.join(program)]))
+        .map(drop)
+        .map_err(io::Error::other)
 }
 
 /// Returns where a program is below `root`. Those of PostgreSQL are in a folder for each version.
 fn path_in(root: &Path, program: &str) -> Option<String> {
-    let versions = fs::read_dir(root.join("usr/lib/postgresql")).into_iter().flatten().flatten();
-    let versions = versions.map(|version| format!("lib/postgresql/{}/bin", version.file_name().display()));
-    let folders = ["sbin", "bin"].map(str::to_owned).into_iter().chain(versions);
-    folders.map(|folder| format!("usr/{folder}/{program}")).find(|path| root.join(path).exists())
+    let versions = fs::read_dir(root.join("usr/lib/postgresql"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    let versions =
+        versions.map(|version| format!("lib/postgresql/{}/bin", version.file_name().display()));
+    let folders = ["sbin", "bin"]
+        .map(str::to_owned)
+        .into_iter()
+        .chain(versions);
+    folders
+        .map(|folder| format!("usr/{folder}/{program}"))
+        .find(|path| root.join(path).exists())
 }

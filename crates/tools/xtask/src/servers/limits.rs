@@ -9,15 +9,29 @@ pub(crate) struct Limit {
 }
 
 /// Kvrocks shares the protocol with Redis.
-pub(super) const KVROCKS: &[Limit] =
-    &[NO_USERS, NO_WAKING, NO_RESTARTS, NO_INFO, OTHER_ADMINISTRATION, OTHER_TYPES];
+pub(super) const KVROCKS: &[Limit] = &[
+    NO_USERS,
+    NO_WAKING,
+    NO_RESTARTS,
+    NO_INFO,
+    OTHER_ADMINISTRATION,
+    OTHER_TYPES,
+];
 
 /// HAProxy forwards bytes.
 pub(super) const HAPROXY: &[Limit] = &[NO_REFUSED_CONNECTIONS];
 
 /// Twemproxy closes a connection if it does not support a command.
-pub(super) const TWEMPROXY: &[Limit] =
-    &[NO_USERS, NO_WAKING, NO_RESTARTS, NO_RESP3, NO_ERRORS, NO_INFO, NO_PASSWORDS, NO_UNKNOWN_COMMANDS];
+pub(super) const TWEMPROXY: &[Limit] = &[
+    NO_USERS,
+    NO_WAKING,
+    NO_RESTARTS,
+    NO_RESP3,
+    NO_ERRORS,
+    NO_INFO,
+    NO_PASSWORDS,
+    NO_UNKNOWN_COMMANDS,
+];
 
 const NO_USERS: Limit = Limit {
     why: "it has no users",
@@ -39,19 +53,30 @@ const NO_USERS: Limit = Limit {
 
 const NO_PASSWORDS: Limit = Limit {
     why: "it does not pass on passwords",
-    tests: &["connection::changed_password_is_used", "connection::many_distant_clients_get_each_item_once"],
+    tests: &[
+        "connection::changed_password_is_used",
+        "connection::many_distant_clients_get_each_item_once",
+    ],
 };
 
 const NO_WAKING: Limit = Limit {
     why: "it has no CLIENT TRACKING",
-    tests: &["wake_on_release::", "idle_workers::", "cost_idle_workers_nothing"],
+    tests: &[
+        "wake_on_release::",
+        "idle_workers::",
+        "cost_idle_workers_nothing",
+    ],
 };
 
-const NO_RESTARTS: Limit =
-    Limit { why: "a restart guard does not see its restarts", tests: &["restart_guard::"] };
+const NO_RESTARTS: Limit = Limit {
+    why: "a restart guard does not see its restarts",
+    tests: &["restart_guard::"],
+};
 
-const NO_RESP3: Limit =
-    Limit { why: "it does not speak RESP3", tests: &["fencing::counter_is_checked_in_both_protocols"] };
+const NO_RESP3: Limit = Limit {
+    why: "it does not speak RESP3",
+    tests: &["fencing::counter_is_checked_in_both_protocols"],
+};
 
 const NO_ERRORS: Limit = Limit {
     why: "it accepts connections for a server that is gone, and replies with errors of its own",

@@ -35,15 +35,25 @@ pub(crate) fn provide() -> Result<Servers, String> {
         if let Err(reason) = &program {
             println!("{reason}; tests that need more than the running servers will fail");
         }
-        return Ok(Servers { program: program.ok().map(|program| program.path), description });
+        return Ok(Servers {
+            program: program.ok().map(|program| program.path),
+            description,
+        });
     }
     let Program { path, version } = program?;
-    Ok(Servers { program: Some(path), description: format!("started by the tests: {version}") })
+    Ok(Servers {
+        program: Some(path),
+        description: format!("started by the tests: {version}"),
+    })
 }
 
 /// Fetches the Valkey of the catalogue. Without micromamba, provides that of the system.
 pub(crate) fn provide_valkey() -> Result<Program, String> {
-    DEFAULT_VALKEY.obtain().or_else(|first| VALKEY.provide().map_err(|second| format!("{first}\n{second}")))
+    DEFAULT_VALKEY.obtain().or_else(|first| {
+        VALKEY
+            .provide()
+            .map_err(|second| format!("{first}\n{second}"))
+    })
 }
 
 /// Finds or fetches etcd.
@@ -63,9 +73,11 @@ pub(crate) fn provide_promtool() -> Result<Program, String> {
 
 /// Finds or fetches the real programs that tests run under `redlock run`.
 pub(crate) fn provide_services() -> Result<(), String> {
-    SERVICES
-        .iter()
-        .try_for_each(|service| service.provide().map(|it| println!("  {}: {}", service.name, it.version)))
+    SERVICES.iter().try_for_each(|service| {
+        service
+            .provide()
+            .map(|it| println!("  {}: {}", service.name, it.version))
+    })
 }
 
 /// Returns the addresses in `REDLOCK_REDIS_ADDRS`, or an empty string.
@@ -76,10 +88,15 @@ pub(crate) fn running_servers() -> String {
 /// `cargo xtask servers`: provides servers of the catalogue, and lists them. If one is not available, the others are
 /// still provided.
 pub(crate) fn run(entries: &[&Entry]) -> Result<(), String> {
-    let obtained: Vec<_> = entries.iter().map(|entry| (entry.name, entry.obtain())).collect();
+    let obtained: Vec<_> = entries
+        .iter()
+        .map(|entry| (entry.name, entry.obtain()))
+        .collect();
     println!("{}", table(&obtained));
-    let failures: Vec<&str> =
-        obtained.iter().filter_map(|(_, outcome)| outcome.as_ref().err().map(String::as_str)).collect();
+    let failures: Vec<&str> = obtained
+        .iter()
+        .filter_map(|(_, outcome)| outcome.as_ref().err().map(String::as_str))
+        .collect();
     if failures.is_empty() {
         return Ok(());
     }
@@ -94,7 +111,11 @@ pub(crate) fn run(entries: &[&Entry]) -> Result<(), String> {
 /// Returns a line with name, version and path for each server.
 pub(crate) fn table(obtained: &[(&str, Result<Program, String>)]) -> String {
     let lines = obtained.iter().map(|(name, outcome)| match outcome {
-        Ok(program) => format!("{name:<13} {:<15} {}", program.version, program.path.display()),
+        Ok(program) => format!(
+            "{name:<13} {:<15} {}",
+            program.version,
+            program.path.display()
+        ),
         Err(_) => format!("{name:<13} {:<15} see below", "NOT AVAILABLE"),
     });
     lines.collect::<Vec<_>>().join("\n")
@@ -106,9 +127,14 @@ mod tests {
 
     #[test]
     fn missing_servers_are_listed_too() {
-        let program =
-            Program { path: PathBuf::from("/usr/bin/redis-server"), version: "Redis 7.0.15".to_owned() };
-        let lines = table(&[("redis-7.0", Ok(program)), ("valkey-9.1", Err("no network".to_owned()))]);
+        let program = Program {
+            path: PathBuf::from("/usr/bin/redis-server"),
+            version: "Redis 7.0.15".to_owned(),
+        };
+        let lines = table(&[
+            ("redis-7.0", Ok(program)),
+            ("valkey-9.1", Err("no network".to_owned())),
+        ]);
         assert_eq!(
             lines,
             "redis-7.0     Redis 7.0.15    /usr/bin/redis-server\nvalkey-9.1    NOT AVAILABLE   see below"

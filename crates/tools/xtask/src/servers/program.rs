@@ -17,7 +17,11 @@ impl Program {
     /// Asks the program at `path` for its version.
     pub(super) fn at(path: &Path) -> Result<Self, String> {
         // HAProxy and nginx do not support the long option.
-        let option = if path.ends_with("haproxy") || path.ends_with("nginx") { "-v" } else { "--version" };
+        let option = if path.ends_with("haproxy") || path.ends_with("nginx") {
+            "-v"
+        } else {
+            "--version"
+        };
         let command = || {
             let mut command = Command::new(path);
             command.arg(option);
@@ -31,18 +35,28 @@ impl Program {
                 .map(|output| String::from_utf8_lossy(&output.stderr).into_owned())
                 .unwrap_or_default();
         }
-        Ok(Self { path: path.to_owned(), version: version_in(&words) })
+        Ok(Self {
+            path: path.to_owned(),
+            version: version_in(&words),
+        })
     }
 }
 
 /// Parses `Redis server v=7.0.15 sha=00000000:0 ...`, and what other programs print. Returns any other text unchanged.
 fn version_in(words: &str) -> String {
     let mut all = words.split_whitespace();
-    if let Some(number) = words.split_whitespace().find_map(|word| word.strip_prefix("v=")) {
+    if let Some(number) = words
+        .split_whitespace()
+        .find_map(|word| word.strip_prefix("v="))
+    {
         return format!("{} {number}", all.next().unwrap_or_default());
     }
     let version = OTHERS.iter().find_map(|(name, before)| {
-        let number = words.split_once(before)?.1.split(|c: char| !c.is_ascii_digit() && c != '.').next()?;
+        let number = words
+            .split_once(before)?
+            .1
+            .split(|c: char| !c.is_ascii_digit() && c != '.')
+            .next()?;
         Some(format!("{name} {number}"))
     });
     version.unwrap_or_else(|| words.trim().to_owned())
@@ -64,18 +78,28 @@ mod tests {
 
     #[test]
     fn versions_are_parsed() {
-        let redis = "Redis server v=7.0.15 sha=00000000:0 malloc=jemalloc-5.3.0 bits=64 build=6d5e9b9\n";
+        let redis =
+            "Redis server v=7.0.15 sha=00000000:0 malloc=jemalloc-5.3.0 bits=64 build=6d5e9b9\n";
         assert_eq!(version_in(redis), "Redis 7.0.15");
         let valkey = "Valkey server v=9.1.2 sha=00000000:1 malloc=libc bits=64 build=1ac57b2\n";
         assert_eq!(version_in(valkey), "Valkey 9.1.2");
         let others = [
-            ("kvrocks version 2.14.0 (commit 2fca4ea)\n", "Kvrocks 2.14.0"),
+            (
+                "kvrocks version 2.14.0 (commit 2fca4ea)\n",
+                "Kvrocks 2.14.0",
+            ),
             (
                 "etcd Version: 3.4.23\nGit SHA: Not provided (use ./build instead of go build)\n",
                 "etcd 3.4.23",
             ),
-            ("HAProxy version 3.0.11-1+deb13u4 2026/10/17 - https://haproxy.org/\n", "HAProxy 3.0.11"),
-            ("This is nutcracker-0.5.0\nasync event backend: epoll\n", "Twemproxy 0.5.0"),
+            (
+                "HAProxy version 3.0.11-1+deb13u4 2026/10/17 - https://haproxy.org/\n",
+                "HAProxy 3.0.11",
+            ),
+            (
+                "This is nutcracker-0.5.0\nasync event backend: epoll\n",
+                "Twemproxy 0.5.0",
+            ),
         ];
         for (words, version) in others {
             assert_eq!(version_in(words), version);
@@ -86,6 +110,9 @@ mod tests {
     #[test]
     fn program_that_does_not_run_is_named() {
         let error = Program::at(Path::new("/no/such/server")).unwrap_err();
-        assert!(error.starts_with("`/no/such/server --version` cannot be run: "), "{error}");
+        assert!(
+            error.starts_with("`/no/such/server --version` cannot be run: "),
+            "{error}"
+        );
     }
 }

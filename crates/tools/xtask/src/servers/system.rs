@@ -17,27 +17,34 @@ impl SystemProgram {
     /// Finds the program on the `PATH`, or else unpacks its packages into the cache.
     pub(super) fn provide(&self) -> Result<Program, String> {
         let name = self.name;
-        let path = on_the_path(Path::new(name)).map_or_else(|| debian::unpack(name, self.packages), Ok);
-        let advice =
-            |reason| format!("{name} is not on the PATH, and cannot be fetched: install it\n{reason}");
+        let path =
+            on_the_path(Path::new(name)).map_or_else(|| debian::unpack(name, self.packages), Ok);
+        let advice = |reason| {
+            format!("{name} is not on the PATH, and cannot be fetched: install it\n{reason}")
+        };
         Program::at(&path.map_err(advice)?)
     }
 
     /// Does the same, unless the environment variable names a program.
     pub(super) fn provide_unless_named(&self, variable: &str) -> Result<Program, String> {
         let Some(name) = env::var_os(variable).map(PathBuf::from) else {
-            return self.provide().map_err(|reason| format!("{reason}\n{variable} can name the program."));
+            return self
+                .provide()
+                .map_err(|reason| format!("{reason}\n{variable} can name the program."));
         };
         let found = on_the_path(&name).filter(|_| name.components().count() == 1);
         // Absolute, because tests run in the directories of their packages. Links are not resolved, because Redis chooses
         // what to do by the name that it is called by.
         let path = path::absolute(found.unwrap_or(name)).map_err(|error| error.to_string());
-        path.and_then(|path| Program::at(&path)).map_err(|reason| format!("{variable}: {reason}"))
+        path.and_then(|path| Program::at(&path))
+            .map_err(|reason| format!("{variable}: {reason}"))
     }
 }
 
 fn on_the_path(name: &Path) -> Option<PathBuf> {
-    env::split_paths(&env::var_os("PATH")?).map(|folder| folder.join(name)).find(|path| path.is_file())
+    env::split_paths(&env::var_os("PATH")?)
+        .map(|folder| folder.join(name))
+        .find(|path| path.is_file())
 }
 
 #[cfg(test)]
@@ -47,7 +54,11 @@ mod tests {
     #[test]
     fn programs_are_found_on_the_path() {
         let shell = on_the_path(Path::new("sh")).unwrap();
-        assert!(shell.is_absolute() && shell.is_file(), "{}", shell.display());
+        assert!(
+            shell.is_absolute() && shell.is_file(),
+            "{}",
+            shell.display()
+        );
         assert_eq!(on_the_path(Path::new("no-such-program")), None);
     }
 }

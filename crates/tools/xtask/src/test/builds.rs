@@ -61,8 +61,14 @@ fn is_only_in_product(source: &str) -> bool {
 const PROGRAM: &str = "crates/redlock-cli/";
 
 /// The packages that change most often. They have few dependencies, so this is the fastest build.
-pub(super) const CENTRAL: Build =
-    Build(&["-p", "redlock-core", "-p", "redlock-driver", "-p", "redlock-tokio"]);
+pub(super) const CENTRAL: Build = Build(&[
+    "-p",
+    "redlock-core",
+    "-p",
+    "redlock-driver",
+    "-p",
+    "redlock-tokio",
+]);
 
 /// The simulation of the library.
 pub(super) const SIMULATION: Build = Build(&["-p", "redlock-simulation"]);
@@ -91,14 +97,17 @@ pub(super) fn all_test_programs() -> Result<Vec<TestProgram>, String> {
 /// Builds the tests of these files as [`all_test_programs`] does, so that either reuses the work of the other. The result
 /// may have further programs, whose targets have the same names.
 pub(super) fn some_test_programs(sources: &[&str]) -> Result<Vec<TestProgram>, String> {
-    let (product, others): (Vec<&str>, Vec<&str>) =
-        sources.iter().partition(|source| is_only_in_product(source));
+    let (product, others): (Vec<&str>, Vec<&str>) = sources
+        .iter()
+        .partition(|source| is_only_in_product(source));
     let mut programs = Vec::new();
     for (build, sources) in [(PRODUCT, product), (OTHERS, others)] {
         let targets: BTreeSet<_> = sources.into_iter().map(target_option).collect();
         if !targets.is_empty() {
             let mut command = cargo(&["test", "--locked", "--no-run"]);
-            programs.extend(test_programs(with_lints(&mut command).args(build.0).args(targets))?);
+            programs.extend(test_programs(
+                with_lints(&mut command).args(build.0).args(targets),
+            )?);
         }
     }
     Ok(programs)
@@ -106,18 +115,42 @@ pub(super) fn some_test_programs(sources: &[&str]) -> Result<Vec<TestProgram>, S
 
 /// Builds and lints the bench, checks its documentation, and runs its tests.
 pub(super) fn test_bench() -> Result<(), String> {
-    execute(with_lints(&mut cargo(&["build", "--locked", "--profile=test", "-p", "redlock-bench"])))?;
-    execute(with_lints(&mut cargo(&["test", "--locked", "-p", "redlock-bench"])))
+    execute(with_lints(&mut cargo(&[
+        "build",
+        "--locked",
+        "--profile=test",
+        "-p",
+        "redlock-bench",
+    ])))?;
+    execute(with_lints(&mut cargo(&[
+        "test",
+        "--locked",
+        "-p",
+        "redlock-bench",
+    ])))
 }
 
 /// Lints a published crate as its users build it: without the features that tests or other crates turn on.
 pub(super) fn lint_alone(package: &[&str]) -> Command {
-    cargo(&[&["clippy", "--locked", "--quiet"], package, &["--", "-D", "warnings"]].concat())
+    cargo(
+        &[
+            &["clippy", "--locked", "--quiet"],
+            package,
+            &["--", "-D", "warnings"],
+        ]
+        .concat(),
+    )
 }
 
 /// Returns the option of cargo that selects the tests of this file.
 fn target_option(source: &str) -> String {
-    match source.trim_end_matches(".rs").trim_end_matches("/main").rsplit('/').next().unwrap_or_default() {
+    match source
+        .trim_end_matches(".rs")
+        .trim_end_matches("/main")
+        .rsplit('/')
+        .next()
+        .unwrap_or_default()
+    {
         "lib" => "--lib".to_owned(),
         "src" => "--bin=redlock".to_owned(),
         name => format!("--test={name}"),
@@ -125,12 +158,22 @@ fn target_option(source: &str) -> String {
 }
 
 /// Unlike `cargo test --no-run`, this also builds the libraries and programs that no test uses.
-const BUILD_ALL: [&str; 7] =
-    ["build", "--locked", "--profile=test", "--lib", "--bins", "--tests", "--examples"];
+const BUILD_ALL: [&str; 7] = [
+    "build",
+    "--locked",
+    "--profile=test",
+    "--lib",
+    "--bins",
+    "--tests",
+    "--examples",
+];
 
 /// Makes cargo compile the crates of the workspace with `lint.sh`.
 fn with_lints(command: &mut Command) -> &mut Command {
-    command.env("RUSTC_WORKSPACE_WRAPPER", workspace_root().join("crates/tools/xtask/lint.sh"))
+    command.env(
+        "RUSTC_WORKSPACE_WRAPPER",
+        workspace_root().join("crates/tools/xtask/lint.sh"),
+    )
 }
 
 /// Runs a build, and returns the tests that it has built.
@@ -138,20 +181,32 @@ fn test_programs(command: &mut Command) -> Result<Vec<TestProgram>, String> {
     println!("$ {}", show(command));
     // With this format, errors of the compiler are still printed as text.
     let messages = output_alone(command.arg("--message-format=json-render-diagnostics"))?;
-    messages.lines().filter_map(|line| TestProgram::parse(line).transpose()).collect()
+    messages
+        .lines()
+        .filter_map(|line| TestProgram::parse(line).transpose())
+        .collect()
 }
 
 impl Build {
     /// Builds and returns these tests, without lints.
     pub(super) fn test_programs(self, targets: &[&str]) -> Result<Vec<TestProgram>, String> {
-        test_programs(cargo(&["test", "--locked", "--no-run"]).args(self.0).args(targets))
+        test_programs(
+            cargo(&["test", "--locked", "--no-run"])
+                .args(self.0)
+                .args(targets),
+        )
     }
 
     /// Builds the tests of these files with optimization, and without lints.
-    pub(super) fn optimized_test_programs(self, sources: &[&str]) -> Result<Vec<TestProgram>, String> {
+    pub(super) fn optimized_test_programs(
+        self,
+        sources: &[&str],
+    ) -> Result<Vec<TestProgram>, String> {
         let targets: BTreeSet<_> = sources.iter().copied().map(target_option).collect();
         test_programs(
-            cargo(&["test", "--locked", "--no-run", "--profile=optimized-test"]).args(self.0).args(targets),
+            cargo(&["test", "--locked", "--no-run", "--profile=optimized-test"])
+                .args(self.0)
+                .args(targets),
         )
     }
 
@@ -162,7 +217,11 @@ impl Build {
         with_lints(&mut command).args(self.0);
         environment.set_variables(&mut command);
         // Examples run in real time, so they must not have the low priority of a build.
-        Job { name: show(&command), command, kind: Kind::Tests }
+        Job {
+            name: show(&command),
+            command,
+            kind: Kind::Tests,
+        }
     }
 }
 
@@ -179,21 +238,33 @@ pub(super) struct TestProgram {
 impl TestProgram {
     /// Finds the program with the tests of this file.
     pub(super) fn find<'a>(programs: &'a [Self], source: &str) -> Result<&'a Self, String> {
-        programs.iter().find(|test| test.source == source).ok_or_else(|| format!("no tests in {source}"))
+        programs
+            .iter()
+            .find(|test| test.source == source)
+            .ok_or_else(|| format!("no tests in {source}"))
     }
 
     /// Parses a message of cargo. Returns `None` if it is not about a test program.
     fn parse(message: &str) -> Result<Option<Self>, String> {
-        let message: Value = serde_json::from_str(message).map_err(|error| format!("{error}: {message}"))?;
+        let message: Value =
+            serde_json::from_str(message).map_err(|error| format!("{error}: {message}"))?;
         if message["profile"]["test"] != true {
             return Ok(None);
         }
         let path = |value: &Value| value.as_str().map(PathBuf::from);
         let test = || {
             let source = path(&message["target"]["src_path"])?;
-            let source = source.strip_prefix(workspace_root()).unwrap_or(&source).display().to_string();
+            let source = source
+                .strip_prefix(workspace_root())
+                .unwrap_or(&source)
+                .display()
+                .to_string();
             let package = path(&message["manifest_path"])?.parent()?.to_owned();
-            Some(Self { source, program: path(&message["executable"])?, package })
+            Some(Self {
+                source,
+                program: path(&message["executable"])?,
+                package,
+            })
         };
         Ok(test())
     }
@@ -201,9 +272,15 @@ impl TestProgram {
     /// Returns the command that runs the program as cargo does.
     pub(super) fn job(&self, environment: &TestEnvironment) -> Job {
         let mut command = Command::new(&self.program);
-        command.current_dir(&self.package).env("CARGO_MANIFEST_DIR", &self.package);
+        command
+            .current_dir(&self.package)
+            .env("CARGO_MANIFEST_DIR", &self.package);
         environment.set_variables(&mut command);
-        Job { name: self.source.clone(), command, kind: Kind::Tests }
+        Job {
+            name: self.source.clone(),
+            command,
+            kind: Kind::Tests,
+        }
     }
 }
 
@@ -219,7 +296,8 @@ mod tests {
     fn build_fails_on_warnings_of_rustc_clippy_and_rustdoc() {
         let build = |source: &str| {
             let folder = temporary_folder().unwrap();
-            let manifest = "[package]\nname = 'a'\nedition = '2024'\n[lib]\npath = 'a.rs'\n[workspace]";
+            let manifest =
+                "[package]\nname = 'a'\nedition = '2024'\n[lib]\npath = 'a.rs'\n[workspace]";
             fs::write(folder.join("Cargo.toml"), manifest).unwrap();
             fs::write(folder.join("a.rs"), source).unwrap();
             let mut command = cargo(&["build", "--lib", "--tests", "--target-dir=target"]);
@@ -229,7 +307,10 @@ mod tests {
         for (source, lint) in [
             ("fn a() {}", "dead_code"),
             ("#[test] fn a() { return; }", "needless_return"),
-            ("pub fn a() { b() }\n/// [`c`]\nfn b() {}", "broken_intra_doc_links"),
+            (
+                "pub fn a() { b() }\n/// [`c`]\nfn b() {}",
+                "broken_intra_doc_links",
+            ),
         ] {
             let error = build(source).unwrap_err();
             assert!(error.contains(lint), "{error}");
@@ -238,15 +319,22 @@ mod tests {
 
     #[test]
     fn each_package_is_in_a_set() {
-        let excluded = OTHERS.0.iter().filter_map(|option| option.strip_prefix("--exclude="));
-        let missing = excluded.filter(|name| !PRODUCT.0.contains(&format!("--package={name}").as_str()));
+        let excluded = OTHERS
+            .0
+            .iter()
+            .filter_map(|option| option.strip_prefix("--exclude="));
+        let missing =
+            excluded.filter(|name| !PRODUCT.0.contains(&format!("--package={name}").as_str()));
         assert!(missing.eq(["redlock-bench"]));
     }
 
     #[test]
     fn targets_are_named_after_their_files() {
         let sources = ["a/src/lib.rs", "a/tests/clock.rs", "a/tests/queue/main.rs"];
-        assert_eq!(sources.map(target_option), ["--lib", "--test=clock", "--test=queue"]);
+        assert_eq!(
+            sources.map(target_option),
+            ["--lib", "--test=clock", "--test=queue"]
+        );
     }
 
     #[test]
@@ -264,10 +352,19 @@ mod tests {
             program: "/target/differential-1".into(),
             package: root.join("tests"),
         };
-        assert_eq!(TestProgram::parse(&message(true, "\"/target/differential-1\"")), Ok(Some(differential)));
-        assert_eq!(TestProgram::parse(&message(false, "\"/target/example\"")), Ok(None));
+        assert_eq!(
+            TestProgram::parse(&message(true, "\"/target/differential-1\"")),
+            Ok(Some(differential))
+        );
+        assert_eq!(
+            TestProgram::parse(&message(false, "\"/target/example\"")),
+            Ok(None)
+        );
         assert_eq!(TestProgram::parse(&message(true, "null")), Ok(None));
-        assert_eq!(TestProgram::parse(r#"{"reason":"build-finished","success":true}"#), Ok(None));
+        assert_eq!(
+            TestProgram::parse(r#"{"reason":"build-finished","success":true}"#),
+            Ok(None)
+        );
         assert!(TestProgram::parse("no message").is_err());
     }
 }

@@ -24,7 +24,11 @@ impl TestEnvironment {
         } else {
             env::temp_dir()
         };
-        Ok(Self { folder: cleanup::temporary_folder_in(&parent)?, program, long })
+        Ok(Self {
+            folder: cleanup::temporary_folder_in(&parent)?,
+            program,
+            long,
+        })
     }
 
     /// Sets the variables that tell tests which servers to start, and where.
@@ -35,7 +39,9 @@ impl TestEnvironment {
         // Several programs run at a time, so each has fewer threads than .cargo/config.toml gives to `cargo test`.
         command.env("RUST_TEST_THREADS", processors().to_string());
         // Without a seed, proptest tries other cases in each run of the same commit.
-        let seed = ["PROPTEST_RNG_SEED", "REDLOCK_FIRST_SEED"].into_iter().find_map(env::var_os);
+        let seed = ["PROPTEST_RNG_SEED", "REDLOCK_FIRST_SEED"]
+            .into_iter()
+            .find_map(env::var_os);
         command.env("PROPTEST_RNG_SEED", seed.unwrap_or_else(|| "0".into()));
         if let Some(program) = &self.program {
             command.env("REDLOCK_REDIS_SERVER", program);
@@ -82,9 +88,12 @@ const MEMORY: &str = "/dev/shm";
 
 /// Returns whether that folder may have programs, and has room for the logs of etcd. In a container it often has not.
 fn is_memory_usable() -> bool {
-    let mounts =
-        output(Command::new("findmnt").args(["-nb", "-o", "AVAIL,OPTIONS", MEMORY])).unwrap_or_default();
-    let room = mounts.lines().last().and_then(|mount| mount.split_whitespace().next()?.parse::<u64>().ok());
+    let mounts = output(Command::new("findmnt").args(["-nb", "-o", "AVAIL,OPTIONS", MEMORY]))
+        .unwrap_or_default();
+    let room = mounts
+        .lines()
+        .last()
+        .and_then(|mount| mount.split_whitespace().next()?.parse::<u64>().ok());
     room > Some(4 << 30) && !mounts.contains("noexec")
 }
 
@@ -105,7 +114,10 @@ fn wait_for_servers(dir: &Path) -> Result<(), String> {
         }
         thread::sleep(Duration::from_millis(100));
     }
-    Err(format!("servers that outlived their tests: {:?}", servers_in(dir)?))
+    Err(format!(
+        "servers that outlived their tests: {:?}",
+        servers_in(dir)?
+    ))
 }
 
 /// Returns the folders of servers that are still running, or were not stopped properly.
@@ -141,14 +153,21 @@ mod tests {
 
     #[test]
     fn variables_name_the_server_and_the_folder() {
-        let environment = TestEnvironment::new(Some(PathBuf::from("/opt/redis-server")), true).unwrap();
+        let environment =
+            TestEnvironment::new(Some(PathBuf::from("/opt/redis-server")), true).unwrap();
         let mut command = Command::new("true");
         environment.set_variables(&mut command);
         let value = |name: &str| {
             let mut settings = command.get_envs();
-            settings.find(|(key, _)| *key == name).and_then(|(_, value)| value).map(PathBuf::from)
+            settings
+                .find(|(key, _)| *key == name)
+                .and_then(|(_, value)| value)
+                .map(PathBuf::from)
         };
-        assert_eq!(value("REDLOCK_REDIS_SERVER"), Some(PathBuf::from("/opt/redis-server")));
+        assert_eq!(
+            value("REDLOCK_REDIS_SERVER"),
+            Some(PathBuf::from("/opt/redis-server"))
+        );
         assert_eq!(value("TMPDIR"), Some(environment.folder().to_owned()));
         assert_eq!(value("REDLOCK_LONG"), Some(PathBuf::from("1")));
         assert_eq!(environment.finish(), Ok(vec![]));

@@ -18,15 +18,24 @@ const TESTS: [(&str, &[&str]); 9] = [
     ("crates/redlock-tokio/tests/clock.rs", &[]),
     (
         "tests/tls/tests/drills/main.rs",
-        &["cluster::planned_failover", "sentinel::planned_failover", "cluster::resharding"],
+        &[
+            "cluster::planned_failover",
+            "sentinel::planned_failover",
+            "cluster::resharding",
+        ],
     ),
     ("crates/redlock-claims/tests/queue/main.rs", &[]),
-    ("crates/redlock-cli/tests/black_box/main.rs", &["check::", "status::", "without_scripts", DOCUMENTED]),
+    (
+        "crates/redlock-cli/tests/black_box/main.rs",
+        &["check::", "status::", "without_scripts", DOCUMENTED],
+    ),
 ];
 
 /// More tests for each version of Redis and Valkey. Only `--servers` repeats them, because they take much processor time.
-const CONTENDED: (&str, &[&str]) =
-    ("crates/redlock-tokio/tests/contended/main.rs", &["line::", "replicas::", "tickets::"]);
+const CONTENDED: (&str, &[&str]) = (
+    "crates/redlock-tokio/tests/contended/main.rs",
+    &["line::", "replicas::", "tickets::"],
+);
 
 /// The tests for proxies and other servers. The rest connect past a proxy, or need the options of Redis.
 const PORTABLE: [(&str, &[&str]); 4] = [
@@ -61,7 +70,10 @@ pub(super) fn run(entries: &[&'static Entry], long: bool) -> Result<(), String> 
     }
     let mut steps = Steps::new();
     println!("\n==== servers");
-    let obtained: Vec<_> = entries.iter().map(|entry| (entry.name, entry.obtain())).collect();
+    let obtained: Vec<_> = entries
+        .iter()
+        .map(|entry| (entry.name, entry.obtain()))
+        .collect();
     println!("{}", servers::table(&obtained));
     let tests = steps.run("build", builds::all_test_programs)?;
     let outcomes: Vec<_> = entries
@@ -74,13 +86,22 @@ pub(super) fn run(entries: &[&'static Entry], long: bool) -> Result<(), String> 
     print!("{}", steps.summary());
     println!("run on each: {DESCRIPTION}");
     print!("{}", table(&outcomes));
-    entries.iter().for_each(|entry| print!("{}", left_out(entry)));
-    match outcomes.iter().filter(|(_, outcome)| !matches!(outcome, Outcome::Passed(_))).count() {
+    entries
+        .iter()
+        .for_each(|entry| print!("{}", left_out(entry)));
+    match outcomes
+        .iter()
+        .filter(|(_, outcome)| !matches!(outcome, Outcome::Passed(_)))
+        .count()
+    {
         0 => {
             println!("all passed");
             Ok(())
         }
-        failed => Err(format!("{failed} of {} servers failed, or are not available", entries.len())),
+        failed => Err(format!(
+            "{failed} of {} servers failed, or are not available",
+            entries.len()
+        )),
     }
 }
 
@@ -98,8 +119,9 @@ fn test(
             return Outcome::NotRun(reason.lines().next().unwrap_or_default().to_owned());
         }
     };
-    match steps.run(&format!("{} ({})", program.version, entry.name), || run_on(entry, &program, tests, long))
-    {
+    match steps.run(&format!("{} ({})", program.version, entry.name), || {
+        run_on(entry, &program, tests, long)
+    }) {
         Ok(()) => Outcome::Passed(program.version),
         Err(reason) => {
             println!("{reason}");
@@ -109,9 +131,18 @@ fn test(
 }
 
 /// Runs all tests on one server, also after a failure.
-fn run_on(entry: &Entry, program: &Program, tests: &[TestProgram], long: bool) -> Result<(), String> {
+fn run_on(
+    entry: &Entry,
+    program: &Program,
+    tests: &[TestProgram],
+    long: bool,
+) -> Result<(), String> {
     let is_proxy = entry.kind == EntryKind::Proxy;
-    let server = if is_proxy { servers::provide()?.program } else { Some(program.path.clone()) };
+    let server = if is_proxy {
+        servers::provide()?.program
+    } else {
+        Some(program.path.clone())
+    };
     let environment = TestEnvironment::new(server, long)?;
     let which = match entry.kind {
         EntryKind::Redis => [&TESTS[..], &[CONTENDED]].concat(),
@@ -148,8 +179,12 @@ fn select(
 ) -> Result<Vec<Job>, String> {
     let job = |(source, only): &(&str, &[&str])| {
         let mut job = TestProgram::find(tests, source)?.job(environment);
-        job.command.args(*only).env("REDLOCK_SERVER_VERSION", &program.version);
-        job.name = [&[job.name.as_str()], *only, &["on", &program.version]].concat().join(" ");
+        job.command
+            .args(*only)
+            .env("REDLOCK_SERVER_VERSION", &program.version);
+        job.name = [&[job.name.as_str()], *only, &["on", &program.version]]
+            .concat()
+            .join(" ");
         Ok(job)
     };
     which.iter().map(job).collect()
@@ -159,7 +194,14 @@ fn select(
 fn left_out(entry: &Entry) -> String {
     let limits = entry.limits.iter();
     limits
-        .map(|limit| format!("{} without {}: {}\n", entry.name, limit.tests.join(", "), limit.why))
+        .map(|limit| {
+            format!(
+                "{} without {}: {}\n",
+                entry.name,
+                limit.tests.join(", "),
+                limit.why
+            )
+        })
         .collect()
 }
 

@@ -19,7 +19,10 @@ pub(crate) use self::upgrade::run as upgrade;
 /// Runs the checks that the options choose.
 pub(crate) fn run(options: &Options) -> Result<(), String> {
     match options {
-        Options { servers: Some(entries), .. } => matrix::run(entries, options.long),
+        Options {
+            servers: Some(entries),
+            ..
+        } => matrix::run(entries, options.long),
         Options { quick: true, .. } => ordinary::quick::run(),
         Options { summary: true, .. } => long::summary(),
         Options { long: true, .. } => long::run(&options.jobs),

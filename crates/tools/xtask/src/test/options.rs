@@ -41,7 +41,9 @@ impl Options {
         if options.quick && (options.long || options.servers.is_some()) {
             return Err("--quick goes with no other option".to_owned());
         }
-        if options.summary && (!options.long || !options.jobs.is_empty() || options.servers.is_some()) {
+        if options.summary
+            && (!options.long || !options.jobs.is_empty() || options.servers.is_some())
+        {
             return Err("--summary goes with --long alone".to_owned());
         }
         if options.servers.is_some() && !options.jobs.is_empty() {
@@ -58,24 +60,42 @@ mod tests {
     #[test]
     fn long_jobs_are_chosen_by_name() {
         assert_eq!(
-            Options::parse(&["--long", "model,fuzz", "etcd"]).unwrap().jobs,
+            Options::parse(&["--long", "model,fuzz", "etcd"])
+                .unwrap()
+                .jobs,
             ["model", "fuzz", "etcd"]
         );
         assert!(
-            Options::parse(&["--long", "modle"]).unwrap_err().starts_with("no such job: modle; there are ")
+            Options::parse(&["--long", "modle"])
+                .unwrap_err()
+                .starts_with("no such job: modle; there are ")
         );
         assert!(Options::parse(&["--long", "--summary"]).unwrap().summary);
-        for line in ["model", "--summary", "--long model --summary", "--long model --servers all"] {
-            assert!(Options::parse(&Vec::from_iter(line.split(' '))).is_err(), "{line}");
+        for line in [
+            "model",
+            "--summary",
+            "--long model --summary",
+            "--long model --servers all",
+        ] {
+            assert!(
+                Options::parse(&Vec::from_iter(line.split(' '))).is_err(),
+                "{line}"
+            );
         }
     }
 
     #[test]
     fn options_are_parsed() {
         assert_eq!(Options::parse(&[]), Ok(Options::default()));
-        let long = Options { long: true, ..Options::default() };
+        let long = Options {
+            long: true,
+            ..Options::default()
+        };
         assert_eq!(Options::parse(&["--long", "--long"]), Ok(long));
-        let quick = Options { quick: true, ..Options::default() };
+        let quick = Options {
+            quick: true,
+            ..Options::default()
+        };
         assert_eq!(Options::parse(&["--quick"]), Ok(quick));
         assert!(Options::parse(&["--quick", "--long"]).is_err());
         assert!(Options::parse(&["--long", "all"]).is_err());

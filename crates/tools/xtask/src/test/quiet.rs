@@ -20,8 +20,16 @@ pub(super) fn set_apart(jobs: &mut Vec<Job>) -> Result<(), String> {
         for test in job.tests()?.iter().filter(|test| has(test)) {
             let mut command = in_environment_of(&job.command, job.command.get_program());
             command.args(["--exact", test]);
-            command.args(job.command.get_args().filter(|word| *word == "--include-ignored"));
-            alone.push(Job { name: format!("{}, alone: {test}", job.name), command, kind: Kind::Alone });
+            command.args(
+                job.command
+                    .get_args()
+                    .filter(|word| *word == "--include-ignored"),
+            );
+            alone.push(Job {
+                name: format!("{}, alone: {test}", job.name),
+                command,
+                kind: Kind::Alone,
+            });
             job.command.args(["--skip", test]);
         }
     }
@@ -31,9 +39,17 @@ pub(super) fn set_apart(jobs: &mut Vec<Job>) -> Result<(), String> {
 
 /// Checks that each of these tests exists. Otherwise a test that was renamed would run beside others unnoticed.
 pub(super) fn check_names(jobs: &[Job]) -> Result<(), String> {
-    let tests = jobs.iter().map(Job::tests).collect::<Result<Vec<_>, _>>()?.concat();
+    let tests = jobs
+        .iter()
+        .map(Job::tests)
+        .collect::<Result<Vec<_>, _>>()?
+        .concat();
     let missing = names().find(|part| !tests.iter().any(|test| test.contains(*part)));
-    missing.map_or(Ok(()), |part| Err(format!("no test is called {part}: see quiet.txt of the harness")))
+    missing.map_or(Ok(()), |part| {
+        Err(format!(
+            "no test is called {part}: see quiet.txt of the harness"
+        ))
+    })
 }
 
 #[cfg(test)]
@@ -48,14 +64,29 @@ mod tests {
         let script = format!("echo 'other: test'; echo '{test}: test'");
         let mut command = Command::new("sh");
         command.args(["-c", &script]).env("SERVER", "valkey");
-        let mut jobs = vec![Job { name: "program".to_owned(), command, kind: Kind::Tests }];
+        let mut jobs = vec![Job {
+            name: "program".to_owned(),
+            command,
+            kind: Kind::Tests,
+        }];
         set_apart(&mut jobs).unwrap();
 
-        let [others, alone] = &jobs[..] else { panic!("{jobs:?}") };
+        let [others, alone] = &jobs[..] else {
+            panic!("{jobs:?}")
+        };
         assert_eq!((others.kind, alone.kind), (Kind::Tests, Kind::Alone));
-        assert!(others.command.get_args().eq(["-c", &script, "--skip", &test]));
+        assert!(
+            others
+                .command
+                .get_args()
+                .eq(["-c", &script, "--skip", &test])
+        );
         assert!(alone.command.get_args().eq(["--exact", &test]));
         assert!(alone.command.get_envs().eq(others.command.get_envs()));
-        assert!(check_names(&jobs[..1]).unwrap_err().contains(names().nth(1).unwrap()));
+        assert!(
+            check_names(&jobs[..1])
+                .unwrap_err()
+                .contains(names().nth(1).unwrap())
+        );
     }
 }

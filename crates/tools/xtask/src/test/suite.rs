@@ -19,25 +19,45 @@ const COMMANDS: &[&str] = &[
 ];
 
 /// The modules about connections that fail.
-const CONNECTIONS: &[&str] =
-    &["addresses::", "broken_network::", "broken_node::", "long_lived::", "reconnect::", "sentinel::"];
+const CONNECTIONS: &[&str] = &[
+    "addresses::",
+    "broken_network::",
+    "broken_node::",
+    "long_lived::",
+    "reconnect::",
+    "sentinel::",
+];
 
 /// Test programs, and the modules that they leave out.
 const REPETITIONS: [(&str, &[&[&str]]); 4] = [
-    ("crates/redlock-tokio/tests/real_servers_on_one_thread.rs", &[COMMANDS]),
+    (
+        "crates/redlock-tokio/tests/real_servers_on_one_thread.rs",
+        &[COMMANDS],
+    ),
     ("crates/redlock-blocking/tests/real_servers.rs", &[COMMANDS]),
     ("crates/redlock-smol/tests/real_servers.rs", &[COMMANDS]),
     // It has the timers and sockets of smol, and differs only in how it spawns a task.
-    ("crates/redlock-async-std/tests/real_servers.rs", &[COMMANDS, CONNECTIONS]),
+    (
+        "crates/redlock-async-std/tests/real_servers.rs",
+        &[COMMANDS, CONNECTIONS],
+    ),
 ];
 
 /// Returns the modules that the test program of this file leaves out.
 pub(super) fn repetitions(source: &str) -> Vec<&'static str> {
-    REPETITIONS.iter().filter(|(file, _)| *file == source).flat_map(|(_, modules)| modules.concat()).collect()
+    REPETITIONS
+        .iter()
+        .filter(|(file, _)| *file == source)
+        .flat_map(|(_, modules)| modules.concat())
+        .collect()
 }
 
 pub(super) fn skip_repetitions(jobs: &mut [Job]) {
     for job in jobs {
-        job.command.args(repetitions(&job.name).into_iter().flat_map(|module| ["--skip", module]));
+        job.command.args(
+            repetitions(&job.name)
+                .into_iter()
+                .flat_map(|module| ["--skip", module]),
+        );
     }
 }

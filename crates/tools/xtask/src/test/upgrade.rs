@@ -16,7 +16,9 @@ pub(crate) fn run(prefix: &str, server: Option<&Path>, long: bool) -> Result<(),
     let mut commits = released::commits()?;
     commits.retain(|commit| commit.starts_with(prefix));
     if commits.is_empty() {
-        return Err(format!("no commit in tests/released/commits begins with {prefix}"));
+        return Err(format!(
+            "no commit in tests/released/commits begins with {prefix}"
+        ));
     }
     let server = match server {
         Some(server) => Some(server.to_owned()),
@@ -30,7 +32,10 @@ pub(crate) fn run(prefix: &str, server: Option<&Path>, long: bool) -> Result<(),
         let checkout = released::checkout(&commit)?;
         let mut job = test.job(&environment);
         job.name = format!("{TEST} with {commit}");
-        job.command.arg("--ignored").env("REDLOCK_RELEASED_CONTENDER", build(&checkout, "contender", "")?);
+        job.command.arg("--ignored").env(
+            "REDLOCK_RELEASED_CONTENDER",
+            build(&checkout, "contender", "")?,
+        );
         if checkout.join("crates/redlock-claims").exists() {
             let worker = build(&checkout, "worker", "redlock-claims.workspace = true")?;
             job.command.env("REDLOCK_RELEASED_WORKER", worker);
@@ -39,12 +44,16 @@ pub(crate) fn run(prefix: &str, server: Option<&Path>, long: bool) -> Result<(),
             job.command.args(["--skip", "queue"]);
         }
         // From 127be6e9 on, a worker stores a reason of its own when it sets an item aside.
-        if checkout.join("crates/redlock-claims/src/status.rs").exists() {
+        if checkout
+            .join("crates/redlock-claims/src/status.rs")
+            .exists()
+        {
             job.command.env("REDLOCK_RELEASED_REASONS", "1");
         }
         // The first state with tickets is also the first with waiting lines, updates of items, and URLs of sentinels.
         if checkout.join("crates/redlock-core/src/ticket.rs").exists() {
-            job.command.env("REDLOCK_RELEASED_TICKETS", build(&checkout, "tickets", "")?);
+            job.command
+                .env("REDLOCK_RELEASED_TICKETS", build(&checkout, "tickets", "")?);
         } else {
             job.name += ", without tickets, waiting lines, updates and sentinels";
             job.command.args([
@@ -59,7 +68,10 @@ pub(crate) fn run(prefix: &str, server: Option<&Path>, long: bool) -> Result<(),
             ]);
         }
         // The first state with format 5 is also the first that finds the sentinels which its URL does not name.
-        if checkout.join("crates/redlock-claims/tests/queue/many.rs").exists() {
+        if checkout
+            .join("crates/redlock-claims/tests/queue/many.rs")
+            .exists()
+        {
             job.command.args(["--skip", "only_old_is_a_second_holder"]);
         } else {
             job.name += ", without format 5";

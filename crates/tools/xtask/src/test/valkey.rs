@@ -16,9 +16,14 @@ impl Valkey {
     /// Finds or fetches the program. If there is none, this is an error in CI only, where the summary may not be read.
     pub(super) fn provide() -> Result<Self, String> {
         if !servers::running_servers().is_empty() {
-            return Ok(Self::NotRun("REDLOCK_REDIS_ADDRS names the servers to use".to_owned()));
+            return Ok(Self::NotRun(
+                "REDLOCK_REDIS_ADDRS names the servers to use".to_owned(),
+            ));
         }
-        Self::decide(servers::provide_valkey(), is_ci(env::var("CI").ok().as_deref()))
+        Self::decide(
+            servers::provide_valkey(),
+            is_ci(env::var("CI").ok().as_deref()),
+        )
     }
 
     fn decide(obtained: Result<Program, String>, is_ci: bool) -> Result<Self, String> {
@@ -28,7 +33,9 @@ impl Valkey {
             Err(reason) => {
                 println!("Valkey will not be run\n{reason}");
                 // The other lines have just been printed.
-                Ok(Self::NotRun(reason.lines().next().unwrap_or_default().to_owned()))
+                Ok(Self::NotRun(
+                    reason.lines().next().unwrap_or_default().to_owned(),
+                ))
             }
         }
     }
@@ -62,10 +69,22 @@ mod tests {
     #[test]
     fn missing_valkey_is_an_error_in_ci_only() {
         let reason = || Err("no network\nand so on".to_owned());
-        assert_eq!(Valkey::decide(reason(), false), Ok(Valkey::NotRun("no network".to_owned())));
-        assert_eq!(Valkey::decide(reason(), true), Err("no network\nand so on".to_owned()));
-        let program = Program { path: "/opt/valkey-server".into(), version: "Valkey 9.1.2".to_owned() };
-        assert_eq!(Valkey::decide(Ok(program.clone()), true), Ok(Valkey::Found(program)));
+        assert_eq!(
+            Valkey::decide(reason(), false),
+            Ok(Valkey::NotRun("no network".to_owned()))
+        );
+        assert_eq!(
+            Valkey::decide(reason(), true),
+            Err("no network\nand so on".to_owned())
+        );
+        let program = Program {
+            path: "/opt/valkey-server".into(),
+            version: "Valkey 9.1.2".to_owned(),
+        };
+        assert_eq!(
+            Valkey::decide(Ok(program.clone()), true),
+            Ok(Valkey::Found(program))
+        );
     }
 
     #[test]

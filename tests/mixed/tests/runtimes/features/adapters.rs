@@ -1,6 +1,9 @@
 //! Compiles `probes.rs` for each adapter. `wait` gives the result of a call, and `work` is the work for `run_within`.
 
-#![allow(clippy::duplicate_mod, reason = "the blocking API shares no trait with the others")]
+#![allow(
+    clippy::duplicate_mod,
+    reason = "the blocking API shares no trait with the others"
+)]
 
 use redlock_driver::{Lease, Runtime};
 

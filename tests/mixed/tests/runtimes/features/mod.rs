@@ -11,13 +11,26 @@ use redlock_tokio::{Manager, MemoryServer, Tokio};
 use self::adapters::{on_async_std, on_smol, on_threads, on_tokio};
 
 fn page() -> String {
-    std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/features.md")).unwrap()
+    std::fs::read_to_string(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../docs/features.md"
+    ))
+    .unwrap()
 }
 
 /// The column of the program is tried in `tests/black_box/manual` of redlock-cli.
 #[test]
 fn each_column_has_a_test() {
-    let tested = ["async", "blocking", "CLI", "Redlock mode", "Sentinel", "Cluster", "etcd", "MemoryServer"];
+    let tested = [
+        "async",
+        "blocking",
+        "CLI",
+        "Redlock mode",
+        "Sentinel",
+        "Cluster",
+        "etcd",
+        "MemoryServer",
+    ];
     assert_eq!(table(&page())[0][1..], tested);
 }
 
@@ -45,7 +58,9 @@ fn redlock_is_as_documented() {
     if may_own_servers() {
         let pairs = [(); 3].map(|()| primary_and_replica());
         let urls = pairs.each_ref().map(|[primary, _]| primary.url());
-        on_tokio::check("Redlock mode", pairs.as_flattened(), &|config| Manager::redlock(&urls, config));
+        on_tokio::check("Redlock mode", pairs.as_flattened(), &|config| {
+            Manager::redlock(&urls, config)
+        });
     }
 }
 
@@ -56,9 +71,14 @@ fn sentinel_is_as_documented() {
         let (sentinel, service) = (deployment.sentinel(), SentinelDeployment::SERVICE);
         // A busy machine must not cause a failover.
         let setting = ("SET", service, "down-after-milliseconds", 600_000);
-        cmd("SENTINEL").arg(setting).exec(&mut sentinel.connection()).unwrap();
+        cmd("SENTINEL")
+            .arg(setting)
+            .exec(&mut sentinel.connection())
+            .unwrap();
         let url = format!("redis+sentinel://{}/{service}", sentinel.address());
-        on_tokio::check("Sentinel", deployment.servers(), &|config| Manager::single(&url, config));
+        on_tokio::check("Sentinel", deployment.servers(), &|config| {
+            Manager::single(&url, config)
+        });
     }
 }
 
@@ -66,14 +86,18 @@ fn sentinel_is_as_documented() {
 fn cluster_is_as_documented() {
     if may_own_servers() {
         let cluster = Cluster::with_replicas(|server| server);
-        on_tokio::check("Cluster", cluster.shards(), &|config| Manager::single(cluster.url(), config));
+        on_tokio::check("Cluster", cluster.shards(), &|config| {
+            Manager::single(cluster.url(), config)
+        });
     }
 }
 
 #[test]
 fn etcd_is_as_documented() {
     let etcd = EtcdCluster::start(1);
-    on_tokio::check("etcd", &[], &|config| Manager::single(EtcdNode::new(etcd.urls()), config));
+    on_tokio::check("etcd", &[], &|config| {
+        Manager::single(EtcdNode::new(etcd.urls()), config)
+    });
 }
 
 #[test]
@@ -81,7 +105,9 @@ fn memory_server_is_as_documented() {
     let server = MemoryServer::new(Tokio::default());
     // For the restart guard, it must be as young as the real servers.
     server.restart_empty();
-    on_tokio::check("MemoryServer", &[], &|config| Manager::single(&server, config));
+    on_tokio::check("MemoryServer", &[], &|config| {
+        Manager::single(&server, config)
+    });
 }
 
 fn primary_and_replica() -> [Server; 2] {

@@ -22,17 +22,27 @@ pub(crate) fn check(name: &str, servers: &[Server], new_manager: NewManager<'_>)
     for (feature, documented) in column(&page(), name) {
         eprintln!("trying: {feature}");
         let probe = |prefix: &str| {
-            let [a, b, counter] = ["a", "b", "counter"].map(|key| format!("{prefix}{feature}:{key}"));
-            Probe { servers, new_manager, a: &a, b: &b, counter: &counter }.run(&feature)
+            let [a, b, counter] =
+                ["a", "b", "counter"].map(|key| format!("{prefix}{feature}:{key}"));
+            Probe {
+                servers,
+                new_manager,
+                a: &a,
+                b: &b,
+                counter: &counter,
+            }
+            .run(&feature)
         };
         let found = match probe("") {
-            Err(Error::Config(ConfigError::CrossSlot { .. } | ConfigError::ResourcesCrossSlot { .. })) => {
+            Err(Error::Config(
+                ConfigError::CrossSlot { .. } | ConfigError::ResourcesCrossSlot { .. },
+            )) => {
                 assert_eq!(probe("{tag}"), Ok("yes"));
                 "one tag"
             }
-            Err(Error::Config(ConfigError::Unsupported { .. } | ConfigError::ReplicasUnsupported { .. })) => {
-                "no"
-            }
+            Err(Error::Config(
+                ConfigError::Unsupported { .. } | ConfigError::ReplicasUnsupported { .. },
+            )) => "no",
             Err(Error::FencingUnsupported(_)) => "no",
             result => result.unwrap(),
         };
@@ -74,7 +84,9 @@ impl Probe<'_> {
                 assert!(fencing_token(&a)? < fencing_token(&b)?);
             }
             "fencing_by_clock" => {
-                let lock = lock.fencing(counter).configure(|config| config.fencing_by_clock(true));
+                let lock = lock
+                    .fencing(counter)
+                    .configure(|config| config.fencing_by_clock(true));
                 assert_eq!(fencing_token(&lock)?.to_string().len(), 16);
             }
             "lock_all" => {
@@ -94,14 +106,23 @@ impl Probe<'_> {
                 self.assert_taken(&[a]);
             }
             "max_hold" => {
-                let lease = wait(lock.configure(|config| config.max_hold(100 * MOMENT)).acquire())?;
+                let lease = wait(
+                    lock.configure(|config| config.max_hold(100 * MOMENT))
+                        .acquire(),
+                )?;
                 wait_until("the end of the lease", HANG_LIMIT, || !lease.is_valid());
                 assert_eq!(lease.check().unwrap_err().reason, LossReason::MaxHold);
             }
             "labels and holders" => {
                 let _lease = wait(lock.label("probe").acquire())?;
                 assert_eq!(wait(manager.holder(a))?.unwrap().label(), Some("probe"));
-                assert_eq!(wait(manager.watch_holder(a).next()).unwrap()?.unwrap().label(), Some("probe"));
+                assert_eq!(
+                    wait(manager.watch_holder(a).next())
+                        .unwrap()?
+                        .unwrap()
+                        .label(),
+                    Some("probe")
+                );
             }
             "hand_over" => {
                 let _ticket = wait(wait(lock.acquire())?.hand_over(HOUR))?;
@@ -109,26 +130,40 @@ impl Probe<'_> {
             }
             "take_over" => {
                 let ticket = wait(wait(lock.acquire())?.hand_over(HOUR))?;
-                assert!(wait(self.manager(|config| config)?.lock(a).take_over(&ticket))?.is_valid());
+                assert!(
+                    wait(self.manager(|config| config)?.lock(a).take_over(&ticket))?.is_valid()
+                );
             }
             "replicas" => {
                 let _lease = wait(self.manager(|config| config.replicas(1))?.lock(a).acquire())?;
-                if self.servers.iter().all(|server| server.command_calls("wait") == 0) {
+                if self
+                    .servers
+                    .iter()
+                    .all(|server| server.command_calls("wait") == 0)
+                {
                     return Ok("ignored");
                 }
             }
             "restart_guard" => {
-                match wait(self.manager(|config| config.restart_guard(2 * HOUR))?.lock(a).try_acquire()) {
+                match wait(
+                    self.manager(|config| config.restart_guard(2 * HOUR))?
+                        .lock(a)
+                        .try_acquire(),
+                ) {
                     Ok(_) => return Ok("ignored"),
                     Err(error) => assert!(error.to_string().contains("quarantine"), "{error}"),
                 }
             }
             "verify, verify_with" => {
                 let trial = Trial::default().key_prefix(a);
-                for report in
-                    [wait(manager.verify(HANG_LIMIT))?, wait(manager.verify_with(HANG_LIMIT, &trial))?]
-                {
-                    assert!(!report.nodes.is_empty() && report.worst() < Some(Severity::Error), "{report:?}");
+                for report in [
+                    wait(manager.verify(HANG_LIMIT))?,
+                    wait(manager.verify_with(HANG_LIMIT, &trial))?,
+                ] {
+                    assert!(
+                        !report.nodes.is_empty() && report.worst() < Some(Severity::Error),
+                        "{report:?}"
+                    );
                 }
             }
             "queues" => {
@@ -150,7 +185,9 @@ impl Probe<'_> {
     fn waking(&self, lock: &Lock) -> Result<(), Error> {
         let lease = wait(lock.acquire())?;
         let (manager, waiter) = self.waiter(HOUR)?;
-        wait_until("a refusal", HANG_LIMIT, || manager.stats().attempts_failed > 0);
+        wait_until("a refusal", HANG_LIMIT, || {
+            manager.stats().attempts_failed > 0
+        });
         wait(lease.release())?;
         wait_until("the waiter is woken", HANG_LIMIT, || waiter.is_finished());
         waiter.join().unwrap()
@@ -161,22 +198,33 @@ impl Probe<'_> {
         let lease = wait(lock.acquire())?;
         let waiters = [self.waiter(MOMENT)?, self.waiter(MOMENT)?];
         let mut before = [0, 0];
-        wait_until("one waiter asks 50 times, and the other does not", HANG_LIMIT, || {
-            let now = waiters.each_ref().map(|(manager, _)| manager.stats().attempts_failed);
-            if now.contains(&0) || (now[0] > before[0] && now[1] > before[1]) {
-                before = now;
-            }
-            now[0] + now[1] >= before[0] + before[1] + 50
-        });
+        wait_until(
+            "one waiter asks 50 times, and the other does not",
+            HANG_LIMIT,
+            || {
+                let now = waiters
+                    .each_ref()
+                    .map(|(manager, _)| manager.stats().attempts_failed);
+                if now.contains(&0) || (now[0] > before[0] && now[1] > before[1]) {
+                    before = now;
+                }
+                now[0] + now[1] >= before[0] + before[1] + 50
+            },
+        );
         wait(lease.release())?;
-        waiters.into_iter().try_for_each(|(_, waiter)| waiter.join().unwrap())
+        waiters
+            .into_iter()
+            .try_for_each(|(_, waiter)| waiter.join().unwrap())
     }
 
     /// Starts another client, which waits for the resource and releases it.
     fn waiter(&self, retry_delay: Duration) -> Result<(Manager, Waiter), Error> {
         let manager = self.manager(|config| config.retry_delay(retry_delay))?;
         let lock = manager.lock(self.a);
-        Ok((manager, thread::spawn(move || wait(wait(lock.acquire_within(2 * HOUR))?.release()))))
+        Ok((
+            manager,
+            thread::spawn(move || wait(wait(lock.acquire_within(2 * HOUR))?.release())),
+        ))
     }
 
     #[track_caller]
@@ -184,12 +232,20 @@ impl Probe<'_> {
         let other = self.manager(|config| config).unwrap();
         for resource in resources {
             let result = wait(other.lock(*resource).try_acquire());
-            assert!(matches!(&result, Err(Error::NotAcquired(failure)) if failure.is_taken()), "{result:?}");
+            assert!(
+                matches!(&result, Err(Error::NotAcquired(failure)) if failure.is_taken()),
+                "{result:?}"
+            );
         }
     }
 
-    fn manager(&self, change: impl FnOnce(ConfigBuilder) -> ConfigBuilder) -> Result<Manager, ConfigError> {
-        (self.new_manager)(change(Config::builder().ttl(HOUR).operation_timeout(HANG_LIMIT)).build()?)
+    fn manager(
+        &self,
+        change: impl FnOnce(ConfigBuilder) -> ConfigBuilder,
+    ) -> Result<Manager, ConfigError> {
+        (self.new_manager)(
+            change(Config::builder().ttl(HOUR).operation_timeout(HANG_LIMIT)).build()?,
+        )
     }
 }
 

@@ -54,7 +54,10 @@ fn manager(server: &MemoryServer) -> Manager {
 
 #[tokio::test(start_paused = true)]
 async fn lock_renewal_and_loss_print_what_the_chapter_shows() {
-    let (server, page) = (MemoryServer::new(Tokio::default()), super::chapter("first-lock"));
+    let (server, page) = (
+        MemoryServer::new(Tokio::default()),
+        super::chapter("first-lock"),
+    );
     let [.., locked, expired, kept, lost, _] = commands::<8>(&page).map(|(_, printed)| printed);
 
     tokio::join!(plain::run(&server), plain::run(&server));
@@ -72,9 +75,14 @@ async fn lock_renewal_and_loss_print_what_the_chapter_shows() {
 
 #[test]
 fn error_of_the_work_ends_the_program_and_releases_the_lease() {
-    let Some(site) = Site::start(failing::MAIN) else { return };
+    let Some(site) = Site::start(failing::MAIN) else {
+        return;
+    };
     let page = super::chapter("first-lock");
     let [.., (_, printed)] = commands::<8>(&page);
-    assert_eq!((site.spawn().finish(), site.server.get("lock:hello")), (1, None));
+    assert_eq!(
+        (site.spawn().finish(), site.server.get("lock:hello")),
+        (1, None)
+    );
     site.assert_begins_with(printed);
 }

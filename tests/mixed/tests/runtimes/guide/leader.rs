@@ -26,14 +26,19 @@ fn start() -> Option<(Site, Process)> {
 #[track_caller]
 fn await_leader(site: &Site, process: &Process) {
     let pid = process.pid().to_string();
-    let leads =
-        || site.server.get("lock:importer").is_some_and(|value| value.split(' ').nth(3) == Some(&pid));
+    let leads = || {
+        site.server
+            .get("lock:importer")
+            .is_some_and(|value| value.split(' ').nth(3) == Some(&pid))
+    };
     wait_until("it leads", HANG_LIMIT, leads);
 }
 
 #[test]
 fn leader_outlasts_a_restart_and_finishes_its_round_before_the_standby_begins() {
-    let Some((site, leader)) = start() else { return };
+    let Some((site, leader)) = start() else {
+        return;
+    };
     site.server.restart();
     let standby = site.spawn();
     site.await_waiter();
@@ -51,13 +56,22 @@ fn leader_outlasts_a_restart_and_finishes_its_round_before_the_standby_begins() 
     assert_eq!(standby.finish(), 0);
     assert_eq!(site.server.get("lock:importer"), None);
     let log = site.log();
-    let rounds: Vec<_> = log.lines().filter(|line| line.starts_with("import")).collect();
-    assert!(rounds.chunks(2).all(|round| round == ["importing 0 files", "imported"]));
+    let rounds: Vec<_> = log
+        .lines()
+        .filter(|line| line.starts_with("import"))
+        .collect();
+    assert!(
+        rounds
+            .chunks(2)
+            .all(|round| round == ["importing 0 files", "imported"])
+    );
 }
 
 #[test]
 fn paused_leader_stands_by_and_a_stop_succeeds_while_redis_is_down() {
-    let Some((site, paused)) = start() else { return };
+    let Some((site, paused)) = start() else {
+        return;
+    };
     let standby = site.spawn();
     paused.signal(Signal::STOP);
     await_leader(&site, &standby);
@@ -71,32 +85,56 @@ fn paused_leader_stands_by_and_a_stop_succeeds_while_redis_is_down() {
 
 #[test]
 fn wrong_password_and_a_failed_round_end_the_program() {
-    let Some((site, leader)) = start() else { return };
+    let Some((site, leader)) = start() else {
+        return;
+    };
     assert_eq!(site.spawn_with_password("wrong").finish(), 1);
-    assert_eq!((site.count("cannot use Redis"), site.count("connection rejected")), (1, 1));
+    assert_eq!(
+        (
+            site.count("cannot use Redis"),
+            site.count("connection rejected")
+        ),
+        (1, 1)
+    );
 
     fs::remove_dir(site.folder.join("inbox")).unwrap();
     assert_eq!(leader.finish(), 1);
-    assert_eq!((site.count("No such file"), site.server.get("lock:importer")), (1, None));
+    assert_eq!(
+        (site.count("No such file"), site.server.get("lock:importer")),
+        (1, None)
+    );
 }
 
 #[test]
 fn standby_reports_a_changed_password() {
-    let Some(site) = Site::start(printed::MAIN) else { return };
+    let Some(site) = Site::start(printed::MAIN) else {
+        return;
+    };
     site.server.set("lock:importer", "another process");
     let standby = site.spawn();
     site.await_waiter();
     let mut connection = site.server.connection();
-    redis::cmd("ACL").arg(&["SETUSER", "locker", "resetpass", ">changed"]).exec(&mut connection).unwrap();
-    redis::cmd("CLIENT").arg(&["KILL", "TYPE", "normal"]).exec(&mut connection).unwrap();
-    let is_report = |line: &str| line.starts_with("cannot become the leader") && line.contains("rejected");
-    wait_until("it names the cause", HANG_LIMIT, || site.log().lines().any(is_report));
+    redis::cmd("ACL")
+        .arg(&["SETUSER", "locker", "resetpass", ">changed"])
+        .exec(&mut connection)
+        .unwrap();
+    redis::cmd("CLIENT")
+        .arg(&["KILL", "TYPE", "normal"])
+        .exec(&mut connection)
+        .unwrap();
+    let is_report =
+        |line: &str| line.starts_with("cannot become the leader") && line.contains("rejected");
+    wait_until("it names the cause", HANG_LIMIT, || {
+        site.log().lines().any(is_report)
+    });
     standby.stop();
 }
 
 #[test]
 fn standby_reports_a_key_of_the_application() {
-    let Some(site) = Site::start(printed::MAIN) else { return };
+    let Some(site) = Site::start(printed::MAIN) else {
+        return;
+    };
     site.server.set("lock:importer", "settings");
     let standby = site.spawn();
     site.await_text("cannot become the leader: not acquired: locked by a key that never expires");

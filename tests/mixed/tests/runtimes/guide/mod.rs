@@ -29,10 +29,16 @@ mod connecting {
 
     #[tokio::test]
     async fn lease_is_held_through_an_existing_connection_manager() {
-        let Some(servers) = own_servers(1) else { return };
+        let Some(servers) = own_servers(1) else {
+            return;
+        };
         let client = redis::Client::open(servers[0].url()).unwrap();
         let manager = manager_on(&client.get_connection_manager().await.unwrap()).unwrap();
-        let _lease = manager.lock("lock:a").acquire_within(HANG_LIMIT).await.unwrap();
+        let _lease = manager
+            .lock("lock:a")
+            .acquire_within(HANG_LIMIT)
+            .await
+            .unwrap();
         assert!(servers[0].get("lock:a").is_some());
     }
 }
@@ -42,28 +48,71 @@ fn tests_of_the_reader_print_what_the_chapter_shows() {
     let page = chapter("testing");
     let [(_, printed)] = commands(&page);
     let mut tests = std::process::Command::new(std::env::current_exe().unwrap());
-    let output =
-        tests.args(["guide::testing::", "--skip=released_guide", "--test-threads=1"]).output().unwrap();
-    let output = String::from_utf8(output.stdout).unwrap().replace("guide::testing::", "");
-    assert_eq!(output.split_inclusive('\n').filter(|line| line.contains("...")).collect::<String>(), printed);
+    let output = tests
+        .args([
+            "guide::testing::",
+            "--skip=released_guide",
+            "--test-threads=1",
+        ])
+        .output()
+        .unwrap();
+    let output = String::from_utf8(output.stdout)
+        .unwrap()
+        .replace("guide::testing::", "");
+    assert_eq!(
+        output
+            .split_inclusive('\n')
+            .filter(|line| line.contains("..."))
+            .collect::<String>(),
+        printed
+    );
 }
 
 /// The programs are compiled with the dependencies of this package, which would hide a missing line.
 #[test]
 fn manifests_name_this_version_and_have_the_crates_that_their_chapters_use() {
-    for name in ["first-lock", "http-service", "leader", "queue-worker", "testing"] {
+    for name in [
+        "first-lock",
+        "http-service",
+        "leader",
+        "queue-worker",
+        "testing",
+    ] {
         let page = chapter(name);
-        let text =
-            |wanted| code_blocks(&page).filter(|block| block.0 == wanted).map(|block| block.1).collect();
+        let text = |wanted| {
+            code_blocks(&page)
+                .filter(|block| block.0 == wanted)
+                .map(|block| block.1)
+                .collect()
+        };
         let (manifest, code): (String, String) = (text("toml"), text("rust"));
-        assert!(manifest.contains(concat!("version = \"", env!("CARGO_PKG_VERSION"), "\"")), "{name}");
-        for package in ["anyhow", "axum", "redis", "serde", "serde_json", "tokio", "tokio-util"] {
+        assert!(
+            manifest.contains(concat!("version = \"", env!("CARGO_PKG_VERSION"), "\"")),
+            "{name}"
+        );
+        for package in [
+            "anyhow",
+            "axum",
+            "redis",
+            "serde",
+            "serde_json",
+            "tokio",
+            "tokio-util",
+        ] {
             let is_used = code.contains(&format!("{}::", package.replace('-', "_")));
-            assert_eq!(manifest.contains(&format!("\n{package} = ")), is_used, "{package} in {name}");
+            assert_eq!(
+                manifest.contains(&format!("\n{package} = ")),
+                is_used,
+                "{package} in {name}"
+            );
         }
     }
 }
 
 fn chapter(name: &str) -> String {
-    std::fs::read_to_string(format!("{}/../../docs/guide/{name}.md", env!("CARGO_MANIFEST_DIR"))).unwrap()
+    std::fs::read_to_string(format!(
+        "{}/../../docs/guide/{name}.md",
+        env!("CARGO_MANIFEST_DIR")
+    ))
+    .unwrap()
 }

@@ -34,7 +34,12 @@ impl Site {
             fs::create_dir(&folder).unwrap();
             let user = locker("right", &["+client", "+time"]);
             Self {
-                server: Server::builder().direct().appendonly(true).password("admin").config(&user).start(),
+                server: Server::builder()
+                    .direct()
+                    .appendonly(true)
+                    .password("admin")
+                    .config(&user)
+                    .start(),
                 folder,
             }
         })
@@ -45,16 +50,35 @@ impl Site {
     }
 
     pub(super) fn spawn_with_password(&self, password: &str) -> Process {
-        let log = File::options().create(true).append(true).open(self.folder.join("log")).unwrap();
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(self.folder.join("log"))
+            .unwrap();
         let mut command = Command::new(env::current_exe().unwrap());
-        command.args(["--nocapture", "--quiet", "--exact", thread::current().name().unwrap()]);
+        command.args([
+            "--nocapture",
+            "--quiet",
+            "--exact",
+            thread::current().name().unwrap(),
+        ]);
         command
             .env(IS_PROGRAM, "1")
             .env("RUST_LIB_BACKTRACE", "0")
             // The released worker reads this one, and its keys have no prefix.
-            .env("REDIS_URL", format!("redis://:admin@{}", self.server.address()))
-            .env("REDLOCK_NODES", format!("redis://locker:{password}@{}", self.server.address()));
-        command.current_dir(&self.folder).stdin(Stdio::piped()).stdout(log.try_clone().unwrap()).stderr(log);
+            .env(
+                "REDIS_URL",
+                format!("redis://:admin@{}", self.server.address()),
+            )
+            .env(
+                "REDLOCK_NODES",
+                format!("redis://locker:{password}@{}", self.server.address()),
+            );
+        command
+            .current_dir(&self.folder)
+            .stdin(Stdio::piped())
+            .stdout(log.try_clone().unwrap())
+            .stderr(log);
         Process(command.spawn().unwrap())
     }
 
@@ -71,13 +95,23 @@ impl Site {
         wait_until(printed, HANG_LIMIT, || {
             self.count("running 1 test\n") > 0 && output().matches('\n').count() >= lines
         });
-        assert_output(printed, &output().split_inclusive('\n').take(lines).collect::<String>());
+        assert_output(
+            printed,
+            &output()
+                .split_inclusive('\n')
+                .take(lines)
+                .collect::<String>(),
+        );
     }
 
     /// Runs a command of a page that prints nothing.
     #[track_caller]
     pub(super) fn prepare(&self, (line, printed): (&str, &str)) {
-        let status = Command::new("bash").args(["-c", line]).current_dir(&self.folder).status().unwrap();
+        let status = Command::new("bash")
+            .args(["-c", line])
+            .current_dir(&self.folder)
+            .status()
+            .unwrap();
         assert!(status.success() && printed.is_empty(), "{line}");
     }
 
@@ -100,7 +134,9 @@ impl Site {
     /// Waits until a process waits for a lease or an item.
     #[track_caller]
     pub(super) fn await_waiter(&self) {
-        wait_until("it waits", HANG_LIMIT, || !self.server.keys_matching("*:redlock-line*").is_empty());
+        wait_until("it waits", HANG_LIMIT, || {
+            !self.server.keys_matching("*:redlock-line*").is_empty()
+        });
     }
 }
 
@@ -126,7 +162,9 @@ impl Process {
     /// Waits for its end, and returns the exit code.
     #[track_caller]
     pub(super) fn finish(mut self) -> i32 {
-        wait_until("the program has ended", HANG_LIMIT, || self.0.try_wait().unwrap().is_some());
+        wait_until("the program has ended", HANG_LIMIT, || {
+            self.0.try_wait().unwrap().is_some()
+        });
         self.0.wait().unwrap().code().unwrap()
     }
 

@@ -45,7 +45,9 @@ pub(crate) async fn play(
     {
         let mut state = world.state();
         state.count(event.name());
-        state.note(format_args!("FAULT {event:?} of tag {tag} at server {from} until {promoted_at}"));
+        state.note(format_args!(
+            "FAULT {event:?} of tag {tag} at server {from} until {promoted_at}"
+        ));
         state.faults_end_at = state.faults_end_at.max(known_at + DOWN_AFTER_PROMOTION);
         match event {
             ClusterEvent::Planned => state.trouble(known_at),
@@ -58,27 +60,42 @@ pub(crate) async fn play(
     }
     let (tags, to) = if event == ClusterEvent::SlotMoves {
         let other = (from + 2 + 2 * choices.below(3)) % MEMBERS;
-        let to = if owners.contains(&(other ^ 1)) { other ^ 1 } else { other };
+        let to = if owners.contains(&(other ^ 1)) {
+            other ^ 1
+        } else {
+            other
+        };
         move_keys(world, tag, to, span).await;
         (vec![tag], to)
     } else {
-        world.state().fail_member(from, event, promoted_at + DOWN_AFTER_PROMOTION);
+        world
+            .state()
+            .fail_member(from, event, promoted_at + DOWN_AFTER_PROMOTION);
         if event != ClusterEvent::Planned && world.scenario.has_replicas {
             world.state().lose_unconfirmed_writes(from);
         }
         pause(span).await;
-        ((0..owners.len()).filter(|tag| owners[*tag] == from).collect(), from ^ 1)
+        (
+            (0..owners.len())
+                .filter(|tag| owners[*tag] == from)
+                .collect(),
+            from ^ 1,
+        )
     };
     let owners = {
         let mut state = world.state();
         // A replica that is promoted has all that it will get, and `replicas` does not cover the move of a key.
         state.synchronize(to);
-        if let Some((at, guard)) = state.servers[to].started_at.zip(world.scenario.restart_guard) {
+        if let Some((at, guard)) = state.servers[to]
+            .started_at
+            .zip(world.scenario.restart_guard)
+        {
             state.disturb_node(0, at + guard + 1_000);
         }
         let cluster = &mut state.clusters[0];
         tags.iter().for_each(|tag| cluster.owners[*tag] = to);
-        (cluster.migration, cluster.views[from], cluster.views[to]) = (None, cluster.owners, cluster.owners);
+        (cluster.migration, cluster.views[from], cluster.views[to]) =
+            (None, cluster.owners, cluster.owners);
         cluster.owners
     };
     for member in 0..MEMBERS {
@@ -93,15 +110,26 @@ async fn move_keys(world: &World, tag: usize, to: usize, span: Millis) {
         let state = world.state();
         let (server, now) = (&state.servers[0], state.instant());
         let all = server.memory.keys(now).chain(server.lines.keys(now));
-        all.filter(|key| tag_of(key) == tag).map(str::to_owned).collect()
+        all.filter(|key| tag_of(key) == tag)
+            .map(str::to_owned)
+            .collect()
     };
-    world.state().clusters[0].migration = Some(Migration { tag, to, left: keys.clone() });
+    world.state().clusters[0].migration = Some(Migration {
+        tag,
+        to,
+        left: keys.clone(),
+    });
     let step = span / (keys.len() as u64 + 1);
     for key in keys.iter().rev() {
         pause(step).await;
         let mut state = world.state();
         state.invalidate(0, key);
-        state.clusters[0].migration.as_mut().unwrap().left.remove(key);
+        state.clusters[0]
+            .migration
+            .as_mut()
+            .unwrap()
+            .left
+            .remove(key);
         state.synchronize(to);
     }
     pause(step).await;
@@ -114,7 +142,9 @@ impl State {
         match event {
             ClusterEvent::Planned | ClusterEvent::SlotMoves => {}
             ClusterEvent::Frozen => member.frozen_until = until,
-            ClusterEvent::Gone => (member.frozen_until, member.drops_connects_until) = (until, until),
+            ClusterEvent::Gone => {
+                (member.frozen_until, member.drops_connects_until) = (until, until)
+            }
             ClusterEvent::Killed => {
                 (member.down_until, member.started_at) = (until, Some(until));
                 member.scripts.clear();
@@ -127,17 +157,30 @@ impl State {
     /// Notes that a client turns to a server. A client that was idle during a failover learns of it only when the failed
     /// member does not reply, so its time to find the new primary begins then.
     pub(crate) fn on_contact(&mut self, client: usize, server: usize) {
-        let until = self.servers[server].frozen_until.max(self.servers[server].down_until);
-        if self.scenario.is_cluster && self.now < until && self.met_failures.insert((client, server, until)) {
+        let until = self.servers[server]
+            .frozen_until
+            .max(self.servers[server].down_until);
+        if self.scenario.is_cluster
+            && self.now < until
+            && self.met_failures.insert((client, server, until))
+        {
             self.disturb(client, 0, self.now + RECOVERY / 2);
         }
     }
 
     /// Gives the slots of a primary the keys of its replica.
     fn lose_unconfirmed_writes(&mut self, primary: usize) {
-        let (replica, now, owners) = (self.promote(primary), self.instant(), self.clusters[0].owners);
+        let (replica, now, owners) = (
+            self.promote(primary),
+            self.instant(),
+            self.clusters[0].owners,
+        );
         let memory = &mut self.servers[0].memory;
-        let keys: Vec<_> = memory.keys(now).chain(replica.keys(now)).map(str::to_owned).collect();
+        let keys: Vec<_> = memory
+            .keys(now)
+            .chain(replica.keys(now))
+            .map(str::to_owned)
+            .collect();
         for key in keys.iter().filter(|key| owners[tag_of(key)] == primary) {
             match (replica.get(now, key), replica.pttl(now, key)) {
                 (Some(value), Pttl::Expires(left)) => memory.set(now, key, value, Some(left)),

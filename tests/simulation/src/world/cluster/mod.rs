@@ -13,7 +13,12 @@ use super::state::State;
 use crate::coverage::listed;
 
 /// The tags that keys begin with, and their slots.
-pub(crate) const TAGS: [(&str, u16); 4] = [("{a}", 15_495), ("{b}", 3_300), ("{c}", 7_365), ("{d}", 11_298)];
+pub(crate) const TAGS: [(&str, u16); 4] = [
+    ("{a}", 15_495),
+    ("{b}", 3_300),
+    ("{c}", 7_365),
+    ("{d}", 11_298),
+];
 
 /// The servers `2n` and `2n + 1` form shard `n`. The last shard begins without a slot. The servers from this number on
 /// form a second cluster.
@@ -77,7 +82,8 @@ impl State {
         if let Some(server) = self.resolve_behind_sentinels(host) {
             return server;
         }
-        let is_other = host == "other" || (host == "name" && self.clusters[0].moved_ports.contains(&port));
+        let is_other =
+            host == "other" || (host == "name" && self.clusters[0].moved_ports.contains(&port));
         match host.strip_prefix("node") {
             Some(number) => number.parse().unwrap(),
             None => usize::from(is_other) * MEMBERS + usize::from(port) - 1,
@@ -86,19 +92,32 @@ impl State {
 
     /// Returns the server that stores the keys of this one.
     pub(super) fn node_of(&self, server: usize) -> usize {
-        if self.scenario.is_cluster { server / MEMBERS * MEMBERS } else { server }
+        if self.scenario.is_cluster {
+            server / MEMBERS * MEMBERS
+        } else {
+            server
+        }
     }
 
     /// Returns the first server of the shard of this one. Outside of a cluster, each server is a shard.
     pub(super) fn shard_of(&self, server: usize) -> usize {
-        if self.scenario.is_cluster { server / 2 * 2 } else { server }
+        if self.scenario.is_cluster {
+            server / 2 * 2
+        } else {
+            server
+        }
     }
 
     /// Returns the first server of the shard that has a key, or would get it.
     pub(super) fn shard_with(&self, node: usize, key: &str) -> usize {
-        let Some(cluster) = self.clusters.get(node / MEMBERS) else { return node };
+        let Some(cluster) = self.clusters.get(node / MEMBERS) else {
+            return node;
+        };
         let tag = tag_of(key);
-        let moved = cluster.migration.as_ref().filter(|it| it.tag == tag && !it.left.contains(key));
+        let moved = cluster
+            .migration
+            .as_ref()
+            .filter(|it| it.tag == tag && !it.left.contains(key));
         self.shard_of(node + moved.map_or(cluster.owners[tag], |migration| migration.to))
     }
 
@@ -107,21 +126,41 @@ impl State {
         let server = self.links[link].server;
         let cluster = self.clusters.get_mut(server / MEMBERS)?;
         let is_asking = std::mem::replace(&mut self.links[link].is_asking, words == ["ASKING"]);
-        let (host, member) = (if server < MEMBERS { "member" } else { "other" }, server % MEMBERS);
+        let (host, member) = (
+            if server < MEMBERS { "member" } else { "other" },
+            server % MEMBERS,
+        );
         let keys = match words {
             ["ASKING"] => return Some("+OK\r\n".to_owned()),
             ["CLUSTER", "SLOTS"] => {
                 cluster.queries += 1;
-                let name = if cluster.has_other_names { "alias" } else { host };
+                let name = if cluster.has_other_names {
+                    "alias"
+                } else {
+                    host
+                };
                 let address = |at: usize| {
-                    format!("*3\r\n{}:{}\r\n{}", bulk(name), at + 1, bulk(&format!("{host}{at}")))
+                    format!(
+                        "*3\r\n{}:{}\r\n{}",
+                        bulk(name),
+                        at + 1,
+                        bulk(&format!("{host}{at}"))
+                    )
                 };
                 let range = |((_, slot), at)| {
-                    format!("*4\r\n:{slot}\r\n:{slot}\r\n{}{}", address(at), address(at ^ 1))
+                    format!(
+                        "*4\r\n:{slot}\r\n:{slot}\r\n{}{}",
+                        address(at),
+                        address(at ^ 1)
+                    )
                 };
                 let unknown = usize::from(cluster.unaware.contains(&member));
-                let ranges: String =
-                    TAGS.into_iter().zip(cluster.views[member]).skip(unknown).map(range).collect();
+                let ranges: String = TAGS
+                    .into_iter()
+                    .zip(cluster.views[member])
+                    .skip(unknown)
+                    .map(range)
+                    .collect();
                 return Some(format!("*{}\r\n{ranges}", TAGS.len() - unknown));
             }
             ["GET" | "PTTL" | "SET", ..] => &words[1..2],
@@ -129,7 +168,10 @@ impl State {
             _ => return None,
         };
         let tag = tag_of(keys.first()?);
-        assert!(keys.iter().all(|key| tag_of(key) == tag), "the keys are in several slots: {keys:?}");
+        assert!(
+            keys.iter().all(|key| tag_of(key) == tag),
+            "the keys are in several slots: {keys:?}"
+        );
         if tag == 0 && cluster.unaware.contains(&member) {
             return Some("-CLUSTERDOWN Hash slot not served\r\n".to_owned());
         }
@@ -137,7 +179,9 @@ impl State {
             let error = match words[0] {
                 "SET" => "CLUSTERDOWN The cluster is down and only accepts read commands",
                 "GET" | "PTTL" => return None,
-                _ => "ERR Script attempted to execute a write command while the cluster is down and readonly",
+                _ => {
+                    "ERR Script attempted to execute a write command while the cluster is down and readonly"
+                }
             };
             return Some(format!("-{error}\r\n"));
         }
@@ -146,25 +190,46 @@ impl State {
         Some(match redirect {
             Redirect::Moved => format!("-MOVED {} {host}:{}\r\n", TAGS[tag].1, to + 1),
             Redirect::Ask => format!("-ASK {} {host}:{}\r\n", TAGS[tag].1, to + 1),
-            Redirect::TryAgain => "-TRYAGAIN Multiple keys request during rehashing of slot\r\n".to_owned(),
+            Redirect::TryAgain => {
+                "-TRYAGAIN Multiple keys request during rehashing of slot\r\n".to_owned()
+            }
         })
     }
 
     /// Returns why a server does not execute a command on these keys, and the member that it names.
-    fn redirect(&mut self, server: usize, keys: &[&str], is_asking: bool) -> Option<(Redirect, usize)> {
+    fn redirect(
+        &mut self,
+        server: usize,
+        keys: &[&str],
+        is_asking: bool,
+    ) -> Option<(Redirect, usize)> {
         let (now, data) = (self.instant(), &self.servers[self.node_of(server)]);
-        let exists = |key: &str| data.memory.get(now, key).or_else(|| data.lines.get(now, key)).is_some();
-        let (cluster, member, tag) =
-            (&mut self.clusters[server / MEMBERS], server % MEMBERS, tag_of(keys[0]));
+        let exists = |key: &str| {
+            data.memory
+                .get(now, key)
+                .or_else(|| data.lines.get(now, key))
+                .is_some()
+        };
+        let (cluster, member, tag) = (
+            &mut self.clusters[server / MEMBERS],
+            server % MEMBERS,
+            tag_of(keys[0]),
+        );
         let is_owner = cluster.owners[tag] == member;
-        if let Some(Migration { to, left, .. }) = cluster.migration.as_mut().filter(|it| it.tag == tag) {
+        if let Some(Migration { to, left, .. }) =
+            cluster.migration.as_mut().filter(|it| it.tag == tag)
+        {
             left.retain(|key| exists(key));
-            let here = keys.iter().filter(|key| exists(key) && left.contains(**key) == is_owner).count();
+            let here = keys
+                .iter()
+                .filter(|key| exists(key) && left.contains(**key) == is_owner)
+                .count();
             if is_owner && here == 0 {
                 return Some((Redirect::Ask, *to));
             }
             if is_owner || (member == *to && is_asking) {
-                return (keys.len() > 1 && here < keys.len()).then_some((Redirect::TryAgain, member));
+                return (keys.len() > 1 && here < keys.len())
+                    .then_some((Redirect::TryAgain, member));
             }
         }
         (!is_owner).then_some((Redirect::Moved, cluster.views[member][tag]))
@@ -172,5 +237,7 @@ impl State {
 }
 
 fn tag_of(key: &str) -> usize {
-    TAGS.iter().position(|(tag, _)| key.starts_with(tag)).unwrap_or_else(|| panic!("{key} has no tag"))
+    TAGS.iter()
+        .position(|(tag, _)| key.starts_with(tag))
+        .unwrap_or_else(|| panic!("{key} has no tag"))
 }

@@ -77,12 +77,22 @@ impl State {
         if host == "balancer" {
             return Some(SENTINELS.start + self.links.len() % SENTINELS.len());
         }
-        Some(if host.strip_prefix("primary")?.parse() == Ok(self.failovers) { 0 } else { FORMER })
+        Some(
+            if host.strip_prefix("primary")?.parse() == Ok(self.failovers) {
+                0
+            } else {
+                FORMER
+            },
+        )
     }
 
     /// Executes a command at a sentinel. Returns `None` if the server is none.
     pub(super) fn execute_at_sentinel(&mut self, link: usize, words: &[&str]) -> Option<String> {
-        if words.iter().take(2).any(|word| self.replicas.forbidden.contains(word)) {
+        if words
+            .iter()
+            .take(2)
+            .any(|word| self.replicas.forbidden.contains(word))
+        {
             return Some(NO_PERMISSION.to_owned());
         }
         let server = self.links[link].server;
@@ -114,10 +124,31 @@ impl State {
                 let is_promoted = sentinel.failover == Some("reconf_slaves");
                 let ip = format!("primary{}", sentinel.primary - usize::from(is_promoted));
                 let epoch = sentinel.epoch.to_string();
-                let mut fields = vec!["ip", &ip, "port", "6379", "flags", flags, "config-epoch", &epoch];
+                let mut fields = vec![
+                    "ip",
+                    &ip,
+                    "port",
+                    "6379",
+                    "flags",
+                    flags,
+                    "config-epoch",
+                    &epoch,
+                ];
                 let others = (2 + sentinel.stale).to_string();
-                fields.extend(["num-other-sentinels", &others, "num-slaves", "2", "quorum", "2"]);
-                fields.extend(sentinel.failover.into_iter().flat_map(|state| ["failover-state", state]));
+                fields.extend([
+                    "num-other-sentinels",
+                    &others,
+                    "num-slaves",
+                    "2",
+                    "quorum",
+                    "2",
+                ]);
+                fields.extend(
+                    sentinel
+                        .failover
+                        .into_iter()
+                        .flat_map(|state| ["failover-state", state]),
+                );
                 array(&fields)
             }
             ["SENTINEL", "GET-MASTER-ADDR-BY-NAME", SERVICE] => array(&[&primary, "6379"]),
@@ -125,13 +156,21 @@ impl State {
             ["SENTINEL", "MYID"] => bulk(&format!("id{server}")),
             ["SENTINEL", "SENTINELS", SERVICE] => {
                 let other = |it| {
-                    let (host, flags) =
-                        if it < SENTINELS.end { ("node", "sentinel") } else { ("stale", "s_down,sentinel") };
+                    let (host, flags) = if it < SENTINELS.end {
+                        ("node", "sentinel")
+                    } else {
+                        ("stale", "s_down,sentinel")
+                    };
                     let (ip, id) = (format!("{host}{it}"), format!("id{it}"));
                     array(&["ip", &ip, "port", "26379", "runid", &id, "flags", flags])
                 };
-                let others = (SENTINELS.start..SENTINELS.end + sentinel.stale).filter(|it| *it != server);
-                format!("*{}\r\n{}", 2 + sentinel.stale, others.map(other).collect::<String>())
+                let others =
+                    (SENTINELS.start..SENTINELS.end + sentinel.stale).filter(|it| *it != server);
+                format!(
+                    "*{}\r\n{}",
+                    2 + sentinel.stale,
+                    others.map(other).collect::<String>()
+                )
             }
             _ => panic!("the simulated sentinel does not know this command: {words:?}"),
         })
@@ -144,9 +183,22 @@ impl State {
     /// Sends an event of a sentinel to its subscribers.
     pub(crate) fn publish(&mut self, node: usize, channel: &str) {
         self.note(format_args!("sentinel {node}: {channel}"));
-        let text = format!("{}{SERVICE} host 6379", if channel == "+switch-master" { "" } else { "master " });
+        let text = format!(
+            "{}{SERVICE} host 6379",
+            if channel == "+switch-master" {
+                ""
+            } else {
+                "master "
+            }
+        );
         let message = format!(">3\r\n{}{}{}", bulk("message"), bulk(channel), bulk(&text));
-        for (link, _) in self.sentinel(node).subscribers.clone().into_iter().filter(|it| it.1 == channel) {
+        for (link, _) in self
+            .sentinel(node)
+            .subscribers
+            .clone()
+            .into_iter()
+            .filter(|it| it.1 == channel)
+        {
             if !self.links[link].is_silent {
                 self.reply(link, message.clone().into_bytes());
             }
@@ -156,11 +208,15 @@ impl State {
     /// Promotes a replica, which has these keys, or else all. The old primary goes on taking writes.
     pub(crate) fn replace_primary(&mut self, keys: Option<MemoryNode>) {
         self.failovers += 1;
-        self.note(format_args!("later writes at the old address do not reach the primary"));
+        self.note(format_args!(
+            "later writes at the old address do not reach the primary"
+        ));
         let [new, old] = self.servers.get_disjoint_mut([0, FORMER]).unwrap();
         (old.memory, old.lines, old.read_only_until) = (new.memory.clone(), new.lines.clone(), 0);
-        (old.scripts, old.frozen_until) =
-            (std::mem::take(&mut new.scripts), std::mem::take(&mut new.frozen_until));
+        (old.scripts, old.frozen_until) = (
+            std::mem::take(&mut new.scripts),
+            std::mem::take(&mut new.frozen_until),
+        );
         if let Some(keys) = keys {
             new.memory = keys;
         }
@@ -181,7 +237,10 @@ impl State {
 
     /// Drops all that is sent on the open connections to a sentinel. New connections work.
     pub(crate) fn silence_connections(&mut self, sentinel: usize) {
-        self.links.iter_mut().filter(|link| link.server == sentinel).for_each(|link| link.is_silent = true);
+        self.links
+            .iter_mut()
+            .filter(|link| link.server == sentinel)
+            .for_each(|link| link.is_silent = true);
     }
 
     /// Notes that calls may wait or fail until this time.
@@ -189,8 +248,14 @@ impl State {
         self.faults_end_at = self.faults_end_at.max(until);
         self.disturb_node(0, until);
         // `acquire` waits for this long until replicas have copied the new primary.
-        let copy = if self.scenario.has_replicas { 30_000 } else { 0 };
-        self.delayed_until = self.delayed_until.max(until + RECOVERY + self.scenario.timeout + copy);
+        let copy = if self.scenario.has_replicas {
+            30_000
+        } else {
+            0
+        };
+        self.delayed_until = self
+            .delayed_until
+            .max(until + RECOVERY + self.scenario.timeout + copy);
     }
 
     /// Whether the commands of this connection may have faults.
@@ -210,5 +275,9 @@ impl State {
 const NO_PERMISSION: &str = "-NOPERM this user has no permissions to run this command\r\n";
 
 fn array(words: &[&str]) -> String {
-    format!("*{}\r\n{}", words.len(), words.iter().copied().map(bulk).collect::<String>())
+    format!(
+        "*{}\r\n{}",
+        words.len(),
+        words.iter().copied().map(bulk).collect::<String>()
+    )
 }

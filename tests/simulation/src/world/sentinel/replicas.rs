@@ -29,7 +29,8 @@ impl State {
         // Until the end of its failover, the leader lists the replicas of the old primary.
         let is_promoted = sentinel.failover == Some("reconf_slaves");
         let primary = sentinel.primary - usize::from(is_promoted);
-        let [candidate_at, spare_at] = self.replicas.unreachable_at[server - super::SENTINELS.start];
+        let [candidate_at, spare_at] =
+            self.replicas.unreachable_at[server - super::SENTINELS.start];
         let replica = |host: &str, flags, silent_at: Option<Millis>, is_linked| {
             let silence = silent_at.map_or(0, |at| self.now - at).to_string();
             let mut fields = vec!["ip", host, "port", "6379", "runid", host, "flags", flags];
@@ -37,10 +38,24 @@ impl State {
             fields.extend(["master-link-status", if is_linked { "ok" } else { "err" }]);
             array(&fields)
         };
-        let flags = if is_promoted { "slave,promoted" } else { "slave" };
+        let flags = if is_promoted {
+            "slave,promoted"
+        } else {
+            "slave"
+        };
         let is_linked = primary != self.failovers || self.has_candidate(0);
-        let candidate = replica(&format!("primary{}", primary + 1), flags, candidate_at, is_linked);
-        let spare = replica("spare", "slave", spare_at.or(self.replicas.spare_frozen_at), true);
+        let candidate = replica(
+            &format!("primary{}", primary + 1),
+            flags,
+            candidate_at,
+            is_linked,
+        );
+        let spare = replica(
+            "spare",
+            "slave",
+            spare_at.or(self.replicas.spare_frozen_at),
+            true,
+        );
         format!("*2\r\n{candidate}{spare}")
     }
 
@@ -48,15 +63,24 @@ impl State {
     /// that of the setting `replicas`.
     pub(in crate::world) fn is_check(&self, link: usize, next: usize) -> bool {
         let link = &self.links[link];
-        let is_followed = link.commands.get(next).map_or(link.is_silent, |it| it.words[0] == "ROLE");
+        let is_followed = link
+            .commands
+            .get(next)
+            .map_or(link.is_silent, |it| it.words[0] == "ROLE");
         self.scenario.sentinels.is_some() && (is_followed || !self.scenario.has_replicas)
     }
 
     /// Returns when each replica that is connected to the server of a link has the writes of that link.
     pub(in crate::world) fn connected_replicas(&self, link: usize) -> Vec<(String, Millis)> {
         let server = self.links[link].server;
-        let candidate = (format!("primary{}", self.failovers + 1), self.confirms_at(link));
-        let spare = ("spare".to_owned(), self.replicas.spare_frozen_at.map_or(0, |_| Millis::MAX));
+        let candidate = (
+            format!("primary{}", self.failovers + 1),
+            self.confirms_at(link),
+        );
+        let spare = (
+            "spare".to_owned(),
+            self.replicas.spare_frozen_at.map_or(0, |_| Millis::MAX),
+        );
         let has_spare = server != FORMER || !self.replicas.is_former_alone;
         self.has_candidate(server)
             .then_some(candidate)
@@ -68,10 +92,15 @@ impl State {
     /// Returns the reply of a primary to `ROLE`.
     pub(in crate::world) fn role_of_primary(&self, link: usize) -> String {
         let replicas = self.connected_replicas(link);
-        let entry =
-            |(host, at): &(String, _)| array(&[host, "6379", if *at <= self.now { "10" } else { "9" }]);
+        let entry = |(host, at): &(String, _)| {
+            array(&[host, "6379", if *at <= self.now { "10" } else { "9" }])
+        };
         let entries: String = replicas.iter().map(entry).collect();
-        format!("*3\r\n{}:10\r\n*{}\r\n{entries}", bulk("master"), replicas.len())
+        format!(
+            "*3\r\n{}:10\r\n*{}\r\n{entries}",
+            bulk("master"),
+            replicas.len()
+        )
     }
 
     fn has_candidate(&self, server: usize) -> bool {

@@ -79,10 +79,20 @@ impl SentinelBuilder {
     /// Like [`ServerBuilder::start`].
     #[track_caller]
     pub fn start(self) -> SentinelDeployment {
-        let servers: Vec<_> = (0..=self.replicas).map(|_| self.server.clone().start()).collect();
-        servers[1..].iter().for_each(|replica| follow_for_good(replica, &servers[0]));
-        let sentinels = (0..self.sentinels).map(|_| self.start_sentinel(&servers[0])).collect();
-        let deployment = SentinelDeployment { servers, sentinels, options: self };
+        let servers: Vec<_> = (0..=self.replicas)
+            .map(|_| self.server.clone().start())
+            .collect();
+        servers[1..]
+            .iter()
+            .for_each(|replica| follow_for_good(replica, &servers[0]));
+        let sentinels = (0..self.sentinels)
+            .map(|_| self.start_sentinel(&servers[0]))
+            .collect();
+        let deployment = SentinelDeployment {
+            servers,
+            sentinels,
+            options: self,
+        };
         deployment.wait_until_ready();
         deployment
     }
@@ -144,9 +154,14 @@ impl SentinelDeployment {
     }
 
     fn smallest() -> SentinelBuilder {
-        SentinelBuilder { replicas: 1, sentinels: 1, server: Server::builder().direct(), ..Self::builder() }
-            .down_after(Self::SHORTEST_DOWN_AFTER)
-            .failover_timeout(Duration::from_secs(2))
+        SentinelBuilder {
+            replicas: 1,
+            sentinels: 1,
+            server: Server::builder().direct(),
+            ..Self::builder()
+        }
+        .down_after(Self::SHORTEST_DOWN_AFTER)
+        .failover_timeout(Duration::from_secs(2))
     }
 
     /// The server that begins as the primary, and its first replica.
@@ -185,24 +200,39 @@ impl SentinelDeployment {
         }
         let (of_sentinels, of_servers) = relays.split_at(self.sentinels.len());
         for (server, its_relay) in self.servers.iter().zip(of_servers) {
-            of_sentinels.iter().for_each(|relay| relay.replace_port(server.port(), its_relay.port()));
+            of_sentinels
+                .iter()
+                .for_each(|relay| relay.replace_port(server.port(), its_relay.port()));
         }
-        (self.url_with(of_sentinels.iter().map(|relay| relay.address().to_owned())), relays)
+        (
+            self.url_with(of_sentinels.iter().map(|relay| relay.address().to_owned())),
+            relays,
+        )
     }
 
     /// Starts a relay for each sentinel. Clients reach the first with this round trip, also at the address that the others
     /// name. Returns the URL for such clients, without a password, and the relays.
     pub fn with_one_sentinel_away(&self, round_trip: Duration) -> (String, Vec<Relay>) {
-        let relays: Vec<_> = self.sentinels.iter().map(|it| Relay::start(it.address())).collect();
+        let relays: Vec<_> = self
+            .sentinels
+            .iter()
+            .map(|it| Relay::start(it.address()))
+            .collect();
         relays[0].delay_requests(round_trip / 2);
         relays[0].delay_replies(round_trip / 2);
-        relays.iter().for_each(|relay| relay.replace_port(self.sentinel().port(), relays[0].port()));
-        (self.url_with(relays.iter().map(|relay| relay.address().to_owned())), relays)
+        relays
+            .iter()
+            .for_each(|relay| relay.replace_port(self.sentinel().port(), relays[0].port()));
+        (
+            self.url_with(relays.iter().map(|relay| relay.address().to_owned())),
+            relays,
+        )
     }
 
     /// The number of the server that the first sentinel names.
     pub fn primary(&self) -> usize {
-        self.named_by(self.sentinel()).expect("the sentinel names one of the servers")
+        self.named_by(self.sentinel())
+            .expect("the sentinel names one of the servers")
     }
 
     /// Promotes a replica, and makes the old primary its replica. That server keeps its connections, which a sentinel
@@ -239,7 +269,8 @@ impl SentinelDeployment {
         };
         poll("no sentinel is about to demote a replica", || {
             self.sentinels.iter().all(|sentinel| {
-                let replicas: Vec<_> = sentinel.ask(cmd("SENTINEL").arg("REPLICAS").arg(Self::SERVICE));
+                let replicas: Vec<_> =
+                    sentinel.ask(cmd("SENTINEL").arg("REPLICAS").arg(Self::SERVICE));
                 !replicas.iter().any(is_outdated)
             })
         });
@@ -248,9 +279,15 @@ impl SentinelDeployment {
     /// Sends `SENTINEL FAILOVER` to a sentinel until it is accepted. Returns the number of the old primary.
     pub fn begin_failover(&self, sentinel: usize) -> usize {
         let sentinel = &self.sentinels[sentinel];
-        let from = self.named_by(sentinel).expect("the sentinel names one of the servers");
+        let from = self
+            .named_by(sentinel)
+            .expect("the sentinel names one of the servers");
         wait_until("the sentinel can do a failover", HANG_LIMIT, || {
-            cmd("SENTINEL").arg("FAILOVER").arg(Self::SERVICE).exec(&mut sentinel.connection()).is_ok()
+            cmd("SENTINEL")
+                .arg("FAILOVER")
+                .arg(Self::SERVICE)
+                .exec(&mut sentinel.connection())
+                .is_ok()
         });
         from
     }
@@ -259,7 +296,9 @@ impl SentinelDeployment {
     pub fn wait_for_another_primary(&self, old: usize) -> usize {
         let mut new = None;
         poll("a replica is promoted", || {
-            new = self.named_by_all().filter(|new| *new != old && self.is_primary(*new));
+            new = self
+                .named_by_all()
+                .filter(|new| *new != old && self.is_primary(*new));
             new.is_some()
         });
         new.expect("the wait has ended")
@@ -267,19 +306,26 @@ impl SentinelDeployment {
 
     /// Waits until this server is a primary, and all sentinels name it.
     pub fn wait_for_promotion(&self, server: usize) {
-        poll("the replica is promoted", || self.named_by_all() == Some(server) && self.is_primary(server));
+        poll("the replica is promoted", || {
+            self.named_by_all() == Some(server) && self.is_primary(server)
+        });
     }
 
     /// Waits until all sentinels know each other and name one primary, and all other servers get its writes.
     pub fn wait_until_ready(&self) {
         poll("the sentinels know all servers and each other", || {
-            self.sentinels.iter().all(|sentinel| self.knows_all(sentinel))
+            self.sentinels
+                .iter()
+                .all(|sentinel| self.knows_all(sentinel))
         });
         poll("all replicas follow the primary", || {
             let Some(primary) = self.named_by_all().map(|primary| &self.servers[primary]) else {
                 return false;
             };
-            let (info, replicas) = (replication_of(primary).unwrap_or_default(), self.servers.len() - 1);
+            let (info, replicas) = (
+                replication_of(primary).unwrap_or_default(),
+                self.servers.len() - 1,
+            );
             info.matches("state=online").count() == replicas
                 && confirming_replicas(primary, replicas) == Some(replicas)
         });
@@ -287,7 +333,9 @@ impl SentinelDeployment {
 
     /// Whether this server replies and is a primary. `false` also if a change of role closes the connection.
     pub fn is_primary(&self, server: usize) -> bool {
-        replication_of(&self.servers[server]).and_then(|info| field_of(&info, "role")).as_deref()
+        replication_of(&self.servers[server])
+            .and_then(|info| field_of(&info, "role"))
+            .as_deref()
             == Some("master")
     }
 
@@ -301,7 +349,8 @@ impl SentinelDeployment {
 
     /// Starts another sentinel.
     pub fn add_sentinel(&mut self) -> &Server {
-        self.sentinels.push(self.options.start_sentinel(&self.servers[self.primary()]));
+        self.sentinels
+            .push(self.options.start_sentinel(&self.servers[self.primary()]));
         &self.sentinels[self.sentinels.len() - 1]
     }
 
@@ -319,19 +368,26 @@ impl SentinelDeployment {
 
     fn url_with(&self, sentinels: impl Iterator<Item = String>) -> String {
         let hosts = sentinels.collect::<Vec<_>>().join(",");
-        format!("{}+sentinel://{hosts}/{}", self.sentinel().scheme(), Self::SERVICE)
+        format!(
+            "{}+sentinel://{hosts}/{}",
+            self.sentinel().scheme(),
+            Self::SERVICE
+        )
     }
 
     /// Resets one sentinel after the other, so that the others can still replace a primary.
     fn reset_sentinels(&self) {
         for sentinel in &self.sentinels {
             sentinel.ask::<()>(cmd("SENTINEL").arg("RESET").arg(Self::SERVICE));
-            poll("the sentinel has found all again", || self.knows_all(sentinel));
+            poll("the sentinel has found all again", || {
+                self.knows_all(sentinel)
+            });
         }
     }
 
     fn knows_all(&self, sentinel: &Server) -> bool {
-        let [replicas, others] = [&self.servers, &self.sentinels].map(|all| (all.len() - 1).to_string());
+        let [replicas, others] =
+            [&self.servers, &self.sentinels].map(|all| (all.len() - 1).to_string());
         let state = state_at(sentinel);
         state["flags"] == "master"
             && state["num-slaves"] == replicas
@@ -340,12 +396,18 @@ impl SentinelDeployment {
 
     fn named_by(&self, sentinel: &Server) -> Option<usize> {
         let port = &state_at(sentinel)["port"];
-        self.servers.iter().position(|server| server.public_port().to_string() == *port)
+        self.servers
+            .iter()
+            .position(|server| server.public_port().to_string() == *port)
     }
 
     fn named_by_all(&self) -> Option<usize> {
         let first = self.named_by(self.sentinel());
-        first.filter(|_| self.sentinels[1..].iter().all(|sentinel| self.named_by(sentinel) == first))
+        first.filter(|_| {
+            self.sentinels[1..]
+                .iter()
+                .all(|sentinel| self.named_by(sentinel) == first)
+        })
     }
 }
 
@@ -354,16 +416,24 @@ fn follow_for_good(replica: &Server, primary: &Server) {
     replica.follow(primary);
     // Fails on a server without such a file, and if a sentinel closes the connection after its own rewrite.
     let connection = replica.try_connection(HANG_LIMIT);
-    let _ = connection.and_then(|mut connection| cmd("CONFIG").arg("REWRITE").exec(&mut connection));
+    let _ =
+        connection.and_then(|mut connection| cmd("CONFIG").arg("REWRITE").exec(&mut connection));
 }
 
 /// Returns the fields of `SENTINEL MASTER`. During a failover, `port` is that of the old primary until the switch.
 fn state_at(sentinel: &Server) -> BTreeMap<String, String> {
-    sentinel.ask(cmd("SENTINEL").arg("MASTER").arg(SentinelDeployment::SERVICE))
+    sentinel.ask(
+        cmd("SENTINEL")
+            .arg("MASTER")
+            .arg(SentinelDeployment::SERVICE),
+    )
 }
 
 fn replication_of(server: &Server) -> Option<String> {
-    cmd("INFO").arg("replication").query(&mut server.try_connection(HANG_LIMIT).ok()?).ok()
+    cmd("INFO")
+        .arg("replication")
+        .query(&mut server.try_connection(HANG_LIMIT).ok()?)
+        .ok()
 }
 
 /// Returns how many replicas confirm a new write. After a full copy without a disk, a replica is `online` but gets no writes
@@ -371,8 +441,16 @@ fn replication_of(server: &Server) -> Option<String> {
 fn confirming_replicas(primary: &Server, wanted: usize) -> Option<usize> {
     let mut connection = primary.try_connection(HANG_LIMIT).ok()?;
     // Replicas get a message like a write, and it leaves no key.
-    cmd("PUBLISH").arg("ready").arg("").exec(&mut connection).ok()?;
-    cmd("WAIT").arg(wanted).arg(1_000).query(&mut connection).ok()
+    cmd("PUBLISH")
+        .arg("ready")
+        .arg("")
+        .exec(&mut connection)
+        .ok()?;
+    cmd("WAIT")
+        .arg(wanted)
+        .arg(1_000)
+        .query(&mut connection)
+        .ok()
 }
 
 /// Waits with longer pauses than [`wait_until`], because each check connects to several servers.

@@ -27,27 +27,39 @@ pub static SERVICES: &[Service] = &[
     Service {
         name: "Redis Software, Redis Cloud, Azure Managed Redis",
         source: "https://redis.io/docs/latest/operate/rs/references/compatibility/commands/",
-        refuses: &[(These(&["DEBUG", "ROLE", "SELECT", "CLIENT PAUSE", "CLIENT NO-EVICT"]), Error(UNKNOWN))],
+        refuses: &[(
+            These(&["DEBUG", "ROLE", "SELECT", "CLIENT PAUSE", "CLIENT NO-EVICT"]),
+            Error(UNKNOWN),
+        )],
         proxy: true,
         ..Service::REDIS
     },
     Service {
         name: "Redis Software and Redis Cloud before 7.4",
         source: "https://github.com/redis/docs/blob/025c5387ea8d65308631b2fbcca8b05f588fe0b9/content/operate/rs/references/compatibility/commands/connection.md",
-        refuses: &[(These(&["DEBUG", "ROLE", "SELECT", "CLIENT TRACKING"]), Error(UNKNOWN))],
+        refuses: &[(
+            These(&["DEBUG", "ROLE", "SELECT", "CLIENT TRACKING"]),
+            Error(UNKNOWN),
+        )],
         proxy: true,
         ..Service::REDIS
     },
     Service {
         name: "Google Memorystore for Redis",
         source: "https://docs.cloud.google.com/memorystore/docs/redis/supported-commands",
-        refuses: &[(These(&["CONFIG", "DEBUG", "CLUSTER", "CLIENT SETINFO"]), Error(UNKNOWN))],
+        refuses: &[(
+            These(&["CONFIG", "DEBUG", "CLUSTER", "CLIENT SETINFO"]),
+            Error(UNKNOWN),
+        )],
         ..Service::REDIS
     },
     Service {
         name: "Google Memorystore for Redis, up to Redis 5",
         source: "https://docs.cloud.google.com/memorystore/docs/redis/supported-commands",
-        refuses: &[(These(&["CONFIG", "DEBUG", "CLUSTER", "CLIENT", "HELLO"]), Error(UNKNOWN))],
+        refuses: &[(
+            These(&["CONFIG", "DEBUG", "CLUSTER", "CLIENT", "HELLO"]),
+            Error(UNKNOWN),
+        )],
         ..Service::REDIS
     },
     Service {
@@ -69,7 +81,13 @@ pub static SERVICES: &[Service] = &[
             ),
         )],
         // The sections of `INFO` are documented, but not their fields. So every field that a lease needs is removed.
-        info: &["run_id", "uptime_in_seconds", "role", "aof_enabled", "maxmemory_policy"],
+        info: &[
+            "run_id",
+            "uptime_in_seconds",
+            "role",
+            "aof_enabled",
+            "maxmemory_policy",
+        ],
         proxy: true,
         ..Service::REDIS
     },
@@ -77,7 +95,9 @@ pub static SERVICES: &[Service] = &[
         name: "Alibaba Cloud Tair, proxy mode",
         source: "https://www.alibabacloud.com/help/doc-detail/185969.html",
         refuses: &[(
-            These(&["HELLO", "CLIENT", "CONFIG", "DEBUG", "ROLE", "DELIFEQ", "DELEX"]),
+            These(&[
+                "HELLO", "CLIENT", "CONFIG", "DEBUG", "ROLE", "DELIFEQ", "DELEX",
+            ]),
             Error("ERR command '{}' not support for your account"),
         )],
         proxy: true,
@@ -87,8 +107,14 @@ pub static SERVICES: &[Service] = &[
         name: "Tencent Cloud Redis",
         source: "https://tencentcloud.com/document/product/239/50393",
         refuses: &[
-            (These(&["HELLO 3"]), Error("NOPROTO unsupported protocol version")),
-            (These(&["CLIENT", "CONFIG", "DEBUG", "DELIFEQ", "DELEX"]), Error(UNKNOWN)),
+            (
+                These(&["HELLO 3"]),
+                Error("NOPROTO unsupported protocol version"),
+            ),
+            (
+                These(&["CLIENT", "CONFIG", "DEBUG", "DELIFEQ", "DELEX"]),
+                Error(UNKNOWN),
+            ),
         ],
         proxy: true,
         ..Service::REDIS
@@ -96,20 +122,29 @@ pub static SERVICES: &[Service] = &[
     Service {
         name: "Aiven for Valkey",
         source: "https://aiven.io/docs/products/valkey/reference/restricted-commands",
-        refuses: &[(These(&["ACL", "CLUSTER", "COMMAND", "CONFIG", "DEBUG", "MONITOR"]), Error(UNKNOWN))],
+        refuses: &[(
+            These(&["ACL", "CLUSTER", "COMMAND", "CONFIG", "DEBUG", "MONITOR"]),
+            Error(UNKNOWN),
+        )],
         ..Service::REDIS
     },
     Service {
         name: "Oracle OCI Cache",
         source: "https://docs.oracle.com/iaas/Content/ocicache/restrictedcommands.htm",
-        refuses: &[(These(&["ACL", "CLUSTER", "CONFIG SET", "DEBUG", "MODULE"]), Error(UNKNOWN))],
+        refuses: &[(
+            These(&["ACL", "CLUSTER", "CONFIG SET", "DEBUG", "MODULE"]),
+            Error(UNKNOWN),
+        )],
         ..Service::REDIS
     },
     Service {
         name: "Oracle OCI Cache, sharded",
         source: "https://docs.oracle.com/iaas/Content/ocicache/restrictedcommands.htm",
         refuses: &[
-            (These(&["EVAL", "EVALSHA", "FCALL", "FUNCTION", "SCRIPT"]), Error(UNKNOWN)),
+            (
+                These(&["EVAL", "EVALSHA", "FCALL", "FUNCTION", "SCRIPT"]),
+                Error(UNKNOWN),
+            ),
             (These(COMPARING), Error(UNKNOWN)),
             (These(&["SET IFEQ"]), Error("ERR syntax error")),
         ],
@@ -125,7 +160,10 @@ pub static SERVICES: &[Service] = &[
     Service {
         name: "KeyDB 6.3",
         source: "https://github.com/Snapchat/KeyDB/blob/v6.3.4/src/server.cpp",
-        refuses: &[(These(COMPARING), Error(UNKNOWN)), (These(&["SET IFEQ"]), Error("ERR syntax error"))],
+        refuses: &[
+            (These(COMPARING), Error(UNKNOWN)),
+            (These(&["SET IFEQ"]), Error("ERR syntax error")),
+        ],
         ..Service::REDIS
     },
     Service {
@@ -136,7 +174,10 @@ pub static SERVICES: &[Service] = &[
                 These(&["EVAL", "EVALSHA", "SCRIPT"]),
                 Error("ERR This instance has Lua scripting support disabled"),
             ),
-            (These(&["CLIENT TRACKING", "DELIFEQ", "DELEX"]), Error("ERR unknown command")),
+            (
+                These(&["CLIENT TRACKING", "DELIFEQ", "DELEX"]),
+                Error("ERR unknown command"),
+            ),
             (These(&["SET IFEQ"]), Error("ERR syntax error")),
         ],
         info: &["aof_enabled"],
@@ -146,7 +187,10 @@ pub static SERVICES: &[Service] = &[
         name: "Garnet 2.1 with --lua",
         source: "https://github.com/microsoft/garnet/blob/v2.1.4/website/docs/commands/api-compatibility.md",
         refuses: &[
-            (These(&["CLIENT TRACKING", "DELIFEQ", "DELEX"]), Error("ERR unknown command")),
+            (
+                These(&["CLIENT TRACKING", "DELIFEQ", "DELEX"]),
+                Error("ERR unknown command"),
+            ),
             (These(&["SET IFEQ"]), Error("ERR syntax error")),
         ],
         info: &["aof_enabled"],
@@ -172,7 +216,13 @@ pub static SERVICES: &[Service] = &[
         name: "Predixy 7.0",
         source: "https://github.com/joyieldInc/predixy/blob/7.0.1/src/Command.cpp",
         refuses: &[(AllBut(PREDIXY), Error("ERR unknown command '{}'"))],
-        info: &["run_id", "uptime_in_seconds", "role", "aof_enabled", "maxmemory_policy"],
+        info: &[
+            "run_id",
+            "uptime_in_seconds",
+            "role",
+            "aof_enabled",
+            "maxmemory_policy",
+        ],
         proxy: true,
         ..Service::REDIS
     },
@@ -203,14 +253,14 @@ const COMPARING: &[&str] = &["DELIFEQ", "DELEX"];
 
 /// Commands with a key, by which proxies choose a server: those for strings and scripts.
 const PROXIED: &[&str] = &[
-    "DEL", "EVAL", "EVALSHA", "EXISTS", "EXPIRE", "GET", "INCR", "MGET", "PEXPIRE", "PING", "PSETEX", "PTTL",
-    "SET", "TTL",
+    "DEL", "EVAL", "EVALSHA", "EXISTS", "EXPIRE", "GET", "INCR", "MGET", "PEXPIRE", "PING",
+    "PSETEX", "PTTL", "SET", "TTL",
 ];
 
 /// The same for a proxy that also replies to `INFO`.
 const PREDIXY: &[&str] = &[
-    "DEL", "EVAL", "EVALSHA", "EXISTS", "EXPIRE", "GET", "INCR", "INFO", "MGET", "PEXPIRE", "PING", "PSETEX",
-    "PTTL", "SET", "TTL",
+    "DEL", "EVAL", "EVALSHA", "EXISTS", "EXPIRE", "GET", "INCR", "INFO", "MGET", "PEXPIRE", "PING",
+    "PSETEX", "PTTL", "SET", "TTL",
 ];
 
 /// The error of Redis, without the arguments that it repeats.

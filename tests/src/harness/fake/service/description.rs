@@ -30,19 +30,29 @@ pub enum Commands {
 
 impl Service {
     /// No differences.
-    pub const REDIS: Self =
-        Self { name: "", source: "", refuses: &[], info: &[], proxy: false, status_as_text: false };
+    pub const REDIS: Self = Self {
+        name: "",
+        source: "",
+        refuses: &[],
+        info: &[],
+        proxy: false,
+        status_as_text: false,
+    };
 
     /// How the service refuses a command, with the name of the command; `None` if it supports the command.
     pub(super) fn refusal_of(&self, words: &[Vec<u8>]) -> Option<(String, Refusal)> {
-        self.refuses.iter().find_map(|(commands, refusal)| Some((commands.name_of(words)?, *refusal)))
+        self.refuses
+            .iter()
+            .find_map(|(commands, refusal)| Some((commands.name_of(words)?, *refusal)))
     }
 
     /// Applies the changes of [`info`](Self::info).
     pub(super) fn edit_info(&self, info: &str) -> String {
         let change_of = |line: &str| {
             let (field, _) = line.split_once(':')?;
-            self.info.iter().find(|change| change.split(':').next() == Some(field))
+            self.info
+                .iter()
+                .find(|change| change.split(':').next() == Some(field))
         };
         let lines = info.lines().filter_map(|line| match change_of(line) {
             None => Some(line),
@@ -55,7 +65,8 @@ impl Service {
 impl Commands {
     /// The name of a command if it is one of these.
     fn name_of(&self, words: &[Vec<u8>]) -> Option<String> {
-        let listed = |names: &[&'static str]| names.iter().copied().find(|name| matches(name, words));
+        let listed =
+            |names: &[&'static str]| names.iter().copied().find(|name| matches(name, words));
         match self {
             Self::These(names) => listed(names).map(str::to_owned),
             Self::AllBut(names) if listed(names).is_some() => None,
@@ -69,7 +80,10 @@ fn matches(name: &str, words: &[Vec<u8>]) -> bool {
     let mut name = name.split(' ');
     let is = |expected: &str, word: &[u8]| word.eq_ignore_ascii_case(expected.as_bytes());
     let mut words = words.iter();
-    let begins = name.next().zip(words.next()).is_some_and(|(expected, word)| is(expected, word));
+    let begins = name
+        .next()
+        .zip(words.next())
+        .is_some_and(|(expected, word)| is(expected, word));
     begins && name.all(|expected| words.any(|word| is(expected, word)))
 }
 
@@ -79,7 +93,11 @@ mod tests {
 
     #[test]
     fn commands_are_matched_by_their_words() {
-        let words = |line: &str| line.split(' ').map(|word| word.as_bytes().to_vec()).collect::<Vec<_>>();
+        let words = |line: &str| {
+            line.split(' ')
+                .map(|word| word.as_bytes().to_vec())
+                .collect::<Vec<_>>()
+        };
         for (name, line, expected) in [
             ("SET", "set a b", true),
             ("SET IFEQ", "SET a b IFEQ b PX 1", true),

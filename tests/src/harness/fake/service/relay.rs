@@ -56,7 +56,9 @@ impl Service {
                 thread::spawn(move || self.serve(&client, &target));
             }
         });
-        ServiceRelay { address: format!("127.0.0.1:{port}") }
+        ServiceRelay {
+            address: format!("127.0.0.1:{port}"),
+        }
     }
 
     /// Serves one connection until it ends.
@@ -128,12 +130,20 @@ impl Service {
         let mut replies = BufReader::new(server.lock().unwrap().try_clone().ok()?);
         while let Some(reply) = read_reply(&mut replies) {
             // A push message belongs to no command.
-            let edit = if reply.starts_with(b">") { Edit::Keep } else { edits.recv().ok()? };
+            let edit = if reply.starts_with(b">") {
+                Edit::Keep
+            } else {
+                edits.recv().ok()?
+            };
             match edit {
-                Edit::StatusAsText if reply == b"+OK\r\n" => client.write_all(bulk("OK").as_bytes()).ok()?,
+                Edit::StatusAsText if reply == b"+OK\r\n" => {
+                    client.write_all(bulk("OK").as_bytes()).ok()?
+                }
                 Edit::Keep | Edit::StatusAsText => client.write_all(&reply).ok()?,
                 Edit::Replace(other) => client.write_all(other.as_bytes()).ok()?,
-                Edit::Info => client.write_all(bulk(&self.edit_info(&text_of(&reply))).as_bytes()).ok()?,
+                Edit::Info => client
+                    .write_all(bulk(&self.edit_info(&text_of(&reply))).as_bytes())
+                    .ok()?,
                 Edit::Close => return None,
             }
         }
@@ -179,20 +189,40 @@ mod tests {
     fn refused_commands_get_errors_and_the_server_replies_to_the_others() {
         static SERVICE: Service = Service {
             name: "refuses ECHO",
-            refuses: &[(Commands::These(&["ECHO"]), Refusal::Error("ERR no '{}' here"))],
+            refuses: &[(
+                Commands::These(&["ECHO"]),
+                Refusal::Error("ERR no '{}' here"),
+            )],
             info: &["run_id", "role:another"],
             ..Service::REDIS
         };
         let relay = SERVICE.start(shared_primaries(1)[0].address());
         let mut connection = Client::open(relay.url()).unwrap().get_connection().unwrap();
         let mut pipeline = redis::pipe();
-        pipeline.cmd("TIME").cmd("ECHO").arg("a").cmd("INFO").ignore_errors();
-        let replies: Vec<redis::RedisResult<redis::Value>> = pipeline.query(&mut connection).unwrap();
-        let [time, echo, info] = &replies[..] else { panic!("{replies:?}") };
+        pipeline
+            .cmd("TIME")
+            .cmd("ECHO")
+            .arg("a")
+            .cmd("INFO")
+            .ignore_errors();
+        let replies: Vec<redis::RedisResult<redis::Value>> =
+            pipeline.query(&mut connection).unwrap();
+        let [time, echo, info] = &replies[..] else {
+            panic!("{replies:?}")
+        };
         assert!(matches!(time, Ok(redis::Value::Array(_))), "{time:?}");
-        assert!(echo.as_ref().unwrap_err().to_string().contains("no 'ECHO' here"), "{echo:?}");
+        assert!(
+            echo.as_ref()
+                .unwrap_err()
+                .to_string()
+                .contains("no 'ECHO' here"),
+            "{echo:?}"
+        );
         let info: String = redis::from_redis_value(info.clone().unwrap()).unwrap();
-        assert!(info.contains("role:another\r\n") && info.contains("uptime_in_seconds:"), "{info}");
+        assert!(
+            info.contains("role:another\r\n") && info.contains("uptime_in_seconds:"),
+            "{info}"
+        );
         assert!(!info.contains("run_id:"), "{info}");
     }
 
@@ -207,7 +237,9 @@ mod tests {
         // Not with the `redis` crate, which sends `CLIENT` first.
         let mut connection = TcpStream::connect(relay.address()).unwrap();
         let mut ask = |name: &str| {
-            connection.write_all(&[b"*1\r\n", &bulk_bytes(name.as_bytes())[..]].concat()).unwrap();
+            connection
+                .write_all(&[b"*1\r\n", &bulk_bytes(name.as_bytes())[..]].concat())
+                .unwrap();
             read_reply(&mut BufReader::new(&connection))
         };
         assert_eq!(ask("PING").as_deref(), Some(&b"+PONG\r\n"[..]));
@@ -216,18 +248,28 @@ mod tests {
 
     #[test]
     fn proxy_keeps_its_clients_when_the_server_restarts() {
-        static SERVICE: Service = Service { name: "a proxy", proxy: true, ..Service::REDIS };
-        let Some(servers) = own_servers(1) else { return };
+        static SERVICE: Service = Service {
+            name: "a proxy",
+            proxy: true,
+            ..Service::REDIS
+        };
+        let Some(servers) = own_servers(1) else {
+            return;
+        };
         let relay = SERVICE.start(servers[0].address());
         let mut connection = TcpStream::connect(relay.address()).unwrap();
         let mut ask = || {
-            connection.write_all(&[&b"*1\r\n"[..], &bulk_bytes(b"PING")].concat()).unwrap();
+            connection
+                .write_all(&[&b"*1\r\n"[..], &bulk_bytes(b"PING")].concat())
+                .unwrap();
             String::from_utf8(read_reply(&mut BufReader::new(&connection)).unwrap()).unwrap()
         };
         assert_eq!(ask(), "+PONG\r\n");
         servers[0].kill();
         assert_eq!(ask(), "-ERR upstream failure\r\n");
         servers[0].restart();
-        wait_until("the relay has reconnected", Duration::from_secs(10), || ask() == "+PONG\r\n");
+        wait_until("the relay has reconnected", Duration::from_secs(10), || {
+            ask() == "+PONG\r\n"
+        });
     }
 }

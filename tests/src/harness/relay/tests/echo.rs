@@ -23,21 +23,31 @@ impl Echo {
                 thread::spawn(move || echo(&stream, &seen));
             }
         });
-        Self { address: format!("127.0.0.1:{port}"), lines }
+        Self {
+            address: format!("127.0.0.1:{port}"),
+            lines,
+        }
     }
 
     pub(super) fn received(&self) -> Vec<String> {
-        self.lines.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.lines
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     pub(super) fn wait_for_lines(&self, expected: &[&str]) {
-        wait_until("the lines arrive", HANG_LIMIT, || self.received() == expected);
+        wait_until("the lines arrive", HANG_LIMIT, || {
+            self.received() == expected
+        });
     }
 }
 
 fn echo(mut stream: &TcpStream, seen: &Mutex<Vec<String>>) {
     for line in BufReader::new(stream).lines().map_while(Result::ok) {
-        seen.lock().unwrap_or_else(PoisonError::into_inner).push(line.clone());
+        seen.lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .push(line.clone());
         if line == "bye" || stream.write_all(format!("{line}\n").as_bytes()).is_err() {
             return;
         }
@@ -73,10 +83,15 @@ impl Client {
     }
 
     pub(super) fn expect_silence(&mut self) {
-        self.0.set_read_timeout(Some(Duration::from_millis(60))).unwrap();
+        self.0
+            .set_read_timeout(Some(Duration::from_millis(60)))
+            .unwrap();
         let outcome = self.0.read(&mut [0]);
         let quiet = |kind| matches!(kind, ErrorKind::WouldBlock | ErrorKind::TimedOut);
-        assert!(outcome.as_ref().is_err_and(|error| quiet(error.kind())), "{outcome:?}");
+        assert!(
+            outcome.as_ref().is_err_and(|error| quiet(error.kind())),
+            "{outcome:?}"
+        );
         self.0.set_read_timeout(Some(HANG_LIMIT)).unwrap();
     }
 

@@ -35,7 +35,8 @@ fn much_data_keeps_its_order() {
     let mut sender = client.0.try_clone().unwrap();
     let text = |round: u32| format!("{round:_>10000}");
     thread::scope(|scope| {
-        scope.spawn(move || (0..500).for_each(|round| writeln!(sender, "{}", text(round)).unwrap()));
+        scope
+            .spawn(move || (0..500).for_each(|round| writeln!(sender, "{}", text(round)).unwrap()));
         (0..500).for_each(|round| client.expect(&text(round)));
     });
 }
@@ -68,7 +69,9 @@ fn held_requests_are_delivered_after_their_client_has_closed() {
     relay.hold_requests(true);
     client.send("late");
     // The reset would otherwise overtake the line.
-    wait_until("the line is at the relay", HANG_LIMIT, || relay.is_holding());
+    wait_until("the line is at the relay", HANG_LIMIT, || {
+        relay.is_holding()
+    });
     drop(client);
     let mut other = Client::connect(&relay);
     other.send("later");
@@ -76,9 +79,13 @@ fn held_requests_are_delivered_after_their_client_has_closed() {
 
     relay.hold_requests(false);
     other.expect("later");
-    wait_until("both lines arrive", HANG_LIMIT, || echo.received().len() == 4);
+    wait_until("both lines arrive", HANG_LIMIT, || {
+        echo.received().len() == 4
+    });
     assert!(echo.received().contains(&"late".to_owned()));
-    wait_until("one is left", HANG_LIMIT, || relay.shared.lock().open_count() == 1);
+    wait_until("one is left", HANG_LIMIT, || {
+        relay.shared.lock().open_count() == 1
+    });
     other.send("on");
     other.expect("on");
 }
@@ -108,7 +115,9 @@ fn dropped_replies_affect_only_their_connection() {
     relay.hold_replies(true);
     affected.send("lost");
     echo.wait_for_lines(&["hello", "hello", "lost"]);
-    wait_until("the reply is at the relay", HANG_LIMIT, || relay.is_holding());
+    wait_until("the reply is at the relay", HANG_LIMIT, || {
+        relay.is_holding()
+    });
     relay.drop_replies(true);
     relay.hold_replies(false);
     affected.expect_silence();
@@ -130,7 +139,9 @@ fn held_replies_are_dropped_too() {
     relay.hold_replies(true);
     client.send("lost");
     echo.wait_for_lines(&["hello", "lost"]);
-    wait_until("the reply is at the relay", HANG_LIMIT, || relay.is_holding());
+    wait_until("the reply is at the relay", HANG_LIMIT, || {
+        relay.is_holding()
+    });
 
     relay.drop_replies(true);
     relay.drop_replies(false);
@@ -159,7 +170,11 @@ fn requests_and_replies_can_be_delayed() {
     client.expect("more");
     assert!(watch.elapsed() >= delay, "{:?}", watch.elapsed());
     (1..many).for_each(|_| client.expect("more"));
-    assert!(watch.elapsed() < HANG_LIMIT, "delays do not add up: {:?}", watch.elapsed());
+    assert!(
+        watch.elapsed() < HANG_LIMIT,
+        "delays do not add up: {:?}",
+        watch.elapsed()
+    );
 }
 
 #[test]
@@ -202,7 +217,9 @@ fn new_connections_in_the_black_hole_get_no_reply() {
     assert_eq!(echo.received(), ["hello"]);
     assert_eq!(relay.connections(), 2);
     drop(silent);
-    wait_until("none is left", HANG_LIMIT, || relay.shared.lock().open_count() == 0);
+    wait_until("none is left", HANG_LIMIT, || {
+        relay.shared.lock().open_count() == 0
+    });
 }
 
 #[test]
@@ -248,7 +265,10 @@ fn reply_can_be_cut_by_a_reset() {
     client.send("hello");
     let mut bytes = Vec::new();
     let error = client.0.read_to_end(&mut bytes).unwrap_err();
-    assert_eq!((&bytes[..], error.kind()), (&b"hel"[..], ErrorKind::ConnectionReset));
+    assert_eq!(
+        (&bytes[..], error.kind()),
+        (&b"hel"[..], ErrorKind::ConnectionReset)
+    );
     later.send("goes on");
     later.expect("goes on");
 }
@@ -284,7 +304,9 @@ fn relay_can_be_dropped_while_clients_connect() {
         let relay = Relay::start(&*echo.address);
         let address = relay.address().to_owned();
         let clients = thread::spawn(move || {
-            (0..5).filter_map(|_| TcpStream::connect(&address).ok()).collect::<Vec<_>>()
+            (0..5)
+                .filter_map(|_| TcpStream::connect(&address).ok())
+                .collect::<Vec<_>>()
         });
         drop(relay);
         drop(clients.join().unwrap());
@@ -306,7 +328,9 @@ fn dropped_relay_closes_all_connections() {
     open.expect_end();
     silent.expect_end();
     // A child that another test is starting has a copy of the listener for a moment.
-    wait_until("the port is closed", HANG_LIMIT, || TcpStream::connect(&address).is_err());
+    wait_until("the port is closed", HANG_LIMIT, || {
+        TcpStream::connect(&address).is_err()
+    });
 }
 
 #[test]
@@ -318,7 +342,9 @@ fn target_of_new_connections_can_change() {
     relay.set_target(second.address.as_str());
     Client::connect_and_greet(&relay);
     old.send("old");
-    wait_until("the old connection stays where it is", HANG_LIMIT, || first.received().len() > before);
+    wait_until("the old connection stays where it is", HANG_LIMIT, || {
+        first.received().len() > before
+    });
     assert!(!second.received().is_empty());
 }
 
@@ -326,15 +352,26 @@ fn target_of_new_connections_can_change() {
 fn held_command_reaches_a_real_server() {
     let Some(nodes) = own_servers(1) else { return };
     let relay = Relay::start(nodes[0].address());
-    let mut connection = redis::Client::open(relay.url()).unwrap().get_connection().unwrap();
-    connection.set_read_timeout(Some(Duration::from_millis(60))).unwrap();
+    let mut connection = redis::Client::open(relay.url())
+        .unwrap()
+        .get_connection()
+        .unwrap();
+    connection
+        .set_read_timeout(Some(Duration::from_millis(60)))
+        .unwrap();
 
     relay.hold_requests(true);
-    let error = redis::cmd("SET").arg("key").arg("late").exec(&mut connection).unwrap_err();
+    let error = redis::cmd("SET")
+        .arg("key")
+        .arg("late")
+        .exec(&mut connection)
+        .unwrap_err();
     assert!(error.is_timeout(), "{error}");
     drop(connection);
     assert_eq!(nodes[0].get("key"), None);
 
     relay.hold_requests(false);
-    wait_until("the command is executed", HANG_LIMIT, || nodes[0].get("key").as_deref() == Some("late"));
+    wait_until("the command is executed", HANG_LIMIT, || {
+        nodes[0].get("key").as_deref() == Some("late")
+    });
 }

@@ -38,9 +38,16 @@ impl Dns {
         if env::var_os(INSIDE).is_some() {
             return Some(Self::serve());
         }
-        let test = thread::current().name().expect("a test has a thread with its name").to_owned();
+        let test = thread::current()
+            .name()
+            .expect("a test has a thread with its name")
+            .to_owned();
         let settings = env::temp_dir().join(unique("resolv.conf").replace(':', "-"));
-        fs::write(&settings, "nameserver 127.0.0.1\noptions timeout:20 attempts:1\n").unwrap();
+        fs::write(
+            &settings,
+            "nameserver 127.0.0.1\noptions timeout:20 attempts:1\n",
+        )
+        .unwrap();
         let in_namespace = |program| {
             let mut command = Command::new("unshare");
             // An `ip` in `/usr/sbin` is not on the `PATH` of each user.
@@ -52,21 +59,33 @@ impl Dns {
             command
         };
         let is_possible = env::var_os("REDLOCK_REDIS_ADDRS").is_none()
-            && in_namespace("true".into()).output().is_ok_and(|output| output.status.success());
+            && in_namespace("true".into())
+                .output()
+                .is_ok_and(|output| output.status.success());
         let mut command = in_namespace(env::current_exe().unwrap());
         let output = is_possible.then(|| {
-            command.args(["--exact", &test, "--include-ignored", "--nocapture"]).env(INSIDE, "1").output()
+            command
+                .args(["--exact", &test, "--include-ignored", "--nocapture"])
+                .env(INSIDE, "1")
+                .output()
         });
         fs::remove_file(&settings).unwrap();
         let Some(output) = output.map(Result::unwrap) else {
             report_not_run("it needs its own servers in a network and mount namespace");
             return None;
         };
-        let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success() && text.contains(" 1 passed"), "{text}");
+        let text =
+            String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+        assert!(
+            output.status.success() && text.contains(" 1 passed"),
+            "{text}"
+        );
         println!(
             "{}",
-            text.lines().filter(|line| !line.starts_with("test result")).collect::<Vec<_>>().join("\n")
+            text.lines()
+                .filter(|line| !line.starts_with("test result"))
+                .collect::<Vec<_>>()
+                .join("\n")
         );
         None
     }
@@ -82,7 +101,15 @@ impl Dns {
         if fs::exists(SETTINGS).unwrap() {
             let file = env::temp_dir().join(unique("nsswitch.conf").replace(':', "-"));
             fs::write(&file, format!("hosts: {sources}\n")).unwrap();
-            assert!(Command::new("mount").arg("--bind").arg(&file).arg(SETTINGS).status().unwrap().success());
+            assert!(
+                Command::new("mount")
+                    .arg("--bind")
+                    .arg(&file)
+                    .arg(SETTINGS)
+                    .status()
+                    .unwrap()
+                    .success()
+            );
             fs::remove_file(file).unwrap();
         }
     }
@@ -102,8 +129,13 @@ impl Dns {
                     DnsAnswer::NoSuchName => (Duration::ZERO, 3),
                     DnsAnswer::Silence => continue,
                 };
-                let host = if matches!(answer, DnsAnswer::Moved) { 2 } else { 1 };
-                let (socket, response) = (Arc::clone(&socket), response(&bytes[..length], code, host));
+                let host = if matches!(answer, DnsAnswer::Moved) {
+                    2
+                } else {
+                    1
+                };
+                let (socket, response) =
+                    (Arc::clone(&socket), response(&bytes[..length], code, host));
                 // Without a thread, so that it works during a shortage of them.
                 if delay.is_zero() {
                     _ = socket.send_to(&response, client);
@@ -122,9 +154,25 @@ impl Dns {
 /// Returns the response to a query with one question (RFC 1035, 4.1). Only that for an IPv4 address has a record.
 fn response(query: &[u8], code: u8, host: u8) -> Vec<u8> {
     let has_record = code == 0 && query.ends_with(&[0, 1, 0, 1]);
-    let header = [query[0], query[1], 0x81, 0x80 | code, 0, 1, 0, has_record.into(), 0, 0, 0, 0];
-    let record: &[u8] =
-        if has_record { &[0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, 127, 0, 0, host] } else { &[] };
+    let header = [
+        query[0],
+        query[1],
+        0x81,
+        0x80 | code,
+        0,
+        1,
+        0,
+        has_record.into(),
+        0,
+        0,
+        0,
+        0,
+    ];
+    let record: &[u8] = if has_record {
+        &[0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, 127, 0, 0, host]
+    } else {
+        &[]
+    };
     [&header, &query[12..], record].concat()
 }
 

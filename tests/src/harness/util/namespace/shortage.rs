@@ -27,12 +27,18 @@ impl Shortage {
         let output = match self {
             Self::Threads => {
                 let _cgroup = FullCgroup::enter();
-                with_limit(Resource::Nproc, 1, || thread::Builder::new().spawn(|| ()).is_err().then(test))
+                with_limit(Resource::Nproc, 1, || {
+                    thread::Builder::new().spawn(|| ()).is_err().then(test)
+                })
             }
             Self::Descriptors => Some(with_limit(Resource::Nofile, 3, test)),
             Self::Ports => {
-                let reserve = |ports| fs::write("/proc/sys/net/ipv4/ip_local_reserved_ports", ports);
-                reserve("1-65535").is_ok().then(test).inspect(|_| reserve("\n").unwrap())
+                let reserve =
+                    |ports| fs::write("/proc/sys/net/ipv4/ip_local_reserved_ports", ports);
+                reserve("1-65535")
+                    .is_ok()
+                    .then(test)
+                    .inspect(|_| reserve("\n").unwrap())
             }
         };
         if output.is_none() {
@@ -44,7 +50,14 @@ impl Shortage {
 
 fn with_limit<T>(resource: Resource, limit: u64, test: impl FnOnce() -> T) -> T {
     let before = getrlimit(resource);
-    setrlimit(resource, Rlimit { current: Some(limit), ..before }).unwrap();
+    setrlimit(
+        resource,
+        Rlimit {
+            current: Some(limit),
+            ..before
+        },
+    )
+    .unwrap();
     let output = test();
     setrlimit(resource, before).unwrap();
     output
@@ -57,17 +70,25 @@ impl FullCgroup {
     fn enter() -> Option<Self> {
         let cgroups = fs::read_to_string("/proc/self/cgroup").ok()?;
         let (_, parent) = cgroups.lines().find_map(|line| line.split_once(":pids:"))?;
-        let path = PathBuf::from(format!("/sys/fs/cgroup/pids{parent}/redlock-test-{}", process::id()));
+        let path = PathBuf::from(format!(
+            "/sys/fs/cgroup/pids{parent}/redlock-test-{}",
+            process::id()
+        ));
         fs::create_dir(&path).ok()?;
         let this = Self(path);
         fs::write(this.0.join("pids.max"), "0").ok()?;
-        fs::write(this.0.join("cgroup.procs"), process::id().to_string()).ok().map(|()| this)
+        fs::write(this.0.join("cgroup.procs"), process::id().to_string())
+            .ok()
+            .map(|()| this)
     }
 }
 
 impl Drop for FullCgroup {
     fn drop(&mut self) {
-        _ = fs::write(self.0.with_file_name("cgroup.procs"), process::id().to_string());
+        _ = fs::write(
+            self.0.with_file_name("cgroup.procs"),
+            process::id().to_string(),
+        );
         _ = fs::remove_dir(&self.0);
     }
 }

@@ -14,12 +14,20 @@ use crate::rounds;
 
 #[test]
 fn sentinel_and_replica_are_killed() {
-    survives(|servers| [servers.sentinel(), &servers.all_servers()[1]].into_iter().for_each(Server::kill));
+    survives(|servers| {
+        [servers.sentinel(), &servers.all_servers()[1]]
+            .into_iter()
+            .for_each(Server::kill)
+    });
 }
 
 #[test]
 fn sentinel_and_replica_are_frozen() {
-    survives(|servers| [servers.sentinel(), &servers.all_servers()[1]].into_iter().for_each(Server::freeze));
+    survives(|servers| {
+        [servers.sentinel(), &servers.all_servers()[1]]
+            .into_iter()
+            .for_each(Server::freeze)
+    });
 }
 
 #[test]
@@ -58,13 +66,28 @@ fn survives(event: impl Fn(&SentinelDeployment)) {
         let held = manager.lock("held").auto_renew(Renewal::ThirdOfTtl);
         let held = runtime.block_on(held.acquire_within(HANG_LIMIT)).unwrap();
         // The worst time is right before a renewal.
-        thread::sleep(if is_long() { ttl * 3 / 10 } else { Duration::ZERO });
+        thread::sleep(if is_long() {
+            ttl * 3 / 10
+        } else {
+            Duration::ZERO
+        });
         event(&servers);
         let watch = Stopwatch::start();
-        let acquire =
-            async |number| drop(manager.lock(format!("{number}")).acquire_within(HANG_LIMIT).await.unwrap());
+        let acquire = async |number| {
+            drop(
+                manager
+                    .lock(format!("{number}"))
+                    .acquire_within(HANG_LIMIT)
+                    .await
+                    .unwrap(),
+            )
+        };
         runtime.block_on(join_all((0..64).map(acquire)));
-        println!("{}: new leases after {:.1?}", thread::current().name().unwrap(), watch.elapsed());
+        println!(
+            "{}: new leases after {:.1?}",
+            thread::current().name().unwrap(),
+            watch.elapsed()
+        );
         thread::sleep(if is_long() { 2 * ttl } else { Duration::ZERO });
         runtime.block_on(held.extend(ttl)).unwrap();
         runtime.block_on(held.release()).unwrap();

@@ -31,15 +31,26 @@ enum Leader {
 #[test]
 fn new_primary_has_each_lease_token_and_item() {
     // Each with the setting `replicas`.
-    let mut rows = vec![(Leader::AwayWithPassword(60), 0), (Leader::CutOff, 0), (Leader::Away(100), 1)];
+    let mut rows = vec![
+        (Leader::AwayWithPassword(60), 0),
+        (Leader::CutOff, 0),
+        (Leader::Away(100), 1),
+    ];
     if is_long() {
         rows.extend([0, 70, 100].map(|millis| (Leader::Away(millis), 0)));
-        rows.extend([(Leader::Away(100), 2), (Leader::Stalls, 0), (Leader::SlowDisk, 0)]);
+        rows.extend([
+            (Leader::Away(100), 2),
+            (Leader::Stalls, 0),
+            (Leader::SlowDisk, 0),
+        ]);
     }
     let rounds = rounds(30);
     rows.retain(|_| rounds > 0);
     let losses = side_by_side(&rows, |&(leader, replicas)| play(leader, replicas, rounds));
-    assert!(losses.iter().all(|it| *it == [0; 3]), "{rows:?}: {losses:?}");
+    assert!(
+        losses.iter().all(|it| *it == [0; 3]),
+        "{rows:?}: {losses:?}"
+    );
 }
 
 /// Returns the numbers of second holders, repeated tokens and lost items.
@@ -50,11 +61,15 @@ fn play(leader: Leader, replicas: u32, rounds: usize) -> [usize; 3] {
         _ => (deployment(), "://"),
     };
     let (servers, runtime) = (servers.start(), runtime());
-    let millis =
-        if let Leader::Away(millis) | Leader::AwayWithPassword(millis) = leader { millis } else { 0 };
+    let millis = if let Leader::Away(millis) | Leader::AwayWithPassword(millis) = leader {
+        millis
+    } else {
+        0
+    };
     let (url, relays) = servers.with_one_sentinel_away(Duration::from_millis(millis));
     let url = url.replace("://", login);
-    let connect = || Manager::single(&*url, Config::builder().replicas(replicas).build().unwrap()).unwrap();
+    let connect =
+        || Manager::single(&*url, Config::builder().replicas(replicas).build().unwrap()).unwrap();
     let (long_lived, _context) = (connect(), runtime.enter());
     match leader {
         Leader::SlowDisk => servers.sentinel().write_file("slow-disk", ""),
@@ -66,10 +81,17 @@ fn play(leader: Leader, replicas: u32, rounds: usize) -> [usize; 3] {
         servers.wait_until_ready();
         servers.wait_until_failover_would_last(Duration::from_secs(2));
         let name = unique("round");
-        let first = long_lived.lock(&*name).ttl(3 * HANG_LIMIT).fencing("counter");
+        let first = long_lived
+            .lock(&*name)
+            .ttl(3 * HANG_LIMIT)
+            .fencing("counter");
         let first = runtime.block_on(first.acquire_within(HANG_LIMIT)).unwrap();
         let job = |number: u64| {
-            let manager = if number.is_multiple_of(3) { connect() } else { long_lived.clone() };
+            let manager = if number.is_multiple_of(3) {
+                connect()
+            } else {
+                long_lived.clone()
+            };
             runtime.spawn(work(manager, name.clone(), number))
         };
         let jobs: Vec<_> = (0..60).map(job).collect();
@@ -81,22 +103,33 @@ fn play(leader: Leader, replicas: u32, rounds: usize) -> [usize; 3] {
             thread::sleep(Duration::from_millis(400));
             servers.sentinel().thaw();
         }
-        let jobs = runtime.block_on(join_all(jobs)).into_iter().map(Result::unwrap);
+        let jobs = runtime
+            .block_on(join_all(jobs))
+            .into_iter()
+            .map(Result::unwrap);
         let (held, added): (Vec<_>, Vec<_>) = jobs.unzip();
         let held: Vec<_> = held.into_iter().flatten().chain([first]).collect();
         let new = &servers.all_servers()[servers.wait_for_another_primary(old)];
         servers.demote(old);
         let found = runtime.block_on(judge(&new.url(), &name, &held, added));
-        (losses, leases) = ([0, 1, 2].map(|at| losses[at] + found[at]), leases + held.len());
+        (losses, leases) = (
+            [0, 1, 2].map(|at| losses[at] + found[at]),
+            leases + held.len(),
+        );
     }
-    println!("{rounds} failovers, {leader:?}, replicas({replicas}): {leases} leases, losses {losses:?}");
+    println!(
+        "{rounds} failovers, {leader:?}, replicas({replicas}): {leases} leases, losses {losses:?}"
+    );
     losses
 }
 
 /// Takes a lease and adds an item, at a time that follows from the number. Returns what has succeeded.
 async fn work(manager: Manager, name: String, number: u64) -> (Option<Lease>, Option<String>) {
     sleep(Duration::from_millis(30 * number)).await;
-    let (queue, id) = (Claims::new(&manager, &*name).unwrap(), format!("{name}:{number}"));
+    let (queue, id) = (
+        Claims::new(&manager, &*name).unwrap(),
+        format!("{name}:{number}"),
+    );
     let lock = manager.lock(&*id).ttl(3 * HANG_LIMIT).fencing("counter");
     let (lease, added) = tokio::join!(lock.try_acquire(), queue.add(&id, ""));
     (lease.ok(), added.is_ok().then_some(id))
@@ -106,11 +139,18 @@ async fn work(manager: Manager, name: String, number: u64) -> (Option<Lease>, Op
 async fn judge(url: &str, name: &str, held: &[Lease], added: Vec<Option<String>>) -> [usize; 3] {
     let manager = Manager::single(url, patient().build().unwrap()).unwrap();
     let (queue, mut losses) = (Claims::new(&manager, name).unwrap(), [0; 3]);
-    let next = manager.lock(unique("next")).fencing("counter").acquire().await.unwrap().fencing_token();
+    let next = manager
+        .lock(unique("next"))
+        .fencing("counter")
+        .acquire()
+        .await
+        .unwrap()
+        .fencing_token();
     let mut tokens = BTreeSet::new();
     for lease in held {
         losses[0] += usize::from(manager.lock(lease.resource()).try_acquire().await.is_ok());
-        losses[1] += usize::from(!tokens.insert(lease.fencing_token()) || lease.fencing_token() >= next);
+        losses[1] +=
+            usize::from(!tokens.insert(lease.fencing_token()) || lease.fencing_token() >= next);
     }
     for id in added.into_iter().flatten() {
         losses[2] += usize::from(!queue.remove(&id).await.unwrap());

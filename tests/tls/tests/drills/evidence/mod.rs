@@ -15,5 +15,9 @@ fn deployment() -> SentinelBuilder {
 
 /// Returns a runtime whose tasks go on while the test plays the operator.
 fn runtime() -> Runtime {
-    Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap()
+    Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+        .unwrap()
 }

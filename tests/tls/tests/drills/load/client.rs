@@ -33,11 +33,18 @@ impl Client {
     pub(super) fn start(number: usize, manager: Manager, shared: &Arc<Shared>) -> Self {
         let queue = shared.queue(&manager);
         let is_stopping = watch::Sender::new(false);
-        let work = Arc::new(Work { number, manager, queue, shared: Arc::clone(shared), is_stopping });
+        let work = Arc::new(Work {
+            number,
+            manager,
+            queue,
+            shared: Arc::clone(shared),
+            is_stopping,
+        });
         let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(&work).lead());
         tasks.spawn(Arc::clone(&work).contend());
-        tasks.spawn(Arc::clone(&work).repeat(Progress::FreeLease(number), Work::hold_free_resource));
+        tasks
+            .spawn(Arc::clone(&work).repeat(Progress::FreeLease(number), Work::hold_free_resource));
         if work.queue.is_some() {
             tasks.spawn(Arc::clone(&work).repeat(Progress::Add(number), Work::add));
             tasks.spawn(Arc::clone(&work).claim());
@@ -61,7 +68,10 @@ impl Work {
     /// Waits as a standby. As the leader, renews one lease until the client stops.
     async fn lead(self: Arc<Self>) {
         let judge = &self.shared.judge;
-        let lock = self.manager.lock(self.shared.key("leader")).fencing(self.shared.key("leader:fence"));
+        let lock = self
+            .manager
+            .lock(self.shared.key("leader"))
+            .fencing(self.shared.key("leader:fence"));
         let lock = lock.auto_renew(2 * PAUSE);
         while let Some(acquired) = self.until_stop(lock.acquire_within(PATIENCE)).await {
             let lease = acquired.unwrap();
@@ -86,7 +96,10 @@ impl Work {
     /// Takes turns with all other clients.
     async fn contend(self: Arc<Self>) {
         let Shared { judge, witness, .. } = &*self.shared;
-        let lock = self.manager.lock(self.shared.key("turns")).fencing(self.shared.key("turns:fence"));
+        let lock = self
+            .manager
+            .lock(self.shared.key("turns"))
+            .fencing(self.shared.key("turns:fence"));
         let mut connection = witness.connect().await;
         while let Some(acquired) = self.until_stop(lock.acquire_within(PATIENCE)).await {
             let lease = acquired.unwrap();
@@ -110,8 +123,8 @@ impl Work {
             pauses += 1;
             let step = judge.now().step;
             // Calls take longer on a busy machine, and more of them would make it busier.
-            let is_due =
-                (step != last_step || pauses.is_multiple_of(2)) && judge.record().awaited.contains(&progress);
+            let is_due = (step != last_step || pauses.is_multiple_of(2))
+                && judge.record().awaited.contains(&progress);
             if is_due || pauses.is_multiple_of(self.shared.pauses) {
                 last_step = step;
                 calls.spawn(call(Arc::clone(&self)));
@@ -124,7 +137,11 @@ impl Work {
     /// Holds a resource of its own for a while, and then tries it again. That finds a grant which a failover has lost.
     async fn hold_free_resource(self: Arc<Self>) {
         let (judge, began) = (&self.shared.judge, self.shared.judge.now());
-        let resource = unique(&format!("{}{}:free", TAGS[self.number % TAGS.len()], self.shared.name));
+        let resource = unique(&format!(
+            "{}{}:free",
+            TAGS[self.number % TAGS.len()],
+            self.shared.name
+        ));
         let lease = match self.manager.lock(&*resource).acquire().await {
             Ok(lease) => lease,
             Err(error) => return judge.failed("acquire", began, error),
@@ -150,7 +167,11 @@ impl Work {
     }
 
     async fn claim(self: Arc<Self>) {
-        let (judge, queue, mut claims) = (&self.shared.judge, self.queue.as_ref().unwrap(), JoinSet::new());
+        let (judge, queue, mut claims) = (
+            &self.shared.judge,
+            self.queue.as_ref().unwrap(),
+            JoinSet::new(),
+        );
         loop {
             let began = judge.now();
             match self.until_stop(queue.claim_within(PATIENCE)).await {

@@ -55,15 +55,22 @@ impl Judge {
     pub(super) fn report(&self, violation: Violation, what: impl Display) {
         let mut record = self.record();
         let text = format!("after {} steps: {what}", record.now.step);
-        record.verdict.violations.entry(violation).or_default().push(text);
+        record
+            .verdict
+            .violations
+            .entry(violation)
+            .or_default()
+            .push(text);
     }
 
     /// Counts a success, unless its call began before the last step had ended.
     pub(super) fn progress(&self, progress: Progress, began: Moment) {
         let mut record = self.record();
         record.verdict.items += usize::from(matches!(progress, Progress::Add(_)));
-        record.verdict.leases +=
-            usize::from(matches!(progress, Progress::FreeLease(_) | Progress::ContendedLease));
+        record.verdict.leases += usize::from(matches!(
+            progress,
+            Progress::FreeLease(_) | Progress::ContendedLease
+        ));
         if began.step == record.now.step {
             record.awaited.remove(&progress);
         }
@@ -74,8 +81,9 @@ impl Judge {
     pub(super) fn failed(&self, call: &str, began: Moment, error: impl Display) {
         let (text, now) = (error.to_string(), self.now());
         let overlaps = |before: u32, after| before % 2 == 1 || before != after;
-        let reports_failover =
-            ["a failover is under way", "has replaced this primary"].iter().any(|it| text.contains(it));
+        let reports_failover = ["a failover is under way", "has replaced this primary"]
+            .iter()
+            .any(|it| text.contains(it));
         let was_in_flight = text.contains("connection lost: a failover is under way");
         if (was_in_flight || overlaps(began.outage_edges, now.outage_edges))
             && (!reports_failover || overlaps(began.failover_edges, now.failover_edges))
@@ -93,7 +101,9 @@ impl Judge {
         let began = self.now();
         match end.await {
             Ok(()) => {}
-            Err(Error::LockLost(lost)) => self.report(Violation::LeaseLost, format_args!("{call}: {lost}")),
+            Err(Error::LockLost(lost)) => {
+                self.report(Violation::LeaseLost, format_args!("{call}: {lost}"))
+            }
             Err(error) => self.failed(call, began, error),
         }
     }
@@ -110,7 +120,10 @@ impl Judge {
             self.report(Violation::SecondHolder, resource);
         }
         if token <= largest {
-            self.report(Violation::TokenOutOfOrder, format_args!("{resource}: {token} after {largest}"));
+            self.report(
+                Violation::TokenOutOfOrder,
+                format_args!("{resource}: {token} after {largest}"),
+            );
         }
         Holder(self, resource)
     }

@@ -59,8 +59,16 @@ impl Load {
     }
 
     /// The same with any number of clients, which take free resources and add items only after so many `pauses`.
-    pub(crate) fn with(clients: usize, pauses: usize, connect: impl Fn() -> Manager + 'static) -> Self {
-        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    pub(crate) fn with(
+        clients: usize,
+        pauses: usize,
+        connect: impl Fn() -> Manager + 'static,
+    ) -> Self {
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()
+            .unwrap();
         let _context = runtime.enter();
         let shared = Arc::new(Shared {
             name: unique("drill"),
@@ -72,8 +80,15 @@ impl Load {
         });
         // With the default timeout, the first calls of a distant client may end before it has connected.
         shared.judge.record().now.outage_edges += 1;
-        let clients = (0..clients).map(|number| Client::start(number, connect(), &shared)).collect();
-        let load = Self { clients, shared, connect: Box::new(connect), runtime };
+        let clients = (0..clients)
+            .map(|number| Client::start(number, connect(), &shared))
+            .collect();
+        let load = Self {
+            clients,
+            shared,
+            connect: Box::new(connect),
+            runtime,
+        };
         load.wait_for_progress("start");
         load.shared.judge.record().now.outage_edges += 1;
         load
@@ -107,7 +122,11 @@ impl Load {
     /// task keeps the thread busy for `and_then`.
     pub(crate) fn block<T>(&self, and_then: Duration, step: impl FnOnce() -> T) -> T {
         let ((begin, has_begun), (end, has_ended)) = (mpsc::channel(), mpsc::channel::<()>());
-        let clients: Vec<_> = self.clients.iter().map(|client| Arc::clone(&client.work)).collect();
+        let clients: Vec<_> = self
+            .clients
+            .iter()
+            .map(|client| Arc::clone(&client.work))
+            .collect();
         let calls = self.runtime.spawn(async move {
             begin.send(()).unwrap();
             let _ = has_ended.recv();
@@ -129,11 +148,15 @@ impl Load {
             let leads = *self.shared.leader.borrow() == Some(number);
             self.runtime.block_on(self.clients.remove(number).stop());
             if leads {
-                let (took, ticks) =
-                    self.wait("a standby leads", || *self.shared.leader.borrow() != Some(number));
+                let (took, ticks) = self.wait("a standby leads", || {
+                    *self.shared.leader.borrow() != Some(number)
+                });
                 self.check_time("a standby leads", took, ticks, "no leader");
             }
-            self.clients.insert(number, Client::start(number, (self.connect)(), &self.shared));
+            self.clients.insert(
+                number,
+                Client::start(number, (self.connect)(), &self.shared),
+            );
             self.expect_progress("a client is replaced");
         }
     }
@@ -153,9 +176,17 @@ impl Load {
 
     /// Stops the clients, empties the queue, and looks for keys that are left.
     pub(crate) fn verdict(self, keys: impl Fn() -> Vec<String>) -> Verdict {
-        let Self { clients, shared, connect, runtime } = self;
+        let Self {
+            clients,
+            shared,
+            connect,
+            runtime,
+        } = self;
         runtime.block_on(async {
-            let stopping: Vec<_> = clients.into_iter().map(|client| tokio::spawn(client.stop())).collect();
+            let stopping: Vec<_> = clients
+                .into_iter()
+                .map(|client| tokio::spawn(client.stop()))
+                .collect();
             for client in stopping {
                 client.await.unwrap();
             }
@@ -169,7 +200,10 @@ impl Load {
         while keys().iter().any(is_left) && watch.elapsed() < HANG_LIMIT / 10 {
             thread::sleep(TICK);
         }
-        keys().into_iter().filter(is_left).for_each(|key| shared.judge.report(Violation::KeyLeft, key));
+        keys()
+            .into_iter()
+            .filter(is_left)
+            .for_each(|key| shared.judge.report(Violation::KeyLeft, key));
 
         let verdict = std::mem::take(&mut shared.judge.record().verdict);
         if verdict.violations.is_empty() {
@@ -186,7 +220,10 @@ impl Load {
     fn check_time(&self, name: &str, took: Duration, ticks: u32, last: &str) {
         println!("{name}: {took:.0?}");
         if ticks > TICKS_PER_SECOND {
-            self.shared.judge.report(Violation::Late, format_args!("{name}: {took:.1?} for {last}"));
+            self.shared.judge.report(
+                Violation::Late,
+                format_args!("{name}: {took:.1?} for {last}"),
+            );
         }
     }
 
@@ -199,13 +236,17 @@ impl Load {
         for (number, client) in self.clients.iter().enumerate() {
             record.awaited.insert(Progress::FreeLease(number));
             if client.work.queue.is_some() {
-                record.awaited.extend([Progress::Add(number), Progress::Claim]);
+                record
+                    .awaited
+                    .extend([Progress::Add(number), Progress::Claim]);
             }
         }
         drop(record);
         let (took, ticks) = self.wait(name, || {
             let awaited = &judge.record().awaited;
-            let has_all = awaited.iter().all(|progress| *progress == Progress::Renewal);
+            let has_all = awaited
+                .iter()
+                .all(|progress| *progress == Progress::Renewal);
             if !has_all {
                 last = format!("{awaited:?}");
             }
@@ -225,7 +266,10 @@ impl Load {
             let shared = Arc::clone(&self.shared);
             let tick = self.runtime.spawn(async move {
                 sleep(TICK).await;
-                redis::cmd("PING").exec_async(&mut shared.witness.connect().await).await.unwrap();
+                redis::cmd("PING")
+                    .exec_async(&mut shared.witness.connect().await)
+                    .await
+                    .unwrap();
             });
             self.runtime.block_on(tick).unwrap();
             ticks += 1;
@@ -264,9 +308,15 @@ impl Shared {
     }
 
     async fn empty_queue(&self, manager: &Manager) {
-        let Some(queue) = self.queue(manager) else { return };
+        let Some(queue) = self.queue(manager) else {
+            return;
+        };
         let queue = queue
-            .configure(|settings| settings.ttl(3 * HANG_LIMIT).operation_timeout(HANG_LIMIT / 2))
+            .configure(|settings| {
+                settings
+                    .ttl(3 * HANG_LIMIT)
+                    .operation_timeout(HANG_LIMIT / 2)
+            })
             .unwrap();
         // On a busy machine, the first attempt to connect may take too long.
         let watch = Stopwatch::start();
@@ -279,13 +329,15 @@ impl Shared {
         }
         let counts = queue.counts().await.unwrap();
         if counts.claimed + counts.later + counts.failed > 0 {
-            self.judge.report(Violation::KeyLeft, format_args!("{counts:?}"));
+            self.judge
+                .report(Violation::KeyLeft, format_args!("{counts:?}"));
         }
         manager.close().await;
         let record = self.judge.record();
         let lost = &record.added - &record.claimed;
         drop(record);
-        lost.into_iter().for_each(|id| self.judge.report(Violation::ItemLost, id));
+        lost.into_iter()
+            .for_each(|id| self.judge.report(Violation::ItemLost, id));
     }
 }
 
@@ -298,7 +350,10 @@ pub(crate) fn keys_of<'a>(servers: impl IntoIterator<Item = &'a Server>) -> Vec<
 fn queue_name() -> String {
     let slot = |key: &str| Slot::for_key(key);
     let prefix = unique("queue");
-    (0..).map(|number| format!("{prefix}:{number}")).find(|name| slot(name) == slot(TAGS[0])).unwrap()
+    (0..)
+        .map(|number| format!("{prefix}:{number}"))
+        .find(|name| slot(name) == slot(TAGS[0]))
+        .unwrap()
 }
 
 const TICKS_PER_SECOND: u32 = 20;

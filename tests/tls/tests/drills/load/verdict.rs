@@ -40,7 +40,12 @@ impl Verdict {
     /// Fails the test if there are other violations than these.
     #[track_caller]
     pub(crate) fn assert_only(&self, allowed: &[Violation]) {
-        assert!(self.violations.keys().all(|violation| allowed.contains(violation)), "{self}");
+        assert!(
+            self.violations
+                .keys()
+                .all(|violation| allowed.contains(violation)),
+            "{self}"
+        );
     }
 }
 
@@ -67,7 +72,12 @@ impl fmt::Display for Verdict {
             self.leases, self.items, self.failed_calls
         )?;
         for (violation, cases) in &self.violations {
-            write!(f, "\n  {} {violation:?}, such as {:?}", cases.len(), &cases[..cases.len().min(3)])?;
+            write!(
+                f,
+                "\n  {} {violation:?}, such as {:?}",
+                cases.len(),
+                &cases[..cases.len().min(3)]
+            )?;
         }
         Ok(())
     }

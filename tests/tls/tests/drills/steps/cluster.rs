@@ -90,9 +90,14 @@ pub(crate) fn move_a_name() {
     let access = Access::plain();
     let mut cluster = Cluster::with_replicas(|server| form::member(access.server(server)));
     let name = Relay::start(cluster.replicas()[2].address());
-    let mut load =
-        Load::start(client(&access, &format!("redis+cluster://{}", name.address()), form::config()));
-    load.step("the name has moved", || name.set_target(cluster.replicas()[1].address()));
+    let mut load = Load::start(client(
+        &access,
+        &format!("redis+cluster://{}", name.address()),
+        form::config(),
+    ));
+    load.step("the name has moved", || {
+        name.set_target(cluster.replicas()[1].address())
+    });
     load.step("the old member is removed", || cluster.remove_server(5));
     load.replace_clients();
     finish(load, &cluster);
@@ -102,9 +107,17 @@ pub(crate) fn move_a_name() {
 pub(crate) fn fail_over(load: &Load, cluster: &Cluster, shard: usize) {
     let (old, new) = (&cluster.shards()[shard], &cluster.replicas()[shard]);
     // After a diskless sync, a replica gets no writes for up to a second. The primary would pause its clients for that time.
-    let offset = |server: &Server| server.info("master_repl_offset").unwrap().parse::<u64>().unwrap();
+    let offset = |server: &Server| {
+        server
+            .info("master_repl_offset")
+            .unwrap()
+            .parse::<u64>()
+            .unwrap()
+    };
     let written = offset(old);
-    wait_until("the replica gets new writes", HANG_LIMIT, || offset(new) > written);
+    wait_until("the replica gets new writes", HANG_LIMIT, || {
+        offset(new) > written
+    });
     let step = || promote(new, "CLUSTER FAILOVER");
     if old.info("redis_version").unwrap().starts_with("6.2.") {
         // Redis 6.2 pauses the old primary for 10 s, also if the failover ends earlier (redis/redis#10985). Until then
@@ -112,7 +125,10 @@ pub(crate) fn fail_over(load: &Load, cluster: &Cluster, shard: usize) {
         load.with_failover(|| load.outage("the replica is promoted", step));
         let watch = Stopwatch::start();
         run::<()>(old, "PUBLISH drill pause");
-        println!("the pause of the old primary has ended: {:.0?}", watch.elapsed());
+        println!(
+            "the pause of the old primary has ended: {:.0?}",
+            watch.elapsed()
+        );
     } else {
         load.step("the replica is promoted", step);
     }
@@ -122,7 +138,9 @@ pub(crate) fn fail_over(load: &Load, cluster: &Cluster, shard: usize) {
 /// Sends a command to a replica, and waits until it is a primary.
 pub(crate) fn promote(replica: &Server, command: &str) {
     run::<()>(replica, command);
-    wait_until("the replica is promoted", HANG_LIMIT, || replica.info("role").as_deref() == Some("master"));
+    wait_until("the replica is promoted", HANG_LIMIT, || {
+        replica.info("role").as_deref() == Some("master")
+    });
 }
 
 /// Moves the slot of the leader, the contended resource and the queue.
@@ -134,7 +152,11 @@ pub(crate) fn move_slot(load: &Load, cluster: &Cluster, from: &Server, to: &Serv
         migration.finish();
     };
     // A call with several keys waits for the end of the move, which can take longer than the default timeout.
-    if is_long() { load.outage("the slot has moved", step) } else { load.step("the slot has moved", step) }
+    if is_long() {
+        load.outage("the slot has moved", step)
+    } else {
+        load.step("the slot has moved", step)
+    }
 }
 
 fn start(access: &Access) -> (Cluster, Load) {
@@ -156,11 +178,15 @@ fn wait_for_replica(cluster: &Cluster, replica: &Server) {
     if !is_long() {
         cluster.wait_for_replica(replica);
     }
-    wait_until("it is in sync, and connected to all members", HANG_LIMIT, || {
-        thread::sleep(Duration::from_millis(20));
-        replica.info("master_link_status").as_deref() == Some("up")
-            && !run::<String>(replica, "CLUSTER NODES").contains("disconnected")
-    });
+    wait_until(
+        "it is in sync, and connected to all members",
+        HANG_LIMIT,
+        || {
+            thread::sleep(Duration::from_millis(20));
+            replica.info("master_link_status").as_deref() == Some("up")
+                && !run::<String>(replica, "CLUSTER NODES").contains("disconnected")
+        },
+    );
 }
 
 #[track_caller]

@@ -23,7 +23,9 @@ pub(crate) fn restart_a_server() {
 
 pub(crate) fn planned_failover() {
     let (members, load) = start();
-    load.step("another member leads", || members.move_leader((members.wait_for_leader() + 1) % 3));
+    load.step("another member leads", || {
+        members.move_leader((members.wait_for_leader() + 1) % 3)
+    });
     finish(load, &members);
 }
 
@@ -67,11 +69,16 @@ pub(crate) fn change_a_password() {
 
 pub(crate) fn replace_a_certificate() {
     let authorities = Authorities::default();
-    let [old, new] = [&authorities.old, &authorities.new].map(|authority| authority.identity("127.0.0.1"));
-    let members = EtcdCluster::builder().tls(&authorities.both(), &old.certificate, &old.key).start(3);
+    let [old, new] =
+        [&authorities.old, &authorities.new].map(|authority| authority.identity("127.0.0.1"));
+    let members = EtcdCluster::builder()
+        .tls(&authorities.both(), &old.certificate, &old.key)
+        .start(3);
     let with = |Identity { certificate, key }| {
         client(
-            EtcdNode::new(members.urls()).authority(authorities.both()).client_certificate(certificate, key),
+            EtcdNode::new(members.urls())
+                .authority(authorities.both())
+                .client_certificate(certificate, key),
         )
     };
     let mut load = light_load(with(authorities.old.identity("locker")));
@@ -90,7 +97,10 @@ pub(crate) fn move_a_name() {
     let members = EtcdCluster::start(3);
     let address = |member: usize| members.urls()[member].replace("http://", "");
     let name = Relay::start(address(0));
-    let load = light_load(client(EtcdNode::new([format!("http://{}", name.address())])));
+    let load = light_load(client(EtcdNode::new([format!(
+        "http://{}",
+        name.address()
+    )])));
     load.step("the name has moved", || name.set_target(address(1)));
     take_down(&load, &members, 0);
     finish(load, &members);
@@ -113,7 +123,9 @@ fn client(node: EtcdNode) -> impl Fn() -> Manager {
 
 fn step_down(load: &Load, members: &EtcdCluster, member: usize) {
     if members.wait_for_leader() == member {
-        load.step("another member leads", || members.move_leader((member + 1) % 3));
+        load.step("another member leads", || {
+            members.move_leader((member + 1) % 3)
+        });
     }
 }
 

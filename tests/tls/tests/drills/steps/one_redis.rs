@@ -54,7 +54,11 @@ pub(crate) fn move_a_name() {
 }
 
 /// Returns a function that makes managers for one logical node.
-pub(crate) fn client(access: &Access, url: &str, config: ConfigBuilder) -> impl Fn() -> Manager + use<> {
+pub(crate) fn client(
+    access: &Access,
+    url: &str,
+    config: ConfigBuilder,
+) -> impl Fn() -> Manager + use<> {
     let (address, config) = (access.address(url), config.build().unwrap());
     move || Manager::single(address.clone(), config.clone()).unwrap()
 }
@@ -82,7 +86,9 @@ pub(super) fn move_name(name: &Relay, old: &Server, new: &Server) {
         old.info("slave0").is_some_and(|it| it.contains("online"))
     });
     run::<()>(old, &format!("FAILOVER TO 127.0.0.1 {}", new.port()));
-    wait_until("the roles are swapped", HANG_LIMIT, || new.info("role").as_deref() == Some("master"));
+    wait_until("the roles are swapped", HANG_LIMIT, || {
+        new.info("role").as_deref() == Some("master")
+    });
     name.set_target(new.address());
 }
 

@@ -3,7 +3,9 @@
 use std::thread;
 use std::time::Duration;
 
-use redlock_tests::harness::{HANG_LIMIT, Relay, SentinelBuilder, SentinelDeployment, Server, wait_until};
+use redlock_tests::harness::{
+    HANG_LIMIT, Relay, SentinelBuilder, SentinelDeployment, Server, wait_until,
+};
 
 use super::one_redis::{client, restart};
 use crate::access::{Access, reload_certificates, sentinel_rights};
@@ -50,7 +52,9 @@ pub(crate) fn add_and_remove_a_sentinel() {
         deployment.add_sentinel();
         thread::sleep(NEW_SENTINEL);
     });
-    load.step("a sentinel of the URL is removed", || deployment.remove_sentinel(0));
+    load.step("a sentinel of the URL is removed", || {
+        deployment.remove_sentinel(0)
+    });
     // The leader is the sentinel that the URL lacks.
     fail_over(&load, &deployment, 2);
     finish(load, &deployment);
@@ -70,7 +74,13 @@ pub(crate) fn rolling_maintenance() {
 pub(crate) fn change_a_password() {
     let access = Access::plain();
     let (deployment, load) = start(&access);
-    access.change_password(&load, deployment.all_servers().iter().chain(deployment.sentinels()));
+    access.change_password(
+        &load,
+        deployment
+            .all_servers()
+            .iter()
+            .chain(deployment.sentinels()),
+    );
     fail_over(&load, &deployment, 0);
     finish(load, &deployment);
 }
@@ -80,9 +90,16 @@ pub(crate) fn replace_a_certificate() {
     let (deployment, load) = start(&access);
     access.replace_certificates(
         &load,
-        deployment.all_servers().iter().chain(deployment.sentinels()),
+        deployment
+            .all_servers()
+            .iter()
+            .chain(deployment.sentinels()),
         |server| {
-            if deployment.sentinels().iter().any(|sentinel| sentinel.port() == server.port()) {
+            if deployment
+                .sentinels()
+                .iter()
+                .any(|sentinel| sentinel.port() == server.port())
+            {
                 server.shut_down();
                 server.restart();
                 thread::sleep(RESTARTED_SENTINEL);
@@ -99,14 +116,18 @@ pub(crate) fn move_a_name() {
     let access = Access::plain();
     let mut deployment = form::sentinels(builder(&access, sentinel_rights())).start();
     let name = Relay::start(deployment.sentinel().address());
-    let url = deployment.url().replace(deployment.sentinel().address(), name.address());
+    let url = deployment
+        .url()
+        .replace(deployment.sentinel().address(), name.address());
     let load = Load::start(client(&access, &url, form::config().replicas(1)));
     load.step("the name has moved", || {
         let new = deployment.add_sentinel().public_address();
         thread::sleep(NEW_SENTINEL);
         name.set_target(new);
     });
-    load.step("the old sentinel is removed", || deployment.remove_sentinel(0));
+    load.step("the old sentinel is removed", || {
+        deployment.remove_sentinel(0)
+    });
     fail_over(&load, &deployment, 2);
     finish(load, &deployment);
 }
@@ -121,7 +142,11 @@ pub(crate) fn builder(access: &Access, rights: &str) -> SentinelBuilder {
 
 fn start(access: &Access) -> (SentinelDeployment, Load) {
     let deployment = form::sentinels(builder(access, sentinel_rights())).start();
-    let load = Load::start(client(access, &deployment.url(), form::config().replicas(1)));
+    let load = Load::start(client(
+        access,
+        &deployment.url(),
+        form::config().replicas(1),
+    ));
     (deployment, load)
 }
 
@@ -134,7 +159,9 @@ fn fail_over(load: &Load, deployment: &SentinelDeployment, sentinel: usize) {
             wait_until_in_sync(deployment, 1);
             old
         }),
-        false => load.step("the sentinels have switched", || deployment.promote_by(sentinel)[0]),
+        false => load.step("the sentinels have switched", || {
+            deployment.promote_by(sentinel)[0]
+        }),
     });
     load.step("the old primary is a replica", || {
         deployment.demote(old);
@@ -146,7 +173,11 @@ fn take_down(load: &Load, deployment: &SentinelDeployment, server: &Server) {
     load.step("a sentinel or a replica is stopped", || server.shut_down());
     load.step("it is back", || {
         server.restart();
-        match deployment.sentinels().iter().any(|sentinel| sentinel.port() == server.port()) {
+        match deployment
+            .sentinels()
+            .iter()
+            .any(|sentinel| sentinel.port() == server.port())
+        {
             true => thread::sleep(RESTARTED_SENTINEL),
             false => wait_until_in_sync(deployment, deployment.all_servers().len() - 1),
         }

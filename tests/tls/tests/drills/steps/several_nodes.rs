@@ -34,7 +34,15 @@ pub(crate) fn rolling_maintenance() {
     let (config, ttl) = form::config_with_short_ttl();
     let (nodes, load) = start(&Access::plain(), config);
     for (number, node) in nodes.iter().enumerate() {
-        take_down(&load, node, if number == 0 || is_long() { ttl } else { Duration::ZERO });
+        take_down(
+            &load,
+            node,
+            if number == 0 || is_long() {
+                ttl
+            } else {
+                Duration::ZERO
+            },
+        );
         // Leases that are not renewed lack this node until they end.
         thread::sleep(if is_long() { ttl } else { HOLD });
     }
@@ -59,7 +67,11 @@ pub(crate) fn move_a_name() {
     let access = Access::plain();
     let [old, new, second, third] = [(); 4].map(|()| access.server(Server::builder()).start());
     let name = Relay::start(old.address());
-    let load = Load::start(client(&access, [name.url(), url(&second), url(&third)], form::config()));
+    let load = Load::start(client(
+        &access,
+        [name.url(), url(&second), url(&third)],
+        form::config(),
+    ));
     load.outage("the name has moved", || move_name(&name, &old, &new));
     load.step("the old server is stopped", || old.shut_down());
     thread::sleep(HOLD);
@@ -86,7 +98,14 @@ fn start(access: &Access, config: ConfigBuilder) -> ([Server; 3], Load) {
     (nodes, load)
 }
 
-fn client(access: &Access, urls: [String; 3], config: ConfigBuilder) -> impl Fn() -> Manager + use<> {
-    let (addresses, config) = (urls.map(|url| access.address(&url)), config.repair(true).build().unwrap());
+fn client(
+    access: &Access,
+    urls: [String; 3],
+    config: ConfigBuilder,
+) -> impl Fn() -> Manager + use<> {
+    let (addresses, config) = (
+        urls.map(|url| access.address(&url)),
+        config.repair(true).build().unwrap(),
+    );
     move || Manager::redlock(addresses.clone(), config.clone()).unwrap()
 }

@@ -160,10 +160,16 @@ impl Machine {
             && self.end.is_some_and(|(_, time)| now >= time + REPORT_DELAY)
             && let Some(names) = self.work.names()
         {
-            self.outputs
-                .push(Output::Notice(Notice::Waiting { names, kill_command: self.work.kill_command() }));
+            self.outputs.push(Output::Notice(Notice::Waiting {
+                names,
+                kill_command: self.work.kill_command(),
+            }));
         }
-        self.looks.end_look(now, self.work.size(), self.end.is_some() || self.kill != Kill::NotPlanned);
+        self.looks.end_look(
+            now,
+            self.work.size(),
+            self.end.is_some() || self.kill != Kill::NotPlanned,
+        );
     }
 
     pub(super) fn take_outputs(&mut self) -> Vec<Output> {
@@ -172,7 +178,8 @@ impl Machine {
 
     /// Returns when the next round is due if no input comes.
     pub(super) fn deadline(&self) -> Duration {
-        self.expiry().map_or_else(|| self.looks.next(), |expiry| expiry.min(self.looks.next()))
+        self.expiry()
+            .map_or_else(|| self.looks.next(), |expiry| expiry.min(self.looks.next()))
     }
 
     /// Returns whether the lease may be released, or nothing more can be done. Call it at the end of a round.
@@ -184,14 +191,20 @@ impl Machine {
 
     fn follow(&mut self, order: Order, now: Duration) {
         match order {
-            Order::ValidUntil(time) if self.has_lease() => self.lease = LeaseState::ValidUntil(time),
+            Order::ValidUntil(time) if self.has_lease() => {
+                self.lease = LeaseState::ValidUntil(time)
+            }
             Order::ValidUntil(_) => {}
             Order::Forward(signal) if !self.policy.signal_all => {
                 self.plan(Step::Send(signal, Scope::Program));
             }
             Order::Forward(signal) | Order::Broadcast(signal) => {
                 // Any other signal has a meaning that only the command knows. It could kill the programs that the command runs.
-                let scope = if terminates(signal.as_raw()) { Scope::All } else { Scope::Group };
+                let scope = if terminates(signal.as_raw()) {
+                    Scope::All
+                } else {
+                    Scope::Group
+                };
                 self.plan(Step::Send(signal, scope));
             }
             Order::Lost => self.on_lost(now),
@@ -249,8 +262,9 @@ impl Machine {
         let is_soon = self.is_reloading(now) && matches!(status, Status::Exited(_));
         (self.end, self.work.command) = (Some((status, now)), None);
         // A script whose step has died of a signal exits with the code for that signal.
-        let is_cause =
-            |reload: &Sent| is_soon || status.code() == Code::from_signal(reload.delivery.signal.as_raw());
+        let is_cause = |reload: &Sent| {
+            is_soon || status.code() == Code::from_signal(reload.delivery.signal.as_raw())
+        };
         let reload = self.reload.take().filter(is_cause);
         self.stop = self.stop.take().or(reload);
         if let Status::Killed(number) = status
@@ -258,7 +272,11 @@ impl Machine {
         {
             self.note_stop_from_elsewhere(
                 signal,
-                if self.policy.signal_all { Scope::All } else { Scope::Program },
+                if self.policy.signal_all {
+                    Scope::All
+                } else {
+                    Scope::Program
+                },
                 now,
             );
         }
@@ -290,9 +308,15 @@ impl Machine {
 
     fn take(&mut self, step: Step, now: Duration) {
         match step {
-            Step::Send(signal, scope) => self.send(Delivery::new(signal, scope), signal != Signal::CONT, now),
+            Step::Send(signal, scope) => {
+                self.send(Delivery::new(signal, scope), signal != Signal::CONT, now)
+            }
             Step::SendTyped(signal) => {
-                self.send(Delivery::new(signal, Scope::All).without_group(&self.work), false, now);
+                self.send(
+                    Delivery::new(signal, Scope::All).without_group(&self.work),
+                    false,
+                    now,
+                );
             }
             Step::RenewGrace if matches!(self.kill, Kill::At(_)) && self.work.is_suspended() => {
                 self.kill = Kill::At(now.saturating_add(self.policy.grace));
@@ -300,7 +324,8 @@ impl Machine {
             Step::RenewGrace => {}
             Step::ReportDeath(signal) => {
                 let left = self.work.names().filter(|_| !self.has_work());
-                self.outputs.push(Output::Notice(Notice::CommandKilled { signal, left }));
+                self.outputs
+                    .push(Output::Notice(Notice::CommandKilled { signal, left }));
             }
         }
     }
@@ -308,8 +333,12 @@ impl Machine {
     fn send(&mut self, mut delivery: Delivery, is_reported: bool, now: Duration) {
         let (signal, targets) = (delivery.signal, delivery.begin(&mut self.work));
         let is_reported = is_reported && !self.work.is_out_of_reach();
-        self.outputs.extend(signal_outputs(&mut delivery, targets, is_reported));
-        let (may_end, sent) = (ends_by_default(signal.as_raw()), Some(Sent { delivery, at: now }));
+        self.outputs
+            .extend(signal_outputs(&mut delivery, targets, is_reported));
+        let (may_end, sent) = (
+            ends_by_default(signal.as_raw()),
+            Some(Sent { delivery, at: now }),
+        );
         if signal == Signal::KILL
             || STOPS.contains(&signal)
             || (may_end && self.end.is_some() && self.stop.is_none())
@@ -326,10 +355,14 @@ impl Machine {
     /// Sends the last signals to what their receivers have left.
     fn follow_up(&mut self, now: Duration) {
         let is_reloading = self.is_reloading(now);
-        for Sent { delivery, at } in self.stop.iter_mut().chain(self.reload.as_mut().filter(|_| is_reloading))
+        for Sent { delivery, at } in self
+            .stop
+            .iter_mut()
+            .chain(self.reload.as_mut().filter(|_| is_reloading))
         {
             let targets = delivery.follow_up(&mut self.work, now >= *at + WRAPPER_DELAY);
-            self.outputs.extend(signal_outputs(delivery, targets, false));
+            self.outputs
+                .extend(signal_outputs(delivery, targets, false));
         }
     }
 
@@ -358,17 +391,25 @@ impl Machine {
         self.note_signal(Signal::KILL);
         self.send(Delivery::new(Signal::KILL, Scope::All), is_first, now);
         // While the lease is valid, it is kept for processes that survive SIGKILL.
-        let limit = if self.work.is_out_of_reach() { PROTECTED_TIMEOUT } else { KILL_TIMEOUT };
+        let limit = if self.work.is_out_of_reach() {
+            PROTECTED_TIMEOUT
+        } else {
+            KILL_TIMEOUT
+        };
         if !self.has_lease() && now >= since + limit && !self.work.has_ended() {
             self.kill = Kill::GivenUp;
-            self.outputs.push(Output::Notice(Notice::NotStopped(self.work.names_with_group())));
+            self.outputs.push(Output::Notice(Notice::NotStopped(
+                self.work.names_with_group(),
+            )));
         }
     }
 
     /// Returns when the work is to be stopped unless the lease is renewed.
     fn expiry(&self) -> Option<Duration> {
         match self.lease {
-            LeaseState::ValidUntil(time) if self.policy.on_lost != OnLost::Warn && self.has_work() => {
+            LeaseState::ValidUntil(time)
+                if self.policy.on_lost != OnLost::Warn && self.has_work() =>
+            {
                 Some(time)
             }
             _ => None,
@@ -393,7 +434,9 @@ impl Machine {
     /// taken the signal for a reload.
     fn is_reloading(&self, now: Duration) -> bool {
         let span = self.policy.grace.max(MIN_RELOAD_TIME);
-        self.reload.as_ref().is_some_and(|reload| now < reload.at.saturating_add(span))
+        self.reload
+            .as_ref()
+            .is_some_and(|reload| now < reload.at.saturating_add(span))
     }
 }
 
@@ -402,12 +445,19 @@ fn signal_outputs(
     targets: Vec<Target>,
     is_reported: bool,
 ) -> impl Iterator<Item = Output> {
-    let signal =
-        (!targets.is_empty()).then_some(Output::Signal { signal: delivery.signal, targets, is_reported });
+    let signal = (!targets.is_empty()).then_some(Output::Signal {
+        signal: delivery.signal,
+        targets,
+        is_reported,
+    });
     // A shell continues and resizes a job without a word about processes of other users.
-    let protected =
-        delivery.protected.take().filter(|_| ![Signal::CONT, Signal::WINCH].contains(&delivery.signal));
-    signal.into_iter().chain(protected.map(|names| Output::Notice(Notice::NoPermission(names))))
+    let protected = delivery
+        .protected
+        .take()
+        .filter(|_| ![Signal::CONT, Signal::WINCH].contains(&delivery.signal));
+    signal
+        .into_iter()
+        .chain(protected.map(|names| Output::Notice(Notice::NoPermission(names))))
 }
 
 /// How long a wrapper has to forward a signal to its script, before the commands of the script get it.

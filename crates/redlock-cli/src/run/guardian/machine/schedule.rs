@@ -12,7 +12,12 @@ pub(super) struct Schedule {
 
 impl Schedule {
     pub(super) fn new(now: Duration, has_terminal: bool) -> Self {
-        Self { started: now, has_terminal, last: now, next: now + FIRST_LOOK }
+        Self {
+            started: now,
+            has_terminal,
+            last: now,
+            next: now + FIRST_LOOK,
+        }
     }
 
     pub(super) const fn next(&self) -> Duration {
@@ -41,11 +46,19 @@ impl Schedule {
     ///
     /// A signal that does not come through `redlock run` also stops a daemon that has detached itself since the last look.
     pub(super) fn end_look(&mut self, now: Duration, threads: u32, is_ending: bool) {
-        let longest = if is_ending || self.has_terminal { SHORT_INTERVAL } else { LONG_INTERVAL };
+        let longest = if is_ending || self.has_terminal {
+            SHORT_INTERVAL
+        } else {
+            LONG_INTERVAL
+        };
         // Most scripts start their daemons at the beginning.
         let interval = (now.saturating_sub(self.started) / 10).clamp(FIRST_LOOK, longest);
         self.last = now;
-        self.look_by(now + interval.max(INTERVAL_PER_THREAD * threads).min(LONG_INTERVAL));
+        self.look_by(
+            now + interval
+                .max(INTERVAL_PER_THREAD * threads)
+                .min(LONG_INTERVAL),
+        );
     }
 }
 

@@ -24,7 +24,11 @@ pub(super) fn run(settings: Settings, mut gate: PipeReader, command: &[OsString]
     if Errno::from_io_error(&error) == Some(Errno::NOEXEC)
         && let Some(script) = not_started::find(program.as_ref())
     {
-        exec(settings.parent, "/bin/sh".as_ref(), &[&[script.into()], args].concat());
+        exec(
+            settings.parent,
+            "/bin/sh".as_ref(),
+            &[&[script.into()], args].concat(),
+        );
     }
     not_started::failure(program.as_ref(), &error).report()
 }
@@ -34,7 +38,10 @@ pub(super) fn run(settings: Settings, mut gate: PipeReader, command: &[OsString]
 fn exec(parent: Pid, program: &OsStr, args: &[OsString]) -> io::Error {
     let mut command = Command::new(program);
     let names_parent = |name: &&str| env::var(name).is_ok_and(|pid| pid == parent.to_string());
-    for name in ["LISTEN_PID", "WATCHDOG_PID", "SYSTEMD_EXEC_PID"].into_iter().filter(names_parent) {
+    for name in ["LISTEN_PID", "WATCHDOG_PID", "SYSTEMD_EXEC_PID"]
+        .into_iter()
+        .filter(names_parent)
+    {
         command.env(name, getpid().to_string());
     }
     #[cfg(target_os = "linux")]

@@ -48,13 +48,24 @@ pub(super) struct Settings {
 impl Settings {
     /// Returns the command that starts the guardian, with `command` as its last arguments.
     pub(super) fn command(self, command: &[OsString]) -> io::Result<Command> {
-        let on_lost = self.policy.on_lost.to_possible_value().ok_or(Errno::INVAL)?;
+        let on_lost = self
+            .policy
+            .on_lost
+            .to_possible_value()
+            .ok_or(Errno::INVAL)?;
         let mut guardian = this_program();
         guardian
             .arg0(GUARDIAN_NAME)
             .args([SUBCOMMAND, &self.parent.to_string(), on_lost.get_name()])
-            .arg(u64::try_from(self.policy.grace.as_nanos()).unwrap_or(u64::MAX).to_string())
-            .args([self.policy.signal_all.to_string(), self.foreground.to_string()])
+            .arg(
+                u64::try_from(self.policy.grace.as_nanos())
+                    .unwrap_or(u64::MAX)
+                    .to_string(),
+            )
+            .args([
+                self.policy.signal_all.to_string(),
+                self.foreground.to_string(),
+            ])
             .args(command)
             .process_group(0);
         Ok(guardian)
@@ -77,12 +88,17 @@ impl Settings {
 
 /// Runs the guardian. `args` are the arguments after [`SUBCOMMAND`].
 pub(crate) fn run(mut args: impl Iterator<Item = OsString>) -> Code {
-    let Some(settings) = Settings::parse(args.by_ref()) else { return Code::USAGE };
+    let Some(settings) = Settings::parse(args.by_ref()) else {
+        return Code::USAGE;
+    };
     let result = match start(settings, &args.collect::<Vec<_>>()) {
-        Ok(watch) => watch.run().map_err(|error| Failure::internal("cannot wait for the command", error)),
-        Err(error) => {
-            Err(Failure::new(Code::NOT_EXECUTABLE, format!("the command could not be started: {error}")))
-        }
+        Ok(watch) => watch
+            .run()
+            .map_err(|error| Failure::internal("cannot wait for the command", error)),
+        Err(error) => Err(Failure::new(
+            Code::NOT_EXECUTABLE,
+            format!("the command could not be started: {error}"),
+        )),
     };
     result.map_or_else(Failure::report, |()| Code::OK)
 }
@@ -112,7 +128,13 @@ fn start(settings: Settings, words: &[OsString]) -> io::Result<Watch> {
     }
     // A new session has no terminal.
     let terminal = Terminal::open().filter(|_| setsid != Setsid::First);
-    let watch = Watch::new(settings.policy, command, setsid, terminal.as_ref(), (orders, reports))?;
+    let watch = Watch::new(
+        settings.policy,
+        command,
+        setsid,
+        terminal.as_ref(),
+        (orders, reports),
+    )?;
     if let Some(terminal) = terminal.filter(|_| settings.foreground) {
         terminal.give_to(command);
     }
@@ -127,14 +149,24 @@ fn this_program() -> Command {
     let link = Path::new("/proc/self/exe");
     if !link.exists() {
         return Command::new(
-            env::current_exe().map_or_else(|_| env::args_os().next().unwrap_or_default(), Into::into),
+            env::current_exe()
+                .map_or_else(|_| env::args_os().next().unwrap_or_default(), Into::into),
         );
     }
     // After `ld.so OPTIONS redlock`, the link leads to the loader. That hides its own arguments from the program.
     let line = fs::read("/proc/self/cmdline").unwrap_or_default();
-    let hidden = line.iter().filter(|&&byte| byte == 0).count().saturating_sub(env::args_os().len());
+    let hidden = line
+        .iter()
+        .filter(|&&byte| byte == 0)
+        .count()
+        .saturating_sub(env::args_os().len());
     let mut command = Command::new(link);
-    command.args(line.split(|&byte| byte == 0).skip(1).take(hidden).map(OsStr::from_bytes));
+    command.args(
+        line.split(|&byte| byte == 0)
+            .skip(1)
+            .take(hidden)
+            .map(OsStr::from_bytes),
+    );
     command
 }
 
@@ -144,10 +176,21 @@ mod tests {
 
     #[test]
     fn parse_reads_what_command_writes() {
-        for (on_lost, foreground) in [(OnLost::Term, true), (OnLost::Kill, false), (OnLost::Warn, false)] {
+        for (on_lost, foreground) in [
+            (OnLost::Term, true),
+            (OnLost::Kill, false),
+            (OnLost::Warn, false),
+        ] {
             let (parent, grace) = (Pid::from_raw(42).unwrap(), Duration::from_millis(1_500));
-            let settings =
-                Settings { parent, policy: Policy { on_lost, grace, signal_all: !foreground }, foreground };
+            let settings = Settings {
+                parent,
+                policy: Policy {
+                    on_lost,
+                    grace,
+                    signal_all: !foreground,
+                },
+                foreground,
+            };
             let command = settings.command(&["make".into(), "-j".into()]).unwrap();
             let mut args = command.get_args().map(OsStr::to_owned).skip(1);
             assert_eq!(Settings::parse(args.by_ref()), Some(settings));
@@ -157,8 +200,18 @@ mod tests {
 
     #[test]
     fn malformed_arguments_are_rejected() {
-        for line in ["x term 1 true true", "-1 term 1 true true", "1 stop 1 true true", "1 term 1 true", ""] {
-            assert_eq!(Settings::parse(line.split(' ').map(OsString::from)), None, "{line}");
+        for line in [
+            "x term 1 true true",
+            "-1 term 1 true true",
+            "1 stop 1 true true",
+            "1 term 1 true",
+            "",
+        ] {
+            assert_eq!(
+                Settings::parse(line.split(' ').map(OsString::from)),
+                None,
+                "{line}"
+            );
         }
     }
 }

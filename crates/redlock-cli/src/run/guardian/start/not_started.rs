@@ -48,11 +48,20 @@ pub(super) fn find(program: &Path) -> Option<PathBuf> {
     if program.to_string_lossy().contains('/') {
         return program.is_file().then(|| program.to_owned());
     }
-    env::split_paths(&env::var_os("PATH")?).map(|folder| folder.join(program)).find(|file| file.is_file())
+    env::split_paths(&env::var_os("PATH")?)
+        .map(|folder| folder.join(program))
+        .find(|file| file.is_file())
 }
 
 fn first_line(file: &Path) -> Option<String> {
     let mut start = Vec::new();
-    File::open(file).ok()?.take(256).read_to_end(&mut start).ok()?;
-    String::from_utf8_lossy(&start).split('\n').next().map(str::to_owned)
+    File::open(file)
+        .ok()?
+        .take(256)
+        .read_to_end(&mut start)
+        .ok()?;
+    String::from_utf8_lossy(&start)
+        .split('\n')
+        .next()
+        .map(str::to_owned)
 }

@@ -10,8 +10,8 @@ use std::os::unix::net::UnixStream;
 
 use rustix::io::{Errno, FdFlags, fcntl_setfd, ioctl_fionbio};
 use rustix::net::{
-    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage,
-    SendFlags, recvmsg, sendmsg,
+    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
+    SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
 };
 use rustix::stdio::{dup2_stdin, stdin};
 
@@ -22,7 +22,12 @@ pub(crate) fn send(orders: PipeReader, reports: PipeWriter) -> io::Result<OwnedF
     let mut space = [MaybeUninit::uninit(); SPACE];
     let mut control = SendAncillaryBuffer::new(&mut space);
     control.push(SendAncillaryMessage::ScmRights(&descriptors));
-    sendmsg(sender, &[IoSlice::new(&[0])], &mut control, SendFlags::empty())?;
+    sendmsg(
+        sender,
+        &[IoSlice::new(&[0])],
+        &mut control,
+        SendFlags::empty(),
+    )?;
     Ok(receiver.into())
 }
 
@@ -30,13 +35,19 @@ pub(crate) fn send(orders: PipeReader, reports: PipeWriter) -> io::Result<OwnedF
 pub(super) fn receive() -> io::Result<(PipeReader, PipeWriter)> {
     let mut space = [MaybeUninit::uninit(); SPACE];
     let mut control = RecvAncillaryBuffer::new(&mut space);
-    recvmsg(stdin(), &mut [IoSliceMut::new(&mut [0])], &mut control, RecvFlags::empty())?;
+    recvmsg(
+        stdin(),
+        &mut [IoSliceMut::new(&mut [0])],
+        &mut control,
+        RecvFlags::empty(),
+    )?;
     let descriptors = match control.drain().next() {
         Some(RecvAncillaryMessage::ScmRights(descriptors)) => descriptors.collect(),
         _ => Vec::new(),
     };
     // The system leaves out those for which this process has no room.
-    let [input, orders, reports] = <[OwnedFd; 3]>::try_from(descriptors).map_err(|_| Errno::MFILE)?;
+    let [input, orders, reports] =
+        <[OwnedFd; 3]>::try_from(descriptors).map_err(|_| Errno::MFILE)?;
     dup2_stdin(input)?;
     for pipe in [&orders, &reports] {
         fcntl_setfd(pipe, FdFlags::CLOEXEC)?;

@@ -28,9 +28,14 @@ impl Setsid {
         let line = line.to_string_lossy();
         let words: Vec<_> = line.split_whitespace().collect();
         let has = |options: &[&str]| {
-            words.windows(2).any(|pair| Path::new(pair[0]).ends_with(NAME) && options.contains(&pair[1]))
+            words
+                .windows(2)
+                .any(|pair| Path::new(pair[0]).ends_with(NAME) && options.contains(&pair[1]))
         };
-        if command.first().is_some_and(|program| Path::new(program).ends_with(NAME)) {
+        if command
+            .first()
+            .is_some_and(|program| Path::new(program).ends_with(NAME))
+        {
             Self::First
         } else if has(&["-f", "--fork", "-w", "--wait"]) {
             Self::Explicit
@@ -47,8 +52,15 @@ impl Setsid {
 
 /// Returns the child that `setsid` has just left: the youngest orphan. A hidden one has no start time, and may be it.
 pub(crate) fn child(table: &Table) -> Option<Pid> {
-    let orphans = table.processes.iter().filter(|process| process.parent == table.root.pid);
-    Pid::from_raw(orphans.max_by_key(|orphan| (orphan.started == 0, orphan.started, orphan.pid))?.pid)
+    let orphans = table
+        .processes
+        .iter()
+        .filter(|process| process.parent == table.root.pid);
+    Pid::from_raw(
+        orphans
+            .max_by_key(|orphan| (orphan.started == 0, orphan.started, orphan.pid))?
+            .pid,
+    )
 }
 
 const NAME: &str = "setsid";

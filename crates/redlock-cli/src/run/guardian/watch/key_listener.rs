@@ -48,7 +48,11 @@ impl KeyListener {
         let (pid, socket) = forked?;
         let pid = Pid::from_raw(pid).ok_or(Errno::SRCH)?;
         setpgid(Some(pid), Some(group))?;
-        Ok(Self { pid, socket, open_queries: 0 })
+        Ok(Self {
+            pid,
+            socket,
+            open_queries: 0,
+        })
     }
 
     pub(super) const fn pid(&self) -> Pid {
@@ -74,7 +78,10 @@ impl KeyListener {
     /// Ends the listener and waits for it. The caller must not have waited for it.
     pub(super) fn end(self) {
         let _ = kill_process(self.pid, Signal::KILL);
-        while matches!(waitpid(Some(self.pid), WaitOptions::empty()), Err(Errno::INTR)) {}
+        while matches!(
+            waitpid(Some(self.pid), WaitOptions::empty()),
+            Err(Errno::INTR)
+        ) {}
     }
 }
 
@@ -88,8 +95,11 @@ impl AsFd for KeyListener {
 /// Runs in the listener, until the guardian closes the socket.
 fn listen(mut socket: UnixStream, group: Pid, terminal: &Terminal) -> io::Result<()> {
     let ignored = IgnoredSignals::read();
-    let numbers: Vec<_> =
-        TYPED.map(Signal::as_raw).into_iter().filter(|&number| !ignored.contains(number)).collect();
+    let numbers: Vec<_> = TYPED
+        .map(Signal::as_raw)
+        .into_iter()
+        .filter(|&number| !ignored.contains(number))
+        .collect();
     let (read, write) = UnixStream::pair()?;
     let mut signals = SignalDelivery::with_pipe(read, write, WithRawSiginfo, &numbers)?;
     numbers
@@ -98,13 +108,16 @@ fn listen(mut socket: UnixStream, group: Pid, terminal: &Terminal) -> io::Result
         .collect::<SigSet>()
         .thread_unblock()?;
     loop {
-        let mut ready = [&socket, signals.get_read()].map(|socket| PollFd::new(socket, PollFlags::IN));
+        let mut ready =
+            [&socket, signals.get_read()].map(|socket| PollFd::new(socket, PollFlags::IN));
         let is_queried = poll(&mut ready, None).is_ok() && !ready[0].revents().is_empty();
         if is_queried && socket.read(&mut [0])? == 0 {
             return Ok(());
         }
         // A `redlock run` within the command passes a key on by a signal for the foreground group.
-        let typed = signals.pending().filter(|info| is_typed(info) || terminal.belongs_to(group));
+        let typed = signals
+            .pending()
+            .filter(|info| is_typed(info) || terminal.belongs_to(group));
         let typed = typed.filter_map(|info| u8::try_from(info.si_signo).ok());
         socket.write_all(&typed.chain(is_queried.then_some(QUERY)).collect::<Vec<_>>())?;
     }

@@ -9,7 +9,9 @@ use std::os::unix::net::UnixStream;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, WaitOptions, getpgid, kill_process, wait, waitid};
+use rustix::process::{
+    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, getpgid, kill_process, wait, waitid,
+};
 use signal_hook::iterator::backend::SignalDelivery;
 use signal_hook::iterator::exfiltrator::SignalOnly;
 
@@ -53,7 +55,9 @@ impl Watch {
         terminal: Option<&Terminal>,
         (orders, reports): (PipeReader, PipeWriter),
     ) -> io::Result<Self> {
-        let listener = terminal.map(|terminal| KeyListener::start(command, terminal)).transpose()?;
+        let listener = terminal
+            .map(|terminal| KeyListener::start(command, terminal))
+            .transpose()?;
         let (read, write) = UnixStream::pair()?;
         let watch = Self {
             machine: Machine::new(policy, command.as_raw_pid(), listener.is_some(), now()),
@@ -64,7 +68,12 @@ impl Watch {
             listener,
             orders: Some(orders),
             reports,
-            signals: SignalDelivery::with_pipe(read, write, SignalOnly, signals::received_numbers())?,
+            signals: SignalDelivery::with_pipe(
+                read,
+                write,
+                SignalOnly,
+                signals::received_numbers(),
+            )?,
             notices: Notices::default(),
         };
         signals::unblock_received();
@@ -108,7 +117,11 @@ impl Watch {
 
     fn carry_out(&mut self, output: Output) {
         match output {
-            Output::Signal { signal, targets, is_reported } => {
+            Output::Signal {
+                signal,
+                targets,
+                is_reported,
+            } => {
                 if self.system.send(signal, &targets) && is_reported {
                     self.report(Report::Sent(signal));
                 }
@@ -125,8 +138,8 @@ impl Watch {
 
     /// Waits for an event or for the deadline of the machine. Returns whether the key listener has something.
     fn sleep(&self) -> io::Result<bool> {
-        let timeout =
-            Timespec::try_from(self.machine.deadline().saturating_sub(now())).map_err(io::Error::other)?;
+        let timeout = Timespec::try_from(self.machine.deadline().saturating_sub(now()))
+            .map_err(io::Error::other)?;
         let sources = [
             self.listener.as_ref().map(KeyListener::as_fd),
             self.orders.as_ref().map(PipeReader::as_fd),
@@ -138,15 +151,22 @@ impl Watch {
             .map(|source| PollFd::from_borrowed_fd(source, PollFlags::IN))
             .collect();
         match poll(&mut sources, Some(&timeout)) {
-            Ok(_) | Err(Errno::INTR) => Ok(self.listener.is_some() && !sources[0].revents().is_empty()),
+            Ok(_) | Err(Errno::INTR) => {
+                Ok(self.listener.is_some() && !sources[0].revents().is_empty())
+            }
             Err(error) => Err(error.into()),
         }
     }
 
     fn read_table(&mut self, detail: Detail) -> Table {
         let mut table = self.system.read(detail);
-        let listener = self.listener.as_ref().map(|listener| listener.pid().as_raw_pid());
-        table.processes.retain(|process| Some(process.pid) != listener);
+        let listener = self
+            .listener
+            .as_ref()
+            .map(|listener| listener.pid().as_raw_pid());
+        table
+            .processes
+            .retain(|process| Some(process.pid) != listener);
         table
     }
 
@@ -165,8 +185,12 @@ impl Watch {
     }
 
     fn read_keys(&mut self) {
-        let Some(listener) = &mut self.listener else { return };
-        let Some(signals) = listener.query() else { return self.end_listener() };
+        let Some(listener) = &mut self.listener else {
+            return;
+        };
+        let Some(signals) = listener.query() else {
+            return self.end_listener();
+        };
         for signal in signals {
             self.machine.handle(Input::Typed(signal), now());
         }
@@ -180,8 +204,10 @@ impl Watch {
     }
 
     fn wait_for_children(&mut self) {
-        let peek =
-            WaitIdOptions::EXITED | WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        let peek = WaitIdOptions::EXITED
+            | WaitIdOptions::STOPPED
+            | WaitIdOptions::NOHANG
+            | WaitIdOptions::NOWAIT;
         // The limit leaves time for orders and the deadline beside work that keeps forking.
         for _ in 0..MAX_WAITS {
             if matches!(waitid(WaitId::All, peek), Ok(None)) {
@@ -189,17 +215,27 @@ impl Watch {
             }
             // The name is gone with the zombie.
             let name = self.command.and_then(|command| self.system.name(command));
-            let Ok(Some((child, status))) = wait(WaitOptions::NOHANG | WaitOptions::UNTRACED) else { return };
+            let Ok(Some((child, status))) = wait(WaitOptions::NOHANG | WaitOptions::UNTRACED)
+            else {
+                return;
+            };
             let is_command = Some(child) == self.command;
-            let is_listener = self.listener.as_ref().is_some_and(|listener| listener.pid() == child);
+            let is_listener = self
+                .listener
+                .as_ref()
+                .is_some_and(|listener| listener.pid() == child);
             match Status::of(status) {
                 Some(status) if is_command => self.on_command_end(status, name.as_deref()),
                 Some(_) if is_listener => self.listener = None,
                 Some(_) => {}
                 None if is_listener => drop(kill_process(child, Signal::CONT)),
-                None if is_command || (self.command.is_none() && getpgid(Some(child)) == Ok(self.group)) => {
+                None if is_command
+                    || (self.command.is_none() && getpgid(Some(child)) == Ok(self.group)) =>
+                {
                     let signal = status.stopping_signal().and_then(Signal::from_named_raw);
-                    signal.into_iter().for_each(|signal| self.report(Report::Stopped(signal)));
+                    signal
+                        .into_iter()
+                        .for_each(|signal| self.report(Report::Stopped(signal)));
                 }
                 None => {}
             }
@@ -210,9 +246,13 @@ impl Watch {
 
     fn on_command_end(&mut self, status: Status, name: Option<&str>) {
         let has_forked = self.setsid.has_forked(name, status);
-        self.command = has_forked.then(|| setsid::child(&self.read_table(Detail::Tree))).flatten();
+        self.command = has_forked
+            .then(|| setsid::child(&self.read_table(Detail::Tree)))
+            .flatten();
         if let Some(child) = self.command {
-            return self.machine.handle(Input::CommandReplaced(child.as_raw_pid()), now());
+            return self
+                .machine
+                .handle(Input::CommandReplaced(child.as_raw_pid()), now());
         }
         self.read_keys();
         self.end_listener();

@@ -21,24 +21,38 @@ impl Notices {
     pub(super) fn print(&mut self, notice: Notice) {
         let resources = resources();
         let line = match notice {
-            Notice::HolderDied => format!("the process that held {resources} has died; stopping the command"),
+            Notice::HolderDied => {
+                format!("the process that held {resources} has died; stopping the command")
+            }
             Notice::CommandKilled { signal, left } => {
-                let left = left.map(|names| format!("; it leaves {names} running")).unwrap_or_default();
-                format!("{resources}: the command was killed by {}{left}", signals::name(signal))
+                let left = left
+                    .map(|names| format!("; it leaves {names} running"))
+                    .unwrap_or_default();
+                format!(
+                    "{resources}: the command was killed by {}{left}",
+                    signals::name(signal)
+                )
             }
             Notice::Waiting { .. } if mem::replace(&mut self.has_explained_wait, true) => return,
-            Notice::Waiting { names, kill_command } => format!(
+            Notice::Waiting {
+                names,
+                kill_command,
+            } => format!(
                 "the command has ended, but its work still has processes; {resources} stays locked until the end of \
                  {names}. To kill them: {kill_command}"
             ),
             Notice::NoPermission(_) if mem::replace(&mut self.has_named_protected, true) => return,
-            Notice::NoPermission(names) => format!("{resources}: no permission to send a signal to {names}"),
+            Notice::NoPermission(names) => {
+                format!("{resources}: no permission to send a signal to {names}")
+            }
             Notice::NotStopped(names) => {
                 let names = names.as_deref().unwrap_or("all processes");
                 format!("could not stop {names}; the work goes on without the lease on {resources}")
             }
         };
-        self.reporter.get_or_init(|| Reporter::new(false)).print(line);
+        self.reporter
+            .get_or_init(|| Reporter::new(false))
+            .print(line);
     }
 
     pub(super) fn flush(&self) {
@@ -48,5 +62,10 @@ impl Notices {
 
 /// Returns the resources of the lease, as they stand in messages.
 fn resources() -> String {
-    names::join(&env::var("REDLOCK_RESOURCE").unwrap_or_default().split('\n').collect::<Vec<_>>())
+    names::join(
+        &env::var("REDLOCK_RESOURCE")
+            .unwrap_or_default()
+            .split('\n')
+            .collect::<Vec<_>>(),
+    )
 }

@@ -27,21 +27,32 @@ pub(crate) struct System {
 impl System {
     /// `adopts_orphans` says whether this process is a subreaper.
     pub(crate) fn new(command: Pid, adopts_orphans: bool) -> Self {
-        Self { group: Some(command), search: Search::new(command.as_raw_pid(), adopts_orphans) }
+        Self {
+            group: Some(command),
+            search: Search::new(command.as_raw_pid(), adopts_orphans),
+        }
     }
 
     pub(crate) fn read(&mut self, detail: Detail) -> Table {
         self.check_group();
-        let mut processes = self.search.descendants(self.group.map(Pid::as_raw_pid), detail);
+        let mut processes = self
+            .search
+            .descendants(self.group.map(Pid::as_raw_pid), detail);
         if detail > Detail::Tree {
             describe(&mut processes, detail);
         }
-        Table { root: self.search.root.clone(), processes, group: self.check_group() }
+        Table {
+            root: self.search.root.clone(),
+            processes,
+            group: self.check_group(),
+        }
     }
 
     /// Returns the name of a process, also of a zombie.
     pub(crate) fn name(&self, pid: Pid) -> Option<String> {
-        self.search.read(pid.as_raw_pid()).map(|process| process.name)
+        self.search
+            .read(pid.as_raw_pid())
+            .map(|process| process.name)
     }
 
     /// Returns the state of the command's group, and notes if it is gone. Call it after waiting for a child.
@@ -59,13 +70,17 @@ impl System {
 
     /// Sends a signal to the targets, and to no later process with one of their ids. Returns whether any has got it.
     pub(crate) fn send(&self, signal: Signal, targets: &[Target]) -> bool {
-        let to_group =
-            |group: Option<Pid>| group.is_some_and(|group| kill_process_group(group, signal).is_ok());
+        let to_group = |group: Option<Pid>| {
+            group.is_some_and(|group| kill_process_group(group, signal).is_ok())
+        };
         let send = |target: &&Target| match target {
             Target::CommandGroup => to_group(self.group),
             // While one of them is in the group, its id cannot be given to another process.
             Target::Group(members) => (members.iter())
-                .find(|member| self.read_again(member).is_some_and(|now| now.group == member.group))
+                .find(|member| {
+                    self.read_again(member)
+                        .is_some_and(|now| now.group == member.group)
+                })
                 .is_some_and(|member| to_group(Pid::from_raw(member.group))),
             Target::Process(process) => self.send_to_process(signal, process),
         };
@@ -73,10 +88,13 @@ impl System {
     }
 
     fn send_to_process(&self, signal: Signal, process: &Process) -> bool {
-        let Some(pid) = Pid::from_raw(process.pid) else { return false };
+        let Some(pid) = Pid::from_raw(process.pid) else {
+            return false;
+        };
         // The descriptor stays with one process. So if the check after it succeeds, it belongs to the right one.
         #[cfg(target_os = "linux")]
-        if let Ok(descriptor) = rustix::process::pidfd_open(pid, rustix::process::PidfdFlags::empty())
+        if let Ok(descriptor) =
+            rustix::process::pidfd_open(pid, rustix::process::PidfdFlags::empty())
             && self.read_again(process).is_some()
             && rustix::process::pidfd_send_signal(descriptor, signal).is_ok()
         {
@@ -88,7 +106,11 @@ impl System {
 
     /// Returns the present state of a process, or `None` if it is gone. A hidden one is recognized by its session.
     fn read_again(&self, process: &Process) -> Option<Process> {
-        match self.search.read(process.pid).filter(|_| !process.is_hidden()) {
+        match self
+            .search
+            .read(process.pid)
+            .filter(|_| !process.is_hidden())
+        {
             Some(now) => (now.started == process.started).then_some(now),
             None => hidden(process.pid, process.parent)
                 .filter(|now| now.session == process.session || is_child(now.pid)),
@@ -100,16 +122,22 @@ impl System {
 ///
 /// Reading a command line blocks while the memory of its process is locked, so only the necessary ones are read.
 fn describe(processes: &mut [Process], detail: Detail) {
-    let mut children: BTreeMap<_, _> =
-        processes.iter().map(|process| (process.pid, BTreeSet::new())).collect();
+    let mut children: BTreeMap<_, _> = processes
+        .iter()
+        .map(|process| (process.pid, BTreeSet::new()))
+        .collect();
     for process in processes.iter().filter(|process| process.is_alive()) {
-        children.entry(process.parent).and_modify(|ids| ids.extend([process.pid]));
+        children
+            .entry(process.parent)
+            .and_modify(|ids| ids.extend([process.pid]));
     }
     let count = |pid| children.get(&pid).map_or(0, BTreeSet::len);
-    let has_inner_guardian =
-        processes.iter().any(|process| process.name == GUARDIAN_NAME && count(process.pid) > 0);
+    let has_inner_guardian = processes
+        .iter()
+        .any(|process| process.name == GUARDIAN_NAME && count(process.pid) > 0);
     for process in processes.iter_mut().filter(|process| process.is_alive()) {
-        process.is_protected = Pid::from_raw(process.pid).map(test_kill_process) == Some(Err(Errno::PERM));
+        process.is_protected =
+            Pid::from_raw(process.pid).map(test_kill_process) == Some(Err(Errno::PERM));
         if process.is_hidden() {
             continue;
         }
@@ -117,7 +145,9 @@ fn describe(processes: &mut [Process], detail: Detail) {
             (detail == Detail::Programs || has_inner_guardian) && procfs::is_shell(process.pid);
         // A wrapper has one child.
         let is_in_chain = count(process.pid) == 1 || count(process.parent) == 1;
-        if (detail == Detail::Programs && is_in_chain) || GROUP_WRAPPERS.contains(&process.name.as_str()) {
+        if (detail == Detail::Programs && is_in_chain)
+            || GROUP_WRAPPERS.contains(&process.name.as_str())
+        {
             process.words = procfs::words(process.pid);
         }
         if detail == Detail::Programs && count(process.pid) > 0 {
@@ -125,7 +155,8 @@ fn describe(processes: &mut [Process], detail: Detail) {
             let is_waiting = process.is_shell && procfs::is_waiting(process.pid);
             procfs::add_status(process);
             process.is_waiting = is_waiting
-                && procfs::children(process).map(BTreeSet::from_iter).as_ref() == children.get(&process.pid);
+                && procfs::children(process).map(BTreeSet::from_iter).as_ref()
+                    == children.get(&process.pid);
         }
     }
 }
@@ -142,7 +173,10 @@ mod tests {
         let mut child = Command::new("sleep").arg("600").spawn().unwrap();
         let system = System::new(Pid::from_child(&child), false);
         let process = procfs::read(child.id().try_into().unwrap()).unwrap();
-        let earlier = Process { started: process.started - 1, ..process.clone() };
+        let earlier = Process {
+            started: process.started - 1,
+            ..process.clone()
+        };
         assert!(!system.send(Signal::TERM, &[Target::Process(earlier)]));
         assert!(system.send(Signal::KILL, &[Target::Process(process)]));
         assert_eq!(child.wait().unwrap().signal(), Some(Signal::KILL.as_raw()));

@@ -13,27 +13,40 @@ pub(super) fn is_usable(own_pid: i32) -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let field = |name| status.lines().find_map(|line| line.strip_prefix(name));
     // `NSpid` has one id for each namespace, from that of `/proc` down to that of this process.
-    field("NSpid:").or_else(|| field("Pid:")).is_some_and(|ids| ids.trim().parse() == Ok(own_pid))
+    field("NSpid:")
+        .or_else(|| field("Pid:"))
+        .is_some_and(|ids| ids.trim().parse() == Ok(own_pid))
 }
 
 /// Returns `None` if the process is gone or hidden.
 pub(super) fn read(pid: i32) -> Option<Process> {
     let mut line = [0; 1024];
-    let length = File::open(format!("/proc/{pid}/stat")).ok()?.read(&mut line).ok()?;
+    let length = File::open(format!("/proc/{pid}/stat"))
+        .ok()?
+        .read(&mut line)
+        .ok()?;
     parse(&String::from_utf8_lossy(&line[..length]))
 }
 
 /// Returns the ids of the children, hidden ones included. `None` if the process is gone or hidden, or the kernel lacks
 /// `CONFIG_PROC_CHILDREN`.
 pub(super) fn children(Process { pid, threads, .. }: &Process) -> Option<Vec<i32>> {
-    let of_thread = |thread: i32| fs::read_to_string(format!("/proc/{pid}/task/{thread}/children")).ok();
+    let of_thread =
+        |thread: i32| fs::read_to_string(format!("/proc/{pid}/task/{thread}/children")).ok();
     let mut ids = of_thread(*pid)?;
     if *threads > 1 {
         ids.extend(
-            list(&format!("/proc/{pid}/task")).into_keys().filter(|id| id != pid).filter_map(of_thread),
+            list(&format!("/proc/{pid}/task"))
+                .into_keys()
+                .filter(|id| id != pid)
+                .filter_map(of_thread),
         );
     }
-    Some(ids.split_whitespace().filter_map(|id| id.parse().ok()).collect())
+    Some(
+        ids.split_whitespace()
+            .filter_map(|id| id.parse().ok())
+            .collect(),
+    )
 }
 
 /// Returns the ids in a folder, each with its inode. That differs for a later process with the same id.
@@ -46,7 +59,11 @@ pub(super) fn list(folder: &str) -> BTreeMap<i32, u64> {
 /// Returns the command line, split at white space too.
 pub(super) fn words(pid: i32) -> Vec<String> {
     let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-    String::from_utf8_lossy(&line).replace('\0', " ").split_whitespace().map(str::to_owned).collect()
+    String::from_utf8_lossy(&line)
+        .replace('\0', " ")
+        .split_whitespace()
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Returns whether the process is a shell. Its name does not show that, because it may be that of a script.
@@ -66,7 +83,9 @@ pub(super) fn is_shell(pid: i32) -> bool {
 /// Returns whether the process sleeps in one of the calls in which a shell waits for its children.
 pub(super) fn is_waiting(pid: i32) -> bool {
     let function = fs::read_to_string(format!("/proc/{pid}/wchan")).unwrap_or_default();
-    ["do_wait", "sigsuspend"].iter().any(|name| function.contains(name))
+    ["do_wait", "sigsuspend"]
+        .iter()
+        .any(|name| function.contains(name))
 }
 
 /// Adds what only `/proc/PID/status` has.
@@ -74,8 +93,9 @@ pub(super) fn add_status(process: &mut Process) {
     let status = fs::read(format!("/proc/{}/status", process.pid)).unwrap_or_default();
     let status = String::from_utf8_lossy(&status);
     let field = |name, radix| {
-        let number =
-            status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix(name)?.trim(), radix).ok());
+        let number = status
+            .lines()
+            .find_map(|line| u64::from_str_radix(line.strip_prefix(name)?.trim(), radix).ok());
         number.unwrap_or_default()
     };
     process.held = field("ShdPnd:", 16) & field("SigBlk:", 16);
@@ -85,7 +105,9 @@ pub(super) fn add_status(process: &mut Process) {
 /// Returns whether a file is one whose command line says which program it runs.
 fn is_many_programs(path: &str) -> bool {
     let name = path.rsplit('/').next().unwrap_or(path);
-    ["busybox", "toybox", "qemu-", "rosetta"].iter().any(|start| name.starts_with(start))
+    ["busybox", "toybox", "qemu-", "rosetta"]
+        .iter()
+        .any(|start| name.starts_with(start))
 }
 
 /// Parses `/proc/PID/stat`, as `proc_pid_stat(5)` describes it.
@@ -128,8 +150,18 @@ mod tests {
         let line = "5 (a) Z 1 (\n) S 7 8 9 0 -1 4194304 100 0 0 0 0 0 0 0 20 0 1 0 23 3133440 412 \
                     18446744073709551615 1 2 3 0 0 0 0 2 16384 0 0 0 17 1 0 0 0 0 0 4 5 6 7 8 9 10 0\n";
         let process = parse(line).unwrap();
-        assert_eq!((process.identity(), process.parent, process.group, process.session), ((5, 23), 7, 8, 9));
-        assert!(process.is_alive() && process.handles(Signal::TERM) && !process.handles(Signal::INT));
+        assert_eq!(
+            (
+                process.identity(),
+                process.parent,
+                process.group,
+                process.session
+            ),
+            ((5, 23), 7, 8, 9)
+        );
+        assert!(
+            process.is_alive() && process.handles(Signal::TERM) && !process.handles(Signal::INT)
+        );
         assert!(process.ignores(Signal::INT));
         assert_eq!(parse("5 (cut) S 7"), None);
     }

@@ -25,8 +25,17 @@ impl Search {
     pub(super) fn new(command: i32, adopts_orphans: bool) -> Self {
         let pid = getpid().as_raw_pid();
         let shown = procfs::is_usable(pid).then(|| procfs::read(pid)).flatten();
-        let (has_proc, root) = (shown.is_some(), shown.unwrap_or_else(|| hidden(pid, 0).unwrap_or_default()));
-        Self { root, has_proc, adopts_orphans, known: [(command, 0)].into(), others: BTreeMap::new() }
+        let (has_proc, root) = (
+            shown.is_some(),
+            shown.unwrap_or_else(|| hidden(pid, 0).unwrap_or_default()),
+        );
+        Self {
+            root,
+            has_proc,
+            adopts_orphans,
+            known: [(command, 0)].into(),
+            others: BTreeMap::new(),
+        }
     }
 
     /// Returns the descendants, zombies included, each after its parent. `group` is that of the command, while it exists.
@@ -47,11 +56,17 @@ impl Search {
         if self.has_proc && (!has_lists || (has_gaps && detail > Detail::Tree)) {
             self.add_from_all_processes(&mut found, group);
         }
-        if !has_lists && self.adopts_orphans && !found.values().any(|process| process.parent == self.root.pid)
+        if !has_lists
+            && self.adopts_orphans
+            && !found
+                .values()
+                .any(|process| process.parent == self.root.pid)
         {
             self.add(
                 &mut found,
-                probe_children(self.root.pid).into_iter().filter_map(|pid| self.own_child(pid)),
+                probe_children(self.root.pid)
+                    .into_iter()
+                    .filter_map(|pid| self.own_child(pid)),
             );
         }
         self.known = found.values().map(Process::identity).collect();
@@ -65,11 +80,19 @@ impl Search {
 
     /// Returns false if the system has no list of them.
     fn add_own_children(&self, found: &mut Found) -> bool {
-        let Some(mut ids) = self.has_proc.then(|| procfs::children(&self.root)).flatten() else {
+        let Some(mut ids) = self
+            .has_proc
+            .then(|| procfs::children(&self.root))
+            .flatten()
+        else {
             return false;
         };
         ids.retain(|pid| !found.contains_key(pid));
-        self.add(found, ids.into_iter().filter_map(|pid| self.child(pid, self.root.pid)));
+        self.add(
+            found,
+            ids.into_iter()
+                .filter_map(|pid| self.child(pid, self.root.pid)),
+        );
         true
     }
 
@@ -78,8 +101,10 @@ impl Search {
         let mut open: Vec<_> = processes.into_iter().collect();
         while let Some(process) = open.pop() {
             if !process.is_hidden() {
-                let ids =
-                    procfs::children(&process).into_iter().flatten().filter(|pid| !found.contains_key(pid));
+                let ids = procfs::children(&process)
+                    .into_iter()
+                    .flatten()
+                    .filter(|pid| !found.contains_key(pid));
                 open.extend(ids.filter_map(|pid| self.child(pid, process.pid)));
             }
             found.insert(process.pid, process);
@@ -89,24 +114,38 @@ impl Search {
     fn child(&self, pid: i32, parent: i32) -> Option<Process> {
         // A process stays the same one if it becomes hidden, as by the exec of `sudo`.
         let started = self.known.get(&pid).copied().unwrap_or_default();
-        self.read(pid).or_else(|| Some(Process { started, ..hidden(pid, parent)? }))
+        self.read(pid).or_else(|| {
+            Some(Process {
+                started,
+                ..hidden(pid, parent)?
+            })
+        })
     }
 
     fn own_child(&self, pid: i32) -> Option<Process> {
         // Some systems do not tell the group of a zombie.
-        let bare = || Process { pid, parent: self.root.pid, ..Process::default() };
+        let bare = || Process {
+            pid,
+            parent: self.root.pid,
+            ..Process::default()
+        };
         is_child(pid).then(|| self.child(pid, self.root.pid).unwrap_or_else(bare))
     }
 
     /// Adds what the lists of children do not lead to. The cost of this depends on the number of processes of the host.
     fn add_from_all_processes(&mut self, found: &mut Found, group: Option<i32>) {
         let listed = procfs::list("/proc");
-        self.others.retain(|pid, inode| listed.get(pid) == Some(inode));
+        self.others
+            .retain(|pid, inode| listed.get(pid) == Some(inode));
         let mut rest = Vec::new();
-        for (&pid, &inode) in
-            listed.iter().filter(|(pid, _)| !found.contains_key(pid) && **pid != self.root.pid)
+        for (&pid, &inode) in listed
+            .iter()
+            .filter(|(pid, _)| !found.contains_key(pid) && **pid != self.root.pid)
         {
-            let Some(process) = (!self.others.contains_key(&pid)).then(|| procfs::read(pid)).flatten() else {
+            let Some(process) = (!self.others.contains_key(&pid))
+                .then(|| procfs::read(pid))
+                .flatten()
+            else {
                 continue;
             };
             if process.started < self.root.started
@@ -162,7 +201,9 @@ fn probe_children(own_pid: i32) -> Vec<i32> {
         return Vec::new();
     }
     // Ids begin again at a limit that is not known without `/proc`, so the low ones are asked in turn with the high ones.
-    let ids = (0..MAX_PID).flat_map(|step| [own_pid + step, step]).skip_while(|&pid| !is_child(pid));
+    let ids = (0..MAX_PID)
+        .flat_map(|step| [own_pid + step, step])
+        .skip_while(|&pid| !is_child(pid));
     ids.take(PROBED_IDS).filter(|&pid| is_child(pid)).collect()
 }
 
@@ -175,7 +216,10 @@ fn parents_first(found: Found) -> Vec<Process> {
     let ids: BTreeSet<_> = found.keys().copied().collect();
     let mut children: BTreeMap<Option<i32>, Vec<Process>> = BTreeMap::new();
     for process in found.into_values() {
-        children.entry(ids.get(&process.parent).copied()).or_default().push(process);
+        children
+            .entry(ids.get(&process.parent).copied())
+            .or_default()
+            .push(process);
     }
     let (mut sorted, mut next) = (children.remove(&None).unwrap_or_default(), 0);
     while let Some(parent) = sorted.get(next) {
@@ -186,7 +230,9 @@ fn parents_first(found: Found) -> Vec<Process> {
 }
 
 /// Asks for a child without waiting, and without removing its zombie.
-const PEEK: WaitIdOptions = WaitIdOptions::EXITED.union(WaitIdOptions::NOHANG).union(WaitIdOptions::NOWAIT);
+const PEEK: WaitIdOptions = WaitIdOptions::EXITED
+    .union(WaitIdOptions::NOHANG)
+    .union(WaitIdOptions::NOWAIT);
 
 /// The highest `pid_max` of Linux.
 const MAX_PID: i32 = 1 << 22;
@@ -209,7 +255,10 @@ mod tests {
             let (mut search, mut found) = (Search::new(pid, true), Found::new());
             search.root.started += later;
             search.add_from_all_processes(&mut found, None);
-            (found.contains_key(&pid), found.contains_key(&search.root.parent))
+            (
+                found.contains_key(&pid),
+                found.contains_key(&search.root.parent),
+            )
         });
         child.kill().and_then(|()| child.wait()).unwrap();
         assert_eq!(results, [(true, false), (false, false)]);

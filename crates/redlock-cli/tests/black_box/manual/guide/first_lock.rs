@@ -11,7 +11,10 @@ fn second_terminal_waits_for_the_first() {
         commands::<8>(include_str!("../../../../../../docs/guide/first-lock.md"));
     assert_eq!(line, same_line);
     // The test decides when the ten seconds are over.
-    site.install("sleep", "#!/bin/sh\nwhile [ -e waits ]; do command -p sleep 0.02; done");
+    site.install(
+        "sleep",
+        "#!/bin/sh\nwhile [ -e waits ]; do command -p sleep 0.02; done",
+    );
     site.write("waits", "");
 
     let first = site.type_in(line);
@@ -28,11 +31,27 @@ fn second_terminal_waits_for_the_first() {
 #[test]
 fn check_accepts_a_server_that_is_set_up_as_documented() {
     let Some(site) = Site::start() else { return };
-    let features =
-        table(&operations().split_once("### Permissions for other").unwrap().1.replace(r"\|", "/"));
-    let cell = features.iter().find(|row| row[0].contains("redlock check")).unwrap()[1].replace('/', "|");
-    let rules: Vec<_> = cell.split([' ', '.']).filter(|word| word.starts_with('+')).collect();
-    redis::cmd("ACL").arg(&["SETUSER", "locker"]).arg(rules).exec(&mut site.server.connection()).unwrap();
+    let features = table(
+        &operations()
+            .split_once("### Permissions for other")
+            .unwrap()
+            .1
+            .replace(r"\|", "/"),
+    );
+    let cell = features
+        .iter()
+        .find(|row| row[0].contains("redlock check"))
+        .unwrap()[1]
+        .replace('/', "|");
+    let rules: Vec<_> = cell
+        .split([' ', '.'])
+        .filter(|word| word.starts_with('+'))
+        .collect();
+    redis::cmd("ACL")
+        .arg(&["SETUSER", "locker"])
+        .arg(rules)
+        .exec(&mut site.server.connection())
+        .unwrap();
 
     let [(line, printed)] = commands(include_str!("../../../../../../docs/guide/README.md"));
     let output = site.run(line).succeeded();

@@ -39,7 +39,9 @@ fn leader_outlasts_a_restart_and_finishes_before_the_standby_begins() {
     site.assert_session(&[status]);
     site.server.restart();
     let mut standby = site.spawn(script());
-    wait_until("it waits", HANG_LIMIT, || !site.server.keys_matching("*:redlock-line:*").is_empty());
+    wait_until("it waits", HANG_LIMIT, || {
+        !site.server.keys_matching("*:redlock-line:*").is_empty()
+    });
     leader.signal(Signal::TERM);
     await_steps(&site, "leading stopping");
     assert_eq!(site.holder("lock:importer"), leader.pid());
@@ -52,7 +54,10 @@ fn leader_outlasts_a_restart_and_finishes_before_the_standby_begins() {
     site.server.del("lock:importer");
     standby.signal(Signal::CONT);
     standby.finish().assert(76, "lost");
-    assert_eq!(site.steps(), "leading stopping stopped leading stopping stopped");
+    assert_eq!(
+        site.steps(),
+        "leading stopping stopped leading stopping stopped"
+    );
 }
 
 #[test]
@@ -61,14 +66,23 @@ fn unit_leads_and_frees_the_lock_when_it_is_stopped() {
     site.install("importer", IMPORTER);
     let [unit] = blocks(PAGE, "ini");
     let unit = unit.replace("\\\n", "").replace("%d/", "/etc/redlock/");
-    let setting = |name| unit.lines().find_map(|line| line.strip_prefix(name)).unwrap();
+    let setting = |name| {
+        unit.lines()
+            .find_map(|line| line.strip_prefix(name))
+            .unwrap()
+    };
     let (variable, command) = (setting("Environment="), setting("ExecStart="));
-    let mut leader = site.spawn(&format!("unset REDLOCK_PASSWORD; export {variable}; exec {command}"));
+    let mut leader = site.spawn(&format!(
+        "unset REDLOCK_PASSWORD; export {variable}; exec {command}"
+    ));
     await_steps(&site, "leading");
     site.write("done", "");
     leader.signal(Signal::TERM);
     leader.finish();
-    assert_eq!((site.steps().as_str(), site.server.get("lock:importer")), ("leading stopping stopped", None));
+    assert_eq!(
+        (site.steps().as_str(), site.server.get("lock:importer")),
+        ("leading stopping stopped", None)
+    );
 }
 
 #[test]
@@ -80,7 +94,9 @@ fn new_pod_is_ready_as_a_standby_and_leads_when_the_old_pods_have_stopped() {
     let mut old_leader = site.spawn(&container);
     await_steps(&site, "leading");
     let mut old_standby = site.spawn(&container);
-    wait_until("it waits", HANG_LIMIT, || !site.server.keys_matching("*:redlock-line:*").is_empty());
+    wait_until("it waits", HANG_LIMIT, || {
+        !site.server.keys_matching("*:redlock-line:*").is_empty()
+    });
     let mut new = site.spawn(&container);
     site.run(&probe).succeeded();
     old_standby.signal(Signal::TERM);
@@ -114,7 +130,9 @@ fn script_finishes_its_round_after_a_stop_but_not_after_a_loss() {
         assert_eq!(site.holder("lock:importer"), leader.pid());
         site.remove("waits");
         leader.finish().succeeded();
-        assert!(site.steps().ends_with("begun ended") && site.server.get("lock:importer").is_none());
+        assert!(
+            site.steps().ends_with("begun ended") && site.server.get("lock:importer").is_none()
+        );
     }
 
     site.write("steps", "");
@@ -133,7 +151,10 @@ fn standby_names_a_wrong_password() {
     site.write("password", "wrong");
     let _standby = site.spawn(&format!("exec 2>log\n{}", script()));
     let log = site.files.await_line("log");
-    assert!(log.contains("still waiting") && log.contains("password"), "{log}");
+    assert!(
+        log.contains("still waiting") && log.contains("password"),
+        "{log}"
+    );
     assert_eq!(site.steps(), "");
 }
 
@@ -143,9 +164,19 @@ fn standby_names_a_server_that_allows_reads_but_grants_no_lease() {
     site.install("importer", IMPORTER);
     site.server.set("lock:importer", "another process");
     let mut connection = site.server.connection();
-    redis::cmd("PEXPIRE").arg("lock:importer").arg(600_000).exec(&mut connection).unwrap();
-    redis::cmd("CONFIG").arg(&["SET", "maxmemory", "1"]).exec(&mut connection).unwrap();
+    redis::cmd("PEXPIRE")
+        .arg("lock:importer")
+        .arg(600_000)
+        .exec(&mut connection)
+        .unwrap();
+    redis::cmd("CONFIG")
+        .arg(&["SET", "maxmemory", "1"])
+        .exec(&mut connection)
+        .unwrap();
     let _standby = site.spawn(&format!("exec 2>log\n{}", script()));
     let log = site.files.await_line("log");
-    assert!(log.contains("still waiting for lock:importer") && log.contains("OOM"), "{log}");
+    assert!(
+        log.contains("still waiting for lock:importer") && log.contains("OOM"),
+        "{log}"
+    );
 }

@@ -19,14 +19,19 @@ const END: &str = "end-of-output";
 
 /// Returns all blocks of a page that are in this language. A new block fails the tests until they name it.
 fn blocks<const N: usize>(page: &'static str, language: &str) -> [&'static str; N] {
-    let blocks = code_blocks(page).filter(|block| block.0 == language).map(|block| block.1);
+    let blocks = code_blocks(page)
+        .filter(|block| block.0 == language)
+        .map(|block| block.1);
     blocks.collect::<Vec<_>>().try_into().unwrap()
 }
 
 /// Returns each `command` of the page's Kubernetes manifest as a line for a shell.
 fn pod_commands<const N: usize>(page: &'static str) -> [String; N] {
     let [manifest] = blocks(page, "yaml");
-    let lists = manifest.split("command: [").skip(1).map(|rest| rest.split_once(']').unwrap().0);
+    let lists = manifest
+        .split("command: [")
+        .skip(1)
+        .map(|rest| rest.split_once(']').unwrap().0);
     lists
         .map(|list| format!("exec {}", list.replace([',', '\n'], " ")))
         .collect::<Vec<_>>()
@@ -44,8 +49,16 @@ impl Site {
     fn start() -> Option<Self> {
         may_own_servers().then(|| {
             let user = locker(PASSWORD, &["+client", "+time"]);
-            let server = Server::builder().direct().appendonly(true).password("admin").config(&user).start();
-            let site = Self { server, files: Files::new() };
+            let server = Server::builder()
+                .direct()
+                .appendonly(true)
+                .password("admin")
+                .config(&user)
+                .start();
+            let site = Self {
+                server,
+                files: Files::new(),
+            };
             site.write("password", PASSWORD);
             // A busy machine can miss the default timeout.
             let program = env!("CARGO_BIN_EXE_redlock");
@@ -68,7 +81,12 @@ impl Site {
     fn install(&self, name: &str, script: &str) {
         // A file that this process has written may still be open in a child of another test, and fail to start.
         self.write("script", &self.local(script));
-        Finished::of(Command::new("install").args(["script", name]).current_dir(&self.files)).succeeded();
+        Finished::of(
+            Command::new("install")
+                .args(["script", name])
+                .current_dir(&self.files),
+        )
+        .succeeded();
     }
 
     /// Installs a program of the user. It adds its name to the file `steps`, waits while there is a file `NAME.waits`, and
@@ -98,16 +116,26 @@ impl Site {
     /// Returns a shell for the script. As under cron, it has no variable of redlock.
     fn bare_shell(&self, script: &str) -> Command {
         let mut command = Command::new("env");
-        command.args(["--default-signal", "bash", "-ec", &self.local(script)]).current_dir(&self.files);
-        command.env_clear().env("PATH", format!("{}:{}", self.files.text(""), env::var("PATH").unwrap()));
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command
+            .args(["--default-signal", "bash", "-ec", &self.local(script)])
+            .current_dir(&self.files);
+        command.env_clear().env(
+            "PATH",
+            format!("{}:{}", self.files.text(""), env::var("PATH").unwrap()),
+        );
+        command
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
         command
     }
 
     /// Returns a shell with the address of the server, and the password that is in the file `password`.
     fn shell(&self, script: &str) -> Command {
         let mut command = self.bare_shell(script);
-        command.env("REDLOCK_NODES", self.local("redis://locker@redis-a:6379")).env("BUILD", "88");
+        command
+            .env("REDLOCK_NODES", self.local("redis://locker@redis-a:6379"))
+            .env("BUILD", "88");
         command.env("REDLOCK_PASSWORD", self.files.read("password"));
         command
     }
@@ -118,7 +146,10 @@ impl Site {
 
     /// Starts lines as a reader types them: on a terminal, and without `-e`. [`END`] follows their output.
     fn type_in(&self, lines: &str) -> Pty {
-        Pty::start(&self.shell(&format!("cd '{}'; set +e\n{lines}\necho {END}", self.files.text(""))))
+        Pty::start(&self.shell(&format!(
+            "cd '{}'; set +e\n{lines}\necho {END}",
+            self.files.text("")
+        )))
     }
 
     /// Runs commands of a page on one terminal, and compares their output with the page.
@@ -135,6 +166,13 @@ impl Site {
 
     /// Returns the process id in the label of a lease.
     fn holder(&self, resource: &str) -> i32 {
-        self.server.get(resource).unwrap().split(' ').nth(3).unwrap().parse().unwrap()
+        self.server
+            .get(resource)
+            .unwrap()
+            .split(' ')
+            .nth(3)
+            .unwrap()
+            .parse()
+            .unwrap()
     }
 }

@@ -15,14 +15,21 @@ fn scripts() -> [&'static str; 4] {
 }
 
 fn site() -> Option<Site> {
-    Site::start().inspect(|site| ["upload", "switch"].into_iter().for_each(|step| site.install_step(step)))
+    Site::start().inspect(|site| {
+        ["upload", "switch"]
+            .into_iter()
+            .for_each(|step| site.install_step(step))
+    })
 }
 
 #[test]
 fn scripts_print_what_the_chapter_shows() {
     let Some(site) = site() else { return };
     for (script, printed) in scripts().into_iter().zip(blocks::<4>(PAGE, "text")) {
-        assert_output(printed, &site.run(&format!("exec 2>&1; {script}")).succeeded());
+        assert_output(
+            printed,
+            &site.run(&format!("exec 2>&1; {script}")).succeeded(),
+        );
     }
 }
 
@@ -36,11 +43,22 @@ fn failed_step_fails_the_pipeline_and_frees_the_lock() {
         ("switch.fails", 3, "upload switch"),
     ] {
         site.write(file, "");
-        for (scripts, codes) in [(&[one_job][..], &[code][..]), (&[acquire, deploy, release], &[0, code, 0])]
-        {
+        for (scripts, codes) in [
+            (&[one_job][..], &[code][..]),
+            (&[acquire, deploy, release], &[0, code, 0]),
+        ] {
             site.write("steps", "");
-            assert_eq!(scripts.iter().map(|script| site.run(script).code).collect::<Vec<_>>(), codes);
-            assert_eq!((site.steps().as_str(), site.server.get("lock:deploy")), (steps, None));
+            assert_eq!(
+                scripts
+                    .iter()
+                    .map(|script| site.run(script).code)
+                    .collect::<Vec<_>>(),
+                codes
+            );
+            assert_eq!(
+                (site.steps().as_str(), site.server.get("lock:deploy")),
+                (steps, None)
+            );
         }
         site.remove(file);
     }
@@ -52,7 +70,9 @@ fn second_pipeline_waits_for_the_first() {
     let [one_job, acquire, deploy, release] = scripts();
     site.run(acquire).succeeded();
     let mut second = site.spawn(one_job);
-    wait_until("it waits", HANG_LIMIT, || !site.server.keys_matching("*:redlock-line:*").is_empty());
+    wait_until("it waits", HANG_LIMIT, || {
+        !site.server.keys_matching("*:redlock-line:*").is_empty()
+    });
     site.run(deploy).succeeded();
     assert_eq!(site.steps(), "upload switch");
     site.run(release).succeeded();
@@ -69,7 +89,10 @@ fn cancelled_job_stops_its_steps_and_frees_the_lock() {
     site.files.await_line("steps");
     job.signal(Signal::TERM);
     assert_eq!(job.finish().code, 143);
-    assert_eq!((site.steps().as_str(), site.server.get("lock:deploy")), ("upload", None));
+    assert_eq!(
+        (site.steps().as_str(), site.server.get("lock:deploy")),
+        ("upload", None)
+    );
 }
 
 #[test]
@@ -132,7 +155,14 @@ fn job_that_outlives_its_ticket_does_not_switch() {
     site.files.await_line("steps");
     site.server.set("lock:deploy", "the next pipeline");
     site.remove("upload.waits");
-    assert_eq!([job.finish().code, site.run(deploy).code, site.run(release).code], [76; 3]);
+    assert_eq!(
+        [
+            job.finish().code,
+            site.run(deploy).code,
+            site.run(release).code
+        ],
+        [76; 3]
+    );
     assert_eq!(site.steps(), "upload");
     assert_eq!(site.server.get("lock:deploy").unwrap(), "the next pipeline");
 }

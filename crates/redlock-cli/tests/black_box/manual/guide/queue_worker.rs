@@ -15,9 +15,16 @@ fn dead_letters_are_listed_revived_and_removed() {
     let [.., counts, list, revive, remove, clear] =
         commands::<11>(include_str!("../../../../../../docs/guide/queue-worker.md"));
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let config = Config::builder().ttl(10 * HANG_LIMIT).operation_timeout(HANG_LIMIT).build().unwrap();
-    let images =
-        Claims::new(&Manager::single(site.server.url(), config).unwrap(), "lock:{thumbnails}").unwrap();
+    let config = Config::builder()
+        .ttl(10 * HANG_LIMIT)
+        .operation_timeout(HANG_LIMIT)
+        .build()
+        .unwrap();
+    let images = Claims::new(
+        &Manager::single(site.server.url(), config).unwrap(),
+        "lock:{thumbnails}",
+    )
+    .unwrap();
     // Leaves the queue as the worker of the chapter does, without its delays.
     runtime.block_on(async {
         for image in 17..=19 {
@@ -30,10 +37,15 @@ fn dead_letters_are_listed_revived_and_removed() {
         for _ in 0..4 {
             next().await.retry_in(Duration::ZERO).await.unwrap();
         }
-        next().await.set_aside("No such file or directory (os error 2)").await.unwrap();
+        next()
+            .await
+            .set_aside("No such file or directory (os error 2)")
+            .await
+            .unwrap();
     });
 
-    site.run(&format!("{} --json", counts.0)).assert(0, r#""oldest_age_ms":null"#);
+    site.run(&format!("{} --json", counts.0))
+        .assert(0, r#""oldest_age_ms":null"#);
     site.assert_session(&[counts, list, revive, remove, clear]);
     let left = runtime.block_on(images.counts()).unwrap();
     assert_eq!((left.ready, left.failed), (1, 0));

@@ -14,17 +14,30 @@ pub(super) fn check(node: &NodeFacts, config: &Config, findings: &mut Vec<Findin
     let outlasts = |outage: Duration| outage.saturating_add(RECOVERY) > ttl / 3 * 2;
     for (name, server) in node.servers() {
         let mut warn = |kind| {
-            findings.push(Finding { severity: Severity::Warning, nodes: vec![Arc::clone(name)], kind });
+            findings.push(Finding {
+                severity: Severity::Warning,
+                nodes: vec![Arc::clone(name)],
+                kind,
+            });
         };
         // `CLUSTER FAILOVER` waits for its replica, and without sentinels or `replicas` a replica is a backup.
-        if !server.replicas_behind.is_empty() && (node.down_after.is_some() || config.replicas() > 0) {
-            warn(FindingKind::ReplicaNotInSync { replicas: server.replicas_behind.clone() });
+        if !server.replicas_behind.is_empty()
+            && (node.down_after.is_some() || config.replicas() > 0)
+        {
+            warn(FindingKind::ReplicaNotInSync {
+                replicas: server.replicas_behind.clone(),
+            });
         }
-        if let Some(delay) = server.copy_delay.filter(|delay| config.replicas() > 0 && outlasts(*delay)) {
+        if let Some(delay) = server
+            .copy_delay
+            .filter(|delay| config.replicas() > 0 && outlasts(*delay))
+        {
             warn(FindingKind::SlowCopy { delay, ttl });
         }
         // A member pings another when it has not heard of it for half of the timeout, and waits the whole for the reply.
-        let detection = node.down_after.or_else(|| Some(server.node_timeout?.saturating_mul(3) / 2));
+        let detection = node
+            .down_after
+            .or_else(|| Some(server.node_timeout?.saturating_mul(3) / 2));
         if let Some(detection) = detection.filter(|it| server.replicas > 0 && outlasts(*it)) {
             warn(FindingKind::SlowDetection { detection, ttl });
         }
@@ -39,10 +52,25 @@ mod tests {
     use super::*;
     use crate::api::verify::facts::ServerFacts;
 
-    fn found(server: ServerFacts, down_after: Option<u64>, ttl: u64, replicas: u32) -> Vec<&'static str> {
-        let mut node = NodeFacts::of_server("a", Ok(Some(ServerFacts { replicas: 2, ..server })));
+    fn found(
+        server: ServerFacts,
+        down_after: Option<u64>,
+        ttl: u64,
+        replicas: u32,
+    ) -> Vec<&'static str> {
+        let mut node = NodeFacts::of_server(
+            "a",
+            Ok(Some(ServerFacts {
+                replicas: 2,
+                ..server
+            })),
+        );
         node.down_after = down_after.map(Duration::from_secs);
-        let config = Config::builder().ttl(Duration::from_secs(ttl)).replicas(replicas).build().unwrap();
+        let config = Config::builder()
+            .ttl(Duration::from_secs(ttl))
+            .replicas(replicas)
+            .build()
+            .unwrap();
         let mut findings = Vec::new();
         check(&node, &config, &mut findings);
         findings.iter().map(|finding| finding.kind.name()).collect()
@@ -50,9 +78,15 @@ mod tests {
 
     #[test]
     fn default_detection_outlasts_the_default_ttl() {
-        let member = || ServerFacts { node_timeout: Some(Duration::from_secs(15)), ..ServerFacts::default() };
+        let member = || ServerFacts {
+            node_timeout: Some(Duration::from_secs(15)),
+            ..ServerFacts::default()
+        };
         assert_eq!(found(member(), None, 30, 0), ["slow-detection"]);
-        assert_eq!(found(ServerFacts::default(), Some(30), 30, 0), ["slow-detection"]);
+        assert_eq!(
+            found(ServerFacts::default(), Some(30), 30, 0),
+            ["slow-detection"]
+        );
         assert!(
             found(member(), None, 40, 0).is_empty()
                 && found(ServerFacts::default(), Some(5), 30, 0).is_empty()
@@ -61,16 +95,25 @@ mod tests {
 
     #[test]
     fn default_delay_of_a_copy_matters_with_replicas_and_a_short_ttl() {
-        let server = || ServerFacts { copy_delay: Some(Duration::from_secs(5)), ..ServerFacts::default() };
+        let server = || ServerFacts {
+            copy_delay: Some(Duration::from_secs(5)),
+            ..ServerFacts::default()
+        };
         assert_eq!(found(server(), None, 10, 1), ["slow-copy"]);
         assert!(found(server(), None, 30, 1).is_empty() && found(server(), None, 10, 0).is_empty());
     }
 
     #[test]
     fn replica_that_is_behind_matters_unless_it_is_a_backup() {
-        let server = || ServerFacts { replicas_behind: vec!["b:1".into()], ..ServerFacts::default() };
+        let server = || ServerFacts {
+            replicas_behind: vec!["b:1".into()],
+            ..ServerFacts::default()
+        };
         assert_eq!(
-            [found(server(), Some(5), 30, 0), found(server(), None, 30, 1)],
+            [
+                found(server(), Some(5), 30, 0),
+                found(server(), None, 30, 1)
+            ],
             [["replica-not-in-sync"]; 2]
         );
         assert!(found(server(), None, 30, 0).is_empty());

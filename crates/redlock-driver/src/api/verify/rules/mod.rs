@@ -15,20 +15,31 @@ use super::trial::Tried;
 use crate::redis::codec::{RUN_ID, UPTIME};
 
 /// `tried` has the result of the trial lease at each node, which had a fencing token if `fencing` is true.
-pub(super) fn check(nodes: &[NodeFacts], tried: &[Tried], config: &Config, fencing: bool) -> Vec<Finding> {
+pub(super) fn check(
+    nodes: &[NodeFacts],
+    tried: &[Tried],
+    config: &Config,
+    fencing: bool,
+) -> Vec<Finding> {
     let mut findings = Vec::new();
     trials::reach(nodes, tried, config, &mut findings);
     for (node, tried) in nodes.iter().zip(tried) {
         transport(node, tried, config, &mut findings);
         failovers::check(node, config, &mut findings);
     }
-    let servers: Vec<(&Arc<str>, &ServerFacts)> =
-        nodes.iter().filter_map(|node| Some((&node.name, node.server.as_ref().ok()?.as_ref()?))).collect();
+    let servers: Vec<(&Arc<str>, &ServerFacts)> = nodes
+        .iter()
+        .filter_map(|node| Some((&node.name, node.server.as_ref().ok()?.as_ref()?)))
+        .collect();
     for (name, server) in nodes.iter().flat_map(NodeFacts::servers) {
         alone(name, server, config, &mut findings);
         if fencing && (server.may_evict().0 || !forgets(server).is_empty()) {
             let (severity, kind) = (Severity::Warning, FindingKind::MayLoseFencing);
-            findings.push(Finding { severity, nodes: vec![Arc::clone(name)], kind });
+            findings.push(Finding {
+                severity,
+                nodes: vec![Arc::clone(name)],
+                kind,
+            });
         }
     }
     if nodes.len() > 1 {
@@ -42,15 +53,23 @@ pub(super) fn check(nodes: &[NodeFacts], tried: &[Tried], config: &Config, fenci
 fn transport(node: &NodeFacts, tried: &Tried, config: &Config, findings: &mut Vec<Finding>) {
     let mut warn = |kind| {
         let nodes = vec![Arc::clone(&node.name)];
-        findings.push(Finding { severity: Severity::Warning, nodes, kind });
+        findings.push(Finding {
+            severity: Severity::Warning,
+            nodes,
+            kind,
+        });
     };
     // If the trial lease has failed too, only that failure is reported.
     if let (Err(cause), Tried::Held) = (&node.check, tried) {
         match node.server {
-            Ok(None) => warn(FindingKind::CheckFailed { cause: cause.clone() }),
+            Ok(None) => warn(FindingKind::CheckFailed {
+                cause: cause.clone(),
+            }),
             // The sentinels have not replied, and the node is reported as unreachable.
             _ if cause.kind() == CauseKind::Timeout => {}
-            _ => warn(FindingKind::MissesFailovers { cause: cause.clone() }),
+            _ => warn(FindingKind::MissesFailovers {
+                cause: cause.clone(),
+            }),
         }
     }
     let (ttl, min_ttl) = (config.ttl().as_duration(), node.min_ttl);
@@ -61,7 +80,13 @@ fn transport(node: &NodeFacts, tried: &Tried, config: &Config, findings: &mut Ve
 
 /// Checks one server, without regard to the others.
 fn alone(name: &Arc<str>, server: &ServerFacts, config: &Config, findings: &mut Vec<Finding>) {
-    let mut add = |severity, kind| findings.push(Finding { severity, nodes: vec![Arc::clone(name)], kind });
+    let mut add = |severity, kind| {
+        findings.push(Finding {
+            severity,
+            nodes: vec![Arc::clone(name)],
+            kind,
+        })
+    };
     if server.active_replication {
         add(Severity::Error, FindingKind::ActiveReplication);
     } else if server.role == Role::Replica {
@@ -71,28 +96,60 @@ fn alone(name: &Arc<str>, server: &ServerFacts, config: &Config, findings: &mut 
         add(Severity::Error, FindingKind::Shard);
     }
     if !server.open_slots.is_empty() {
-        add(Severity::Warning, FindingKind::OpenSlots { slots: server.open_slots.clone() });
+        add(
+            Severity::Warning,
+            FindingKind::OpenSlots {
+                slots: server.open_slots.clone(),
+            },
+        );
     }
     if let (true, limited) = server.may_evict() {
-        let severity = if limited { Severity::Error } else { Severity::Warning };
-        add(severity, FindingKind::MayEvict { policy: server.maxmemory_policy.clone(), limited });
+        let severity = if limited {
+            Severity::Error
+        } else {
+            Severity::Warning
+        };
+        add(
+            severity,
+            FindingKind::MayEvict {
+                policy: server.maxmemory_policy.clone(),
+                limited,
+            },
+        );
     }
     for kind in forgets(server) {
         add(Severity::Warning, kind);
     }
     let (replicas, confirming) = (server.replicas, config.replicas());
     if server.role == Role::Primary && replicas > confirming.into() {
-        add(Severity::Warning, FindingKind::ForgetsOnFailover { replicas, confirming });
+        add(
+            Severity::Warning,
+            FindingKind::ForgetsOnFailover {
+                replicas,
+                confirming,
+            },
+        );
     }
     if config.restart_guard().is_some()
-        && let Some(field) = [RUN_ID, UPTIME].into_iter().find(|field| !server.has(field))
+        && let Some(field) = [RUN_ID, UPTIME]
+            .into_iter()
+            .find(|field| !server.has(field))
     {
-        add(Severity::Error, FindingKind::RestartGuardUnsupported { field });
+        add(
+            Severity::Error,
+            FindingKind::RestartGuardUnsupported { field },
+        );
     }
     let ttl = config.ttl().as_duration();
     // The uptime is the difference of two readings in whole seconds, so it may be almost one second too long.
     if server.has(UPTIME) && server.uptime.saturating_sub(Duration::from_secs(1)) < ttl {
-        add(Severity::Warning, FindingKind::Young { uptime: server.uptime, ttl });
+        add(
+            Severity::Warning,
+            FindingKind::Young {
+                uptime: server.uptime,
+                ttl,
+            },
+        );
     }
 }
 
@@ -106,37 +163,60 @@ fn forgets(server: &ServerFacts) -> Vec<FindingKind> {
         let snapshots = server.snapshots.unwrap_or(false);
         return vec![FindingKind::ForgetsOnRestart { snapshots }];
     }
-    let unflushed = server.appendfsync.clone().filter(|appendfsync| appendfsync != "always");
+    let unflushed = server
+        .appendfsync
+        .clone()
+        .filter(|appendfsync| appendfsync != "always");
     let on_crash = unflushed.map(|appendfsync| FindingKind::ForgetsOnCrash { appendfsync });
-    let while_saving = server.no_appendfsync_on_rewrite.then_some(FindingKind::ForgetsWhileSaving);
+    let while_saving = server
+        .no_appendfsync_on_rewrite
+        .then_some(FindingKind::ForgetsWhileSaving);
     on_crash.into_iter().chain(while_saving).collect()
 }
 
 /// Checks servers that must be independent of each other.
 fn together(servers: &[(&Arc<str>, &ServerFacts)], config: &Config, findings: &mut Vec<Finding>) {
     let mut by_run: BTreeMap<&str, Vec<Arc<str>>> = BTreeMap::new();
-    for (name, server) in servers.iter().filter(|(_, server)| !server.run_id.is_empty()) {
-        by_run.entry(&server.run_id).or_default().push(Arc::clone(name));
+    for (name, server) in servers
+        .iter()
+        .filter(|(_, server)| !server.run_id.is_empty())
+    {
+        by_run
+            .entry(&server.run_id)
+            .or_default()
+            .push(Arc::clone(name));
     }
     for nodes in by_run.into_values().filter(|nodes| nodes.len() > 1) {
-        findings.push(Finding { severity: Severity::Error, nodes, kind: FindingKind::SameServer });
+        findings.push(Finding {
+            severity: Severity::Error,
+            nodes,
+            kind: FindingKind::SameServer,
+        });
     }
 
     // Two servers are in one cluster if their lists of members overlap. This is transitive, so the first server of each
     // cluster represents it.
     let mut seen: Vec<(&ServerFacts, Vec<Arc<str>>)> = Vec::new();
     for (name, server) in servers {
-        match seen.iter_mut().find(|(first, _)| !first.cluster.is_disjoint(&server.cluster)) {
+        match seen
+            .iter_mut()
+            .find(|(first, _)| !first.cluster.is_disjoint(&server.cluster))
+        {
             Some((_, nodes)) => nodes.push(Arc::clone(name)),
             None => seen.push((server, vec![Arc::clone(name)])),
         }
     }
     for (_, nodes) in seen.into_iter().filter(|(_, nodes)| nodes.len() > 1) {
-        findings.push(Finding { severity: Severity::Error, nodes, kind: FindingKind::SameCluster });
+        findings.push(Finding {
+            severity: Severity::Error,
+            nodes,
+            kind: FindingKind::SameCluster,
+        });
     }
 
     let allowed = config.drift().drift(config.ttl());
-    let by_clock = |a: &&(&Arc<str>, &ServerFacts), b: &&(&Arc<str>, &ServerFacts)| a.1.clock.cmp(&b.1.clock);
+    let by_clock =
+        |a: &&(&Arc<str>, &ServerFacts), b: &&(&Arc<str>, &ServerFacts)| a.1.clock.cmp(&b.1.clock);
     let told = || servers.iter().filter(|(_, server)| !server.clock.is_zero());
     let (slowest, fastest) = (told().min_by(by_clock), told().max_by(by_clock));
     if let (Some((slow, behind)), Some((fast, ahead))) = (slowest, fastest) {
@@ -146,7 +226,11 @@ fn together(servers: &[(&Arc<str>, &ServerFacts)], config: &Config, findings: &m
         if by > allowed {
             let nodes = vec![Arc::clone(slow), Arc::clone(fast)];
             let kind = FindingKind::ClocksDiffer { by, allowed };
-            findings.push(Finding { severity: Severity::Warning, nodes, kind });
+            findings.push(Finding {
+                severity: Severity::Warning,
+                nodes,
+                kind,
+            });
         }
     }
 }
@@ -185,7 +269,10 @@ mod tests {
             Err(cause) => Tried::Failed(Operation::Acquire, cause.clone()),
         });
         let findings = check(nodes, &tried.collect::<Vec<_>>(), config, false);
-        findings.iter().map(|finding| (finding.severity, finding.to_string())).collect()
+        findings
+            .iter()
+            .map(|finding| (finding.severity, finding.to_string()))
+            .collect()
     }
 
     #[test]
@@ -199,7 +286,10 @@ mod tests {
     #[test]
     fn what_a_transport_reports_is_a_warning() {
         let mut node = NodeFacts::of_server("a", Ok(None));
-        node.check = Err(Cause::with_detail(CauseKind::Server, "version 3.5.0 loses data"));
+        node.check = Err(Cause::with_detail(
+            CauseKind::Server,
+            "version 3.5.0 loses data",
+        ));
         node.min_ttl = Duration::from_secs(60);
         assert_eq!(
             found(std::slice::from_ref(&node)),
@@ -214,7 +304,16 @@ mod tests {
         let tried = [Tried::Failed(Operation::Acquire, cause)];
         node.min_ttl = Duration::ZERO;
         let findings = check(&[node], &tried, &Config::default(), false);
-        assert!(matches!(&findings[..], [Finding { kind: FindingKind::NoLease { .. }, .. }]), "{findings:?}");
+        assert!(
+            matches!(
+                &findings[..],
+                [Finding {
+                    kind: FindingKind::NoLease { .. },
+                    ..
+                }]
+            ),
+            "{findings:?}"
+        );
     }
 
     #[test]
@@ -226,8 +325,16 @@ mod tests {
             |server| server.missing = vec![AOF_ENABLED],
         ];
         let count = |node: &NodeFacts, fencing| {
-            let findings = check(std::slice::from_ref(node), &[Tried::Held], &Config::default(), fencing);
-            findings.iter().filter(|finding| finding.kind == FindingKind::MayLoseFencing).count()
+            let findings = check(
+                std::slice::from_ref(node),
+                &[Tried::Held],
+                &Config::default(),
+                fencing,
+            );
+            findings
+                .iter()
+                .filter(|finding| finding.kind == FindingKind::MayLoseFencing)
+                .count()
         };
         assert_eq!(count(&sound("a"), true), 0);
         for loses in lossy {
@@ -242,7 +349,11 @@ mod tests {
         type Mistake = fn(&mut [NodeFacts; 3]);
         let cases: [(Mistake, Severity, &str); 15] = [
             (
-                |nodes| change(&mut nodes[1], |server| server.appendfsync = Some("everysec".into())),
+                |nodes| {
+                    change(&mut nodes[1], |server| {
+                        server.appendfsync = Some("everysec".into())
+                    })
+                },
                 Severity::Warning,
                 "node b: forgets its last locks in a crash or power cut (appendfsync everysec)",
             ),
@@ -267,7 +378,11 @@ mod tests {
                 "node b: is one shard of a Redis Cluster, and refuses locks that belong to another shard",
             ),
             (
-                |nodes| change(&mut nodes[1], |server| server.no_appendfsync_on_rewrite = true),
+                |nodes| {
+                    change(&mut nodes[1], |server| {
+                        server.no_appendfsync_on_rewrite = true
+                    })
+                },
                 Severity::Warning,
                 "node b: forgets its last locks in a crash or power cut while it saves",
             ),
@@ -288,7 +403,9 @@ mod tests {
             ),
             (
                 |nodes| {
-                    change(&mut nodes[0], |server| server.cluster = ["1".into(), "2".into()].into());
+                    change(&mut nodes[0], |server| {
+                        server.cluster = ["1".into(), "2".into()].into()
+                    });
                     change(&mut nodes[1], |server| server.cluster = ["2".into()].into());
                 },
                 Severity::Error,
@@ -305,7 +422,11 @@ mod tests {
                 "node a: may evict locks (maxmemory-policy allkeys-lru)",
             ),
             (
-                |nodes| change(&mut nodes[0], |server| server.maxmemory_policy = "volatile-ttl".into()),
+                |nodes| {
+                    change(&mut nodes[0], |server| {
+                        server.maxmemory_policy = "volatile-ttl".into()
+                    })
+                },
                 Severity::Warning,
                 "node a: would evict locks",
             ),
@@ -320,12 +441,20 @@ mod tests {
                 "node a: forgets all locks",
             ),
             (
-                |nodes| change(&mut nodes[0], |server| server.clock += Duration::from_secs(1)),
+                |nodes| {
+                    change(&mut nodes[0], |server| {
+                        server.clock += Duration::from_secs(1)
+                    })
+                },
                 Severity::Warning,
                 "nodes b, a: have clocks that differ by 1s, where the drift allows for 302ms",
             ),
             (
-                |nodes| change(&mut nodes[0], |server| server.uptime = Duration::from_secs(3)),
+                |nodes| {
+                    change(&mut nodes[0], |server| {
+                        server.uptime = Duration::from_secs(3)
+                    })
+                },
                 Severity::Warning,
                 "node a: was started 3s ago, less than the ttl of 30s",
             ),
@@ -355,10 +484,17 @@ mod tests {
         });
         let nodes = [dragonfly, sound("b"), sound("c")];
         assert_eq!(found(&nodes), []);
-        let guarded = Config::builder().restart_guard(Duration::from_secs(60)).build().unwrap();
+        let guarded = Config::builder()
+            .restart_guard(Duration::from_secs(60))
+            .build()
+            .unwrap();
         let found = found_with(&nodes, &guarded);
         assert_eq!((found.len(), found[0].0), (1, Severity::Error), "{found:?}");
-        assert!(found[0].1.starts_with("node a: never gets a vote: restart_guard needs the field run_id"));
+        assert!(
+            found[0]
+                .1
+                .starts_with("node a: never gets a vote: restart_guard needs the field run_id")
+        );
     }
 
     #[test]
@@ -366,7 +502,11 @@ mod tests {
         let mut nodes = ["a", "b", "c"].map(sound);
         nodes[0].server = Err(Cause::new(CauseKind::Unreachable));
         nodes[1].server = Err(Cause::new(CauseKind::Timeout));
-        assert!(found(&nodes).iter().all(|(severity, _)| *severity == Severity::Error));
+        assert!(
+            found(&nodes)
+                .iter()
+                .all(|(severity, _)| *severity == Severity::Error)
+        );
     }
 
     #[test]

@@ -11,20 +11,38 @@ use crate::redis::codec::{RUN_ID, UPTIME};
 
 /// Checks on which nodes a lease can be held. Redlock tolerates a minority of nodes that fail, so those are warnings. If
 /// more fail, they are errors.
-pub(super) fn reach(nodes: &[NodeFacts], tried: &[Tried], config: &Config, findings: &mut Vec<Finding>) {
-    let failed =
-        |tried: &&Tried| matches!(tried, Tried::Failed(Operation::Acquire, cause) if !is_about_key(cause));
+pub(super) fn reach(
+    nodes: &[NodeFacts],
+    tried: &[Tried],
+    config: &Config,
+    findings: &mut Vec<Finding>,
+) {
+    let failed = |tried: &&Tried| matches!(tried, Tried::Failed(Operation::Acquire, cause) if !is_about_key(cause));
     let able = nodes.len() - tried.iter().filter(failed).count();
-    let transient = if able < quorum(nodes.len()) { Severity::Error } else { Severity::Warning };
+    let transient = if able < quorum(nodes.len()) {
+        Severity::Error
+    } else {
+        Severity::Warning
+    };
     for (node, tried) in nodes.iter().zip(tried) {
         let mut add = |severity, kind| {
-            findings.push(Finding { severity, nodes: vec![Arc::clone(&node.name)], kind });
+            findings.push(Finding {
+                severity,
+                nodes: vec![Arc::clone(&node.name)],
+                kind,
+            });
         };
         if let Err(cause) = &node.server {
             let cause = cause.clone();
-            if matches!(tried, Tried::Failed(Operation::Acquire, _)) && cause.code() != Some("NOPERM") {
+            if matches!(tried, Tried::Failed(Operation::Acquire, _))
+                && cause.code() != Some("NOPERM")
+            {
                 add(
-                    if is_transient(&cause) { transient } else { Severity::Error },
+                    if is_transient(&cause) {
+                        transient
+                    } else {
+                        Severity::Error
+                    },
                     FindingKind::Unreachable { cause },
                 );
                 continue;
@@ -38,11 +56,11 @@ pub(super) fn reach(nodes: &[NodeFacts], tried: &[Tried], config: &Config, findi
             Tried::Taken => (Operation::Acquire, taken_by_itself()),
             Tried::Failed(operation, cause) => (*operation, cause.clone()),
         };
-        if node
-            .server
-            .as_ref()
-            .is_ok_and(|server| server.as_ref().is_some_and(|server| explains(server, &cause)))
-        {
+        if node.server.as_ref().is_ok_and(|server| {
+            server
+                .as_ref()
+                .is_some_and(|server| explains(server, &cause))
+        }) {
             continue;
         }
         if operation == Operation::Acquire && is_about_key(&cause) {
@@ -61,8 +79,7 @@ pub(super) fn reach(nodes: &[NodeFacts], tried: &[Tried], config: &Config, findi
 
 /// The cause for a single node whose key was already taken, although no other client uses that key.
 fn taken_by_itself() -> Cause {
-    let text =
-        "its key was taken already, so the connection seems to send commands twice: turn its retries off";
+    let text = "its key was taken already, so the connection seems to send commands twice: turn its retries off";
     Cause::described(CauseKind::UnexpectedReply, text)
 }
 
@@ -102,10 +119,18 @@ pub(super) fn shared_keys(nodes: &[NodeFacts], tried: &[Tried], findings: &mut V
         .filter(|finding| finding.kind == FindingKind::SameServer)
         .flat_map(|finding| finding.nodes.iter().map(Arc::clone))
         .collect();
-    for (node, _) in nodes.iter().zip(tried).filter(|(_, tried)| **tried == Tried::Taken) {
+    for (node, _) in nodes
+        .iter()
+        .zip(tried)
+        .filter(|(_, tried)| **tried == Tried::Taken)
+    {
         if !known.contains(&node.name) {
             let nodes = vec![Arc::clone(&node.name)];
-            findings.push(Finding { severity: Severity::Error, nodes, kind: FindingKind::SharedKeys });
+            findings.push(Finding {
+                severity: Severity::Error,
+                nodes,
+                kind: FindingKind::SharedKeys,
+            });
         }
     }
 }
@@ -130,35 +155,75 @@ mod tests {
         NodeFacts::of_server(name, Ok(Some(ServerFacts::default())))
     }
 
-    fn found(nodes: &[NodeFacts], tried: &[Tried], config: &Config) -> Vec<(Severity, &'static str)> {
+    fn found(
+        nodes: &[NodeFacts],
+        tried: &[Tried],
+        config: &Config,
+    ) -> Vec<(Severity, &'static str)> {
         let mut findings = Vec::new();
         reach(nodes, tried, config, &mut findings);
         if nodes.len() > 1 {
             shared_keys(nodes, tried, &mut findings);
         }
-        findings.iter().map(|finding| (finding.severity, finding.kind.name())).collect()
+        findings
+            .iter()
+            .map(|finding| (finding.severity, finding.kind.name()))
+            .collect()
     }
 
     #[test]
     fn severity_depends_on_the_cause() {
-        let renewing = Config::builder().auto_renew(Duration::from_secs(5)).build().unwrap();
+        let renewing = Config::builder()
+            .auto_renew(Duration::from_secs(5))
+            .build()
+            .unwrap();
         let no_right = "NOPERM User locker has no permissions to run the 'eval' command";
         for (tried, alone, of_three) in [
             (HELD, None, None),
-            (refused(Operation::Acquire, no_right), Some("no-lease"), Some(Severity::Error)),
-            (refused(Operation::Extend, no_right), Some("no-lease"), Some(Severity::Error)),
-            (refused(Operation::Release, no_right), Some("no-lease"), Some(Severity::Error)),
-            (refused(Operation::Acquire, "LOADING x"), Some("no-lease"), Some(Severity::Warning)),
+            (
+                refused(Operation::Acquire, no_right),
+                Some("no-lease"),
+                Some(Severity::Error),
+            ),
+            (
+                refused(Operation::Extend, no_right),
+                Some("no-lease"),
+                Some(Severity::Error),
+            ),
+            (
+                refused(Operation::Release, no_right),
+                Some("no-lease"),
+                Some(Severity::Error),
+            ),
+            (
+                refused(Operation::Acquire, "LOADING x"),
+                Some("no-lease"),
+                Some(Severity::Warning),
+            ),
             (Tried::Taken, Some("no-lease"), Some(Severity::Error)),
         ] {
-            let expected: Vec<_> = alone.into_iter().map(|name| (Severity::Error, name)).collect();
-            assert_eq!(found(&[node("a")], std::slice::from_ref(&tried), &renewing), expected, "{tried:?}");
-            let found = found(&["a", "b", "c"].map(node), &[tried.clone(), HELD, HELD], &renewing);
+            let expected: Vec<_> = alone
+                .into_iter()
+                .map(|name| (Severity::Error, name))
+                .collect();
+            assert_eq!(
+                found(&[node("a")], std::slice::from_ref(&tried), &renewing),
+                expected,
+                "{tried:?}"
+            );
+            let found = found(
+                &["a", "b", "c"].map(node),
+                &[tried.clone(), HELD, HELD],
+                &renewing,
+            );
             assert_eq!(found.first().map(|found| found.0), of_three, "{tried:?}");
         }
         // Without renewal, a lease works even if it cannot be extended.
         let tried = [refused(Operation::Extend, no_right)];
-        assert_eq!(found(&[node("a")], &tried, &Config::default()), [(Severity::Warning, "no-lease")]);
+        assert_eq!(
+            found(&[node("a")], &tried, &Config::default()),
+            [(Severity::Warning, "no-lease")]
+        );
     }
 
     #[test]
@@ -168,7 +233,10 @@ mod tests {
             "NOPERM this user has no permissions to access one of the keys used as arguments",
         ] {
             let tried = [refused(Operation::Acquire, text)];
-            assert_eq!(found(&[node("a")], &tried, &Config::default()), [(Severity::Warning, "untried")]);
+            assert_eq!(
+                found(&[node("a")], &tried, &Config::default()),
+                [(Severity::Warning, "untried")]
+            );
         }
     }
 
@@ -176,11 +244,24 @@ mod tests {
     fn node_without_facts_may_hold_leases() {
         let silent = |text| NodeFacts::of_server("a", Err(server_error(text)));
         let config = Config::default();
-        for text in ["NOPERM no permissions to run the 'info' command", "ERR unknown command 'INFO'"] {
-            assert_eq!(found(&[silent(text)], &[HELD], &config), [(Severity::Warning, "unchecked")]);
+        for text in [
+            "NOPERM no permissions to run the 'info' command",
+            "ERR unknown command 'INFO'",
+        ] {
+            assert_eq!(
+                found(&[silent(text)], &[HELD], &config),
+                [(Severity::Warning, "unchecked")]
+            );
         }
-        let refused = [refused(Operation::Acquire, "NOAUTH Authentication required.")];
-        let found = found(&[silent("NOAUTH Authentication required.")], &refused, &config);
+        let refused = [refused(
+            Operation::Acquire,
+            "NOAUTH Authentication required.",
+        )];
+        let found = found(
+            &[silent("NOAUTH Authentication required.")],
+            &refused,
+            &config,
+        );
         assert_eq!(found, [(Severity::Error, "unreachable")]);
     }
 
@@ -190,14 +271,24 @@ mod tests {
         if let Ok(Some(server)) = &mut replica.server {
             server.role = Role::Replica;
         }
-        assert_eq!(found(&[replica], &[refused(Operation::Acquire, "READONLY x")], &Config::default()), []);
+        assert_eq!(
+            found(
+                &[replica],
+                &[refused(Operation::Acquire, "READONLY x")],
+                &Config::default()
+            ),
+            []
+        );
     }
 
     #[test]
     fn nodes_with_shared_keys_are_found() {
         let tried = [HELD, Tried::Taken, HELD];
         let nodes = ["a", "b", "c"].map(node);
-        assert_eq!(found(&nodes, &tried, &Config::default()), [(Severity::Error, "shared-keys")]);
+        assert_eq!(
+            found(&nodes, &tried, &Config::default()),
+            [(Severity::Error, "shared-keys")]
+        );
         let known = Finding {
             severity: Severity::Error,
             nodes: vec!["a".into(), "b".into()],

@@ -17,7 +17,11 @@ pub(super) fn now(runtime: &Wrong) -> Instant {
         Kind::ClockStandsStill => Instant::EPOCH,
         Kind::ClockGoesBack => {
             let reading = runtime.shared.readings.fetch_add(1, Ordering::Relaxed);
-            let back = if reading % 100 == 99 { Duration::from_millis(1) } else { Duration::ZERO };
+            let back = if reading % 100 == 99 {
+                Duration::from_millis(1)
+            } else {
+                Duration::ZERO
+            };
             right.saturating_sub(back)
         }
         Kind::ClockIsSlow => Instant::from_epoch(right.since_epoch() / 2),

@@ -77,7 +77,12 @@ impl Wrong {
     /// Must be called on the thread on which the runtime is used.
     pub(super) fn new(kind: Kind) -> Self {
         let (epoch, home) = (tokio::time::Instant::now(), thread::current().id());
-        Self { kind, epoch, home, shared: Arc::default() }
+        Self {
+            kind,
+            epoch,
+            home,
+            shared: Arc::default(),
+        }
     }
 
     fn is_elsewhere(&self) -> bool {
@@ -91,7 +96,11 @@ impl Clone for Wrong {
             Kind::ClockStartsWithEachClone => tokio::time::Instant::now(),
             _ => self.epoch,
         };
-        Self { epoch, shared: Arc::clone(&self.shared), ..*self }
+        Self {
+            epoch,
+            shared: Arc::clone(&self.shared),
+            ..*self
+        }
     }
 }
 

@@ -27,7 +27,9 @@ pub(super) fn until(runtime: &Wrong, deadline: Instant) -> Sleep {
             sleep(left.saturating_add(Duration::from_millis(by))).boxed()
         }
         Kind::SleepsTakeAtLeast(least) => sleep(left.max(Duration::from_millis(least))).boxed(),
-        Kind::SleepsPanicInThePast if deadline < now => resume_unwind(Box::new("subtraction overflowed")),
+        Kind::SleepsPanicInThePast if deadline < now => {
+            resume_unwind(Box::new("subtraction overflowed"))
+        }
         Kind::SleepsStartAtTheFirstPoll => async move { sleep(left).await }.boxed(),
         Kind::SleepsEndInTheOrderOfTheirMaking => in_the_order_of_their_making(&shared, left),
         Kind::SleepsAreAHundredAtMost => a_hundred_at_most(shared, left),
@@ -93,7 +95,9 @@ fn ends_when_another_is_dropped(shared: Arc<State>, left: Duration) -> Sleep {
     struct Dropped(Arc<State>, bool);
     impl Drop for Dropped {
         fn drop(&mut self) {
-            self.0.dropped_sleeps.fetch_add(u64::from(!self.1), Ordering::Relaxed);
+            self.0
+                .dropped_sleeps
+                .fetch_add(u64::from(!self.1), Ordering::Relaxed);
         }
     }
     let before = shared.dropped_sleeps.load(Ordering::Relaxed);

@@ -40,7 +40,11 @@ pub(super) fn spawn(runtime: &Wrong, task: Task) -> Result<(), NotRunning> {
             block_on(task);
             return Ok(());
         }
-        Kind::SpawnBlocksOnAThread => return thread::spawn(|| block_on(task)).join().map_err(|_| NotRunning),
+        Kind::SpawnBlocksOnAThread => {
+            return thread::spawn(|| block_on(task))
+                .join()
+                .map_err(|_| NotRunning);
+        }
         Kind::TasksStartLate => starts_late(task).boxed(),
         Kind::TasksRunOneByOne => after_the_one_before(&shared, task),
         Kind::TasksCannotSpawn if IN_TASK.get() => return Err(NotRunning),
@@ -72,7 +76,11 @@ async fn dropped_when_old(task: Task) {
 
 fn after_the_one_before(shared: &State, task: Task) -> Task {
     let (ended, end) = oneshot::channel::<()>();
-    let before = shared.last_task.lock().unwrap().replace(end.map(|_| ()).boxed().shared());
+    let before = shared
+        .last_task
+        .lock()
+        .unwrap()
+        .replace(end.map(|_| ()).boxed().shared());
     async move {
         if let Some(before) = before {
             before.await;
@@ -133,7 +141,11 @@ fn block_on(task: Task) {
     }
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
     let mut task = pin!(task);
-    while task.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
+    while task
+        .as_mut()
+        .poll(&mut Context::from_waker(&waker))
+        .is_pending()
+    {
         thread::park();
     }
 }

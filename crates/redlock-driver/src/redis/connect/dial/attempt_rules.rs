@@ -44,7 +44,9 @@ impl Progress {
 
     /// Returns the cause of a timeout, with the furthest step that an attempt has reached.
     pub(crate) fn explain(&self, problem: Problem) -> Cause {
-        problem.cause().waiting_for(lock(&self.0).iter().filter_map(|path| path.last().0).max())
+        problem
+            .cause()
+            .waiting_for(lock(&self.0).iter().filter_map(|path| path.last().0).max())
     }
 
     /// Returns the cause when no connection was opened in time.
@@ -55,29 +57,58 @@ impl Progress {
     /// Returns the steps of the attempt that has come furthest. Its last one counts until `now`.
     pub(crate) fn steps(&self, now: Instant) -> Steps {
         let paths = lock(&self.0);
-        let Some(path) = paths.iter().rev().max_by_key(|path| path.last().0) else { return Steps::default() };
-        let ends = path.steps.iter().skip(1).map(|(_, since)| *since).chain([now]);
+        let Some(path) = paths.iter().rev().max_by_key(|path| path.last().0) else {
+            return Steps::default();
+        };
+        let ends = path
+            .steps
+            .iter()
+            .skip(1)
+            .map(|(_, since)| *since)
+            .chain([now]);
         let times = path.steps.iter().zip(ends);
         Steps(
-            times.filter_map(|((step, since), end)| Some(((*step)?, end.saturating_since(*since)))).collect(),
+            times
+                .filter_map(|((step, since), end)| Some(((*step)?, end.saturating_since(*since))))
+                .collect(),
         )
     }
 
-    pub(super) fn begin(&self, now: Instant, attempt: u32, server: Arc<str>, is_tls: bool) -> PathId {
+    pub(super) fn begin(
+        &self,
+        now: Instant,
+        attempt: u32,
+        server: Arc<str>,
+        is_tls: bool,
+    ) -> PathId {
         let mut paths = lock(&self.0);
         let id = (attempt, paths.last().map_or(0, |path| path.id.1 + 1));
-        paths.push(PathState { id, server, is_tls, addresses: None, steps: vec![(None, now)] });
+        paths.push(PathState {
+            id,
+            server,
+            is_tls,
+            addresses: None,
+            steps: vec![(None, now)],
+        });
         id
     }
 
     pub(super) fn reach(&self, id: PathId, now: Instant, step: Option<ConnectStep>) {
-        if let Some(path) = lock(&self.0).iter_mut().find(|path| path.id == id && path.last().0 != step) {
+        if let Some(path) = lock(&self.0)
+            .iter_mut()
+            .find(|path| path.id == id && path.last().0 != step)
+        {
             path.steps.push((step, now));
         }
     }
 
     /// Lets a path go on to these addresses, or returns when it may.
-    pub(super) fn take_turn(&self, id: PathId, now: Instant, addresses: &[SocketAddr]) -> Option<Instant> {
+    pub(super) fn take_turn(
+        &self,
+        id: PathId,
+        now: Instant,
+        addresses: &[SocketAddr],
+    ) -> Option<Instant> {
         let mut paths = lock(&self.0);
         let own = paths.iter().position(|path| path.id == id)?;
         let is_same = |other: &&PathState| {
@@ -92,8 +123,10 @@ impl Progress {
             0 => CONNECT_TIMEOUT,
             costly => backoff::BACKGROUND.saturating_mul(1 << (costly - 1).min(8)),
         };
-        let turn =
-            others().map(|other| other.last().1.saturating_add(pause)).max().filter(|turn| now < *turn);
+        let turn = others()
+            .map(|other| other.last().1.saturating_add(pause))
+            .max()
+            .filter(|turn| now < *turn);
         if turn.is_none() {
             paths[own].addresses = Some(addresses.to_vec());
         }
@@ -103,9 +136,12 @@ impl Progress {
     /// Whether a further attempt goes on when the next one begins. Forgets it otherwise.
     pub(super) fn keep(&self, attempt: u32, now: Instant) -> bool {
         let mut paths = lock(&self.0);
-        let is_moving =
-            |path: &PathState| path.is_connected() && now.saturating_since(path.last().1) < CONNECT_TIMEOUT;
-        let keeps = paths.iter().any(|path| path.id.0 == attempt && (path.is_costly() || is_moving(path)));
+        let is_moving = |path: &PathState| {
+            path.is_connected() && now.saturating_since(path.last().1) < CONNECT_TIMEOUT
+        };
+        let keeps = paths
+            .iter()
+            .any(|path| path.id.0 == attempt && (path.is_costly() || is_moving(path)));
         paths.retain(|path| keeps || path.id.0 != attempt);
         keeps
     }
@@ -118,7 +154,11 @@ impl Progress {
     }
 
     pub(super) fn forget_path(&self, id: PathId) -> Option<ConnectStep> {
-        lock(&self.0).extract_if(.., |path| path.id == id).last()?.last().0
+        lock(&self.0)
+            .extract_if(.., |path| path.id == id)
+            .last()?
+            .last()
+            .0
     }
 }
 
@@ -150,7 +190,9 @@ impl fmt::Display for Steps {
     /// Lists the steps that have taken a tenth of the time or more.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let slow = self.0.iter().filter(|(_, time)| *time >= self.total() / 10);
-        let texts: Vec<_> = slow.map(|(step, time)| format!("{} ms for {step}", time.as_millis())).collect();
+        let texts: Vec<_> = slow
+            .map(|(step, time)| format!("{} ms for {step}", time.as_millis()))
+            .collect();
         f.write_str(&texts.join(", "))
     }
 }

@@ -10,7 +10,9 @@ pub(crate) fn pause(failures: u32, longest: Duration, random: u64) -> Duration {
 
 /// The longest pause after this many failures. It doubles with each failure.
 fn ceiling(failures: u32) -> Duration {
-    let doubled = 1_u32.checked_shl(failures.saturating_sub(1)).unwrap_or(u32::MAX);
+    let doubled = 1_u32
+        .checked_shl(failures.saturating_sub(1))
+        .unwrap_or(u32::MAX);
     SHORTEST.saturating_mul(doubled)
 }
 
@@ -36,7 +38,8 @@ mod tests {
 
     #[test]
     fn doubles_up_to_the_cap() {
-        let ceilings = [1, 2, 3, 7, 8, 32, 33, u32::MAX].map(|it| ceiling(it).min(BACKGROUND).as_millis());
+        let ceilings =
+            [1, 2, 3, 7, 8, 32, 33, u32::MAX].map(|it| ceiling(it).min(BACKGROUND).as_millis());
         assert_eq!(ceilings, [50, 100, 200, 3_200, 5_000, 5_000, 5_000, 5_000]);
         assert_eq!(ceiling(0), SHORTEST);
     }

@@ -64,7 +64,10 @@ impl Resolver {
         may_fall_back: bool,
     ) -> Result<Resolved, Cause> {
         if let Ok(address) = name.parse::<IpAddr>() {
-            return Ok(Resolved { addresses: vec![(address, port).into()], ..Resolved::default() });
+            return Ok(Resolved {
+                addresses: vec![(address, port).into()],
+                ..Resolved::default()
+            });
         }
         let host = self.host(name);
         let (mut addresses, failure) = match ask(runtime, &host, look_up, may_fall_back).await {
@@ -78,8 +81,14 @@ impl Resolver {
                 (last, Some(cause))
             }
         };
-        addresses.iter_mut().for_each(|address| address.set_port(port));
-        Ok(Resolved { addresses, failure, host })
+        addresses
+            .iter_mut()
+            .for_each(|address| address.set_port(port));
+        Ok(Resolved {
+            addresses,
+            failure,
+            host,
+        })
     }
 
     fn host(&self, name: &str) -> Arc<Mutex<Host>> {
@@ -96,13 +105,22 @@ impl Resolved {
     /// Whether the last answer lacks one of the addresses. An adapter does not say to which of them it has connected.
     pub(crate) fn has_moved(&self) -> bool {
         let host = lock(&self.host);
-        let Some(answer) = &host.last_answer else { return false };
-        self.addresses.iter().any(|old| answer.iter().all(|new| new.ip() != old.ip()))
+        let Some(answer) = &host.last_answer else {
+            return false;
+        };
+        self.addresses
+            .iter()
+            .any(|old| answer.iter().all(|new| new.ip() != old.ip()))
     }
 }
 
 /// Waits for the look-up that is running, or else for `look_up`.
-async fn ask(runtime: &impl Runtime, host: &Mutex<Host>, look_up: LookUp, may_fall_back: bool) -> Answer {
+async fn ask(
+    runtime: &impl Runtime,
+    host: &Mutex<Host>,
+    look_up: LookUp,
+    may_fall_back: bool,
+) -> Answer {
     // A look-up may have ended long ago, without a caller. Its answer serves only as the last one.
     let earlier = lock(host).running.clone();
     if let Some((_, earlier)) = earlier
@@ -113,7 +131,11 @@ async fn ask(runtime: &impl Runtime, host: &Mutex<Host>, look_up: LookUp, may_fa
     let now = runtime.now();
     let (look_up, late_at, give_up_at) = {
         let mut host = lock(host);
-        if let Some(cached) = host.last_answer.as_ref().filter(|_| now < host.cached_until) {
+        if let Some(cached) = host
+            .last_answer
+            .as_ref()
+            .filter(|_| now < host.cached_until)
+        {
             return Ok(cached.clone());
         }
         // A shared future that has panicked would panic for each later caller.
@@ -121,7 +143,11 @@ async fn ask(runtime: &impl Runtime, host: &Mutex<Host>, look_up: LookUp, may_fa
         let (begun, look_up) = host.running.get_or_insert_with(new).clone();
         let late_at = begun.saturating_add(CONNECT_TIMEOUT);
         let give_up_at = if now < host.slow_until { now } else { late_at };
-        (look_up, late_at, (may_fall_back && host.last_answer.is_some()).then_some(give_up_at))
+        (
+            look_up,
+            late_at,
+            (may_fall_back && host.last_answer.is_some()).then_some(give_up_at),
+        )
     };
     let answer = match give_up_at {
         Some(deadline) => timeout::timeout_at(runtime, deadline, look_up.clone()).await,
@@ -142,9 +168,8 @@ fn to_answer(result: io::Result<Vec<SocketAddr>>) -> Answer {
     let cause = match result {
         Ok(addresses) if !addresses.is_empty() => return Ok(addresses),
         Ok(_) => Cause::described(CauseKind::Unreachable, "the host has no address"),
-        Err(error) => {
-            io_cause(&error).unwrap_or_else(|| Cause::with_detail(CauseKind::Unreachable, error.to_string()))
-        }
+        Err(error) => io_cause(&error)
+            .unwrap_or_else(|| Cause::with_detail(CauseKind::Unreachable, error.to_string())),
     };
     Err(cause.with_step(Some(ConnectStep::LookUp)))
 }
@@ -152,9 +177,10 @@ fn to_answer(result: io::Result<Vec<SocketAddr>>) -> Answer {
 impl Host {
     fn on_end(&mut self, look_up: &SharedLookUp, answer: &Answer) {
         // Of the callers that share a look-up, a slow one must not undo the answer of a later look-up.
-        if let (Some(_), Ok(addresses)) =
-            (self.running.take_if(|(_, running)| running.ptr_eq(look_up)), answer)
-        {
+        if let (Some(_), Ok(addresses)) = (
+            self.running.take_if(|(_, running)| running.ptr_eq(look_up)),
+            answer,
+        ) {
             (self.last_answer, self.has_warned) = (Some(addresses.clone()), false);
         }
     }

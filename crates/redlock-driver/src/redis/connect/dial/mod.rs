@@ -47,7 +47,11 @@ impl Attempt {
     /// Returns the same attempt for one server. With `may_fall_back`, it uses the last addresses if DNS gives no answer. The
     /// caller must then check [`resolved`](Self::resolved) before it trusts the server.
     pub(in crate::redis) fn with_fallback(&self, may_fall_back: bool) -> Self {
-        Self { may_fall_back, resolved: Arc::default(), ..self.clone() }
+        Self {
+            may_fall_back,
+            resolved: Arc::default(),
+            ..self.clone()
+        }
     }
 
     /// Returns the result of its last look-up. Without one, there are no addresses and no failure.
@@ -60,9 +64,19 @@ impl Attempt {
     }
 
     /// Notes that the attempt begins to connect to this server.
-    pub(in crate::redis) fn begin(&self, runtime: &impl Runtime, server: Arc<str>, is_tls: bool) -> Path {
-        let id = self.progress.begin(runtime.now(), self.number, server, is_tls);
-        Path { id, progress: self.progress.clone() }
+    pub(in crate::redis) fn begin(
+        &self,
+        runtime: &impl Runtime,
+        server: Arc<str>,
+        is_tls: bool,
+    ) -> Path {
+        let id = self
+            .progress
+            .begin(runtime.now(), self.number, server, is_tls);
+        Path {
+            id,
+            progress: self.progress.clone(),
+        }
     }
 }
 
@@ -79,10 +93,18 @@ impl Path {
     }
 
     /// Waits while another attempt of the dial is connecting to the same addresses, and is not late yet.
-    pub(in crate::redis) async fn wait_for_turn(&self, runtime: &impl Runtime, addresses: &[SocketAddr]) {
+    pub(in crate::redis) async fn wait_for_turn(
+        &self,
+        runtime: &impl Runtime,
+        addresses: &[SocketAddr],
+    ) {
         while let Some(turn) = self.progress.take_turn(self.id, runtime.now(), addresses) {
             // The other attempt may end before `turn`, so this one checks again after each `CONNECT_TIMEOUT`.
-            timeout::sleep_until(runtime, turn.min(runtime.now().saturating_add(CONNECT_TIMEOUT))).await;
+            timeout::sleep_until(
+                runtime,
+                turn.min(runtime.now().saturating_add(CONNECT_TIMEOUT)),
+            )
+            .await;
         }
     }
 
@@ -110,7 +132,11 @@ pub(crate) async fn within<T, F: Future<Output = Result<T, Cause>>>(
         running.retain(|(other, _)| *other == 0 || progress.keep(*other, runtime.now()));
         running.push((
             number,
-            Box::pin(connect(Attempt { number, progress: progress.clone(), ..Attempt::until(deadline) })),
+            Box::pin(connect(Attempt {
+                number,
+                progress: progress.clone(),
+                ..Attempt::until(deadline)
+            })),
         ));
         let next = runtime.now().saturating_add(CONNECT_TIMEOUT).min(deadline);
         let ended = poll_fn(|cx| {
@@ -118,7 +144,9 @@ pub(crate) async fn within<T, F: Future<Output = Result<T, Cause>>>(
             while let Some((number, attempt)) = running.get_mut(at) {
                 match attempt.as_mut().poll(cx) {
                     Poll::Pending => at += 1,
-                    Poll::Ready(Err(_)) if progress.has_other_connected(*number) => drop(running.remove(at)),
+                    Poll::Ready(Err(_)) if progress.has_other_connected(*number) => {
+                        drop(running.remove(at))
+                    }
                     Poll::Ready(result) => return Poll::Ready(result),
                 }
             }
@@ -133,8 +161,13 @@ pub(crate) async fn within<T, F: Future<Output = Result<T, Cause>>>(
 
 /// Turns a panic in a step of connecting into its failure. A user's code runs in these steps, and its panic must not end
 /// the task, which has other connections.
-pub(super) async fn without_panic<T>(step: impl Future<Output = Result<T, Cause>>) -> Result<T, Cause> {
-    AssertUnwindSafe(step).catch_unwind().await.unwrap_or_else(|_| Err(Problem::Panicked.cause()))
+pub(super) async fn without_panic<T>(
+    step: impl Future<Output = Result<T, Cause>>,
+) -> Result<T, Cause> {
+    AssertUnwindSafe(step)
+        .catch_unwind()
+        .await
+        .unwrap_or_else(|_| Err(Problem::Panicked.cause()))
 }
 
 /// Returns the cause when no connection was opened in time, and the step is not known.

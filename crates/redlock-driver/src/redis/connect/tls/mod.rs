@@ -30,14 +30,24 @@ pub(crate) struct OtherNames {
 
 impl OtherNames {
     /// Returns the names for another server of the same node, whose host is `host`.
-    pub(crate) fn for_host<'a>(&self, host: &str, names: impl IntoIterator<Item = &'a str>) -> Self {
+    pub(crate) fn for_host<'a>(
+        &self,
+        host: &str,
+        names: impl IntoIterator<Item = &'a str>,
+    ) -> Self {
         let mut others: Vec<String> = Vec::new();
-        for name in names.into_iter().filter(|name| !name.is_empty() && !name.eq_ignore_ascii_case(host)) {
+        for name in names
+            .into_iter()
+            .filter(|name| !name.is_empty() && !name.eq_ignore_ascii_case(host))
+        {
             if !others.iter().any(|other| other.eq_ignore_ascii_case(name)) {
                 others.push(name.to_owned());
             }
         }
-        Self { names: others, accepted: Arc::clone(&self.accepted) }
+        Self {
+            names: others,
+            accepted: Arc::clone(&self.accepted),
+        }
     }
 
     pub(crate) fn all(&self) -> &[String] {
@@ -54,15 +64,20 @@ impl OtherNames {
         attempt: impl Fn(Option<&'a str>) -> BoxFuture<'a, RedisResult<Option<C>>>,
     ) -> RedisResult<Option<C>> {
         let name = |index: Option<usize>| Some(self.names.get(index?)?.as_str());
-        let last =
-            lock(&self.accepted).get(&address).and_then(|last| self.names.iter().position(|it| it == last));
+        let last = lock(&self.accepted)
+            .get(&address)
+            .and_then(|last| self.names.iter().position(|it| it == last));
         let mut error = match attempt(name(last)).await {
             Err(error) if is_for_another_name(&error) => error,
             result => return result,
         };
-        let others = (0..self.names.len()).map(Some).chain([None]).filter(|index| *index != last);
-        let mut running: FuturesUnordered<_> =
-            others.map(|index| attempt(name(index)).map(move |result| (index, result))).collect();
+        let others = (0..self.names.len())
+            .map(Some)
+            .chain([None])
+            .filter(|index| *index != last);
+        let mut running: FuturesUnordered<_> = others
+            .map(|index| attempt(name(index)).map(move |result| (index, result)))
+            .collect();
         while let Some((index, result)) = running.next().await {
             match result {
                 Ok(Some(connection)) => {
@@ -72,7 +87,8 @@ impl OtherNames {
                 // Any other error, such as a wrong password, is reported in preference to a wrong name. If all names are
                 // wrong, the error is that for the host.
                 Err(other)
-                    if is_for_another_name(&error) && (index.is_none() || !is_for_another_name(&other)) =>
+                    if is_for_another_name(&error)
+                        && (index.is_none() || !is_for_another_name(&other)) =>
                 {
                     error = other;
                 }

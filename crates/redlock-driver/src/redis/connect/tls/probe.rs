@@ -12,26 +12,43 @@ use futures_channel::oneshot;
 /// Whether the port replies to a `ClientHello` with a record of TLS.
 pub(crate) async fn speaks_tls(address: (String, u16), limit: Duration) -> bool {
     // A record begins with its type, here an alert or a handshake, and with the major version 3.
-    matches!(first_bytes(address, CLIENT_HELLO, limit).await, Some([21 | 22, 3]))
+    matches!(
+        first_bytes(address, CLIENT_HELLO, limit).await,
+        Some([21 | 22, 3])
+    )
 }
 
 /// Whether the port replies to a `PING` without TLS, even if only with an error such as `NOAUTH`.
 pub(crate) async fn speaks_resp(address: (String, u16), limit: Duration) -> bool {
-    matches!(first_bytes(address, b"*1\r\n$4\r\nPING\r\n", limit).await, Some([b'+' | b'-', b'A'..=b'Z']))
+    matches!(
+        first_bytes(address, b"*1\r\n$4\r\nPING\r\n", limit).await,
+        Some([b'+' | b'-', b'A'..=b'Z'])
+    )
 }
 
 /// Sends `bytes`, and returns the beginning of the reply. Connecting and reading each end after `limit`.
-async fn first_bytes(address: (String, u16), bytes: &'static [u8], limit: Duration) -> Option<[u8; 2]> {
+async fn first_bytes(
+    address: (String, u16),
+    bytes: &'static [u8],
+    limit: Duration,
+) -> Option<[u8; 2]> {
     let exchange = move || {
-        let mut stream =
-            address.to_socket_addrs().ok()?.find_map(|it| TcpStream::connect_timeout(&it, limit).ok())?;
+        let mut stream = address
+            .to_socket_addrs()
+            .ok()?
+            .find_map(|it| TcpStream::connect_timeout(&it, limit).ok())?;
         let mut reply = [0; 2];
         stream.set_read_timeout(Some(limit)).ok()?;
-        stream.write_all(bytes).and_then(|()| stream.read_exact(&mut reply)).ok()?;
+        stream
+            .write_all(bytes)
+            .and_then(|()| stream.read_exact(&mut reply))
+            .ok()?;
         Some(reply)
     };
     let (sender, reply) = oneshot::channel();
-    thread::Builder::new().spawn(move || sender.send(exchange())).ok()?;
+    thread::Builder::new()
+        .spawn(move || sender.send(exchange()))
+        .ok()?;
     reply.await.ok()?
 }
 

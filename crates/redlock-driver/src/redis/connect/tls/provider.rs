@@ -39,7 +39,13 @@ struct Last {
 impl Certificates {
     /// `initial` is used until the provider returns usable certificates.
     pub(crate) fn new(provider: CertificatesFn, initial: Option<TlsCertificates>) -> Self {
-        Self { provider, last: Mutex::new(Last { usable: initial, failure: None }) }
+        Self {
+            provider,
+            last: Mutex::new(Last {
+                usable: initial,
+                failure: None,
+            }),
+        }
     }
 
     /// Returns why the previous certificates are in use, if they are.
@@ -57,13 +63,20 @@ impl Certificates {
     ) -> Result<Client, Cause> {
         // A provider that hangs must leave time to connect with the previous certificates.
         let has_previous = lock(&self.last).usable.is_some();
-        let end = if has_previous { runtime.now().saturating_add(CONNECT_TIMEOUT / 2) } else { deadline };
+        let end = if has_previous {
+            runtime.now().saturating_add(CONNECT_TIMEOUT / 2)
+        } else {
+            deadline
+        };
         let current = self.ask(runtime, end.min(deadline)).await;
         let (previous, had_failed) = {
             let mut last = lock(&self.last);
             let before = (last.usable.take(), last.failure.is_some());
             let usable = current.as_ref().ok().or(before.0.as_ref()).cloned();
-            *last = Last { usable, failure: current.as_ref().err().cloned() };
+            *last = Last {
+                usable,
+                failure: current.as_ref().err().cloned(),
+            };
             before
         };
         let certificates = match (current, previous) {
@@ -84,12 +97,18 @@ impl Certificates {
     }
 
     /// Returns the certificates of the provider if they are usable. The error never quotes them.
-    async fn ask(&self, runtime: &impl Runtime, deadline: Instant) -> Result<TlsCertificates, String> {
+    async fn ask(
+        &self,
+        runtime: &impl Runtime,
+        deadline: Instant,
+    ) -> Result<TlsCertificates, String> {
         let provided = without_panic(async { Ok((self.provider)().await) });
-        let provided =
-            timeout::timeout_at(runtime, deadline, provided).await.ok_or("the provider takes too long")?;
-        let certificates =
-            provided.map_err(|_| "the provider has panicked")?.map_err(|error| reason(&error))?;
+        let provided = timeout::timeout_at(runtime, deadline, provided)
+            .await
+            .ok_or("the provider takes too long")?;
+        let certificates = provided
+            .map_err(|_| "the provider has panicked")?
+            .map_err(|error| reason(&error))?;
         check(&certificates)?;
         Ok(certificates)
     }
@@ -97,21 +116,33 @@ impl Certificates {
 
 /// Finds what the `redis` crate would notice only when it connects.
 fn check(certificates: &TlsCertificates) -> Result<(), &'static str> {
-    let parse = |pem| CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>().unwrap_or_default();
+    let parse = |pem| {
+        CertificateDer::pem_slice_iter(pem)
+            .collect::<Result<Vec<_>, _>>()
+            .unwrap_or_default()
+    };
     if let Some(authorities) = &certificates.root_cert
-        && !matches!(RootCertStore::empty().add_parsable_certificates(parse(authorities)), (1.., 0))
+        && !matches!(
+            RootCertStore::empty().add_parsable_certificates(parse(authorities)),
+            (1.., 0)
+        )
     {
         return Err("the CA certificate is missing or damaged");
     }
-    let (Some(own), Some(crypto)) = (&certificates.client_tls, CryptoProvider::get_default()) else {
+    let (Some(own), Some(crypto)) = (&certificates.client_tls, CryptoProvider::get_default())
+    else {
         return Ok(());
     };
     let key = PrivateKeyDer::from_pem_slice(&own.client_key)
         .map_err(|_| "the private key is missing or damaged")?;
-    CertifiedKey::from_der(parse(&own.client_cert), key, crypto).map(drop).map_err(|error| match error {
-        rustls::Error::InconsistentKeys(_) => "the private key does not belong to the client's certificate",
-        _ => "the client's certificate or its key is missing or damaged",
-    })
+    CertifiedKey::from_der(parse(&own.client_cert), key, crypto)
+        .map(drop)
+        .map_err(|error| match error {
+            rustls::Error::InconsistentKeys(_) => {
+                "the private key does not belong to the client's certificate"
+            }
+            _ => "the client's certificate or its key is missing or damaged",
+        })
 }
 
 fn no_certificates(reason: &str) -> Cause {

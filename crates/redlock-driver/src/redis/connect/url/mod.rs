@@ -32,8 +32,10 @@ impl Deployment {
     pub(crate) fn parse(url: &str) -> Result<Self, ConfigError> {
         let (scheme, rest) = url.trim().split_once("://").unwrap_or_default();
         let scheme = scheme.to_ascii_lowercase();
-        let Some((plain @ ("redis" | "rediss" | "valkey" | "valkeys"), kind @ ("sentinel" | "cluster"))) =
-            scheme.split_once(['+', '-'])
+        let Some((
+            plain @ ("redis" | "rediss" | "valkey" | "valkeys"),
+            kind @ ("sentinel" | "cluster"),
+        )) = scheme.split_once(['+', '-'])
         else {
             return parse_url(url).map(Self::Server);
         };
@@ -42,17 +44,27 @@ impl Deployment {
             reason,
         };
         if has_delimiter_in_credentials(url) {
-            return Err(invalid(HIDDEN, format!("{DELIMITER}; in an option, write %40 for @").into()));
+            return Err(invalid(
+                HIDDEN,
+                format!("{DELIMITER}; in an option, write %40 for @").into(),
+            ));
         }
         let parts = Parts::new(plain, rest).map_err(|reason| invalid(HIDDEN, reason))?;
-        let deployment = if kind == "cluster" { parts.cluster() } else { parts.sentinel() };
+        let deployment = if kind == "cluster" {
+            parts.cluster()
+        } else {
+            parts.sentinel()
+        };
         deployment.map_err(|reason| invalid(&parts.hosts.join(","), reason))
     }
 
     /// Returns the client with the settings for the servers that have the keys.
     pub(crate) fn primary(&self) -> Option<&Client> {
         match self {
-            Self::Server(client) | Self::Sentinel { primary: client, .. } => Some(client),
+            Self::Server(client)
+            | Self::Sentinel {
+                primary: client, ..
+            } => Some(client),
             Self::Cluster(members) => members.first(),
         }
     }
@@ -80,13 +92,30 @@ impl<'a> Parts<'a> {
         let (rest, query) = split(rest, '?');
         let (authority, path) = split(rest, '/');
         let (login, hosts) = authority.split_at(authority.rfind('@').map_or(0, |at| at + 1));
-        let more = options.iter().filter(|(name, _)| name == "node").map(|(_, host)| host.as_str());
-        let hosts = hosts.split(',').chain(more).map(str::trim).filter(|host| !host.is_empty());
+        let more = options
+            .iter()
+            .filter(|(name, _)| name == "node")
+            .map(|(_, host)| host.as_str());
+        let hosts = hosts
+            .split(',')
+            .chain(more)
+            .map(str::trim)
+            .filter(|host| !host.is_empty());
         let hosts: Vec<_> = hosts.map(str::to_owned).collect();
         if hosts.is_empty() || !hosts.iter().all(|host| is_host_and_port(host)) {
-            return Err("write the hosts as HOST:PORT,HOST:PORT, and an IPv6 address in brackets".into());
+            return Err(
+                "write the hosts as HOST:PORT,HOST:PORT, and an IPv6 address in brackets".into(),
+            );
         }
-        Ok(Self { scheme, login, hosts, path: path.trim_matches('/'), query, fragment, options })
+        Ok(Self {
+            scheme,
+            login,
+            hosts,
+            path: path.trim_matches('/'),
+            query,
+            fragment,
+            options,
+        })
     }
 
     fn cluster(&self) -> Result<Deployment, Box<str>> {
@@ -97,7 +126,9 @@ impl<'a> Parts<'a> {
 
     fn sentinel(&self) -> Result<Deployment, Box<str>> {
         // Lettuce and fred have the name at the end, and only the database in the path.
-        let option = self.option(&["sentinelmasterid", "sentinelservicename"]).map(str::to_owned);
+        let option = self
+            .option(&["sentinelmasterid", "sentinelservicename"])
+            .map(str::to_owned);
         let fragment = (!matches!(self.fragment, "" | INSECURE)).then(|| decode(self.fragment));
         let (service, database) = match (option.or(fragment), split(self.path, '/')) {
             (Some(service), _) => (service, self.path),
@@ -105,19 +136,38 @@ impl<'a> Parts<'a> {
         };
         if service.is_empty() {
             return Err(
-                "the name of the primary is missing: write it behind the hosts, such as /mymaster".into()
+                "the name of the primary is missing: write it behind the hosts, such as /mymaster"
+                    .into(),
             );
         }
-        let sentinels = self.hosts.iter().map(|host| self.one_sentinel(host)).collect::<Result<_, _>>()?;
-        Ok(Deployment::Sentinel { service, sentinels, primary: self.server("any", database)? })
+        let sentinels = self
+            .hosts
+            .iter()
+            .map(|host| self.one_sentinel(host))
+            .collect::<Result<_, _>>()?;
+        Ok(Deployment::Sentinel {
+            service,
+            sentinels,
+            primary: self.server("any", database)?,
+        })
     }
 
     fn one_sentinel(&self, host: &str) -> Result<Client, Box<str>> {
         let host = host.trim_end_matches(':');
-        let port = if host.ends_with(']') || !host.contains(':') { ":26379" } else { "" };
-        let info = self.client(&format!("{host}{port}"))?.get_connection_info().clone();
+        let port = if host.ends_with(']') || !host.contains(':') {
+            ":26379"
+        } else {
+            ""
+        };
+        let info = self
+            .client(&format!("{host}{port}"))?
+            .get_connection_info()
+            .clone();
         let settings = info.redis_settings().clone();
-        let settings = match (self.option(&["sentinelusername"]), self.option(&["sentinelpassword"])) {
+        let settings = match (
+            self.option(&["sentinelusername"]),
+            self.option(&["sentinelpassword"]),
+        ) {
             (Some(user), Some(password)) => settings.set_username(user).set_password(password),
             (Some(_), None) => return Err("sentinel_username needs sentinel_password".into()),
             (None, Some(password)) => settings.set_password(password),
@@ -131,7 +181,11 @@ impl<'a> Parts<'a> {
     }
 
     fn client(&self, address: &str) -> Result<Client, Box<str>> {
-        let fragment = if self.fragment == INSECURE { "#insecure" } else { "" };
+        let fragment = if self.fragment == INSECURE {
+            "#insecure"
+        } else {
+            ""
+        };
         parse_url(&format!("{}://{address}{fragment}", self.scheme)).map_err(|error| match error {
             ConfigError::InvalidNode { reason, .. } => reason,
             error => error.to_string().into(),
@@ -139,7 +193,10 @@ impl<'a> Parts<'a> {
     }
 
     fn option(&self, names: &[&str]) -> Option<&str> {
-        let option = self.options.iter().rfind(|(name, value)| names.contains(&&**name) && !value.is_empty());
+        let option = self
+            .options
+            .iter()
+            .rfind(|(name, value)| names.contains(&&**name) && !value.is_empty());
         option.map(|(_, value)| &**value)
     }
 }
@@ -155,14 +212,25 @@ mod tests {
     fn describe(url: &str) -> String {
         let one = |client: &Client| {
             let it = client.get_connection_info().redis_settings();
-            let login = it.password().map(|password| format!("{}:{password}@", it.username().unwrap_or("")));
-            format!("{}{}/{}", login.unwrap_or_default(), node_name(client), it.db())
+            let login = it
+                .password()
+                .map(|password| format!("{}:{password}@", it.username().unwrap_or("")));
+            format!(
+                "{}{}/{}",
+                login.unwrap_or_default(),
+                node_name(client),
+                it.db()
+            )
         };
         let all = |clients: &[Client]| clients.iter().map(one).collect::<Vec<_>>().join(" ");
         match Deployment::parse(url) {
             Ok(Deployment::Server(client)) => one(&client),
             Ok(Deployment::Cluster(members)) => format!("cluster {}", all(&members)),
-            Ok(Deployment::Sentinel { service, sentinels, primary }) => {
+            Ok(Deployment::Sentinel {
+                service,
+                sentinels,
+                primary,
+            }) => {
                 format!("{service} {} by {}", one(&primary), all(&sentinels))
             }
             Err(error) => error.to_string(),
@@ -173,18 +241,36 @@ mod tests {
     fn spellings_of_other_clients_are_understood() {
         for (url, expected) in [
             ("redis+cluster://a:1,b", "cluster a:1/0 b:6379/0"),
-            (" Redis-Cluster://u:p,%40@a:1, [::1]:2,/0\n", "cluster u:p,@@a:1/0 u:p,@@[::1]:2/0"),
+            (
+                " Redis-Cluster://u:p,%40@a:1, [::1]:2,/0\n",
+                "cluster u:p,@@a:1/0 u:p,@@[::1]:2/0",
+            ),
             ("valkey+cluster://a:1/3?node=b:2", "cluster a:1/3 b:2/3"),
-            ("redis+sentinel://a:1,b,[::1]/m", "m any:6379/0 by a:1/0 b:26379/0 [::1]:26379/0"),
-            ("redis+sentinel://u:p@a:1/m%2Fn+/3/", "m/n+ u:p@any:6379/3 by a:1/0"),
-            ("redis-sentinel://a:1/3?sentinelMasterId=m", "m any:6379/3 by a:1/0"),
+            (
+                "redis+sentinel://a:1,b,[::1]/m",
+                "m any:6379/0 by a:1/0 b:26379/0 [::1]:26379/0",
+            ),
+            (
+                "redis+sentinel://u:p@a:1/m%2Fn+/3/",
+                "m/n+ u:p@any:6379/3 by a:1/0",
+            ),
+            (
+                "redis-sentinel://a:1/3?sentinelMasterId=m",
+                "m any:6379/3 by a:1/0",
+            ),
             ("redis-sentinel://a:1/3#m", "m any:6379/3 by a:1/0"),
-            ("redis-sentinel://a:1?sentinelServiceName=m&sentinelPassword=s", "m any:6379/0 by :s@a:1/0"),
+            (
+                "redis-sentinel://a:1?sentinelServiceName=m&sentinelPassword=s",
+                "m any:6379/0 by :s@a:1/0",
+            ),
             (
                 "redis+sentinel://:p@a:1/m?sentinel_username=v&sentinel_password=s+%26",
                 "m :p@any:6379/0 by v:s+&@a:1/0",
             ),
-            ("redis://a/3?db=3&ssl=False&timeout=5s&client_name=x&password=", "a:6379/3"),
+            (
+                "redis://a/3?db=3&ssl=False&timeout=5s&client_name=x&password=",
+                "a:6379/3",
+            ),
             ("unix:///s?db=3&user=u&pass=p", "u:p@unix:/s/3"),
         ] {
             assert_eq!(describe(url), expected, "{url}");
@@ -196,7 +282,10 @@ mod tests {
         for (url, expected) in [
             ("redis://:hunter2@a?ssl=true", "write rediss instead"),
             ("redis://:hunter2@a?TLS", "write rediss instead"),
-            ("redis+cluster://:hunter2@a,b?ssl_cert_reqs=required", "write rediss instead"),
+            (
+                "redis+cluster://:hunter2@a,b?ssl_cert_reqs=required",
+                "write rediss instead",
+            ),
             ("redis://a?db=3", "write /3"),
             ("redis://a/3?database=0", "write /0"),
             ("redis+sentinel://a/m?db=3", "write /3"),
@@ -204,7 +293,10 @@ mod tests {
             ("redis://a?password=hunter2", "USER:PASSWORD@"),
             ("unix:///s?password=hunter2", "pass=PASSWORD"),
             ("redis://:hunter2@a:1,b:2", "redis+cluster://"),
-            ("redis+cluster://:hunter2@a,b/x", "redis+cluster://a,b: Invalid database number"),
+            (
+                "redis+cluster://:hunter2@a,b/x",
+                "redis+cluster://a,b: Invalid database number",
+            ),
             ("redis+cluster://a,b?db=3", "write /3"),
             ("redis+cluster://a,redis://b", "the scheme once"),
             ("redis+cluster://user:hunter2", "HOST:PORT,HOST:PORT"),
@@ -212,12 +304,18 @@ mod tests {
             ("redis+cluster://", "HOST:PORT,HOST:PORT"),
             ("redis+cluster://:hunter2/x@a", "%2F"),
             ("redis+sentinel://a/m?sentinel_password=x@hunter2", "%40"),
-            ("redis+sentinel://a/m?sentinel_username=u", "needs sentinel_password"),
+            (
+                "redis+sentinel://a/m?sentinel_username=u",
+                "needs sentinel_password",
+            ),
             ("redis+sentinel://:hunter2@a", "/mymaster"),
             ("redis+sentinel://:hunter2@a/m/x", "Invalid database number"),
         ] {
             let text = describe(url);
-            assert!(text.contains(expected) && !text.contains("hunter2"), "{url}: {text}");
+            assert!(
+                text.contains(expected) && !text.contains("hunter2"),
+                "{url}: {text}"
+            );
         }
     }
 }

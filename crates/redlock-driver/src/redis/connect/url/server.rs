@@ -37,11 +37,18 @@ pub(crate) fn node_name(client: &Client) -> Arc<str> {
 /// [`ConfigError::InvalidNode`] if the URL cannot be used. It names the host only if it is certain which part
 /// is the host, and never shows a part that may be a credential.
 pub(crate) fn parse_url(url: &str) -> Result<Client, ConfigError> {
-    let invalid =
-        |reason: &str| ConfigError::InvalidNode { node: redacted(url).into(), reason: reason.into() };
-    if !SCHEMES.iter().any(|scheme| url.trim_start().to_ascii_lowercase().starts_with(&format!("{scheme}:")))
-    {
-        return Err(invalid("not a Redis URL: it must begin with redis://, rediss:// or redis+unix://"));
+    let invalid = |reason: &str| ConfigError::InvalidNode {
+        node: redacted(url).into(),
+        reason: reason.into(),
+    };
+    if !SCHEMES.iter().any(|scheme| {
+        url.trim_start()
+            .to_ascii_lowercase()
+            .starts_with(&format!("{scheme}:"))
+    }) {
+        return Err(invalid(
+            "not a Redis URL: it must begin with redis://, rediss:// or redis+unix://",
+        ));
     }
     if has_delimiter_in_credentials(url) {
         return Err(invalid(DELIMITER));
@@ -60,8 +67,10 @@ pub(crate) fn parse_url(url: &str) -> Result<Client, ConfigError> {
     if let Some(reason) = refusal(url, client.get_connection_info()) {
         return Err(invalid(&reason));
     }
-    let info =
-        client.get_connection_info().clone().set_tcp_settings(TcpSettings::default().set_nodelay(true));
+    let info = client
+        .get_connection_info()
+        .clone()
+        .set_tcp_settings(TcpSettings::default().set_nodelay(true));
     Client::open(info).map_err(|error| invalid(reason(&error.to_string())))
 }
 
@@ -69,9 +78,16 @@ pub(crate) fn parse_url(url: &str) -> Result<Client, ConfigError> {
 pub(crate) fn client_at(client: &Client, host: String, port: u16) -> RedisResult<Client> {
     let info = client.get_connection_info().clone();
     let address = match info.addr() {
-        ConnectionAddr::TcpTls { insecure, tls_params, .. } => {
-            ConnectionAddr::TcpTls { host, port, insecure: *insecure, tls_params: tls_params.clone() }
-        }
+        ConnectionAddr::TcpTls {
+            insecure,
+            tls_params,
+            ..
+        } => ConnectionAddr::TcpTls {
+            host,
+            port,
+            insecure: *insecure,
+            tls_params: tls_params.clone(),
+        },
         _ => ConnectionAddr::Tcp(host, port),
     };
     Client::open(info.set_addr(address))
@@ -83,20 +99,28 @@ pub(crate) fn with_certificates(
     client: &Client,
     certificates: &redis::TlsCertificates,
 ) -> Result<Client, ConfigError> {
-    Client::build_with_tls(client.get_connection_info().clone(), certificates.clone()).map_err(|error| {
-        // The details of the error may quote a line of the key.
-        let text = error.to_string();
-        let reason = if is_tls(client) {
-            reason(&text).split(':').next().unwrap_or_default()
-        } else {
-            "certificates need TLS: write rediss instead of redis at the start"
-        };
-        ConfigError::InvalidNode { node: (*node_name(client)).into(), reason: reason.into() }
-    })
+    Client::build_with_tls(client.get_connection_info().clone(), certificates.clone()).map_err(
+        |error| {
+            // The details of the error may quote a line of the key.
+            let text = error.to_string();
+            let reason = if is_tls(client) {
+                reason(&text).split(':').next().unwrap_or_default()
+            } else {
+                "certificates need TLS: write rediss instead of redis at the start"
+            };
+            ConfigError::InvalidNode {
+                node: (*node_name(client)).into(),
+                reason: reason.into(),
+            }
+        },
+    )
 }
 
 pub(crate) fn is_tls(client: &Client) -> bool {
-    matches!(client.get_connection_info().addr(), ConnectionAddr::TcpTls { .. })
+    matches!(
+        client.get_connection_info().addr(),
+        ConnectionAddr::TcpTls { .. }
+    )
 }
 
 /// Checks whether a connection to the server of `client` can be tried.
@@ -109,7 +133,10 @@ pub(crate) fn usable(client: &Client) -> Result<(), ConfigError> {
     if is_tls(client) && rustls::crypto::CryptoProvider::get_default().is_none() {
         let reason = "TLS needs a crypto provider: before this, call \
                       rustls::crypto::ring::default_provider().install_default(), or that of aws_lc_rs";
-        return Err(ConfigError::InvalidNode { node: (*node_name(client)).into(), reason: reason.into() });
+        return Err(ConfigError::InvalidNode {
+            node: (*node_name(client)).into(),
+            reason: reason.into(),
+        });
     }
     let _ = client;
     Ok(())
@@ -118,15 +145,21 @@ pub(crate) fn usable(client: &Client) -> Result<(), ConfigError> {
 /// Returns whether a user name or password contains a character that ends the host of a URL. What stands before it can
 /// look like a host: `redis://:p@ss#word@host` would send `p` to the host `ss`.
 pub(super) fn has_delimiter_in_credentials(url: &str) -> bool {
-    let Some((scheme, rest)) = url.split_once("://") else { return false };
+    let Some((scheme, rest)) = url.split_once("://") else {
+        return false;
+    };
     // Unix sockets have their credentials in the query.
     !scheme.to_ascii_lowercase().ends_with("unix")
-        && rest.find(['/', '?', '#']).is_some_and(|end| rest[end..].contains('@'))
+        && rest
+            .find(['/', '?', '#'])
+            .is_some_and(|end| rest[end..].contains('@'))
 }
 
 fn has_several_hosts(url: &str) -> bool {
     let authority = url.split(['/', '?', '#']).nth(2);
-    authority.and_then(|authority| authority.rsplit('@').next()).is_some_and(|hosts| hosts.contains(','))
+    authority
+        .and_then(|authority| authority.rsplit('@').next())
+        .is_some_and(|hosts| hosts.contains(','))
 }
 
 /// Returns the fixed first part of an error's text. The rest may quote the URL.
@@ -139,7 +172,9 @@ fn reason(text: &str) -> &str {
 fn redacted(url: &str) -> String {
     let url = url.trim();
     let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
-    let scheme = SCHEMES.iter().find(|known| scheme.eq_ignore_ascii_case(known));
+    let scheme = SCHEMES
+        .iter()
+        .find(|known| scheme.eq_ignore_ascii_case(known));
     let shown = scheme.map_or_else(String::new, |scheme| format!("{scheme}://"));
     let plain = rest.find(['?', '#']).map_or(rest, |end| &rest[..end]);
     if rest[plain.len()..].contains('@') {
@@ -151,7 +186,11 @@ fn redacted(url: &str) -> String {
         return shown + address;
     }
     let address = address.find('/').map_or(address, |end| &address[..end]);
-    if is_host_and_port(address) { shown + address } else { shown + HIDDEN }
+    if is_host_and_port(address) {
+        shown + address
+    } else {
+        shown + HIDDEN
+    }
 }
 
 /// Whether this is certainly a host, perhaps with a port, and not `user:password` without a host.
@@ -160,20 +199,36 @@ pub(super) fn is_host_and_port(address: &str) -> bool {
         Some((host, port)) if !address.ends_with(']') => (host, port),
         _ => (address, ""),
     };
-    let literal = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
+    let literal = host
+        .strip_prefix('[')
+        .and_then(|host| host.strip_suffix(']'));
     let host_is_plain = match literal {
         Some(address) => address.parse::<Ipv6Addr>().is_ok(),
-        None => host.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_')),
+        None => host
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_')),
     };
-    !host.is_empty() && host_is_plain && port.len() <= 5 && port.bytes().all(|byte| byte.is_ascii_digit())
+    !host.is_empty()
+        && host_is_plain
+        && port.len() <= 5
+        && port.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 pub(super) const HIDDEN: &str = "(address withheld)";
 
-pub(super) const DELIMITER: &str = "user and password must not have / ? or # in a URL: write %2F, %3F, %23";
+pub(super) const DELIMITER: &str =
+    "user and password must not have / ? or # in a URL: write %2F, %3F, %23";
 
 /// The schemes that the `redis` crate accepts.
-const SCHEMES: [&str; 7] = ["redis", "rediss", "valkey", "valkeys", "redis+unix", "valkey+unix", "unix"];
+const SCHEMES: [&str; 7] = [
+    "redis",
+    "rediss",
+    "valkey",
+    "valkeys",
+    "redis+unix",
+    "valkey+unix",
+    "unix",
+];
 
 #[cfg(test)]
 mod tests {
@@ -189,11 +244,20 @@ mod tests {
             ("redis://127.0.0.1:6381", "127.0.0.1:6381"),
             ("redis://127.0.0.1", "127.0.0.1:6379"),
             ("valkey://127.0.0.1/", "127.0.0.1:6379"),
-            ("redis://user:hunter2@127.0.0.1/3?protocol=resp3", "127.0.0.1:6379"),
-            ("redis://:hunter2@Redis-A.Example:7000", "redis-a.example:7000"),
+            (
+                "redis://user:hunter2@127.0.0.1/3?protocol=resp3",
+                "127.0.0.1:6379",
+            ),
+            (
+                "redis://:hunter2@Redis-A.Example:7000",
+                "redis-a.example:7000",
+            ),
             ("redis://[::1]:6379", "[::1]:6379"),
             ("redis://[0:0:0:0:0:0:0:1]", "[::1]:6379"),
-            ("redis+unix:///run/redis.sock?pass=hunter2&db=1", "unix:/run/redis.sock"),
+            (
+                "redis+unix:///run/redis.sock?pass=hunter2&db=1",
+                "unix:/run/redis.sock",
+            ),
             ("unix:///run/redis.sock", "unix:/run/redis.sock"),
         ] {
             assert_eq!(name(url), expected, "{url}");
@@ -208,7 +272,10 @@ mod tests {
         let info = client.get_connection_info();
         assert!(info.tcp_settings().nodelay());
         let redis = info.redis_settings();
-        assert_eq!((redis.username(), redis.password(), redis.db()), (Some("user"), Some("hunter2"), 3));
+        assert_eq!(
+            (redis.username(), redis.password(), redis.db()),
+            (Some("user"), Some("hunter2"), 3)
+        );
         assert_eq!(redis.protocol(), redis::ProtocolVersion::RESP3);
     }
 
@@ -216,8 +283,13 @@ mod tests {
     #[cfg(not(feature = "rustls"))]
     #[test]
     fn tls_without_the_feature_is_refused() {
-        let error = parse_url("rediss://:hunter2@redis-a:6380").unwrap_err().to_string();
-        assert!(error.contains("rediss://redis-a:6380") && error.contains("TLS"), "{error}");
+        let error = parse_url("rediss://:hunter2@redis-a:6380")
+            .unwrap_err()
+            .to_string();
+        assert!(
+            error.contains("rediss://redis-a:6380") && error.contains("TLS"),
+            "{error}"
+        );
         assert!(!error.contains("hunter2"), "{error}");
     }
 
@@ -231,30 +303,87 @@ mod tests {
             ("host", "host", not_redis),
             ("user:hunter2", "(address withheld)", not_redis),
             ("hunter2@redis://host", "host", not_redis),
-            ("redis://user:hunter2@host:port", "redis://(address withheld)", "Redis URL did not parse"),
-            ("redis://user:hunter2@host:99999", "redis://host:99999", "Redis URL did not parse"),
-            ("redis://user:hunter2", "redis://(address withheld)", "Redis URL did not parse"),
-            ("redis://:hunter2@", "redis://(address withheld)", "Redis URL did not parse"),
-            ("redis://user:hunt/er2@host:6379", "redis://host:6379", delimiter),
-            ("redis://user:hunt?er2@host:6379", "redis://(address withheld)", delimiter),
-            ("redis://user:hunt#er2@host:6379", "redis://(address withheld)", delimiter),
-            ("redis://:hunt@er2#x@host", "redis://(address withheld)", delimiter),
-            ("redis://user:hunter2@host/x", "redis://host", "Invalid database number"),
-            ("redis://user:hunter2@host?protocol=9", "redis://host", "Invalid protocol version"),
+            (
+                "redis://user:hunter2@host:port",
+                "redis://(address withheld)",
+                "Redis URL did not parse",
+            ),
+            (
+                "redis://user:hunter2@host:99999",
+                "redis://host:99999",
+                "Redis URL did not parse",
+            ),
+            (
+                "redis://user:hunter2",
+                "redis://(address withheld)",
+                "Redis URL did not parse",
+            ),
+            (
+                "redis://:hunter2@",
+                "redis://(address withheld)",
+                "Redis URL did not parse",
+            ),
+            (
+                "redis://user:hunt/er2@host:6379",
+                "redis://host:6379",
+                delimiter,
+            ),
+            (
+                "redis://user:hunt?er2@host:6379",
+                "redis://(address withheld)",
+                delimiter,
+            ),
+            (
+                "redis://user:hunt#er2@host:6379",
+                "redis://(address withheld)",
+                delimiter,
+            ),
+            (
+                "redis://:hunt@er2#x@host",
+                "redis://(address withheld)",
+                delimiter,
+            ),
+            (
+                "redis://user:hunter2@host/x",
+                "redis://host",
+                "Invalid database number",
+            ),
+            (
+                "redis://user:hunter2@host?protocol=9",
+                "redis://host",
+                "Invalid protocol version",
+            ),
             (
                 "redis://:hunter2@0.0.0.0",
                 "redis://0.0.0.0",
                 "Cannot connect to a wildcard address (0.0.0.0 or ::)",
             ),
-            ("redis://:hunter2@[::1", "redis://(address withheld)", "Redis URL did not parse"),
-            ("unix:///s?db=x&pass=hunter2", "unix:///s", "Invalid database number"),
-            ("unix:///s?db=x&pass=hunter2@", "unix://(address withheld)", "Invalid database number"),
+            (
+                "redis://:hunter2@[::1",
+                "redis://(address withheld)",
+                "Redis URL did not parse",
+            ),
+            (
+                "unix:///s?db=x&pass=hunter2",
+                "unix:///s",
+                "Invalid database number",
+            ),
+            (
+                "unix:///s?db=x&pass=hunter2@",
+                "unix://(address withheld)",
+                "Invalid database number",
+            ),
         ];
         for (url, expected, because) in table {
             let error = parse_url(url).unwrap_err();
-            let ConfigError::InvalidNode { node, reason } = &error else { panic!("{url}: {error}") };
+            let ConfigError::InvalidNode { node, reason } = &error else {
+                panic!("{url}: {error}")
+            };
             assert_eq!((&**node, &**reason), (expected, because), "{url}");
-            assert!(!format!("{error} {error:?}").contains("er2"), "{url}: {error}");
+            assert!(
+                !format!("{error} {error:?}").contains("er2"),
+                "{url}: {error}"
+            );
         }
     }
 }

@@ -50,7 +50,9 @@ pub(super) struct BatchSize {
 
 impl BatchSize {
     pub(super) const fn new() -> Self {
-        Self { claim_reply: LARGEST_BATCH_BYTES / 16 }
+        Self {
+            claim_reply: LARGEST_BATCH_BYTES / 16,
+        }
     }
 
     /// Returns how many of these requests are written together: at least one.
@@ -58,8 +60,12 @@ impl BatchSize {
     pub(super) fn count<'a, S: 'a>(&self, entries: impl Iterator<Item = &'a Entry<S>>) -> usize {
         let mut bytes = 0;
         let fits = |entry: &&Entry<S>| {
-            bytes +=
-                entry.request.argument_bytes() + if entry.request.is_claim() { self.claim_reply } else { 0 };
+            bytes += entry.request.argument_bytes()
+                + if entry.request.is_claim() {
+                    self.claim_reply
+                } else {
+                    0
+                };
             bytes <= LARGEST_BATCH_BYTES
         };
         entries.take(LARGEST_BATCH).take_while(fits).count().max(1)
@@ -70,8 +76,13 @@ impl BatchSize {
     pub(super) fn learn<S>(&mut self, entries: &VecDeque<Entry<S>>, replies: &[Value]) {
         for entry in entries.iter().filter(|entry| entry.request.is_claim()) {
             if let Some(Value::Array(fields)) = replies.get(usize::from(entry.place.0)) {
-                let bytes =
-                    fields.iter().map(|it| if let Value::BulkString(text) = it { text.len() } else { 0 });
+                let bytes = fields.iter().map(|it| {
+                    if let Value::BulkString(text) = it {
+                        text.len()
+                    } else {
+                        0
+                    }
+                });
                 self.claim_reply = bytes.sum::<usize>().max(self.claim_reply / 2);
             }
         }

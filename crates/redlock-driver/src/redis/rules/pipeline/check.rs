@@ -43,7 +43,14 @@ impl Check {
     pub(super) fn pack(self, out: &mut PackedPipeline) {
         // Zero would mean no limit.
         let millis = self.timeout.as_millis().max(1);
-        out.push([b"WAIT", self.replicas.to_string().as_bytes(), millis.to_string().as_bytes()], 0);
+        out.push(
+            [
+                b"WAIT",
+                self.replicas.to_string().as_bytes(),
+                millis.to_string().as_bytes(),
+            ],
+            0,
+        );
         out.push([&b"ROLE"[..]], 0);
     }
 }
@@ -51,21 +58,35 @@ impl Check {
 impl Checked {
     /// Takes the last two replies of a batch. After an unexpected one, no replica has confirmed.
     pub(super) fn read(values: &mut Vec<Value>) -> Self {
-        let (Some(role), Some(wait)) = (values.pop(), values.pop()) else { return Self::default() };
+        let (Some(role), Some(wait)) = (values.pop(), values.pop()) else {
+            return Self::default();
+        };
         let count = match codec::reply(wait) {
             Reply::Int(count) => usize::try_from(count).unwrap_or(0),
             Reply::Error(error) => {
                 let refusal = Some(script_fault(error).cause().clone()).filter(is_refusal);
-                return Self { refusal, ..Self::default() };
+                return Self {
+                    refusal,
+                    ..Self::default()
+                };
             }
             _ => 0,
         };
-        let (_, _, online): (Value, Value, Vec<Value>) = redis::from_redis_value(role).unwrap_or_default();
-        let mut online: Vec<(String, u16, u64)> =
-            online.into_iter().filter_map(|it| redis::from_redis_value(it).ok()).collect();
+        let (_, _, online): (Value, Value, Vec<Value>) =
+            redis::from_redis_value(role).unwrap_or_default();
+        let mut online: Vec<(String, u16, u64)> = online
+            .into_iter()
+            .filter_map(|it| redis::from_redis_value(it).ok())
+            .collect();
         // Offsets only grow, so the replicas that `WAIT` has counted are those with the highest.
         online.sort_by_key(|(.., offset)| Reverse(*offset));
-        let mut names = online.iter().map(|(host, port, _)| address_name(host, *port));
-        Self { confirming: names.by_ref().take(count).collect(), behind: names.collect(), refusal: None }
+        let mut names = online
+            .iter()
+            .map(|(host, port, _)| address_name(host, *port));
+        Self {
+            confirming: names.by_ref().take(count).collect(),
+            behind: names.collect(),
+            refusal: None,
+        }
     }
 }

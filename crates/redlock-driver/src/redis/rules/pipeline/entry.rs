@@ -109,14 +109,19 @@ impl<S> Entry<S> {
 
     /// Returns the repetition of a release that has no reply in time. Either of the two may be executed first.
     pub(crate) fn copy_after_timeout(&mut self) -> Self {
-        self.doubt.get_or_insert_with(|| Box::new(Cause::new(CauseKind::Timeout)));
+        self.doubt
+            .get_or_insert_with(|| Box::new(Cause::new(CauseKind::Timeout)));
         self.copy(true)
     }
 
     /// Returns a second release without a caller, for another connection. Either of the two may be executed first.
     pub(crate) fn duplicate(&mut self) -> Self {
-        self.doubt.get_or_insert_with(|| Box::new(Cause::new(CauseKind::Timeout)));
-        Self { asking: self.asking, ..Self::new(self.id, self.request.clone(), None) }
+        self.doubt
+            .get_or_insert_with(|| Box::new(Cause::new(CauseKind::Timeout)));
+        Self {
+            asking: self.asking,
+            ..Self::new(self.id, self.request.clone(), None)
+        }
     }
 
     /// Whether a repetition is sent within the first half of the time for the reply, however long its pause is.
@@ -176,19 +181,26 @@ impl<S> Answer<S> {
     /// Returns the request for another try on the same connection.
     pub(super) fn retry(mut self) -> Entry<S> {
         self.keep_doubt();
-        Entry { is_retry: true, ..self.entry }
+        Entry {
+            is_retry: true,
+            ..self.entry
+        }
     }
 
     /// Returns the request for another try on the next connection.
     pub(crate) fn retry_elsewhere(self) -> Entry<S> {
-        Entry { syntax: None, ..self.retry() }
+        Entry {
+            syntax: None,
+            ..self.retry()
+        }
     }
 
     /// Returns the repetition of a release. Near its deadline the caller gets the server's refusal, which says more than a
     /// timeout.
     pub(crate) fn copy(&mut self, now: Instant) -> Entry<S> {
         self.keep_doubt();
-        self.entry.copy(self.reply.is_err() || self.entry.has_time_to_repeat(now))
+        self.entry
+            .copy(self.reply.is_err() || self.entry.has_time_to_repeat(now))
     }
 
     /// Returns the repetition of a release whose reply lacks evidence. Its caller does not wait for that.
@@ -215,7 +227,11 @@ impl<S> Answer<S> {
         {
             *cause = Cause::new(CauseKind::Stale);
         }
-        Some(Delivery(self.entry.sink?, self.entry.request.id, self.reply))
+        Some(Delivery(
+            self.entry.sink?,
+            self.entry.request.id,
+            self.reply,
+        ))
     }
 
     fn keep_doubt(&mut self) {

@@ -25,10 +25,15 @@ pub(super) fn pack<S>(
     may_join: bool,
 ) -> PackedPipeline {
     let mut out = PackedPipeline::with_capacity(batch.len());
-    let is_delete =
-        |entry: &Entry<S>| *entry.request.description == DELETE && entry.is_first_try() && !entry.asking;
+    let is_delete = |entry: &Entry<S>| {
+        *entry.request.description == DELETE && entry.is_first_try() && !entry.asking
+    };
     let joins = may_join
-        && batch.iter().filter(|entry| is_delete(entry)).nth(FEWEST - 1).is_some()
+        && batch
+            .iter()
+            .filter(|entry| is_delete(entry))
+            .nth(FEWEST - 1)
+            .is_some()
         && capabilities.best(&DELETE, 0) == Some(Syntax::EvalSha);
     if !joins {
         joined_scripts::pack(batch, capabilities, &mut out);
@@ -37,7 +42,8 @@ pub(super) fn pack<S>(
     let (mut deletes, mut keys) = (Vec::with_capacity(MOST), KeyFilter::default());
     for entry in batch {
         let is_known = |key: &Arc<str>| keys.may_contain(KeyFilter::bit(key));
-        if deletes.len() == MOST || (!is_delete(entry) && entry.request.keys().iter().any(is_known)) {
+        if deletes.len() == MOST || (!is_delete(entry) && entry.request.keys().iter().any(is_known))
+        {
             pack_deletes(&mut deletes, capabilities, &mut out);
             keys = KeyFilter::default();
         }
@@ -59,15 +65,29 @@ fn pack_deletes<S>(
     out: &mut PackedPipeline,
 ) {
     if deletes.len() < FEWEST {
-        return deletes.drain(..).for_each(|entry| pack_alone(entry, capabilities, out));
+        return deletes
+            .drain(..)
+            .for_each(|entry| pack_alone(entry, capabilities, out));
     }
     let command = out.len() as u16;
-    let syntax = if capabilities.has_script(&SCRIPT) { Syntax::EvalSha } else { Syntax::Eval };
+    let syntax = if capabilities.has_script(&SCRIPT) {
+        Syntax::EvalSha
+    } else {
+        Syntax::Eval
+    };
     begin_script(&SCRIPT, syntax, [deletes.len(); 2], out);
-    deletes.iter().for_each(|entry| out.word(entry.request.key.as_bytes()));
+    deletes
+        .iter()
+        .for_each(|entry| out.word(entry.request.key.as_bytes()));
     let count = deletes.len() as u8;
     for (entry, at) in deletes.drain(..).zip(0..) {
-        out.word(entry.request.value().as_ref().map_or(&[], |value| value.as_bytes()));
+        out.word(
+            entry
+                .request
+                .value()
+                .as_ref()
+                .map_or(&[], |value| value.as_bytes()),
+        );
         entry.place = (command, Some([at, count]));
     }
 }
@@ -104,7 +124,11 @@ pub(super) fn read<S>(
             );
             // The text of the error may have the tokens of other leases.
             let may_have_run = matches!(script_fault(error), Fault::Unknown(_));
-            return Next::Again(if may_have_run { UNEXPECTED } else { NOT_EXECUTED });
+            return Next::Again(if may_have_run {
+                UNEXPECTED
+            } else {
+                NOT_EXECUTED
+            });
         }
         Ok(_) => {
             *may_join = false;
@@ -112,7 +136,11 @@ pub(super) fn read<S>(
         }
         Err(fault) => return Next::Done(Err(fault)),
     };
-    if entry.missed { Next::Again(NOT_EXECUTED) } else { Next::Done(Ok(Reply::Int(1))) }
+    if entry.missed {
+        Next::Again(NOT_EXECUTED)
+    } else {
+        Next::Done(Ok(Reply::Int(1)))
+    }
 }
 
 pub(super) const UNEXPECTED: Fault = Fault::Unknown(Cause::new(CauseKind::UnexpectedReply));

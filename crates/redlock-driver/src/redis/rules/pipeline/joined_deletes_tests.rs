@@ -8,7 +8,14 @@ use crate::request::{Request, RequestId};
 fn batch(commands: &[i32]) -> Vec<Entry<()>> {
     let entry = |number: &i32| {
         let request = if *number > 0 { set } else { delete }(number.unsigned_abs() as u8, 100);
-        Entry::new(RequestId(0), Request { key: format!("key:{}", number.abs()).into(), ..request }, None)
+        Entry::new(
+            RequestId(0),
+            Request {
+                key: format!("key:{}", number.abs()).into(),
+                ..request
+            },
+            None,
+        )
     };
     commands.iter().map(entry).collect()
 }
@@ -31,20 +38,30 @@ fn sent(batch: &mut [Entry<()>], may_join: bool) -> Vec<Vec<i32>> {
         assert_eq!(tokens.len(), count);
         keys.iter().map(|key| -number(key)).collect()
     };
-    pack(batch, &mut capabilities, may_join).to_pipeline().cmd_iter().map(read).collect()
+    pack(batch, &mut capabilities, may_join)
+        .to_pipeline()
+        .cmd_iter()
+        .map(read)
+        .collect()
 }
 
 #[test]
 fn deletes_are_joined_where_order_allows() {
     let table: [(&[i32], &[&[i32]]); 6] = [
         (&[-1, -2, -3, -4], &[&[-1, -2, -3, -4]]),
-        (&[-1, 5, -2, 6, -3, -4, 7], &[&[5], &[6], &[7], &[-1, -2, -3, -4]]),
+        (
+            &[-1, 5, -2, 6, -3, -4, 7],
+            &[&[5], &[6], &[7], &[-1, -2, -3, -4]],
+        ),
         // Not before the acquire with the same token.
         (&[-1, -2, 5, -3, -5], &[&[5], &[-1, -2, -3, -5]]),
         // Not behind the next acquire of the key.
         (&[-1, -2, -3, -4, 1, -5], &[&[-1, -2, -3, -4], &[1], &[-5]]),
         (&[-1, -2, 2, -3, -4], &[&[-1], &[-2], &[2], &[-3], &[-4]]),
-        (&[-1, 1, -1, 1, -1, -2, -3, -4], &[&[-1], &[1], &[-1], &[1], &[-1, -2, -3, -4]]),
+        (
+            &[-1, 1, -1, 1, -1, -2, -3, -4],
+            &[&[-1], &[1], &[-1], &[1], &[-1, -2, -3, -4]],
+        ),
     ];
     for (commands, expected) in table {
         assert_eq!(sent(&mut batch(commands), true), expected, "{commands:?}");
@@ -57,7 +74,10 @@ fn deletes_are_joined_where_order_allows() {
 #[test]
 fn few_deletes_and_rejected_scripts_are_sent_one_by_one() {
     assert_eq!(sent(&mut batch(&[-1, 2, -3]), true), [[-1], [2], [-3]]);
-    assert_eq!(sent(&mut batch(&[-1, -2, -3, -4]), false), [[-1], [-2], [-3], [-4]]);
+    assert_eq!(
+        sent(&mut batch(&[-1, -2, -3, -4]), false),
+        [[-1], [-2], [-3], [-4]]
+    );
 }
 
 /// Random batches: commands on one key keep their order, and each command gets its own reply.
@@ -65,24 +85,37 @@ fn few_deletes_and_rejected_scripts_are_sent_one_by_one() {
 fn commands_on_one_key_keep_their_order_and_get_their_replies() {
     let mut state = 7_u64;
     let mut random = |below: u64| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        state = state
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1);
         (state >> 33) % below
     };
     for _ in 0..2_000 {
         let (keys, length) = (1 + random(20), 1 + random(60));
-        let commands: Vec<_> =
-            (0..length).map(|_| (1 + random(keys) as i32) * if random(3) == 0 { 1 } else { -1 }).collect();
+        let commands: Vec<_> = (0..length)
+            .map(|_| (1 + random(keys) as i32) * if random(3) == 0 { 1 } else { -1 })
+            .collect();
         let mut batch = batch(&commands);
         let sent = sent(&mut batch, true);
         let of = |key: i32, all: &[i32]| -> Vec<_> {
-            all.iter().copied().filter(|number| number.abs() == key).collect()
+            all.iter()
+                .copied()
+                .filter(|number| number.abs() == key)
+                .collect()
         };
         for key in 1..=keys as i32 {
             assert_eq!(of(key, &sent.concat()), of(key, &commands), "{commands:?}");
         }
         for (entry, number) in batch.iter().zip(&commands) {
-            let (command, [at, count]) = (&sent[usize::from(entry.place.0)], entry.place.1.unwrap_or([0, 1]));
-            assert_eq!((command[usize::from(at)], command.len()), (*number, count.into()), "{commands:?}");
+            let (command, [at, count]) = (
+                &sent[usize::from(entry.place.0)],
+                entry.place.1.unwrap_or([0, 1]),
+            );
+            assert_eq!(
+                (command[usize::from(at)], command.len()),
+                (*number, count.into()),
+                "{commands:?}"
+            );
         }
     }
 }
@@ -93,22 +126,51 @@ fn only_a_deleted_key_is_believed_of_a_joined_reply() {
         (":4\r\n", None, true),
         ("*4\r\n:0\r\n:1\r\n:0\r\n:0\r\n", None, true),
         ("*4\r\n:1\r\n:0\r\n:1\r\n:1\r\n", Some(NOT_EXECUTED), true),
-        ("*4\r\n:1\r\n-WRONGTYPE no\r\n:1\r\n:1\r\n", Some(NOT_EXECUTED), true),
+        (
+            "*4\r\n:1\r\n-WRONGTYPE no\r\n:1\r\n:1\r\n",
+            Some(NOT_EXECUTED),
+            true,
+        ),
         ("-NOSCRIPT No matching script\r\n", Some(NOT_EXECUTED), true),
-        ("-CROSSSLOT Keys in request don't hash\r\n", Some(NOT_EXECUTED), false),
-        ("-NOPERM no permissions to access a key\r\n", Some(NOT_EXECUTED), false),
-        ("-BUSY Redis is busy running a script\r\n", Some(NOT_EXECUTED), true),
-        ("-ERR all keys must map to the same shard\r\n", Some(UNEXPECTED), false),
+        (
+            "-CROSSSLOT Keys in request don't hash\r\n",
+            Some(NOT_EXECUTED),
+            false,
+        ),
+        (
+            "-NOPERM no permissions to access a key\r\n",
+            Some(NOT_EXECUTED),
+            false,
+        ),
+        (
+            "-BUSY Redis is busy running a script\r\n",
+            Some(NOT_EXECUTED),
+            true,
+        ),
+        (
+            "-ERR all keys must map to the same shard\r\n",
+            Some(UNEXPECTED),
+            false,
+        ),
         ("*3\r\n:1\r\n:1\r\n:1\r\n", Some(UNEXPECTED), false),
         ("+OK\r\n", Some(UNEXPECTED), false),
         (":1\r\n", Some(UNEXPECTED), false),
     ] {
         let reply = crate::redis::codec::reply(redis::parse_redis_value(line.as_bytes()).unwrap());
         let mut may_join = true;
-        let next = read(&mut batch(&[-1])[0], [1, 4], Ok(reply), &mut Capabilities::default(), &mut may_join);
+        let next = read(
+            &mut batch(&[-1])[0],
+            [1, 4],
+            Ok(reply),
+            &mut Capabilities::default(),
+            &mut may_join,
+        );
         assert_eq!(
             (next, may_join),
-            (again.map_or(Next::Done(Ok(Reply::Int(1))), Next::Again), joins_on),
+            (
+                again.map_or(Next::Done(Ok(Reply::Int(1))), Next::Again),
+                joins_on
+            ),
             "{line}"
         );
     }

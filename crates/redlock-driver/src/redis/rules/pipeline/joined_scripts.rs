@@ -18,11 +18,18 @@ use crate::request::{Request, Role};
 /// Encodes a batch, and notes in each entry where its reply will be. Among neighbours that can be joined, completions go
 /// before claims: a completion follows the reply to its own claim, and may put an updated item back. All else keeps its order.
 #[inline]
-pub(super) fn pack<S>(batch: &mut [Entry<S>], capabilities: &mut Capabilities, out: &mut PackedPipeline) {
-    let is_joinable =
-        |entry: &Entry<S>| entry.request.description.is_joinable && entry.is_first_try() && !entry.asking;
+pub(super) fn pack<S>(
+    batch: &mut [Entry<S>],
+    capabilities: &mut Capabilities,
+    out: &mut PackedPipeline,
+) {
+    let is_joinable = |entry: &Entry<S>| {
+        entry.request.description.is_joinable && entry.is_first_try() && !entry.asking
+    };
     // The first key names the queue.
-    for run in batch.chunk_by_mut(|a, b| is_joinable(a) && is_joinable(b) && a.request.key == b.request.key) {
+    for run in batch
+        .chunk_by_mut(|a, b| is_joinable(a) && is_joinable(b) && a.request.key == b.request.key)
+    {
         if let [entry] = run {
             pack_alone(entry, capabilities, out);
             continue;
@@ -30,18 +37,25 @@ pub(super) fn pack<S>(batch: &mut [Entry<S>], capabilities: &mut Capabilities, o
         let mut run = Vec::from_iter(run);
         run.sort_by_key(|entry| entry.request.role != Role::Release);
         for same in run.chunk_by_mut(|a, b| a.request.description == b.request.description) {
-            same.chunks_mut(MOST).for_each(|calls| pack_joined(calls, capabilities, out));
+            same.chunks_mut(MOST)
+                .for_each(|calls| pack_joined(calls, capabilities, out));
         }
     }
 }
 
 #[inline]
-pub(super) fn pack_alone<S>(entry: &mut Entry<S>, capabilities: &mut Capabilities, out: &mut PackedPipeline) {
+pub(super) fn pack_alone<S>(
+    entry: &mut Entry<S>,
+    capabilities: &mut Capabilities,
+    out: &mut PackedPipeline,
+) {
     if entry.asking {
         out.push([b"ASKING"], 0);
     }
     entry.place = (out.len() as u16, None);
-    let syntax = entry.syntax.get_or_insert_with(|| SyntaxFallback::new(capabilities, &entry.request));
+    let syntax = entry
+        .syntax
+        .get_or_insert_with(|| SyntaxFallback::new(capabilities, &entry.request));
     syntax.share_text(capabilities, &entry.request);
     syntax.pack(&entry.request, out);
 }
@@ -64,13 +78,25 @@ pub(super) fn take_reply<S>(entry: &Entry<S>, value: &mut Value) -> Result<Reply
     }
 }
 
-fn pack_joined<S>(calls: &mut [&mut Entry<S>], capabilities: &mut Capabilities, out: &mut PackedPipeline) {
+fn pack_joined<S>(
+    calls: &mut [&mut Entry<S>],
+    capabilities: &mut Capabilities,
+    out: &mut PackedPipeline,
+) {
     let (command, count) = (out.len() as u16, calls.len() as u8);
     for (entry, at) in calls.iter_mut().zip(0..) {
         entry.place = (command, (count > 1).then_some([at, count]));
         entry.syntax = Some(SyntaxFallback::new(capabilities, &entry.request));
     }
-    if let [Entry { syntax: Some(syntax), request, .. }, others @ ..] = calls {
+    if let [
+        Entry {
+            syntax: Some(syntax),
+            request,
+            ..
+        },
+        others @ ..,
+    ] = calls
+    {
         syntax.share_text(capabilities, request);
         syntax.pack_joined(request, others.iter().map(|entry| &entry.request), out);
     }
@@ -78,7 +104,9 @@ fn pack_joined<S>(calls: &mut [&mut Entry<S>], capabilities: &mut Capabilities, 
 
 /// Whether an error may repeat the token of one of the calls, which must not be logged.
 fn may_have_token(error: &ServerError, request: &Request) -> bool {
-    let mut words = error.message().split(|letter: char| !letter.is_ascii_hexdigit());
+    let mut words = error
+        .message()
+        .split(|letter: char| !letter.is_ascii_hexdigit());
     words.any(|word| word.len() >= 2 * Token::LEN && word != request.description.digest())
 }
 

@@ -124,7 +124,11 @@ impl<S> Pipeline<S> {
     pub(crate) fn can_write(&self, waiting: usize) -> bool {
         let has_room = match self.mode {
             // A `WAIT` blocks its connection, so the timeouts of several would add up.
-            Mode::Batches if self.replicas > 0 && self.in_flight.iter().any(|batch| batch.waits) => false,
+            Mode::Batches
+                if self.replicas > 0 && self.in_flight.iter().any(|batch| batch.waits) =>
+            {
+                false
+            }
             Mode::Batches if waiting < LARGEST_BATCH && self.is_checking() => false,
             Mode::Batches => self.in_flight.len() < MOST_BATCHES,
             Mode::Trial => self.in_flight.is_empty(),
@@ -139,7 +143,11 @@ impl<S> Pipeline<S> {
     }
 
     /// Returns the next batch. From here on, its requests may have been executed.
-    pub(crate) fn write(&mut self, now: Instant, waiting: &mut VecDeque<Entry<S>>) -> Option<Batch> {
+    pub(crate) fn write(
+        &mut self,
+        now: Instant,
+        waiting: &mut VecDeque<Entry<S>>,
+    ) -> Option<Batch> {
         if !self.can_write(waiting.len()) {
             return None;
         }
@@ -166,8 +174,13 @@ impl<S> Pipeline<S> {
         }
         let batch = entries.make_contiguous();
         let mut commands = joined_deletes::pack(batch, &mut self.capabilities, self.may_join);
-        let waits = self.replicas > 0 && replicas::pack_wait(batch, self.replicas, now, &mut commands);
-        let checks = self.check.take().map(|check| check.pack(&mut commands)).is_some();
+        let waits =
+            self.replicas > 0 && replicas::pack_wait(batch, self.replicas, now, &mut commands);
+        let checks = self
+            .check
+            .take()
+            .map(|check| check.pack(&mut commands))
+            .is_some();
         (self.crowded, self.writing) = (entries.len() > 2, self.mode != Mode::Singly);
         self.last_batch += 1;
         self.in_flight_count += entries.len();
@@ -181,7 +194,13 @@ impl<S> Pipeline<S> {
             last_id,
             entries,
         });
-        Some(Batch { id: BatchId { generation: self.generation, number }, commands })
+        Some(Batch {
+            id: BatchId {
+                generation: self.generation,
+                number,
+            },
+            commands,
+        })
     }
 
     /// Notes that the last batch has its place in the order of the connection.
@@ -199,9 +218,18 @@ impl<S> Pipeline<S> {
         number: u64,
         result: CallResult,
     ) -> Option<BatchReplies<S>> {
-        let earlier = self.in_flight.binary_search_by_key(&number, |batch| batch.number).ok()?;
-        let SentBatch { written_at, commands, waits, checks, entries, .. } =
-            self.in_flight.remove(earlier)?;
+        let earlier = self
+            .in_flight
+            .binary_search_by_key(&number, |batch| batch.number)
+            .ok()?;
+        let SentBatch {
+            written_at,
+            commands,
+            waits,
+            checks,
+            entries,
+            ..
+        } = self.in_flight.remove(earlier)?;
         self.in_flight_count -= entries.len();
         let (mut values, is_broken) = match result.values {
             Ok(values) if values.len() == commands => (Ok(values), false),
@@ -257,22 +285,27 @@ impl<S> Pipeline<S> {
     ) -> Option<Answer<S>> {
         while let Some(mut entry) = batch.entries.pop_front() {
             if let Some(token) = entry.request.token_of(Role::Release) {
-                let earlier =
-                    self.in_flight.iter_mut().take(batch.earlier).flat_map(|batch| &mut batch.entries);
+                let earlier = self
+                    .in_flight
+                    .iter_mut()
+                    .take(batch.earlier)
+                    .flat_map(|batch| &mut batch.entries);
                 earlier.for_each(|other| other.overtaken |= other.request.token == Some(token));
             }
             match self.judge(&mut entry, batch, waiting) {
                 Next::Done(mut reply) => {
                     if self.replicas > 0 {
-                        reply =
-                            reply.and_then(|it| replicas::confirm(&entry, it, batch.unconfirmed.as_ref()));
+                        reply = reply.and_then(|it| {
+                            replicas::confirm(&entry, it, batch.unconfirmed.as_ref())
+                        });
                     }
                     self.forget(entry.id, entry.request.token_of(Role::Acquire));
                     return Some(entry.answer(reply));
                 }
                 Next::Again(fault) => {
                     if entry.request.role == Role::Release {
-                        self.rejected_releases.push((entry.id, entry.request.clone()));
+                        self.rejected_releases
+                            .push((entry.id, entry.request.clone()));
                     }
                     self.unwritten.push_back(entry.answer(Err(fault)).retry());
                 }
@@ -294,7 +327,11 @@ impl<S> Pipeline<S> {
         waiting: &VecDeque<Entry<S>>,
     ) -> Next {
         let (command, joined) = entry.place;
-        let reply = match batch.values.as_mut().map(|values| values.get_mut(usize::from(command))) {
+        let reply = match batch
+            .values
+            .as_mut()
+            .map(|values| values.get_mut(usize::from(command)))
+        {
             Ok(Some(value)) if joined.is_some() && entry.request.is_script() => {
                 joined_scripts::take_reply(entry, value)
             }
@@ -304,7 +341,13 @@ impl<S> Pipeline<S> {
             Err(reply) => reply.clone(),
         };
         if let Some(place) = joined.filter(|_| !entry.request.is_script()) {
-            return joined_deletes::read(entry, place, reply, &mut self.capabilities, &mut self.may_join);
+            return joined_deletes::read(
+                entry,
+                place,
+                reply,
+                &mut self.capabilities,
+                &mut self.may_join,
+            );
         }
         // The script for several deletes ran on another server: a proxy has sent it to the one with another of its keys.
         self.may_join &= !(entry.missed && reply == Ok(Reply::Int(1)));
@@ -314,17 +357,26 @@ impl<S> Pipeline<S> {
             None => is_wanted,
             token => {
                 let written = self.in_flight.iter().flat_map(|batch| &batch.entries);
-                let mut others = written.chain(&batch.entries).chain(&self.unwritten).chain(waiting);
+                let mut others = written
+                    .chain(&batch.entries)
+                    .chain(&self.unwritten)
+                    .chain(waiting);
                 is_wanted
                     && !entry.overtaken
                     && !others.any(|other| other.request.token_of(Role::Release) == token)
             }
         };
-        let Some(syntax) = &mut entry.syntax else { return Next::Done(reply) };
+        let Some(syntax) = &mut entry.syntax else {
+            return Next::Done(reply);
+        };
         let next = syntax.on_reply(&mut self.capabilities, request, may_resend, reply);
         // A key whose release is sent again does not count as taken: the acquire follows the release once more.
-        let shares_key =
-            |(_, release): &(_, Request)| release.keys().iter().any(|key| request.keys().contains(key));
+        let shares_key = |(_, release): &(_, Request)| {
+            release
+                .keys()
+                .iter()
+                .any(|key| request.keys().contains(key))
+        };
         match &next {
             Next::Done(Ok(reply))
                 if !self.rejected_releases.is_empty()

@@ -26,14 +26,27 @@ pub(super) fn pack_wait<S>(
     now: Instant,
     out: &mut PackedPipeline,
 ) -> bool {
-    let confirmed = batch.iter().filter(|entry| entry.sink.is_some() && is_replicated(&entry.request));
+    let confirmed = batch
+        .iter()
+        .filter(|entry| entry.sink.is_some() && is_replicated(&entry.request));
     // `WAIT` returns as soon as the replicas have confirmed. Its limit is that of the request with the most time, because the
     // short timeout of one lock must not fail the others.
-    let Some(timeout) = confirmed.map(|entry| entry.timeout.unwrap_or(now)).max() else { return false };
+    let Some(timeout) = confirmed.map(|entry| entry.timeout.unwrap_or(now)).max() else {
+        return false;
+    };
     // `WAIT` gets a third of that time. The rest is for the round trip, for the next batch, and for a server that checks
     // its timeouts every 100 ms. Zero would mean no limit.
-    let millis = (timeout.saturating_since(now) / 3).as_millis().clamp(1, i32::MAX as u128);
-    out.push([b"WAIT", replicas.to_string().as_bytes(), millis.to_string().as_bytes()], 0);
+    let millis = (timeout.saturating_since(now) / 3)
+        .as_millis()
+        .clamp(1, i32::MAX as u128);
+    out.push(
+        [
+            b"WAIT",
+            replicas.to_string().as_bytes(),
+            millis.to_string().as_bytes(),
+        ],
+        0,
+    );
     true
 }
 
@@ -56,9 +69,8 @@ pub(super) fn confirm<S>(
 ) -> Result<Reply, Fault> {
     let request = &entry.request;
     let is_refusal = match (request.role, &reply) {
-        (_, Reply::Error(_)) | (Role::Acquire | Role::Extend | Role::Release, Reply::Int(0) | Reply::Nil) => {
-            true
-        }
+        (_, Reply::Error(_))
+        | (Role::Acquire | Role::Extend | Role::Release, Reply::Int(0) | Reply::Nil) => true,
         // For a claim, a number is a refusal: the queue has no item, and replies when the next one is due.
         (Role::Acquire, Reply::Int(_)) => request.is_script(),
         _ => (request.description.is_taken)(&reply),
@@ -70,7 +82,10 @@ pub(super) fn confirm<S>(
         // a write, and `WAIT` covers only the writes of its own connection.
         None if request.delayed().is_some() && entry.has_doubt() => {
             let detail = "the release may have been executed on another connection";
-            Err(Fault::Unknown(Cause::with_detail(CauseKind::NotReplicated, detail)))
+            Err(Fault::Unknown(Cause::with_detail(
+                CauseKind::NotReplicated,
+                detail,
+            )))
         }
         None => Ok(reply),
     }

@@ -24,11 +24,17 @@ impl<S> Pipeline<S> {
     }
 
     pub(crate) fn entries(&self) -> impl DoubleEndedIterator<Item = &Entry<S>> {
-        self.in_flight.iter().flat_map(|batch| &batch.entries).chain(&self.unwritten)
+        self.in_flight
+            .iter()
+            .flat_map(|batch| &batch.entries)
+            .chain(&self.unwritten)
     }
 
     pub(crate) fn entries_mut(&mut self) -> impl Iterator<Item = &mut Entry<S>> {
-        self.in_flight.iter_mut().flat_map(|batch| &mut batch.entries).chain(&mut self.unwritten)
+        self.in_flight
+            .iter_mut()
+            .flat_map(|batch| &mut batch.entries)
+            .chain(&mut self.unwritten)
     }
 
     /// Whether neither a caller nor the node waits for a reply.
@@ -40,7 +46,9 @@ impl<S> Pipeline<S> {
     pub(crate) fn retire(&mut self) {
         self.mode = Mode::Retired;
         let wanted = self.entries().filter(|entry| entry.is_wanted());
-        self.acquiring = wanted.filter_map(|entry| entry.request.token_of(Role::Acquire)).collect();
+        self.acquiring = wanted
+            .filter_map(|entry| entry.request.token_of(Role::Acquire))
+            .collect();
     }
 
     /// Takes new requests again.
@@ -61,8 +69,13 @@ impl<S> Pipeline<S> {
 
     /// Takes the sink out of a request that its caller does not wait for any more.
     pub(crate) fn cancel(&mut self, id: RequestId) -> Option<S> {
-        let batches = self.in_flight.iter_mut().filter(|batch| Some(id) <= batch.last_id);
-        let mut entries = batches.flat_map(|batch| &mut batch.entries).chain(&mut self.unwritten);
+        let batches = self
+            .in_flight
+            .iter_mut()
+            .filter(|batch| Some(id) <= batch.last_id);
+        let mut entries = batches
+            .flat_map(|batch| &mut batch.entries)
+            .chain(&mut self.unwritten);
         let entry = entries.find(|entry| entry.id == id && entry.sink.is_some())?;
         let (sink, acquired) = (entry.sink.take(), entry.request.token_of(Role::Acquire));
         self.forget(id, acquired);
@@ -71,12 +84,20 @@ impl<S> Pipeline<S> {
 
     /// Forgets a batch whose call was dropped, and returns its requests.
     pub(crate) fn abort(&mut self, number: u64, cause: &Cause) -> Vec<Answer<S>> {
-        let at = self.in_flight.binary_search_by_key(&number, |batch| batch.number).ok();
-        let entries =
-            at.and_then(|at| self.in_flight.remove(at)).map(|batch| batch.entries).unwrap_or_default();
+        let at = self
+            .in_flight
+            .binary_search_by_key(&number, |batch| batch.number)
+            .ok();
+        let entries = at
+            .and_then(|at| self.in_flight.remove(at))
+            .map(|batch| batch.entries)
+            .unwrap_or_default();
         self.in_flight_count -= entries.len();
         entries.iter().for_each(|entry| self.forget(entry.id, None));
-        entries.into_iter().map(|entry| entry.answer(Err(Fault::Unknown(cause.clone())))).collect()
+        entries
+            .into_iter()
+            .map(|entry| entry.answer(Err(Fault::Unknown(cause.clone()))))
+            .collect()
     }
 
     /// Fails all requests. Those that were written may have been executed.
@@ -84,15 +105,22 @@ impl<S> Pipeline<S> {
         let written = self.in_flight.into_iter().flat_map(|batch| batch.entries);
         let written = written.map(|entry| entry.answer(Err(Fault::Unknown(cause.clone()))));
         written.chain(
-            self.unwritten.into_iter().map(|entry| entry.answer(Err(Fault::NotExecuted(cause.clone())))),
+            self.unwritten
+                .into_iter()
+                .map(|entry| entry.answer(Err(Fault::NotExecuted(cause.clone())))),
         )
     }
 
     /// Fails the acquires of an untested connection. They may still arrive, so the connection stays open for their
     /// releases, for each up to the time that `keep_until` returns.
-    pub(crate) fn mark_stale(&mut self, keep_until: impl Fn(&Request) -> Instant) -> Vec<Answer<S>> {
+    pub(crate) fn mark_stale(
+        &mut self,
+        keep_until: impl Fn(&Request) -> Instant,
+    ) -> Vec<Answer<S>> {
         self.liveness = Liveness::Stale;
-        let acquires = self.entries_mut().filter(|entry| entry.request.role == Role::Acquire);
+        let acquires = self
+            .entries_mut()
+            .filter(|entry| entry.request.role == Role::Acquire);
         let fail = |entry: &mut Entry<S>| {
             let caller = Entry::new(entry.id, entry.request.clone(), Some(entry.sink.take()?));
             entry.timeout = Some(keep_until(&entry.request));
@@ -104,6 +132,8 @@ impl<S> Pipeline<S> {
     /// Whether the connection is kept for the release of an acquire that [`mark_stale`](Self::mark_stale) has failed.
     fn awaits_release(&self) -> bool {
         self.liveness == Liveness::Stale
-            && self.entries().any(|entry| entry.request.role == Role::Acquire && entry.timeout.is_some())
+            && self
+                .entries()
+                .any(|entry| entry.request.role == Role::Acquire && entry.timeout.is_some())
     }
 }

@@ -54,8 +54,15 @@ impl<S> NodeMachine<S> {
 
     /// Keeps a reply that was just read, unless the sentinels vouch for it. Otherwise returns it.
     #[inline]
-    pub(crate) fn hold(&mut self, now: Instant, batch: BatchId, answer: Answer<S>) -> Option<Answer<S>> {
-        let Some(state) = &mut self.failover else { return Some(answer) };
+    pub(crate) fn hold(
+        &mut self,
+        now: Instant,
+        batch: BatchId,
+        answer: Answer<S>,
+    ) -> Option<Answer<S>> {
+        let Some(state) = &mut self.failover else {
+            return Some(answer);
+        };
         let (evidence, entry) = (&mut state.evidence, answer.entry());
         if (evidence.is_vouched(&state.view, now, batch.generation) && evidence.held.is_empty())
             || matches!(answer.reply(), Err(_) | Ok(Reply::Error(_)))
@@ -69,7 +76,10 @@ impl<S> NodeMachine<S> {
             Role::Extend | Role::Release => false,
         };
         evidence.held.push_back(Held {
-            need: Need { read_at: now, is_grant },
+            need: Need {
+                read_at: now,
+                is_grant,
+            },
             batch,
             confirming: None,
             answer,
@@ -81,7 +91,9 @@ impl<S> NodeMachine<S> {
     /// Takes the end of a batch, and the result of its check.
     #[inline]
     pub(crate) fn after_batch(&mut self, now: Instant, batch: BatchId, checked: Option<Checked>) {
-        let Some(state) = &mut self.failover else { return };
+        let Some(state) = &mut self.failover else {
+            return;
+        };
         let evidence = &mut state.evidence;
         if let Some(mut checked) = checked {
             let mut is_enough = true;
@@ -90,14 +102,21 @@ impl<S> NodeMachine<S> {
             };
             for held in evidence.held.iter_mut().filter(covers) {
                 held.confirming = Some(Arc::clone(&checked.confirming));
-                let need = Need { read_at: Instant::EPOCH, ..held.need };
-                is_enough &=
-                    state.view.candidates().is_some_and(|it| it.are_among(need, &checked.confirming));
+                let need = Need {
+                    read_at: Instant::EPOCH,
+                    ..held.need
+                };
+                is_enough &= state
+                    .view
+                    .candidates()
+                    .is_some_and(|it| it.are_among(need, &checked.confirming));
             }
             let refusal = checked.refusal.take();
             if refusal.is_some() || evidence.refused_on.is_some_and(|it| it < batch.generation) {
-                evidence.refused_on =
-                    evidence.refused_on.max(Some(batch.generation)).filter(|_| refusal.is_some());
+                evidence.refused_on = evidence
+                    .refused_on
+                    .max(Some(batch.generation))
+                    .filter(|_| refusal.is_some());
                 self.outputs.push_back(Output::WaitRefused(refusal));
             } else {
                 evidence.failed_at = evidence.failed_at.max((!is_enough).then_some(now));
@@ -114,25 +133,43 @@ impl<S> NodeMachine<S> {
     /// nothing.
     pub(crate) fn review_held(&mut self, now: Instant) {
         let current = self.current.as_ref().map(|it| it.generation);
-        let Some(state) = &mut self.failover else { return };
+        let Some(state) = &mut self.failover else {
+            return;
+        };
         let (view, evidence) = (&state.view, &mut state.evidence);
         if evidence.review_at.take_if(|at| *at <= now).is_none() || evidence.held.is_empty() {
             return;
         }
         let is_late = evidence.is_late(view, now);
-        let ended = evidence.take(|evidence, Held { need, batch, confirming, answer }| {
-            let is_checking =
-                confirming.is_none() && current == Some(batch.generation) && view.candidates().is_some();
-            let deadline = match answer.entry() {
-                Entry { sink: Some(_), request, .. } => request.deadline,
-                _ => need.read_at.saturating_add(LONGEST_WAIT),
-            };
-            is_late
-                && !is_checking
-                && !evidence.skips(view, batch.generation)
-                && deadline <= now.saturating_add(2 * REVIEW)
-        });
-        let ended: Vec<_> = ended.into_iter().map(|held| (held.explain(view), held.answer)).collect();
+        let ended = evidence.take(
+            |evidence,
+             Held {
+                 need,
+                 batch,
+                 confirming,
+                 answer,
+             }| {
+                let is_checking = confirming.is_none()
+                    && current == Some(batch.generation)
+                    && view.candidates().is_some();
+                let deadline = match answer.entry() {
+                    Entry {
+                        sink: Some(_),
+                        request,
+                        ..
+                    } => request.deadline,
+                    _ => need.read_at.saturating_add(LONGEST_WAIT),
+                };
+                is_late
+                    && !is_checking
+                    && !evidence.skips(view, batch.generation)
+                    && deadline <= now.saturating_add(2 * REVIEW)
+            },
+        );
+        let ended: Vec<_> = ended
+            .into_iter()
+            .map(|held| (held.explain(view), held.answer))
+            .collect();
         for (cause, mut answer) in ended {
             // The promoted replica may have the key. A release that is pending makes `close` wait for the new primary.
             if answer.entry().is_open_release() && answer.may_have_removed_key() {
@@ -158,13 +195,16 @@ impl<S> NodeMachine<S> {
 
     #[inline]
     pub(crate) fn count_held(&self) -> usize {
-        self.failover.as_ref().map_or(0, |it| it.evidence.held.len())
+        self.failover
+            .as_ref()
+            .map_or(0, |it| it.evidence.held.len())
     }
 
     /// Takes the sink out of a request whose reply is held back.
     pub(crate) fn cancel_held(&mut self, id: RequestId) -> Option<S> {
         let held = &mut self.failover.as_mut()?.evidence.held;
-        let is_awaited = |it: &Held<S>| it.answer.entry().id == id && it.answer.entry().sink.is_some();
+        let is_awaited =
+            |it: &Held<S>| it.answer.entry().id == id && it.answer.entry().sink.is_some();
         let Held { need, answer, .. } = held.remove(held.iter().position(is_awaited)?)?;
         self.releases.remember(need.read_at, &answer);
         answer.finish().map(|delivery| delivery.into_parts().0)
@@ -172,8 +212,13 @@ impl<S> NodeMachine<S> {
 
     /// Ends the requests whose replies are held back, as if these had been lost.
     pub(crate) fn fail_held(&mut self, now: Instant, cause: &Cause) {
-        let Some(state) = &mut self.failover else { return };
-        let next = Evidence { refused_on: state.evidence.refused_on, ..Evidence::new() };
+        let Some(state) = &mut self.failover else {
+            return;
+        };
+        let next = Evidence {
+            refused_on: state.evidence.refused_on,
+            ..Evidence::new()
+        };
         for held in mem::replace(&mut state.evidence, next).held {
             self.finish(now, held.answer.replace(Fault::Unknown(cause.clone())));
         }
@@ -181,27 +226,41 @@ impl<S> NodeMachine<S> {
 
     /// Passes on the replies that have their evidence, and asks for that of the others.
     pub(super) fn deliver_held(&mut self, now: Instant) {
-        let Some(state) = &mut self.failover else { return };
+        let Some(state) = &mut self.failover else {
+            return;
+        };
         let (view, evidence) = (&state.view, &mut state.evidence);
         if let Some((until, (first, last))) = view.vouched_until.zip(evidence.unvouched) {
             evidence.unvouched = (until < last).then(|| (first.max(until), last));
         }
-        let counted = evidence.take(|evidence, Held { need, batch, confirming, .. }| {
-            evidence.is_vouched(view, need.read_at, batch.generation)
-                || view
-                    .candidates()
-                    .zip(confirming.as_ref())
-                    .is_some_and(|(all, it)| all.are_among(*need, it))
-        });
+        let counted = evidence.take(
+            |evidence,
+             Held {
+                 need,
+                 batch,
+                 confirming,
+                 ..
+             }| {
+                evidence.is_vouched(view, need.read_at, batch.generation)
+                    || view
+                        .candidates()
+                        .zip(confirming.as_ref())
+                        .is_some_and(|(all, it)| all.are_among(*need, it))
+            },
+        );
         if evidence.held.is_empty() {
             evidence.review_at = None;
         } else {
             let late_at = evidence.late_at(view).filter(|at| now < *at);
             let at = late_at.unwrap_or_else(|| now.saturating_add(REVIEW));
-            let at = *evidence.review_at.insert(evidence.review_at.map_or(at, |planned| planned.min(at)));
+            let at = *evidence
+                .review_at
+                .insert(evidence.review_at.map_or(at, |planned| planned.min(at)));
             self.wake_at(at);
         }
-        counted.into_iter().for_each(|held| self.finish(now, held.answer));
+        counted
+            .into_iter()
+            .for_each(|held| self.finish(now, held.answer));
         self.plan_checks(now, false);
         self.close_finished();
     }
@@ -217,35 +276,59 @@ impl<S> NodeMachine<S> {
     fn plan_checks(&mut self, now: Instant, is_for_all: bool) {
         let Some(state) = &self.failover else { return };
         let (view, evidence) = (&state.view, &state.evidence);
-        let Some(candidates) = view.candidates().filter(|_| evidence.is_late(view, now)) else { return };
+        let Some(candidates) = view.candidates().filter(|_| evidence.is_late(view, now)) else {
+            return;
+        };
         for connection in self.current.iter_mut().chain(&mut self.retired) {
             // A `WAIT` blocks its connection, so the timeouts of several would add up.
             if connection.is_checking() || evidence.skips(view, connection.generation) {
                 continue;
             }
-            let held = evidence.held.iter().filter(|it| it.batch.generation == connection.generation);
-            let held = held.filter(|it| is_for_all || it.confirming.is_none()).map(|it| it.answer.entry());
-            let waiting = self.waiting.front().filter(|_| connection.generation == self.last_generation);
-            let unanswered = connection.entries().chain(waiting).take_while(|_| is_for_all);
-            let Some(entry) = held.chain(unanswered).find(|it| it.is_wanted()) else { continue };
+            let held = evidence
+                .held
+                .iter()
+                .filter(|it| it.batch.generation == connection.generation);
+            let held = held
+                .filter(|it| is_for_all || it.confirming.is_none())
+                .map(|it| it.answer.entry());
+            let waiting = self
+                .waiting
+                .front()
+                .filter(|_| connection.generation == self.last_generation);
+            let unanswered = connection
+                .entries()
+                .chain(waiting)
+                .take_while(|_| is_for_all);
+            let Some(entry) = held.chain(unanswered).find(|it| it.is_wanted()) else {
+                continue;
+            };
             // The rest of the time is for the round trip, and for a server that checks its timeouts every 100 ms.
             let timeout = (entry.reply_timeout / 3).clamp(REVIEW, LONGEST_WAIT);
-            connection.check = Some(Check { replicas: evidence.awaited(candidates), timeout });
+            connection.check = Some(Check {
+                replicas: evidence.awaited(candidates),
+                timeout,
+            });
         }
     }
 
     fn ask_sentinels(&mut self, now: Instant, mut reply_at: Instant) {
-        let Some(state) = &mut self.failover else { return };
+        let Some(state) = &mut self.failover else {
+            return;
+        };
         let (view, evidence) = (&state.view, &mut state.evidence);
         if Some(reply_at) <= view.vouched_until {
             return;
         }
         // With a late sentinel each batch gets here, and each output costs a new view.
         if evidence.is_late(view, now) && !evidence.skips(view, self.last_generation) {
-            if evidence.asked_at.is_some_and(|at| now.saturating_since(at) < REVIEW / 4) {
+            if evidence
+                .asked_at
+                .is_some_and(|at| now.saturating_since(at) < REVIEW / 4)
+            {
                 return;
             }
-            (evidence.asked_at, reply_at) = (Some(now), reply_at.max(now.saturating_add(REVIEW / 4)));
+            (evidence.asked_at, reply_at) =
+                (Some(now), reply_at.max(now.saturating_add(REVIEW / 4)));
         }
         if self.outputs.back() != Some(&Output::AskSentinels(reply_at)) {
             self.outputs.push_back(Output::AskSentinels(reply_at));
@@ -294,21 +377,36 @@ impl<S> Evidence<S> {
     /// Returns for how many replicas the next `WAIT` waits. A wait for a replica that is not online would hold up the renewals
     /// behind it. And a replica that is left out must not end the wait for a slower one.
     fn awaited(&self, candidates: &Candidates) -> usize {
-        let need = |is_grant| Need { read_at: Instant::EPOCH, is_grant };
+        let need = |is_grant| Need {
+            read_at: Instant::EPOCH,
+            is_grant,
+        };
         match &self.failed_check {
             None => candidates.needed(need(false)),
-            Some(Checked { confirming, behind, .. }) => {
-                confirming.len() + behind.iter().filter(|it| !candidates.leaves_out(need(true), it)).count()
+            Some(Checked {
+                confirming, behind, ..
+            }) => {
+                confirming.len()
+                    + behind
+                        .iter()
+                        .filter(|it| !candidates.leaves_out(need(true), it))
+                        .count()
             }
         }
     }
 
     /// Takes out the held replies for which `is_done` is true. Nearly always these are the oldest.
     fn take(&mut self, is_done: impl Fn(&Self, &Held<S>) -> bool) -> Vec<Held<S>> {
-        let end = self.held.iter().rposition(|it| is_done(self, it)).map_or(0, |last| last + 1);
+        let end = self
+            .held
+            .iter()
+            .rposition(|it| is_done(self, it))
+            .map_or(0, |last| last + 1);
         let mut done: Vec<_> = self.held.drain(..end).collect();
         let kept: Vec<_> = done.extract_if(.., |it| !is_done(self, it)).collect();
-        kept.into_iter().rev().for_each(|it| self.held.push_front(it));
+        kept.into_iter()
+            .rev()
+            .for_each(|it| self.held.push_front(it));
         done
     }
 }
@@ -321,11 +419,19 @@ impl<S> Held<S> {
             1 => format!("{role} {}", names.concat()),
             _ => format!("{role}s {}", names.join(", ")),
         };
-        let sentinels = view.sentinels.iter().filter(|(_, until)| *until < Some(self.need.read_at));
+        let sentinels = view
+            .sentinels
+            .iter()
+            .filter(|(_, until)| *until < Some(self.need.read_at));
         let confirming = self.confirming.as_deref().unwrap_or_default();
-        let replicas = view.candidates().map(|it| it.missing(self.need, confirming)).unwrap_or_default();
-        let (sentinels, replicas) =
-            (name("sentinel", sentinels.map(|it| &*it.0).collect()), name("replica", replicas));
+        let replicas = view
+            .candidates()
+            .map(|it| it.missing(self.need, confirming))
+            .unwrap_or_default();
+        let (sentinels, replicas) = (
+            name("sentinel", sentinels.map(|it| &*it.0).collect()),
+            name("replica", replicas),
+        );
         let detail = format!(
             "a failover may be under way: no report from {sentinels}, and no confirmation from {replicas}"
         );

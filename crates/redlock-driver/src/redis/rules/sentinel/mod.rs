@@ -47,7 +47,9 @@ impl<S> NodeMachine<S> {
 
     /// Takes what the sentinels say, and acts on it.
     pub(crate) fn on_view(&mut self, now: Instant, view: &View) {
-        let Some(state) = &mut self.failover else { return };
+        let Some(state) = &mut self.failover else {
+            return;
+        };
         let (last, verdict) = (mem::replace(&mut state.view, view.clone()), &view.verdict);
         let has_moved = matches!(verdict, Verdict::Primary(new)
             if state.primary.replace(new.clone()).is_some_and(|old| old != *new));
@@ -72,10 +74,21 @@ impl<S> NodeMachine<S> {
     /// Whether the sentinels have been busy with a failover, or may have been, at any time within the last `span`.
     pub(crate) fn had_failover(&self, now: Instant, span: Duration) -> bool {
         self.failover.as_deref().is_some_and(
-            |FailoverState { view, viewed_at, finished_at, evidence, .. }| {
+            |FailoverState {
+                 view,
+                 viewed_at,
+                 finished_at,
+                 evidence,
+                 ..
+             }| {
                 is_unfinished(view)
-                    || evidence.failed_at.max(*finished_at).is_some_and(|at| now.saturating_since(at) <= span)
-                    || view.promoted_for.is_some_and(|age| age + now.saturating_since(*viewed_at) <= span)
+                    || evidence
+                        .failed_at
+                        .max(*finished_at)
+                        .is_some_and(|at| now.saturating_since(at) <= span)
+                    || view
+                        .promoted_for
+                        .is_some_and(|age| age + now.saturating_since(*viewed_at) <= span)
             },
         )
     }
@@ -110,7 +123,12 @@ impl<S> NodeMachine<S> {
         // The earlier failures were those of the old primary.
         self.failures = 0;
         self.releases.repeat_recent(now);
-        if let Some(deadline) = self.waiting.iter().map(|entry| entry.request.deadline).min() {
+        if let Some(deadline) = self
+            .waiting
+            .iter()
+            .map(|entry| entry.request.deadline)
+            .min()
+        {
             self.wake_at(deadline);
         }
     }

@@ -131,12 +131,19 @@ pub(crate) enum Verdict {
 }
 
 impl Query {
-    pub(super) const ALL: Self = Self { listed: None, has_replicas: true };
+    pub(super) const ALL: Self = Self {
+        listed: None,
+        has_replicas: true,
+    };
 }
 
 impl View {
     pub(crate) const fn candidates(&self) -> Option<&Candidates> {
-        if let Fallback::Replicas(candidates) = &self.fallback { Some(candidates) } else { None }
+        if let Fallback::Replicas(candidates) = &self.fallback {
+            Some(candidates)
+        } else {
+            None
+        }
     }
 }
 

@@ -66,11 +66,21 @@ impl SentinelMachine {
     ) {
         let id = listing.as_ref().and_then(|listing| listing.id.as_ref());
         // A load balancer may lead to a sentinel that is known under another address. The wait for its primary goes on.
-        let is_same =
-            |it: &&Sentinel| id.is_some() && it.id.as_ref() == id && it.primary() == Some(&report.primary);
-        let unusable_since = self.roster.sentinels.iter().filter(is_same).find_map(|it| it.unusable_since);
-        let Some(sentinel) = self.roster.get_mut(key) else { return };
-        let is_other = id.zip(sentinel.id.as_ref()).is_some_and(|(new, old)| new != old);
+        let is_same = |it: &&Sentinel| {
+            id.is_some() && it.id.as_ref() == id && it.primary() == Some(&report.primary)
+        };
+        let unusable_since = self
+            .roster
+            .sentinels
+            .iter()
+            .filter(is_same)
+            .find_map(|it| it.unusable_since);
+        let Some(sentinel) = self.roster.get_mut(key) else {
+            return;
+        };
+        let is_other = id
+            .zip(sentinel.id.as_ref())
+            .is_some_and(|(new, old)| new != old);
         let former = is_other.then(|| sentinel.clone());
         sentinel.report.take_if(|_| is_other);
         let replicas = report.replicas.take().map(|list| (asked_at, list));
@@ -79,17 +89,28 @@ impl SentinelMachine {
             sentinel.id = listing.id.clone().or_else(|| sentinel.id.take());
             sentinel.listing = Some((asked_at, listing));
         }
-        if sentinel.report.as_ref().is_none_or(|(last, _)| *last <= asked_at) {
+        if sentinel
+            .report
+            .as_ref()
+            .is_none_or(|(last, _)| *last <= asked_at)
+        {
             sentinel.round_trip = now.saturating_since(asked_at).min(LONGEST_ROUND_TRIP);
-            let last = sentinel.report.replace((asked_at, report.clone())).map(|(_, last)| last);
-            if last.as_ref().is_none_or(|last| last.primary != report.primary) {
+            let last = sentinel
+                .report
+                .replace((asked_at, report.clone()))
+                .map(|(_, last)| last);
+            if last
+                .as_ref()
+                .is_none_or(|last| last.primary != report.primary)
+            {
                 sentinel.unusable_since = unusable_since;
             }
             let has_same_replicas = |last: &SentinelReport| {
                 (&last.primary, last.replica_count) == (&report.primary, report.replica_count)
             };
-            let is_valid =
-                |(_, list): &(_, Result<_, _>)| list.is_err() || last.as_ref().is_some_and(has_same_replicas);
+            let is_valid = |(_, list): &(_, Result<_, _>)| {
+                list.is_err() || last.as_ref().is_some_and(has_same_replicas)
+            };
             sentinel.replicas = replicas.or_else(|| sentinel.replicas.take().filter(is_valid));
             if sentinel.replicas.is_none() {
                 sentinel.schedule.ask_at(now);
@@ -98,7 +119,8 @@ impl SentinelMachine {
                 self.compare_epochs(&last, &report);
             }
         }
-        self.decide_at.get_or_insert_with(|| now.saturating_add(FIRST_REPORTS));
+        self.decide_at
+            .get_or_insert_with(|| now.saturating_add(FIRST_REPORTS));
         if has_changed {
             self.roster.update(former.as_ref());
             // Replies of the primary may wait already, and no query to a sentinel that is new or back covers them.
@@ -111,7 +133,9 @@ impl SentinelMachine {
 
     /// Notes that a sentinel could not be asked.
     pub(crate) fn on_failure(&mut self, key: usize, cause: Cause) {
-        let Some(sentinel) = self.roster.get_mut(key) else { return };
+        let Some(sentinel) = self.roster.get_mut(key) else {
+            return;
+        };
         let is_unknown = cause.problem() == Problem::UnknownService;
         sentinel.failure = Some(cause);
         if is_unknown && sentinel.report.is_some() {
@@ -122,7 +146,12 @@ impl SentinelMachine {
 
     /// Notes whether a connection to this primary was opened.
     pub(crate) fn on_dialled(&mut self, now: Instant, primary: &Primary, is_open: bool) {
-        for sentinel in self.roster.sentinels.iter_mut().filter(|it| it.primary() == Some(primary)) {
+        for sentinel in self
+            .roster
+            .sentinels
+            .iter_mut()
+            .filter(|it| it.primary() == Some(primary))
+        {
             sentinel.unusable_since = (!is_open).then(|| sentinel.unusable_since.unwrap_or(now));
         }
     }
@@ -130,7 +159,11 @@ impl SentinelMachine {
     /// Plans the queries for a reply of the primary that was read at this time, or is expected then.
     pub(crate) fn cover(&mut self, now: Instant, reply_at: Instant) {
         self.expected_at = self.expected_at.max(Some(reply_at));
-        let asked = self.roster.sentinels.iter_mut().filter(|it| it.failure.is_none());
+        let asked = self
+            .roster
+            .sentinels
+            .iter_mut()
+            .filter(|it| it.failure.is_none());
         asked.for_each(|it| it.schedule.cover(now, reply_at));
     }
 
@@ -148,7 +181,11 @@ impl SentinelMachine {
     }
 
     fn forget_failed(&mut self) {
-        self.roster.sentinels.iter_mut().filter(|it| it.failure.is_some()).for_each(|it| it.report = None);
+        self.roster
+            .sentinels
+            .iter_mut()
+            .filter(|it| it.failure.is_some())
+            .for_each(|it| it.report = None);
     }
 }
 
@@ -159,15 +196,33 @@ impl SentinelMachine {
         let verdict = self.decide(now);
         let is_failover = verdict == Verdict::Failover;
         self.term += u64::from(!mem::replace(&mut self.is_failover, is_failover) && is_failover);
-        let counted = || self.roster.sentinels.iter().filter(|it| it.failure.is_none());
-        let vouched =
-            counted().map(|it| it.report.as_ref().map(|(asked_at, _)| vouched_until(*asked_at))).min();
+        let counted = || {
+            self.roster
+                .sentinels
+                .iter()
+                .filter(|it| it.failure.is_none())
+        };
+        let vouched = counted()
+            .map(|it| {
+                it.report
+                    .as_ref()
+                    .map(|(asked_at, _)| vouched_until(*asked_at))
+            })
+            .min();
         let primary = self.primary.as_ref().map(|(primary, _)| primary);
-        let agreeing =
-            || counted().filter_map(|it| it.report.as_ref()).filter(|it| Some(&it.1.primary) == primary);
-        let promoted_for =
-            |(at, report): &(_, SentinelReport)| Some(report.promoted_for? + now.saturating_since(*at));
-        let until = |it: &Sentinel| Some(vouched_until(it.report.as_ref().filter(|_| self.vouches(it))?.0));
+        let agreeing = || {
+            counted()
+                .filter_map(|it| it.report.as_ref())
+                .filter(|it| Some(&it.1.primary) == primary)
+        };
+        let promoted_for = |(at, report): &(_, SentinelReport)| {
+            Some(report.promoted_for? + now.saturating_since(*at))
+        };
+        let until = |it: &Sentinel| {
+            Some(vouched_until(
+                it.report.as_ref().filter(|_| self.vouches(it))?.0,
+            ))
+        };
         View {
             is_complete: self.is_complete(),
             fallback: match self.candidates() {
@@ -175,7 +230,12 @@ impl SentinelMachine {
                 None if self.roster.refusal().is_some() => Fallback::Forbidden,
                 None => Fallback::Unknown,
             },
-            sentinels: self.roster.sentinels.iter().map(|it| (Arc::clone(&it.name), until(it))).collect(),
+            sentinels: self
+                .roster
+                .sentinels
+                .iter()
+                .map(|it| (Arc::clone(&it.name), until(it)))
+                .collect(),
             term: self.term,
             vouched_until: vouched.unwrap_or(Some(now)).filter(|_| !is_failover),
             is_reconfiguring: agreeing().any(|(_, report)| report.stage == FailoverStage::Promoted),
@@ -189,9 +249,18 @@ impl SentinelMachine {
 
     /// Returns when the verdict may change without an input.
     pub(crate) fn next_timeout(&self, now: Instant) -> Option<Instant> {
-        let failed_leaders =
-            self.roster.sentinels.iter().filter(|it| it.failure.is_some()).filter_map(started_at);
-        let starts = self.roster.sentinels.iter().filter_map(|it| it.unusable_since).chain(failed_leaders);
+        let failed_leaders = self
+            .roster
+            .sentinels
+            .iter()
+            .filter(|it| it.failure.is_some())
+            .filter_map(started_at);
+        let starts = self
+            .roster
+            .sentinels
+            .iter()
+            .filter_map(|it| it.unusable_since)
+            .chain(failed_leaders);
         starts
             .map(|since| since.saturating_add(LONGEST_DOUBT))
             .chain(self.decide_at)
@@ -205,25 +274,42 @@ impl SentinelMachine {
         let sentinel = self.roster.get(key)?;
         let expects_change =
             started_at(sentinel).is_some() || (!is_subscribed && sentinel.unusable_since.is_some());
-        Some(sentinel.schedule.next(if expects_change && sentinel.replies() {
-            SHORT_INTERVAL
-        } else {
-            INTERVAL
-        }))
+        Some(
+            sentinel
+                .schedule
+                .next(if expects_change && sentinel.replies() {
+                    SHORT_INTERVAL
+                } else {
+                    INTERVAL
+                }),
+        )
     }
 
     /// Notes that a query is being sent, and returns what it asks for.
     pub(crate) fn begin_query(&mut self, now: Instant, key: usize) -> Query {
-        self.roster.get_mut(key).into_iter().for_each(|it| it.schedule.on_asked(now));
-        let query = |it| Query { listed: self.listed(now, it), has_replicas: self.needs_replicas(now, it) };
+        self.roster
+            .get_mut(key)
+            .into_iter()
+            .for_each(|it| it.schedule.on_asked(now));
+        let query = |it| Query {
+            listed: self.listed(now, it),
+            has_replicas: self.needs_replicas(now, it),
+        };
         self.roster.get(key).map_or(Query::ALL, query)
     }
 
     /// Whether a sentinel is to list the replicas. That one of them is left out holds only for as long as a report does.
     fn needs_replicas(&self, now: Instant, sentinel: &Sentinel) -> bool {
-        let Some((listed_at, list)) = &sentinel.replicas else { return true };
-        let round_trips =
-            || self.roster.sentinels.iter().filter(|it| it.failure.is_none()).map(|it| it.round_trip);
+        let Some((listed_at, list)) = &sentinel.replicas else {
+            return true;
+        };
+        let round_trips = || {
+            self.roster
+                .sentinels
+                .iter()
+                .filter(|it| it.failure.is_none())
+                .map(|it| it.round_trip)
+        };
         let are_all_prompt = self.is_complete()
             && !self.roster.sentinels.iter().any(Sentinel::is_pending)
             && round_trips().max() <= round_trips().min().map(|least| least + REPLY_MARGIN);
@@ -241,14 +327,20 @@ impl SentinelMachine {
 
     /// Whether each sentinel vouches, or has yet to give its first report.
     fn is_complete(&self) -> bool {
-        let (all, needed) = (&self.roster.sentinels, self.roster.known().max(self.roster.quorum()));
+        let (all, needed) = (
+            &self.roster.sentinels,
+            self.roster.known().max(self.roster.quorum()),
+        );
         let pending = all.iter().filter(|it| it.is_pending()).count();
-        self.roster.replying() + pending >= needed && all.iter().all(|it| self.vouches(it) || !it.replies())
+        self.roster.replying() + pending >= needed
+            && all.iter().all(|it| self.vouches(it) || !it.replies())
     }
 
     /// Whether a sentinel replies, and has neither replaced the primary in use nor begun a failover.
     fn vouches(&self, sentinel: &Sentinel) -> bool {
-        let reports = sentinel.report().filter(|it| sentinel.replies() && it.stage != FailoverStage::Started);
+        let reports = sentinel
+            .report()
+            .filter(|it| sentinel.replies() && it.stage != FailoverStage::Started);
         reports
             .zip(self.primary.as_ref())
             .is_some_and(|(it, (primary, epoch))| it.primary == *primary || it.epoch < *epoch)
@@ -259,28 +351,46 @@ impl SentinelMachine {
     fn listed(&self, now: Instant, sentinel: &Sentinel) -> Option<usize> {
         let has_failures = self.roster.sentinels.iter().any(|it| it.failure.is_some());
         match sentinel.listing.as_ref()? {
-            (at, Listing { peers: Ok(_), .. }) if has_failures && now.saturating_since(*at) >= INTERVAL => {
+            (at, Listing { peers: Ok(_), .. })
+                if has_failures && now.saturating_since(*at) >= INTERVAL =>
+            {
                 None
             }
-            (_, Listing { peers: Ok(peers), .. }) => Some(peers.len() + 1),
+            (
+                _,
+                Listing {
+                    peers: Ok(peers), ..
+                },
+            ) => Some(peers.len() + 1),
             _ => Some(sentinel.report()?.sentinels),
         }
     }
 
     /// Returns the primary that most sentinels name, if that is not this one.
     pub(crate) fn majority_against(&self, primary: &Primary) -> Option<&Primary> {
-        let is_majority = |other: &&Primary| *other != primary && 2 * self.votes(other) > self.roster.known();
-        self.roster.sentinels.iter().filter_map(Sentinel::primary).find(is_majority)
+        let is_majority =
+            |other: &&Primary| *other != primary && 2 * self.votes(other) > self.roster.known();
+        self.roster
+            .sentinels
+            .iter()
+            .filter_map(Sentinel::primary)
+            .find(is_majority)
     }
 
     fn decide(&mut self, now: Instant) -> Verdict {
         let is_recent = |since| now.saturating_since(since) < LONGEST_DOUBT;
         let is_asking = self.roster.sentinels.iter().any(Sentinel::is_pending);
         let has_quorum = || self.roster.replying() >= self.roster.quorum().max(2);
-        if is_asking && self.primary.is_none() && !has_quorum() && self.decide_at.is_none_or(|at| now < at) {
+        if is_asking
+            && self.primary.is_none()
+            && !has_quorum()
+            && self.decide_at.is_none_or(|at| now < at)
+        {
             return Verdict::Undecided;
         }
-        let Some((latest, mut primary)) = self.latest() else { return Verdict::NoSentinel };
+        let Some((latest, mut primary)) = self.latest() else {
+            return Verdict::NoSentinel;
+        };
         if let Some(since) = latest.unusable_since {
             if is_recent(since) && self.roster.replying() >= (2 * self.votes(primary)).max(1) {
                 return Verdict::Failover;
@@ -288,11 +398,17 @@ impl SentinelMachine {
             primary = self.majority_against(primary).unwrap_or(primary);
         }
         let reports = self.roster.sentinels.iter().filter_map(Sentinel::report);
-        let epoch = reports.filter(|it| it.primary == *primary).map(|it| it.epoch).max().unwrap_or(0);
+        let epoch = reports
+            .filter(|it| it.primary == *primary)
+            .map(|it| it.epoch)
+            .max()
+            .unwrap_or(0);
         // A sentinel with an older epoch and another address replaces a former primary.
         let replaces = |it: &Sentinel| {
             started_at(it).is_some_and(|at| it.replies() || is_recent(at))
-                && it.report().is_some_and(|report| report.primary == *primary || report.epoch >= epoch)
+                && it
+                    .report()
+                    .is_some_and(|report| report.primary == *primary || report.epoch >= epoch)
         };
         if self.roster.sentinels.iter().any(replaces) {
             return Verdict::Failover;
@@ -316,10 +432,23 @@ impl SentinelMachine {
 
     /// Returns the sentinel with the latest configuration, and its primary. Among equals the first in the list wins.
     fn latest(&self) -> Option<(&Sentinel, &Primary)> {
-        let reports = self.roster.sentinels.iter().rev().filter_map(|it| Some((it, it.report()?)));
+        let reports = self
+            .roster
+            .sentinels
+            .iter()
+            .rev()
+            .filter_map(|it| Some((it, it.report()?)));
         let latest = reports.max_by_key(|(sentinel, SentinelReport { epoch, primary, .. })| {
-            let is_in_use = self.primary.as_ref().is_some_and(|(used, _)| used == primary);
-            (*epoch, self.votes(primary), sentinel.unusable_since.is_none(), is_in_use)
+            let is_in_use = self
+                .primary
+                .as_ref()
+                .is_some_and(|(used, _)| used == primary);
+            (
+                *epoch,
+                self.votes(primary),
+                sentinel.unusable_since.is_none(),
+                is_in_use,
+            )
         });
         latest.map(|(sentinel, report)| (sentinel, &report.primary))
     }
@@ -332,7 +461,11 @@ impl SentinelMachine {
 
 /// Returns when a sentinel was last asked, if it has reported then that it replaces its primary.
 fn started_at(sentinel: &Sentinel) -> Option<Instant> {
-    sentinel.report.as_ref().filter(|(_, report)| report.stage == FailoverStage::Started).map(|(at, _)| *at)
+    sentinel
+        .report
+        .as_ref()
+        .filter(|(_, report)| report.stage == FailoverStage::Started)
+        .map(|(at, _)| *at)
 }
 
 /// How often a sentinel is asked while there are no calls. Not every change has an event.

@@ -11,7 +11,10 @@ fn at(millis: u64) -> Instant {
 }
 
 fn primary(port: u16) -> Primary {
-    Primary { host: "server".into(), port }
+    Primary {
+        host: "server".into(),
+        port,
+    }
 }
 
 fn uses(port: u16) -> Verdict {
@@ -33,22 +36,42 @@ fn report((epoch, port, stage): (u64, u16, FailoverStage)) -> SentinelReport {
 }
 
 /// Passes a report, and returns the verdict.
-fn tell(machine: &mut SentinelMachine, now: u64, key: usize, said: (u64, u16, FailoverStage)) -> Verdict {
+fn tell(
+    machine: &mut SentinelMachine,
+    now: u64,
+    key: usize,
+    said: (u64, u16, FailoverStage),
+) -> Verdict {
     machine.on_report(at(now), key, at(now), (report(said), None));
     decide(machine, now)
 }
 
 /// Passes the report of the sentinel `id`, which knows these others. Each has its id as its host.
 fn list(machine: &mut SentinelMachine, key: usize, id: &str, others: &[&str]) {
-    let peers =
-        others.iter().map(|it| Peer { id: (*it).into(), host: (*it).into(), port: 1, is_down: false });
-    let listing = Listing { id: Some(id.into()), peers: Ok(peers.collect()) };
-    let report = SentinelReport { sentinels: others.len() + 1, ..report((5, OLD, FailoverStage::None)) };
+    let peers = others.iter().map(|it| Peer {
+        id: (*it).into(),
+        host: (*it).into(),
+        port: 1,
+        is_down: false,
+    });
+    let listing = Listing {
+        id: Some(id.into()),
+        peers: Ok(peers.collect()),
+    };
+    let report = SentinelReport {
+        sentinels: others.len() + 1,
+        ..report((5, OLD, FailoverStage::None))
+    };
     machine.on_report(at(0), key, at(0), (report, Some(listing)));
 }
 
 fn followed(machine: &SentinelMachine) -> Vec<&str> {
-    machine.roster.sentinels.iter().map(|it| &*it.name).collect()
+    machine
+        .roster
+        .sentinels
+        .iter()
+        .map(|it| &*it.name)
+        .collect()
 }
 
 fn decide(machine: &mut SentinelMachine, now: u64) -> Verdict {
@@ -75,7 +98,12 @@ fn fail(machine: &mut SentinelMachine, key: usize) {
 fn sentinels_vouch_for_50_ms_from_the_earliest_query_and_are_incomplete_after_a_failure() {
     let mut machine = agreed();
     for (key, asked_at) in [(0, 900), (1, 700), (2, 800), (0, 100)] {
-        machine.on_report(at(1_000), key, at(asked_at), (report((5, OLD, FailoverStage::None)), None));
+        machine.on_report(
+            at(1_000),
+            key,
+            at(asked_at),
+            (report((5, OLD, FailoverStage::None)), None),
+        );
     }
     for (key, until) in [(1, 750), (2, 850), (0, 950)] {
         assert_eq!(machine.view(at(1_000)).vouched_until, Some(at(until)));
@@ -88,7 +116,10 @@ fn sentinels_vouch_for_50_ms_from_the_earliest_query_and_are_incomplete_after_a_
 #[test]
 fn first_verdict_does_not_wait_long_for_a_silent_sentinel_but_replies_do() {
     let mut machine = with_url(&["a:1", "b:1"]);
-    assert_eq!(tell(&mut machine, 10, 1, (0, OLD, FailoverStage::None)), Verdict::Undecided);
+    assert_eq!(
+        tell(&mut machine, 10, 1, (0, OLD, FailoverStage::None)),
+        Verdict::Undecided
+    );
     assert_eq!(machine.next_timeout(at(10)), Some(at(110)));
     let view = machine.view(at(110));
     assert_eq!((view.verdict, view.vouched_until), (uses(OLD), None));
@@ -106,29 +137,56 @@ fn requests_wait_for_distant_sentinels_if_the_first_one_or_its_primary_fails() {
             machine.on_dialled(at(110), &primary(OLD), false);
         }
         assert_eq!(decide(&mut machine, 110), Verdict::Undecided);
-        assert_eq!(tell(&mut machine, 150, 1, (6, NEW, FailoverStage::None)), uses(NEW));
+        assert_eq!(
+            tell(&mut machine, 150, 1, (6, NEW, FailoverStage::None)),
+            uses(NEW)
+        );
     }
 }
 
 #[test]
 fn failover_lasts_until_the_promotion() {
     let mut machine = agreed();
-    assert_eq!(tell(&mut machine, 103, 2, (5, OLD, FailoverStage::Started)), Verdict::Failover);
-    assert_eq!(tell(&mut machine, 104, 0, (5, OLD, FailoverStage::None)), Verdict::Failover);
-    assert_eq!(tell(&mut machine, 60_000, 2, (5, OLD, FailoverStage::Started)), Verdict::Failover);
-    assert_eq!(tell(&mut machine, 61_000, 2, (6, NEW, FailoverStage::Promoted)), uses(NEW));
+    assert_eq!(
+        tell(&mut machine, 103, 2, (5, OLD, FailoverStage::Started)),
+        Verdict::Failover
+    );
+    assert_eq!(
+        tell(&mut machine, 104, 0, (5, OLD, FailoverStage::None)),
+        Verdict::Failover
+    );
+    assert_eq!(
+        tell(&mut machine, 60_000, 2, (5, OLD, FailoverStage::Started)),
+        Verdict::Failover
+    );
+    assert_eq!(
+        tell(&mut machine, 61_000, 2, (6, NEW, FailoverStage::Promoted)),
+        uses(NEW)
+    );
     assert!(machine.view(at(61_000)).is_reconfiguring);
-    assert_eq!(tell(&mut machine, 62_000, 2, (6, NEW, FailoverStage::None)), uses(NEW));
+    assert_eq!(
+        tell(&mut machine, 62_000, 2, (6, NEW, FailoverStage::None)),
+        uses(NEW)
+    );
     assert!(!machine.view(at(62_000)).is_reconfiguring);
 }
 
 #[test]
 fn failover_ends_if_it_is_aborted_or_its_leader_fails() {
     let mut machine = agreed();
-    assert_eq!(tell(&mut machine, 100, 0, (5, OLD, FailoverStage::Started)), Verdict::Failover);
-    assert_eq!(tell(&mut machine, 200, 0, (5, OLD, FailoverStage::None)), uses(OLD));
+    assert_eq!(
+        tell(&mut machine, 100, 0, (5, OLD, FailoverStage::Started)),
+        Verdict::Failover
+    );
+    assert_eq!(
+        tell(&mut machine, 200, 0, (5, OLD, FailoverStage::None)),
+        uses(OLD)
+    );
 
-    assert_eq!(tell(&mut machine, 1_000, 0, (5, OLD, FailoverStage::Started)), Verdict::Failover);
+    assert_eq!(
+        tell(&mut machine, 1_000, 0, (5, OLD, FailoverStage::Started)),
+        Verdict::Failover
+    );
     fail(&mut machine, 0);
     assert_eq!(decide(&mut machine, 5_999), Verdict::Failover);
     assert_eq!(machine.next_timeout(at(5_999)), Some(at(6_000)));
@@ -143,10 +201,16 @@ fn sentinels_are_added_and_removed_but_not_dropped_by_a_reset() {
     assert_eq!(followed(&machine), ["name:1", "b:1", "c:1"]);
     list(&mut machine, 2, "c", &["a", "b"]);
     fail(&mut machine, 2);
-    assert_eq!(machine.roster.missing().unwrap().detail(), Some("sentinel c:1: unreachable"));
+    assert_eq!(
+        machine.roster.missing().unwrap().detail(),
+        Some("sentinel c:1: unreachable")
+    );
     list(&mut machine, 0, "a", &[]);
     list(&mut machine, 1, "b", &[]);
-    assert_eq!((followed(&machine), machine.roster.missing()), (vec!["name:1", "b:1"], None));
+    assert_eq!(
+        (followed(&machine), machine.roster.missing()),
+        (vec!["name:1", "b:1"], None)
+    );
 }
 
 #[test]
@@ -154,7 +218,10 @@ fn sentinel_that_a_load_balancer_has_left_is_followed_at_its_own_address() {
     let mut machine = with_url(&["balancer:1"]);
     list(&mut machine, 0, "a", &["b"]);
     list(&mut machine, 1, "b", &["a"]);
-    assert_eq!(tell(&mut machine, 0, 0, (6, NEW, FailoverStage::None)), uses(NEW));
+    assert_eq!(
+        tell(&mut machine, 0, 0, (6, NEW, FailoverStage::None)),
+        uses(NEW)
+    );
     list(&mut machine, 0, "b", &["a"]);
     assert_eq!(decide(&mut machine, 0), uses(NEW));
     assert_eq!(followed(&machine), ["balancer:1", "a:1"]);
@@ -173,28 +240,54 @@ fn load_balancer_does_not_prolong_the_wait_for_a_primary_that_cannot_be_used() {
 
 #[test]
 fn stale_entries_raise_the_majority_only_to_three_or_to_the_quorum() {
-    for (up, down, quorum, majority) in
-        [(1, 0, 1, 1), (1, 0, 2, 2), (1, 2, 1, 2), (2, 3, 2, 3), (3, 12, 2, 3), (3, 4, 4, 4), (7, 0, 2, 4)]
-    {
+    for (up, down, quorum, majority) in [
+        (1, 0, 1, 1),
+        (1, 0, 2, 2),
+        (1, 2, 1, 2),
+        (2, 3, 2, 3),
+        (3, 12, 2, 3),
+        (3, 4, 4, 4),
+        (7, 0, 2, 4),
+    ] {
         let mut machine = with_url(&["a:1"]);
-        let peer =
-            |port: u16| Peer { id: port.to_string().into(), host: "b".into(), port, is_down: port >= up };
-        let listing = Listing { id: None, peers: Ok((1..up + down).map(peer).collect()) };
-        let report =
-            SentinelReport { sentinels: (up + down).into(), quorum, ..report((5, OLD, FailoverStage::None)) };
+        let peer = |port: u16| Peer {
+            id: port.to_string().into(),
+            host: "b".into(),
+            port,
+            is_down: port >= up,
+        };
+        let listing = Listing {
+            id: None,
+            peers: Ok((1..up + down).map(peer).collect()),
+        };
+        let report = SentinelReport {
+            sentinels: (up + down).into(),
+            quorum,
+            ..report((5, OLD, FailoverStage::None))
+        };
         machine.on_report(at(0), 0, at(0), (report, Some(listing)));
-        assert_eq!(machine.roster.majority(), majority, "{up} up, {down} down, quorum {quorum}");
+        assert_eq!(
+            machine.roster.majority(),
+            majority,
+            "{up} up, {down} down, quorum {quorum}"
+        );
     }
 }
 
 #[test]
 fn outdated_sentinel_does_not_lead_back() {
     let mut machine = agreed();
-    assert_eq!(tell(&mut machine, 1, 1, (6, NEW, FailoverStage::None)), uses(NEW));
+    assert_eq!(
+        tell(&mut machine, 1, 1, (6, NEW, FailoverStage::None)),
+        uses(NEW)
+    );
     fail(&mut machine, 1);
     fail(&mut machine, 2);
     machine.on_dialled(at(2), &primary(NEW), false);
-    assert_eq!(tell(&mut machine, 60_000, 0, (5, OLD, FailoverStage::Started)), uses(NEW));
+    assert_eq!(
+        tell(&mut machine, 60_000, 0, (5, OLD, FailoverStage::Started)),
+        uses(NEW)
+    );
     fail(&mut machine, 0);
     assert_eq!(decide(&mut machine, 60_000), Verdict::NoSentinel);
 }
@@ -207,20 +300,38 @@ fn sentinels_that_are_set_up_again_are_believed() {
         if sees_the_removal {
             machine.on_failure(0, Problem::UnknownService.cause());
         }
-        assert_eq!(tell(&mut machine, 1, 0, (0, NEW, FailoverStage::None)), uses(OLD));
-        assert_eq!(tell(&mut machine, 2, 1, (0, NEW, FailoverStage::None)), uses(NEW));
+        assert_eq!(
+            tell(&mut machine, 1, 0, (0, NEW, FailoverStage::None)),
+            uses(OLD)
+        );
+        assert_eq!(
+            tell(&mut machine, 2, 1, (0, NEW, FailoverStage::None)),
+            uses(NEW)
+        );
     }
 }
 
 #[test]
 fn majority_wins_against_a_later_primary_that_cannot_be_used() {
     let mut machine = agreed();
-    assert_eq!(tell(&mut machine, 1, 0, (9, NEW, FailoverStage::None)), uses(NEW));
+    assert_eq!(
+        tell(&mut machine, 1, 0, (9, NEW, FailoverStage::None)),
+        uses(NEW)
+    );
     machine.on_dialled(at(10), &primary(NEW), false);
     assert_eq!(decide(&mut machine, 5_009), Verdict::Failover);
     assert_eq!(decide(&mut machine, 5_010), uses(OLD));
-    assert!(!machine.view(at(5_010)).is_complete, "the first sentinel may be right");
+    assert!(
+        !machine.view(at(5_010)).is_complete,
+        "the first sentinel may be right"
+    );
     machine.on_dialled(at(5_011), &primary(OLD), true);
-    assert_eq!(tell(&mut machine, 6_000, 0, (9, NEW, FailoverStage::None)), uses(OLD));
-    assert_eq!(tell(&mut machine, 7_000, 1, (9, NEW, FailoverStage::None)), uses(NEW));
+    assert_eq!(
+        tell(&mut machine, 6_000, 0, (9, NEW, FailoverStage::None)),
+        uses(OLD)
+    );
+    assert_eq!(
+        tell(&mut machine, 7_000, 1, (9, NEW, FailoverStage::None)),
+        uses(NEW)
+    );
 }

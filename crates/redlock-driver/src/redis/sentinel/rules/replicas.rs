@@ -58,30 +58,59 @@ impl Candidates {
     /// Combines the lists of the sentinels that name this primary, also of those that have failed since. Returns `None`
     /// without any list.
     pub(super) fn of(roster: &Roster, primary: &Primary) -> Option<Self> {
-        let lists = || roster.sentinels.iter().filter_map(|it| it.replicas_of(primary));
+        let lists = || {
+            roster
+                .sentinels
+                .iter()
+                .filter_map(|it| it.replicas_of(primary))
+        };
         lists().next()?;
         let mut all = Vec::<Candidate>::new();
         for ListedReplica { name, id, .. } in lists().flat_map(|(_, list)| list) {
-            match all.iter_mut().find(|it| it.names.contains(name) || (!id.is_empty() && it.id == *id)) {
+            match all
+                .iter_mut()
+                .find(|it| it.names.contains(name) || (!id.is_empty() && it.id == *id))
+            {
                 Some(known) if known.names.contains(name) => {}
                 Some(known) => known.names.push(Arc::clone(name)),
                 None => {
                     let (names, id) = (vec![Arc::clone(name)], Arc::clone(id));
-                    all.push(Candidate { names, id, not_in_sync_until: None, down_until: None });
+                    all.push(Candidate {
+                        names,
+                        id,
+                        not_in_sync_until: None,
+                        down_until: None,
+                    });
                 }
             }
         }
-        for Candidate { names, not_in_sync_until, down_until, .. } in &mut all {
-            [*not_in_sync_until, *down_until] = [ReplicaState::NotInSync, ReplicaState::Down].map(|state| {
-                // A sentinel cannot promote a replica that it does not list.
-                let said_at = |sentinel: &Sentinel| {
-                    let (asked_at, list) = sentinel.replicas_of(primary)?;
-                    list.iter().all(|it| it.state >= state || !names.contains(&it.name)).then_some(asked_at)
-                };
-                let has_majority =
-                    |at: &Instant| roster.count(|it| said_at(it) >= Some(*at)) >= roster.majority();
-                roster.sentinels.iter().filter_map(said_at).filter(has_majority).max().map(vouched_until)
-            });
+        for Candidate {
+            names,
+            not_in_sync_until,
+            down_until,
+            ..
+        } in &mut all
+        {
+            [*not_in_sync_until, *down_until] =
+                [ReplicaState::NotInSync, ReplicaState::Down].map(|state| {
+                    // A sentinel cannot promote a replica that it does not list.
+                    let said_at = |sentinel: &Sentinel| {
+                        let (asked_at, list) = sentinel.replicas_of(primary)?;
+                        list.iter()
+                            .all(|it| it.state >= state || !names.contains(&it.name))
+                            .then_some(asked_at)
+                    };
+                    let has_majority = |at: &Instant| {
+                        roster.count(|it| said_at(it) >= Some(*at)) >= roster.majority()
+                    };
+                    roster
+                        .sentinels
+                        .iter()
+                        .filter_map(said_at)
+                        .filter(has_majority)
+                        .max()
+                        .map(vouched_until)
+                });
         }
         Some(Self(all))
     }
@@ -98,26 +127,42 @@ impl Candidates {
 
     /// Whether the replica with this address is left out.
     pub(crate) fn leaves_out(&self, need: Need, name: &Arc<str>) -> bool {
-        self.0.iter().any(|it| !it.is_needed(need) && it.names.contains(name))
+        self.0
+            .iter()
+            .any(|it| !it.is_needed(need) && it.names.contains(name))
     }
 
     /// Whether a reply counts that these replicas have confirmed. The primary may know a replica by another address than the
     /// sentinels do, so each one counts that is not known to be left out.
     #[inline]
     pub(crate) fn are_among(&self, need: Need, confirming: &[Arc<str>]) -> bool {
-        confirming.iter().filter(|name| !self.leaves_out(need, name)).count() >= self.needed(need)
+        confirming
+            .iter()
+            .filter(|name| !self.leaves_out(need, name))
+            .count()
+            >= self.needed(need)
     }
 
     /// Returns the addresses of those whose confirmation is missing.
     pub(crate) fn missing(&self, need: Need, confirming: &[Arc<str>]) -> Vec<&str> {
-        let is_missing =
-            |it: &&Candidate| it.is_needed(need) && !it.names.iter().any(|it| confirming.contains(it));
-        self.0.iter().filter(is_missing).filter_map(|it| Some(&**it.names.first()?)).collect()
+        let is_missing = |it: &&Candidate| {
+            it.is_needed(need) && !it.names.iter().any(|it| confirming.contains(it))
+        };
+        self.0
+            .iter()
+            .filter(is_missing)
+            .filter_map(|it| Some(&**it.names.first()?))
+            .collect()
     }
 }
 
 impl Candidate {
     fn is_needed(&self, Need { read_at, is_grant }: Need) -> bool {
-        Some(read_at) > if is_grant { self.down_until } else { self.not_in_sync_until }
+        Some(read_at)
+            > if is_grant {
+                self.down_until
+            } else {
+                self.not_in_sync_until
+            }
     }
 }

@@ -28,10 +28,16 @@ impl Schedule {
     pub(crate) fn cover(&mut self, now: Instant, reply_at: Instant) {
         let is_expected = reply_at > now;
         self.expected_at = self.expected_at.max(Some(reply_at));
-        if self.asked_at.is_some_and(|at| reply_at <= vouched_until(at)) {
+        if self
+            .asked_at
+            .is_some_and(|at| reply_at <= vouched_until(at))
+        {
             return;
         }
-        let pace = self.asked_at.filter(|_| is_expected).map(|at| at.saturating_add(PACE));
+        let pace = self
+            .asked_at
+            .filter(|_| is_expected)
+            .map(|at| at.saturating_add(PACE));
         self.ask_at(reply_at.saturating_sub(WINDOW).max(pace.unwrap_or(now)));
     }
 
@@ -43,7 +49,8 @@ impl Schedule {
     /// Notes that a query is being sent.
     pub(crate) fn on_asked(&mut self, now: Instant) {
         self.asked_at = Some(now);
-        self.due_at = (self.expected_at > Some(vouched_until(now))).then(|| now.saturating_add(PACE));
+        self.due_at =
+            (self.expected_at > Some(vouched_until(now))).then(|| now.saturating_add(PACE));
     }
 
     /// Notes the first query of a connection. Later ones on the connection before it will have no reply.
@@ -53,7 +60,9 @@ impl Schedule {
 
     /// Returns when the next query is to be sent, if one is needed after `interval` at the latest.
     pub(crate) fn next(&self, interval: Duration) -> Instant {
-        let regular = self.asked_at.map_or(Instant::EPOCH, |at| at.saturating_add(interval));
+        let regular = self
+            .asked_at
+            .map_or(Instant::EPOCH, |at| at.saturating_add(interval));
         self.due_at.map_or(regular, |due| due.min(regular))
     }
 }

@@ -36,7 +36,12 @@ struct ParserProgress {
 
 impl ReplyDecoder {
     pub(super) fn new() -> Self {
-        Self { bytes: vec![0; ROOM].into_boxed_slice(), begin: 0, end: 0, partial: None }
+        Self {
+            bytes: vec![0; ROOM].into_boxed_slice(),
+            begin: 0,
+            end: 0,
+            partial: None,
+        }
     }
 
     /// The free part of the buffer. It is never empty after [`next`](Self::next) has returned `None`.
@@ -65,10 +70,23 @@ impl ReplyDecoder {
                 Short::Other => {}
             }
         }
-        let Partial { mut parser, progress } = self.partial.take().unwrap_or_default();
-        let mut pieces = Pieces { rest, room: self.bytes.len(), progress, needs_more: false };
+        let Partial {
+            mut parser,
+            progress,
+        } = self.partial.take().unwrap_or_default();
+        let mut pieces = Pieces {
+            rest,
+            room: self.bytes.len(),
+            progress,
+            needs_more: false,
+        };
         let reply = parser.parse_value(&mut pieces);
-        let Pieces { rest: left, progress, needs_more, .. } = pieces;
+        let Pieces {
+            rest: left,
+            progress,
+            needs_more,
+            ..
+        } = pieces;
         self.begin = self.end - left.len();
         if needs_more {
             self.partial = Some(Partial { parser, progress });
@@ -92,11 +110,18 @@ fn decode_short(bytes: &[u8]) -> Short {
     match bytes {
         [b'+', b'O', b'K', b'\r', b'\n', ..] => Short::Reply(Value::Okay, 5),
         [b'$', b'-', b'1', b'\r', b'\n', ..] => Short::Reply(Value::Nil, 5),
-        [b':', digit @ b'0'..=b'9', b'\r', b'\n', ..] => Short::Reply(Value::Int(i64::from(digit - b'0')), 4),
-        // The reply to a script with several deletes.
-        [b':', tens @ b'1'..=b'9', ones @ b'0'..=b'9', b'\r', b'\n', ..] => {
-            Short::Reply(Value::Int(i64::from((tens - b'0') * 10 + (ones - b'0'))), 5)
+        [b':', digit @ b'0'..=b'9', b'\r', b'\n', ..] => {
+            Short::Reply(Value::Int(i64::from(digit - b'0')), 4)
         }
+        // The reply to a script with several deletes.
+        [
+            b':',
+            tens @ b'1'..=b'9',
+            ones @ b'0'..=b'9',
+            b'\r',
+            b'\n',
+            ..,
+        ] => Short::Reply(Value::Int(i64::from((tens - b'0') * 10 + (ones - b'0'))), 5),
         [b'_', b'\r', b'\n', ..] => Short::Reply(Value::Nil, 3),
         // A fencing token below a billion.
         [b'$', length @ b'1'..=b'9', b'\r', b'\n', rest @ ..] => {
@@ -129,7 +154,11 @@ struct Pieces<'a> {
 impl Pieces<'_> {
     /// Begins the next piece, if its line has arrived.
     fn begin_piece(&mut self) {
-        let ParserProgress { work, left, mid_line } = &mut self.progress;
+        let ParserProgress {
+            work,
+            left,
+            mid_line,
+        } = &mut self.progress;
         let least = usize::from(!*mid_line);
         let line = match self.rest.iter().skip(least).position(|&byte| byte == b'\n') {
             Some(before) => &self.rest[..=least + before],
@@ -137,7 +166,11 @@ impl Pieces<'_> {
             None if self.rest.len() == self.room => &self.rest[..self.room - 2],
             None => return,
         };
-        let string = if *mid_line { None } else { announced_length(line) };
+        let string = if *mid_line {
+            None
+        } else {
+            announced_length(line)
+        };
         *left = line.len().saturating_add(string.unwrap_or(0));
         *mid_line = !line.ends_with(b"\r\n");
         *work += WORK_FOR_A_PIECE;
@@ -146,14 +179,24 @@ impl Pieces<'_> {
 
 /// Returns the length of the string that follows this line, with its line end. Such a string may have any bytes.
 fn announced_length(line: &[u8]) -> Option<usize> {
-    let [b'$' | b'=' | b'!', digits @ .., b'\r', b'\n'] = line else { return None };
-    str::from_utf8(digits).ok()?.trim().parse::<usize>().ok()?.checked_add(2)
+    let [b'$' | b'=' | b'!', digits @ .., b'\r', b'\n'] = line else {
+        return None;
+    };
+    str::from_utf8(digits)
+        .ok()?
+        .trim()
+        .parse::<usize>()
+        .ok()?
+        .checked_add(2)
 }
 
 impl Read for Pieces<'_> {
     fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
         if self.progress.work > MOST_WORK {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "the reply is too long"));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "the reply is too long",
+            ));
         }
         if self.progress.left == 0 {
             self.begin_piece();
@@ -239,29 +282,52 @@ mod tests {
 
     #[test]
     fn replies_in_pieces_decode_as_with_the_redis_crate() {
-        let expected: Vec<_> = REPLIES.iter().map(|reply| redis::parse_redis_value(reply).unwrap()).collect();
+        let expected: Vec<_> = REPLIES
+            .iter()
+            .map(|reply| redis::parse_redis_value(reply).unwrap())
+            .collect();
         for piece in 1..=REPLIES.concat().len() {
-            assert_eq!(read(&REPLIES.concat(), piece).unwrap(), expected, "in pieces of {piece}");
+            assert_eq!(
+                read(&REPLIES.concat(), piece).unwrap(),
+                expected,
+                "in pieces of {piece}"
+            );
         }
     }
 
     #[test]
     fn reply_may_be_longer_than_the_buffer() {
         let text = vec![b'x'; 5 * ROOM];
-        let bytes = [format!("${}\r\n", text.len()).as_bytes(), &text, b"\r\n:1\r\n"].concat();
+        let bytes = [
+            format!("${}\r\n", text.len()).as_bytes(),
+            &text,
+            b"\r\n:1\r\n",
+        ]
+        .concat();
         for piece in [1_000, ROOM] {
-            assert_eq!(read(&bytes, piece).unwrap(), [Value::BulkString(text.clone()), Value::Int(1)]);
+            assert_eq!(
+                read(&bytes, piece).unwrap(),
+                [Value::BulkString(text.clone()), Value::Int(1)]
+            );
         }
     }
 
     #[test]
     fn no_reply_is_lost_at_the_end_of_the_parsers_buffer() {
         let list = [&b"*5000\r\n"[..], &b":1\r\n".repeat(5_000)].concat();
-        assert_eq!(read(&list, ROOM).unwrap(), [Value::Array(vec![Value::Int(1); 5_000])]);
+        assert_eq!(
+            read(&list, ROOM).unwrap(),
+            [Value::Array(vec![Value::Int(1); 5_000])]
+        );
         // For one of these lengths the parser's buffer ends between the last two bytes.
         for length in 8_100..8_300 {
             let text = vec![b'x'; length];
-            let bytes = [format!("${length}\r\n").as_bytes(), &text, b"\r\n:1\r\n:2\r\n"].concat();
+            let bytes = [
+                format!("${length}\r\n").as_bytes(),
+                &text,
+                b"\r\n:1\r\n:2\r\n",
+            ]
+            .concat();
             let expected = [Value::BulkString(text), Value::Int(1), Value::Int(2)];
             assert_eq!(read(&bytes, ROOM).unwrap(), expected, "{length}");
         }
@@ -271,7 +337,12 @@ mod tests {
     fn string() -> impl Strategy<Value = Vec<u8>> {
         let protocol = select(&["\n", "\r", "\r\n", "$7\r\n", "*2\r\n", ":1\r\n", "-ERR\r\n"][..]);
         let part = prop_oneof![3 => protocol.prop_map(Vec::from), 1 => vec(any::<u8>(), 1..40)];
-        let length = prop_oneof![0..12_usize, 0..1_usize << 16, ROOM - 20..ROOM + 20, Just(1 << 16)];
+        let length = prop_oneof![
+            0..12_usize,
+            0..1_usize << 16,
+            ROOM - 20..ROOM + 20,
+            Just(1 << 16)
+        ];
         (vec(part, 1..5), length)
             .prop_map(|(parts, length)| parts.concat().into_iter().cycle().take(length).collect())
     }
@@ -313,11 +384,19 @@ mod tests {
 
     #[test]
     fn invalid_reply_is_an_error() {
-        for invalid in
-            [&b"HTTP/1.1 400 Bad Request\r\n\r\n"[..], b"\n+OK\r\n", b":x\r\n", b"$x\r\n", b"\r\n\r\n\r\n"]
-        {
+        for invalid in [
+            &b"HTTP/1.1 400 Bad Request\r\n\r\n"[..],
+            b"\n+OK\r\n",
+            b":x\r\n",
+            b"$x\r\n",
+            b"\r\n\r\n\r\n",
+        ] {
             for piece in [1, 3, 100] {
-                assert!(read(invalid, piece).is_err(), "{}", String::from_utf8_lossy(invalid));
+                assert!(
+                    read(invalid, piece).is_err(),
+                    "{}",
+                    String::from_utf8_lossy(invalid)
+                );
             }
         }
     }

@@ -41,9 +41,15 @@ impl StreamConnection {
         sink: impl AsyncWrite + Send + Unpin + 'static,
     ) -> Self {
         Self(Arc::new(ProcessLocal::new(SharedStream {
-            writing: Mutex::new(Writing { sink: Box::new(sink), unwritten: Vec::new() }),
+            writing: Mutex::new(Writing {
+                sink: Box::new(sink),
+                unwritten: Vec::new(),
+            }),
             write_blocked: AtomicBool::new(false),
-            reading: Mutex::new(Reading { source: Box::new(source), replies: ReplyDecoder::new() }),
+            reading: Mutex::new(Reading {
+                source: Box::new(source),
+                replies: ReplyDecoder::new(),
+            }),
             read_count: AtomicU64::new(0),
             requests: Mutex::default(),
         })))
@@ -51,7 +57,10 @@ impl StreamConnection {
 }
 
 impl Connection for StreamConnection {
-    fn call(&self, command: redis::Cmd) -> impl Future<Output = RedisResult<Value>> + Send + 'static {
+    fn call(
+        &self,
+        command: redis::Cmd,
+    ) -> impl Future<Output = RedisResult<Value>> + Send + 'static {
         StreamCall::new(self, PackedPipeline::of(&command))
             .map_ok(|mut values| values.pop().unwrap_or(Value::Nil))
     }
@@ -135,7 +144,8 @@ impl SharedStream {
         } else {
             unwritten.extend_from_slice(more.get(written..).unwrap_or_default());
         }
-        self.write_blocked.store(!unwritten.is_empty(), Ordering::Relaxed);
+        self.write_blocked
+            .store(!unwritten.is_empty(), Ordering::Relaxed);
         drop(writing);
         if let Some(error) = broken {
             lock(&self.requests).end(error.into());
@@ -208,7 +218,10 @@ enum CallStep {
 
 impl StreamCall {
     fn new(connection: &StreamConnection, commands: PackedPipeline) -> Self {
-        Self { stream: Arc::clone(&connection.0), step: CallStep::Send(commands) }
+        Self {
+            stream: Arc::clone(&connection.0),
+            step: CallStep::Send(commands),
+        }
     }
 }
 
@@ -217,9 +230,9 @@ impl Future for StreamCall {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let Self { stream, step } = &mut *self;
-        let stream = stream
-            .get()
-            .ok_or_else(|| io::Error::other("the connection belongs to the parent of this process"))?;
+        let stream = stream.get().ok_or_else(|| {
+            io::Error::other("the connection belongs to the parent of this process")
+        })?;
         let number = match std::mem::replace(step, CallStep::Done) {
             CallStep::Send(commands) if commands.is_empty() => return Poll::Ready(Ok(Vec::new())),
             CallStep::Send(commands) => {
@@ -243,7 +256,10 @@ impl Future for StreamCall {
             return Poll::Pending;
         };
         // This task stops reading, so another one that waits must continue.
-        let next = lock(&stream.requests).next_reader().filter(|next| !next.will_wake(cx.waker())).cloned();
+        let next = lock(&stream.requests)
+            .next_reader()
+            .filter(|next| !next.will_wake(cx.waker()))
+            .cloned();
         if let Some(next) = next {
             next.wake();
         }
@@ -253,7 +269,9 @@ impl Future for StreamCall {
 
 impl Drop for StreamCall {
     fn drop(&mut self) {
-        let (&CallStep::Wait(number), Some(stream)) = (&self.step, self.stream.get()) else { return };
+        let (&CallStep::Wait(number), Some(stream)) = (&self.step, self.stream.get()) else {
+            return;
+        };
         let next = {
             let mut requests = lock(&stream.requests);
             requests.cancel(number);

@@ -40,7 +40,12 @@ impl StreamRequests {
         }
         let number = self.first + self.all.len() as u64;
         let (values, waker) = (Vec::with_capacity(commands), Some(waker.clone()));
-        self.all.push_back(StreamRequest { left: commands, values, waker, wanted: true });
+        self.all.push_back(StreamRequest {
+            left: commands,
+            values,
+            waker,
+            wanted: true,
+        });
         self.open += 1;
         Ok((number, self.open == 1))
     }
@@ -97,7 +102,11 @@ impl StreamRequests {
         if let Some(error) = &self.ended {
             return Ok(Err(error.clone()));
         }
-        if request.waker.as_ref().is_some_and(|known| known.will_wake(waker)) {
+        if request
+            .waker
+            .as_ref()
+            .is_some_and(|known| known.will_wake(waker))
+        {
             return Err(None);
         }
         Err(request.waker.replace(waker.clone()))
@@ -122,13 +131,24 @@ impl StreamRequests {
 
     /// Returns the waker of the next request that has its result. Each is returned once.
     pub(super) fn next_ready(&mut self) -> Option<Waker> {
-        let known = if self.ended.is_some() { self.all.len() } else { self.answered };
-        self.all.iter_mut().take(known).find_map(|request| request.waker.take())
+        let known = if self.ended.is_some() {
+            self.all.len()
+        } else {
+            self.answered
+        };
+        self.all
+            .iter_mut()
+            .take(known)
+            .find_map(|request| request.waker.take())
     }
 
     /// Returns the waker of the first caller that still waits: the one that is to read next.
     pub(super) fn next_reader(&self) -> Option<&Waker> {
-        let mut open = self.all.iter().skip(self.answered).filter(|request| request.wanted);
+        let mut open = self
+            .all
+            .iter()
+            .skip(self.answered)
+            .filter(|request| request.wanted);
         open.next()?.waker.as_ref()
     }
 

@@ -22,7 +22,9 @@ fn call(
     async move { connection.call(command).await }
 }
 
-fn ping(connection: &StreamConnection) -> impl Future<Output = RedisResult<Value>> + Send + 'static + use<> {
+fn ping(
+    connection: &StreamConnection,
+) -> impl Future<Output = RedisResult<Value>> + Send + 'static + use<> {
     call(connection, redis::cmd("PING"))
 }
 
@@ -50,7 +52,9 @@ async fn another_caller_reads_when_the_reader_leaves() {
             tokio::task::yield_now().await;
             server.write_all(b":1\r\n:2\r\n").await.unwrap();
         }
-        let reply = tokio::time::timeout(Duration::from_secs(1), second).await.expect(leaves);
+        let reply = tokio::time::timeout(Duration::from_secs(1), second)
+            .await
+            .expect(leaves);
         assert_eq!(reply.unwrap().unwrap(), Value::Int(1));
         // The reply to a dropped call is discarded: the next call gets its own.
         let (third, ()) = join(ping(&connection), async {
@@ -76,7 +80,10 @@ async fn task_with_several_calls_gets_all_replies() {
         server.write_all(reply.as_bytes()).await.unwrap();
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    let replies = tokio::time::timeout(Duration::from_secs(1), replies).await.unwrap().unwrap();
+    let replies = tokio::time::timeout(Duration::from_secs(1), replies)
+        .await
+        .unwrap()
+        .unwrap();
     let numbers: Vec<_> = replies.into_iter().map(Result::unwrap).collect();
     assert_eq!(numbers, [5, 4, 3, 2, 1].map(Value::Int));
 }
@@ -85,9 +92,15 @@ async fn task_with_several_calls_gets_all_replies() {
 async fn connection_closed_while_idle_fails_before_writing() {
     let (connection, server) = connection(1_000);
     drop(server);
-    let error = ping(&connection).now_or_never().expect("at the first poll").unwrap_err();
+    let error = ping(&connection)
+        .now_or_never()
+        .expect("at the first poll")
+        .unwrap_err();
     assert!(error.is_connection_dropped());
-    assert!(ping(&connection).now_or_never().unwrap().is_err(), "later calls fail too");
+    assert!(
+        ping(&connection).now_or_never().unwrap().is_err(),
+        "later calls fail too"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -107,29 +120,53 @@ async fn unexpected_reply_closes_the_connection_but_a_push_does_not() {
     let (connection, mut server) = connection(1_000);
     let mut call = Box::pin(ping(&connection));
     assert!(poll!(&mut call).is_pending());
-    server.write_all(b">2\r\n+invalidate\r\n*0\r\n:1\r\n").await.unwrap();
+    server
+        .write_all(b">2\r\n+invalidate\r\n*0\r\n:1\r\n")
+        .await
+        .unwrap();
     assert_eq!(call.await.unwrap(), Value::Int(1));
     server.write_all(b":2\r\n").await.unwrap();
     // After that, replies could no longer be matched to requests.
-    assert!(ping(&connection).now_or_never().expect("at the first poll").is_err());
+    assert!(
+        ping(&connection)
+            .now_or_never()
+            .expect("at the first poll")
+            .is_err()
+    );
 }
 
 /// For example `max number of clients reached`.
 #[tokio::test(start_paused = true)]
 async fn error_before_the_server_closes_is_the_cause() {
     let (connection, mut server) = connection(1_000);
-    server.write_all(b"-ERR max number of clients reached\r\n").await.unwrap();
+    server
+        .write_all(b"-ERR max number of clients reached\r\n")
+        .await
+        .unwrap();
     drop(server);
-    let error = ping(&connection).now_or_never().expect("at the first poll").unwrap_err();
+    let error = ping(&connection)
+        .now_or_never()
+        .expect("at the first poll")
+        .unwrap_err();
     assert!(error.is_connection_dropped());
     let fault = crate::redis::codec::error_reply(&error).unwrap_err();
-    assert_eq!(fault.to_string(), "connection lost: ERR max number of clients reached");
+    assert_eq!(
+        fault.to_string(),
+        "connection lost: ERR max number of clients reached"
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn empty_pipeline_returns_at_once() {
     let (connection, _server) = connection(1_000);
-    assert_eq!(connection.call_all(PackedPipeline::default()).now_or_never().unwrap().unwrap(), []);
+    assert_eq!(
+        connection
+            .call_all(PackedPipeline::default())
+            .now_or_never()
+            .unwrap()
+            .unwrap(),
+        []
+    );
 }
 
 /// The stream accepts few bytes at a time, and some callers are dropped midway.
@@ -187,7 +224,10 @@ async fn echo_to_many() {
                 let begins = b"*2\r\n$4\r\nECHO\r\n";
                 while let Some(rest) = bytes.strip_prefix(begins)
                     && let Some(end) = rest.windows(2).position(|end| end == b"\r\n")
-                    && let Some(length) = std::str::from_utf8(&rest[1..end]).unwrap().parse::<usize>().ok()
+                    && let Some(length) = std::str::from_utf8(&rest[1..end])
+                        .unwrap()
+                        .parse::<usize>()
+                        .ok()
                     && rest.len() >= end + length + 4
                 {
                     let reply = rest[..end + length + 4].to_vec();

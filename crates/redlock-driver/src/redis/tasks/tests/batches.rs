@@ -29,7 +29,11 @@ impl Rig {
     /// Makes a node that is connected and has sent nothing.
     async fn new(dials: impl IntoIterator<Item = FakeDial>) -> Self {
         let (server, connection) = rig(dials);
-        let rig = Self { server, connection, sink: Arc::default() };
+        let rig = Self {
+            server,
+            connection,
+            sink: Arc::default(),
+        };
         // The second request comes during the first dial, so another dial follows if that fails.
         (0..2).for_each(|_| rig.connection.cancel(rig.send(0, &set(0, 100))));
         after(50).await;
@@ -38,9 +42,17 @@ impl Rig {
 
     /// Sends without letting other tasks run.
     fn send(&self, id: u64, request: &Request) -> RequestId {
-        let request = Request { id: CommandId::new(id), ..request.clone() };
+        let request = Request {
+            id: CommandId::new(id),
+            ..request.clone()
+        };
         self.connection
-            .send(Instant::EPOCH, request, Arc::<Replies>::clone(&self.sink), SendOptions::default())
+            .send(
+                Instant::EPOCH,
+                request,
+                Arc::<Replies>::clone(&self.sink),
+                SendOptions::default(),
+            )
             .unwrap()
     }
 
@@ -74,22 +86,44 @@ async fn queued_commands_are_written_together_in_order() {
     assert_eq!(rig.server.calls(0), ["SET 01"]);
     settle().await;
     assert_eq!(rig.server.batches(), [1, 4]);
-    assert_eq!(rig.server.calls(0), ["SET 01", "SET 02", "SET 03", "SET 04", "SET 05"]);
+    assert_eq!(
+        rig.server.calls(0),
+        ["SET 01", "SET 02", "SET 03", "SET 04", "SET 05"]
+    );
     rig.send(6, &delete(5, 100));
     settle().await;
-    assert_eq!(rig.server.batches(), [1, 4, 1], "writing does not wait for replies");
+    assert_eq!(
+        rig.server.batches(),
+        [1, 4, 1],
+        "writing does not wait for replies"
+    );
 
-    let values =
-        [parse("+OK\r\n"), parse("$-1\r\n"), parse("-READONLY no\r\n"), parse("+OK\r\n"), parse("+OK\r\n")];
+    let values = [
+        parse("+OK\r\n"),
+        parse("$-1\r\n"),
+        parse("-READONLY no\r\n"),
+        parse("+OK\r\n"),
+        parse("+OK\r\n"),
+    ];
     for (call, reply) in values.into_iter().enumerate() {
         rig.server.reply(0, call, Ok(reply));
     }
     settle().await;
     let replies = rig.replies();
-    assert_eq!(replies.iter().map(|(id, _)| *id).collect::<Vec<_>>(), [1, 2, 3, 4, 5]);
+    assert_eq!(
+        replies.iter().map(|(id, _)| *id).collect::<Vec<_>>(),
+        [1, 2, 3, 4, 5]
+    );
     assert_eq!(replies[1].1, Ok(Reply::Nil));
-    assert!(matches!(&replies[2].1, Ok(Reply::Error(error)) if error.code() == "READONLY"), "{replies:?}");
-    assert_eq!(replies[4].1, Ok(Reply::Ok), "an error concerns only its own command");
+    assert!(
+        matches!(&replies[2].1, Ok(Reply::Error(error)) if error.code() == "READONLY"),
+        "{replies:?}"
+    );
+    assert_eq!(
+        replies[4].1,
+        Ok(Reply::Ok),
+        "an error concerns only its own command"
+    );
 }
 
 /// Yields once, so that each task that is ready runs once.
@@ -157,7 +191,11 @@ fn stopped_driver_delivers_the_replies_that_it_has() {
     drop(runtime);
     let replies = rig.replies();
     assert_eq!(
-        delivered + replies.iter().filter(|(_, reply)| *reply == Ok(Reply::Ok)).count(),
+        delivered
+            + replies
+                .iter()
+                .filter(|(_, reply)| *reply == Ok(Reply::Ok))
+                .count(),
         51,
         "{replies:?}"
     );
@@ -175,10 +213,15 @@ async fn rejected_command_of_a_batch_is_sent_again_by_itself() {
     rig.send(3, &fenced(3, 100));
     rig.send(4, &delete(3, 100));
     settle().await;
-    assert_eq!(rig.server.calls(0)[1..], ["SET 01", "EVALSHA 02", "EVALSHA 03", "EVAL 03"]);
+    assert_eq!(
+        rig.server.calls(0)[1..],
+        ["SET 01", "EVALSHA 02", "EVALSHA 03", "EVAL 03"]
+    );
     rig.server.reply(0, 1, Ok(Value::Okay));
-    rig.server.reply(0, 2, Ok(parse("-NOSCRIPT No matching script\r\n")));
-    rig.server.reply(0, 3, Ok(parse("-NOSCRIPT No matching script\r\n")));
+    rig.server
+        .reply(0, 2, Ok(parse("-NOSCRIPT No matching script\r\n")));
+    rig.server
+        .reply(0, 3, Ok(parse("-NOSCRIPT No matching script\r\n")));
     rig.server.reply(0, 4, Ok(Value::Int(0)));
     settle().await;
     // The last acquire is not sent again, because its delete would come first.
@@ -186,8 +229,14 @@ async fn rejected_command_of_a_batch_is_sent_again_by_itself() {
     rig.server.reply(0, 5, Ok(Value::Int(7)));
     settle().await;
     let replies = rig.replies();
-    assert_eq!(replies.iter().map(|(id, _)| *id).collect::<Vec<_>>(), [1, 3, 4, 2]);
-    assert_eq!((&replies[2].1, &replies[3].1), (&Ok(Reply::Int(0)), &Ok(Reply::Int(7))));
+    assert_eq!(
+        replies.iter().map(|(id, _)| *id).collect::<Vec<_>>(),
+        [1, 3, 4, 2]
+    );
+    assert_eq!(
+        (&replies[2].1, &replies[3].1),
+        (&Ok(Reply::Int(0)), &Ok(Reply::Int(7)))
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -215,7 +264,10 @@ async fn closing_tells_written_commands_from_unwritten_ones() {
     rig.connection.close();
     assert_eq!(
         rig.replies(),
-        [(1, Err(Fault::Unknown(cause.clone()))), (2, Err(Fault::NotExecuted(cause.clone())))]
+        [
+            (1, Err(Fault::Unknown(cause.clone()))),
+            (2, Err(Fault::NotExecuted(cause.clone())))
+        ]
     );
     settle().await;
     assert_eq!(rig.server.calls(0), ["SET 01"]);
@@ -235,7 +287,12 @@ async fn broken_connection_leaves_a_batch_unknown() {
     settle().await;
     let replies = rig.replies();
     assert_eq!(replies[0], (1, Ok(Reply::Ok)));
-    assert!(replies[1..].iter().all(|(_, reply)| matches!(reply, Err(Fault::Unknown(_)))), "{replies:?}");
+    assert!(
+        replies[1..]
+            .iter()
+            .all(|(_, reply)| matches!(reply, Err(Fault::Unknown(_)))),
+        "{replies:?}"
+    );
     assert_eq!(replies.len(), 3);
 }
 
@@ -257,7 +314,9 @@ fn connection_is_closed_when_its_runtime_stops() {
 async fn dropped_connection_ends_its_driver() {
     let rig = Rig::new([]).await;
     settle().await;
-    let Rig { server, connection, .. } = rig;
+    let Rig {
+        server, connection, ..
+    } = rig;
     drop(connection);
     settle().await;
     assert_eq!(server.dropped(), 1);
@@ -279,19 +338,32 @@ async fn delete_that_a_joined_script_has_missed_is_sent_by_itself() {
     settle().await;
     assert_eq!(rig.server.calls(0)[1..], ["SET 02", "EVAL 03"]);
     rig.server.reply(0, 1, Ok(Value::Okay));
-    rig.server.reply(0, 2, Ok(parse("*5\r\n:1\r\n:0\r\n:1\r\n:0\r\n:1\r\n")));
+    rig.server
+        .reply(0, 2, Ok(parse("*5\r\n:1\r\n:0\r\n:1\r\n:0\r\n:1\r\n")));
     settle().await;
-    assert_eq!(rig.replies()[2..].iter().map(|(id, _)| *id).collect::<Vec<_>>(), [3, 5, 7]);
+    assert_eq!(
+        rig.replies()[2..]
+            .iter()
+            .map(|(id, _)| *id)
+            .collect::<Vec<_>>(),
+        [3, 5, 7]
+    );
     assert_eq!(rig.server.calls(0)[3..], ["EVALSHA 04", "EVALSHA 06"]);
 
     // One key exists: a proxy has sent the script to a server that has only some of the keys.
     rig.server.reply(0, 3, Ok(Value::Int(0)));
     rig.server.reply(0, 4, Ok(Value::Int(1)));
     settle().await;
-    assert_eq!(rig.replies(), [(4, Ok(Reply::Int(0))), (6, Ok(Reply::Int(1)))]);
+    assert_eq!(
+        rig.replies(),
+        [(4, Ok(Reply::Int(0))), (6, Ok(Reply::Int(1)))]
+    );
     send(8..=11);
     settle().await;
-    assert_eq!(rig.server.calls(0)[6..], ["EVALSHA 08", "EVALSHA 09", "EVALSHA 0a", "EVALSHA 0b"]);
+    assert_eq!(
+        rig.server.calls(0)[6..],
+        ["EVALSHA 08", "EVALSHA 09", "EVALSHA 0a", "EVALSHA 0b"]
+    );
 }
 
 /// The earlier connections had no reply.
@@ -312,9 +384,15 @@ async fn after_a_failure_one_command_tests_the_server() {
         } else {
             after(50).await;
             let replies = rig.replies();
-            let not_executed = replies.iter().filter(|it| matches!(it.1, Err(Fault::NotExecuted(_))));
+            let not_executed = replies
+                .iter()
+                .filter(|it| matches!(it.1, Err(Fault::NotExecuted(_))));
             assert_eq!(not_executed.map(|it| it.0).collect::<Vec<_>>(), [2, 3]);
-            assert_eq!(rig.server.calls(0)[1..], ["EVAL 01"], "a delete follows its acquire");
+            assert_eq!(
+                rig.server.calls(0)[1..],
+                ["EVAL 01"],
+                "a delete follows its acquire"
+            );
         }
     }
 }
@@ -326,8 +404,12 @@ fn request_is_returned_where_no_runtime_runs() {
     let (stopped, sink) = (paused().handle().clone(), Arc::<Replies>::default());
     for enters in [false, true] {
         let _entered = enters.then(|| stopped.enter());
-        let returned =
-            node.send(Instant::EPOCH, set(1, 100), Arc::<Replies>::clone(&sink), SendOptions::default());
+        let returned = node.send(
+            Instant::EPOCH,
+            set(1, 100),
+            Arc::<Replies>::clone(&sink),
+            SendOptions::default(),
+        );
         assert_eq!(returned, Err(set(1, 100).into()));
     }
     assert!(lock(&sink.0).is_empty() && server.dialled() == 0);
@@ -336,8 +418,13 @@ fn request_is_returned_where_no_runtime_runs() {
 #[tokio::test(start_paused = true)]
 async fn deadline_shorter_than_a_round_trip_costs_no_connection() {
     let rig = Rig::new([]).await;
-    let options = SendOptions { reply_timeout: Duration::from_millis(500), ..SendOptions::default() };
-    rig.connection.send(Instant::EPOCH, set(1, 55), rig.sink, options).unwrap();
+    let options = SendOptions {
+        reply_timeout: Duration::from_millis(500),
+        ..SendOptions::default()
+    };
+    rig.connection
+        .send(Instant::EPOCH, set(1, 55), rig.sink, options)
+        .unwrap();
     after(449).await;
     assert_eq!(rig.server.dialled(), 1);
     after(1).await;

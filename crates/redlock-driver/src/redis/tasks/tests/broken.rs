@@ -12,11 +12,18 @@ async fn late_reply_arrives_on_a_retired_connection() {
     assert_eq!(server.dialled(), 2);
 
     let next = send(&node, &set(2, 1_000)).await;
-    assert_eq!((server.calls(0), server.calls(1)), (vec!["SET 01".to_owned()], vec!["SET 02".to_owned()]));
+    assert_eq!(
+        (server.calls(0), server.calls(1)),
+        (vec!["SET 01".to_owned()], vec!["SET 02".to_owned()])
+    );
     assert_eq!(server.dropped(), 0);
     assert!(server.reply(0, 0, Ok(Value::Okay)));
     assert_eq!(late.await.unwrap(), Ok(Reply::Ok));
-    assert_eq!(server.dropped(), 1, "a retired connection without missing replies is dropped");
+    assert_eq!(
+        server.dropped(),
+        1,
+        "a retired connection without missing replies is dropped"
+    );
     server.reply(1, 0, Ok(Value::Nil));
     assert_eq!(next.await.unwrap(), Ok(Reply::Nil));
 }
@@ -33,7 +40,10 @@ async fn delete_follows_its_acquire_on_a_retired_connection() {
 
     // The caller gets the reply of the current connection, where the other copy may have come first.
     server.reply(1, 0, Ok(Value::Int(0)));
-    assert_eq!(deleted.await.unwrap(), Err(Fault::Unknown(Cause::new(CauseKind::Timeout))));
+    assert_eq!(
+        deleted.await.unwrap(),
+        Err(Fault::Unknown(Cause::new(CauseKind::Timeout)))
+    );
     settle().await;
     assert_eq!((server.calls(0).len(), server.calls(1).len()), (2, 2));
     server.reply(1, 1, Ok(Value::Int(0)));
@@ -41,7 +51,10 @@ async fn delete_follows_its_acquire_on_a_retired_connection() {
     server.reply(0, 0, Ok(Value::Okay));
     assert_eq!(acquire.await.unwrap(), Ok(Reply::Ok));
     assert_eq!(server.dropped(), 0);
-    assert!(server.reply(0, 1, Ok(Value::Int(1))), "the node waits for this reply");
+    assert!(
+        server.reply(0, 1, Ok(Value::Int(1))),
+        "the node waits for this reply"
+    );
     settle().await;
     assert_eq!((server.dropped(), server.dialled()), (1, 2));
 }
@@ -52,11 +65,17 @@ async fn delete_follows_its_acquire_on_a_retired_connection() {
 async fn command_is_sent_again_on_a_retired_connection() {
     let (server, node) = rig([]);
     let _late = send(&node, &set(1, 100)).await;
-    let sent = [set(2, 1_000_000), extend(3, 1_000_000)].map(|it| tokio::spawn(node.send_and_wait(&it)));
+    let sent =
+        [set(2, 1_000_000), extend(3, 1_000_000)].map(|it| tokio::spawn(node.send_and_wait(&it)));
     after(110).await;
     assert_eq!((server.calls(0).len(), server.dialled()), (3, 2));
-    for (call, reply) in
-        [Value::Okay, Value::Okay, error_reply("ERR unknown command 'EVAL'")].into_iter().enumerate()
+    for (call, reply) in [
+        Value::Okay,
+        Value::Okay,
+        error_reply("ERR unknown command 'EVAL'"),
+    ]
+    .into_iter()
+    .enumerate()
     {
         server.reply(0, call, Ok(reply));
     }
@@ -67,7 +86,10 @@ async fn command_is_sent_again_on_a_retired_connection() {
     }
     let [acquire, extension] = sent;
     assert_eq!(acquire.now_or_never().unwrap().unwrap(), Ok(Reply::Ok));
-    assert!(matches!(extension.now_or_never().unwrap().unwrap(), Ok(Reply::Error(_))));
+    assert!(matches!(
+        extension.now_or_never().unwrap().unwrap(),
+        Ok(Reply::Error(_))
+    ));
 }
 
 #[tokio::test(start_paused = true)]
@@ -112,17 +134,26 @@ async fn cancelled_acquire_does_not_keep_a_retired_connection() {
 
 #[tokio::test(start_paused = true)]
 async fn broken_connection_is_replaced_once() {
-    let (server, node) = rig([FakeDial::Accept, FakeDial::AcceptAfter(Duration::from_millis(20))]);
+    let (server, node) = rig([
+        FakeDial::Accept,
+        FakeDial::AcceptAfter(Duration::from_millis(20)),
+    ]);
     let first = send(&node, &set(1, 1_000)).await;
     let second = send(&node, &set(2, 1_000)).await;
     server.hang_up(0);
     settle().await;
     for sent in [first, second] {
-        assert_eq!(sent.await.unwrap(), unknown(CauseKind::Disconnected, "broken pipe"));
+        assert_eq!(
+            sent.await.unwrap(),
+            unknown(CauseKind::Disconnected, "broken pipe")
+        );
     }
     let waits = send(&node, &set(3, 1_000)).await;
     after(20).await;
-    assert_eq!((server.calls(1), server.dialled()), (vec!["SET 03".to_owned()], 2));
+    assert_eq!(
+        (server.calls(1), server.dialled()),
+        (vec!["SET 03".to_owned()], 2)
+    );
     server.reply(1, 0, Ok(Value::Okay));
     assert_eq!(waits.await.unwrap(), Ok(Reply::Ok));
 }
@@ -131,7 +162,9 @@ async fn broken_connection_is_replaced_once() {
 async fn unwritten_commands_of_a_broken_connection_go_to_the_next() {
     for waiting in [1, 100] {
         let (server, node) = rig([FakeDial::BreakAfter(Duration::from_millis(10))]);
-        let sent: Vec<_> = (0..waiting).map(|_| tokio::spawn(node.send_and_wait(&set(1, 1_000)))).collect();
+        let sent: Vec<_> = (0..waiting)
+            .map(|_| tokio::spawn(node.send_and_wait(&set(1, 1_000))))
+            .collect();
         settle_all().await;
         after(10).await;
         settle_all().await;
@@ -147,7 +180,10 @@ async fn unwritten_commands_of_a_broken_connection_go_to_the_next() {
         // Commands that were still queued when the connection broke fail as not executed. No result is unknown.
         for sent in sent {
             let reply = sent.await.unwrap();
-            assert!(matches!(reply, Ok(Reply::Ok) | Err(Fault::NotExecuted(_))), "{reply:?}");
+            assert!(
+                matches!(reply, Ok(Reply::Ok) | Err(Fault::NotExecuted(_))),
+                "{reply:?}"
+            );
             assert!(waiting > 1 || reply == Ok(Reply::Ok));
         }
         let next = send(&node, &set(2, 1_000)).await;
@@ -187,7 +223,9 @@ async fn delete_is_sent_until_it_has_a_reply_although_connections_break_before()
     assert!(sent.await.unwrap().is_err());
     after(10_000).await;
     assert!(server.dialled() > 3);
-    assert!(server.calls(3).iter().all(|call| call.ends_with(" 01")) && !server.calls(3).is_empty());
+    assert!(
+        server.calls(3).iter().all(|call| call.ends_with(" 01")) && !server.calls(3).is_empty()
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -197,7 +235,10 @@ async fn late_failure_does_not_affect_the_next_connection() {
     after(100).await;
     let next = send(&node, &set(2, 1_000)).await;
     server.hang_up(0);
-    assert_eq!(late.await.unwrap(), unknown(CauseKind::Disconnected, "broken pipe"));
+    assert_eq!(
+        late.await.unwrap(),
+        unknown(CauseKind::Disconnected, "broken pipe")
+    );
     server.reply(1, 0, Ok(Value::Okay));
     assert_eq!(next.await.unwrap(), Ok(Reply::Ok));
     let again = send(&node, &set(3, 1_000)).await;
@@ -222,15 +263,24 @@ async fn parse_error_closes_the_connection() {
 #[tokio::test(start_paused = true)]
 async fn server_error_is_a_reply() {
     let (server, node) = rig([]);
-    for (call, line) in ["BUSY with a script", "MOVED 7 host:1"].into_iter().enumerate() {
+    for (call, line) in ["BUSY with a script", "MOVED 7 host:1"]
+        .into_iter()
+        .enumerate()
+    {
         let sent = send(&node, &set(1, 1_000)).await;
         server.reply(0, call, Ok(error_reply(line)));
         let (code, message) = line.split_once(' ').unwrap();
-        assert_eq!(sent.await.unwrap(), Ok(Reply::Error(ServerError::new(code, message))));
+        assert_eq!(
+            sent.await.unwrap(),
+            Ok(Reply::Error(ServerError::new(code, message)))
+        );
     }
     let sent = send(&node, &set(1, 1_000)).await;
     server.reply(0, 2, error_reply("OOM no memory").extract_error());
-    assert_eq!(sent.await.unwrap(), Ok(Reply::Error(ServerError::new("OOM", "no memory"))));
+    assert_eq!(
+        sent.await.unwrap(),
+        Ok(Reply::Error(ServerError::new("OOM", "no memory")))
+    );
     assert_eq!(server.dialled(), 1);
 }
 
@@ -241,7 +291,10 @@ async fn node_that_accepts_and_never_replies_is_down() {
     after(100).await;
     // After the first connection without a reply, the node connects again.
     let _second = send(&node, &set(2, 200)).await;
-    assert_eq!((server.calls(1), server.dialled()), (vec!["SET 02".to_owned()], 2));
+    assert_eq!(
+        (server.calls(1), server.dialled()),
+        (vec!["SET 02".to_owned()], 2)
+    );
     after(100).await;
     let down = node.send_and_wait(&set(3, 300)).now_or_never();
     assert_eq!(down, Some(not_sent(Problem::NoReply)));
@@ -260,7 +313,10 @@ async fn time_to_connect_is_not_held_against_the_connection() {
     let (server, node) = rig([FakeDial::AcceptAfter(Duration::from_millis(90))]);
     let sent = send(&node, &set(1, 100)).await;
     after(150).await;
-    assert_eq!((server.calls(0), server.dialled()), (vec!["SET 01".to_owned()], 1));
+    assert_eq!(
+        (server.calls(0), server.dialled()),
+        (vec!["SET 01".to_owned()], 1)
+    );
     after(39).await;
     assert_eq!(server.dialled(), 1);
     after(1).await;
@@ -275,8 +331,14 @@ async fn late_command_is_sent_only_if_it_deletes() {
     prove(&server, &node, 0).await;
     after(100).await;
     let timeout = Err(Fault::NotExecuted(Cause::new(CauseKind::Timeout)));
-    assert_eq!(node.send_and_wait(&set(1, 100)).now_or_never(), Some(timeout.clone()));
-    assert_eq!(node.send_and_wait(&extend(1, 99)).now_or_never(), Some(timeout));
+    assert_eq!(
+        node.send_and_wait(&set(1, 100)).now_or_never(),
+        Some(timeout.clone())
+    );
+    assert_eq!(
+        node.send_and_wait(&extend(1, 99)).now_or_never(),
+        Some(timeout)
+    );
     let deleted = send(&node, &delete(1, 50)).await;
     assert_eq!(server.calls(0)[1..], ["EVAL 01"]);
     after(100).await;

@@ -33,7 +33,10 @@ async fn cancelled_caller_does_not_cancel_the_dial() {
     after(60).await;
     assert_eq!(server.calls(0), [""; 0]);
     let sent = send(&node, &set(2, 1_000)).await;
-    assert_eq!((server.calls(0), server.dialled()), (vec!["SET 02".to_owned()], 1));
+    assert_eq!(
+        (server.calls(0), server.dialled()),
+        (vec!["SET 02".to_owned()], 1)
+    );
     server.reply(0, 0, Ok(Value::Okay));
     assert_eq!(sent.await.unwrap(), Ok(Reply::Ok));
 }
@@ -44,7 +47,10 @@ async fn command_that_times_out_while_waiting_is_not_sent() {
     let gone = send(&node, &set(1, 100)).await;
     let stays = send(&node, &set(2, 900)).await;
     after(100).await;
-    assert_eq!(gone.now_or_never().unwrap().unwrap(), not_sent(Problem::StillConnecting));
+    assert_eq!(
+        gone.now_or_never().unwrap().unwrap(),
+        not_sent(Problem::StillConnecting)
+    );
     after(450).await;
     assert_eq!(server.calls(0), ["SET 02"]);
     server.reply(0, 0, Ok(Value::Okay));
@@ -53,7 +59,10 @@ async fn command_that_times_out_while_waiting_is_not_sent() {
 
 #[tokio::test(start_paused = true)]
 async fn node_is_down_from_a_failed_dial_to_the_next_success() {
-    let (server, node) = rig([FakeDial::RefuseAfter(Duration::from_millis(50)), FakeDial::Refuse]);
+    let (server, node) = rig([
+        FakeDial::RefuseAfter(Duration::from_millis(50)),
+        FakeDial::Refuse,
+    ]);
     let waiting = send(&node, &set(1, 1_000)).await;
     after(49).await;
     assert!(!waiting.is_finished());
@@ -61,7 +70,10 @@ async fn node_is_down_from_a_failed_dial_to_the_next_success() {
     assert_eq!(waiting.await.unwrap(), down());
 
     // It fails at once, and does not wait for the next attempt.
-    assert_eq!(node.send_and_wait(&set(2, 2_000)).now_or_never(), Some(down()));
+    assert_eq!(
+        node.send_and_wait(&set(2, 2_000)).now_or_never(),
+        Some(down())
+    );
     after(50).await;
     assert_eq!(server.dialled(), 2);
     after(100).await;
@@ -84,7 +96,10 @@ async fn slow_dial_replaces_the_cause_of_the_failed_one() {
 
 #[tokio::test(start_paused = true)]
 async fn callers_share_the_dials_and_none_waits_long_for_the_next() {
-    for (dial, longest, usual) in [(FakeDial::Refuse, 510, 150..350), (FakeDial::Hang, 1_510, 58..63)] {
+    for (dial, longest, usual) in [
+        (FakeDial::Refuse, 510, 150..350),
+        (FakeDial::Hang, 1_510, 58..63),
+    ] {
         let (server, node) = rig(vec![dial; 1_000]);
         let (mut dialled, mut since) = (0, 0);
         for millis in (0..60_000).step_by(10) {
@@ -93,7 +108,10 @@ async fn callers_share_the_dials_and_none_waits_long_for_the_next() {
             if std::mem::replace(&mut dialled, server.dialled()) < dialled {
                 since = millis;
             }
-            assert!(millis - since <= longest, "no dial from {since} to {millis} ms");
+            assert!(
+                millis - since <= longest,
+                "no dial from {since} to {millis} ms"
+            );
         }
         assert!(usual.contains(&dialled), "{dialled} dials in a minute");
     }
@@ -101,7 +119,10 @@ async fn callers_share_the_dials_and_none_waits_long_for_the_next() {
 
 #[tokio::test(start_paused = true)]
 async fn unused_node_does_not_dial_and_its_next_command_waits_for_a_connection() {
-    let (server, node) = rig([FakeDial::Refuse, FakeDial::AcceptAfter(Duration::from_millis(50))]);
+    let (server, node) = rig([
+        FakeDial::Refuse,
+        FakeDial::AcceptAfter(Duration::from_millis(50)),
+    ]);
     assert_eq!(send(&node, &set(1, 1_000)).await.await.unwrap(), down());
     after(60_000).await;
     assert_eq!(server.dialled(), 1);
@@ -121,8 +142,11 @@ async fn pending_release_keeps_a_node_dialling() {
 
 #[tokio::test(start_paused = true)]
 async fn late_dial_ends_the_wait_and_goes_on() {
-    let (server, node) =
-        rig([vec![FakeDial::AcceptAfter(Duration::from_secs(9))], vec![FakeDial::Hang; 9]].concat());
+    let (server, node) = rig([
+        vec![FakeDial::AcceptAfter(Duration::from_secs(9))],
+        vec![FakeDial::Hang; 9],
+    ]
+    .concat());
     let sent = send(&node, &set(1, 10_000)).await;
     after(999).await;
     assert!(!sent.is_finished());
@@ -167,12 +191,18 @@ async fn panicking_dial_is_a_failed_dial() {
 #[tokio::test(start_paused = true)]
 async fn connecting_may_take_the_operation_timeout_but_does_not_wait_for_a_dial_that_hangs() {
     let slow = FakeDial::AcceptAfter(Duration::from_millis(1_200));
-    for (dials, takes) in [([slow.clone(), slow], 1_200), ([FakeDial::Hang, FakeDial::Accept], 1_000)] {
+    for (dials, takes) in [
+        ([slow.clone(), slow], 1_200),
+        ([FakeDial::Hang, FakeDial::Accept], 1_000),
+    ] {
         let server = FakeServer::new(dials);
-        let config =
-            redlock_core::Config::builder().operation_timeout(Duration::from_secs(2)).build().unwrap();
+        let config = redlock_core::Config::builder()
+            .operation_timeout(Duration::from_secs(2))
+            .build()
+            .unwrap();
         let manager =
-            crate::api::manager::Manager::single_on(server.clone(), FakeServer::client(), config).unwrap();
+            crate::api::manager::Manager::single_on(server.clone(), FakeServer::client(), config)
+                .unwrap();
         let lease = tokio::spawn(async move { manager.lock("k").try_acquire().await });
         after(takes).await;
         server.reply(0, 0, Ok(Value::Okay));

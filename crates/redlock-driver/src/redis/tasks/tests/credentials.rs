@@ -19,12 +19,23 @@ fn rig_with(
         async move { Ok(BasicAuth::new(String::new(), password?.to_owned())) }
     });
     let address = Server::with_provider(FakeServer::client(), Arc::new(provider));
-    let node = ManagedConnection::new(server.clone(), address, Arc::from("node"), ManagedOptions::default());
+    let node = ManagedConnection::new(
+        server.clone(),
+        address,
+        Arc::from("node"),
+        ManagedOptions::default(),
+    );
     (server, node)
 }
 
 fn wrong_password() -> FakeDial {
-    FakeDial::Say((ErrorKind::AuthenticationFailed, "Password authentication failed").into())
+    FakeDial::Say(
+        (
+            ErrorKind::AuthenticationFailed,
+            "Password authentication failed",
+        )
+            .into(),
+    )
 }
 
 #[tokio::test(start_paused = true)]
@@ -48,12 +59,23 @@ async fn provider_is_asked_for_each_connection() {
 #[tokio::test(start_paused = true)]
 async fn failed_provider_is_named_without_secrets() {
     let table: [(RedisError, &str); 3] = [
-        (io::Error::other("no token hunter3").into(), "no credentials: other error"),
         (
-            (ErrorKind::AuthenticationFailed, "the token service down", "hunter3".to_owned()).into(),
+            io::Error::other("no token hunter3").into(),
+            "no credentials: other error",
+        ),
+        (
+            (
+                ErrorKind::AuthenticationFailed,
+                "the token service down",
+                "hunter3".to_owned(),
+            )
+                .into(),
             "no credentials: the token service down",
         ),
-        (redis::make_extension_error("NOPERM".into(), Some("hunter3".into())), "no credentials: NOPERM"),
+        (
+            redis::make_extension_error("NOPERM".into(), Some("hunter3".into())),
+            "no credentials: NOPERM",
+        ),
     ];
     for (error, detail) in table {
         let (server, node) = rig_with([], &Arc::new(Mutex::new(Err(error))));
@@ -79,9 +101,19 @@ async fn slow_provider_is_named_and_may_finish() {
     });
     let server = FakeServer::new([]);
     let address = Server::with_provider(FakeServer::client(), Arc::new(provider));
-    let node = ManagedConnection::new(server.clone(), address, Arc::from("node"), ManagedOptions::default());
-    let late = Problem::NoConnection.cause().waiting_for(Some(redlock_core::ConnectStep::Provider));
-    assert_eq!(send(&node, &set(1, 10_000)).await.await.unwrap(), Err(Fault::NotExecuted(late)));
+    let node = ManagedConnection::new(
+        server.clone(),
+        address,
+        Arc::from("node"),
+        ManagedOptions::default(),
+    );
+    let late = Problem::NoConnection
+        .cause()
+        .waiting_for(Some(redlock_core::ConnectStep::Provider));
+    assert_eq!(
+        send(&node, &set(1, 10_000)).await.await.unwrap(),
+        Err(Fault::NotExecuted(late))
+    );
     after(3_001).await;
     served(&server, &node, 0).await;
     assert_eq!(*lock(&calls), 1);
@@ -90,7 +122,10 @@ async fn slow_provider_is_named_and_may_finish() {
 /// A file with a password may be outdated, empty or missing while it is replaced.
 #[tokio::test(start_paused = true)]
 async fn credentials_that_were_refused_or_missing_are_asked_for_again_soon() {
-    for (first, refusals) in [(Ok("old"), 1), (Err(io::Error::other("no such file").into()), 0)] {
+    for (first, refusals) in [
+        (Ok("old"), 1),
+        (Err(io::Error::other("no such file").into()), 0),
+    ] {
         let password = Arc::new(Mutex::new(first));
         let (server, node) = rig_with(vec![wrong_password(); refusals], &password);
         assert!(send(&node, &set(1, 1_000)).await.await.unwrap().is_err());
@@ -123,7 +158,11 @@ async fn previous_credentials_serve_until_the_server_refuses_them() {
     assert!(send(&node, &set(1, 1_000)).await.await.unwrap().is_err());
     *lock(&password) = Err(io::Error::from(io::ErrorKind::NotFound).into());
     after(1_000).await;
-    let fault = send(&node, &set(2, 10_000)).await.await.unwrap().unwrap_err();
+    let fault = send(&node, &set(2, 10_000))
+        .await
+        .await
+        .unwrap()
+        .unwrap_err();
     assert_eq!(fault.cause().problem(), Problem::NoCredentials);
     after(1_000).await;
     prove(&server, &node, 0).await;

@@ -23,27 +23,47 @@ async fn refusal_of_the_next_syntax_keeps_the_doubt() {
         (extend(1, 100), &[UNCLEAR, "ERR unknown command", "LOADING"]),
     ] {
         let replies: Vec<_> = errors.iter().copied().map(error_reply).collect();
-        assert_eq!(play(&request, &replies).await, unknown(CauseKind::Server, "LOADING"), "{request:?}");
+        assert_eq!(
+            play(&request, &replies).await,
+            unknown(CauseKind::Server, "LOADING"),
+            "{request:?}"
+        );
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn key_that_an_earlier_try_may_have_deleted_is_not_reported_missing() {
-    for (found, expected) in [(1, Ok(Reply::Int(1))), (0, unknown(CauseKind::Server, UNCLEAR))] {
-        assert_eq!(play(&delete(1, 100), &[error_reply(UNCLEAR), Value::Int(found)]).await, expected);
+    for (found, expected) in [
+        (1, Ok(Reply::Int(1))),
+        (0, unknown(CauseKind::Server, UNCLEAR)),
+    ] {
+        assert_eq!(
+            play(&delete(1, 100), &[error_reply(UNCLEAR), Value::Int(found)]).await,
+            expected
+        );
     }
     // An extension finds the key with another token all the same.
-    let replies = [error_reply(UNCLEAR), error_reply("ERR wrong number of arguments"), Value::Nil];
+    let replies = [
+        error_reply(UNCLEAR),
+        error_reply("ERR wrong number of arguments"),
+        Value::Nil,
+    ];
     assert_eq!(play(&extend(1, 100), &replies).await, Ok(Reply::Int(0)));
 }
 
 #[tokio::test(start_paused = true)]
 async fn node_that_goes_down_keeps_the_doubt() {
-    for request in [extend(1, 100), crate::redis::testing::delayed_release(1, 100, 5_000)] {
+    for request in [
+        extend(1, 100),
+        crate::redis::testing::delayed_release(1, 100, 5_000),
+    ] {
         let (server, node) = rig([FakeDial::Accept, FakeDial::Refuse]);
         let sent = send(&node, &request).await;
         server.hang_up(0);
-        assert!(matches!(sent.await.unwrap(), Err(Fault::Unknown(_))), "{request:?}");
+        assert!(
+            matches!(sent.await.unwrap(), Err(Fault::Unknown(_))),
+            "{request:?}"
+        );
     }
 }
 

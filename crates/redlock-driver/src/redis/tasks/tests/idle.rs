@@ -12,7 +12,9 @@ fn is_test_command(call: &str) -> bool {
 }
 
 /// Makes a node whose connection has worked and was then idle.
-async fn idle(dials: impl IntoIterator<Item = FakeDial>) -> (FakeServer, Arc<ManagedConnection<FakeServer>>) {
+async fn idle(
+    dials: impl IntoIterator<Item = FakeDial>,
+) -> (FakeServer, Arc<ManagedConnection<FakeServer>>) {
     let (server, node) = rig(dials);
     server.test_idle();
     prove(&server, &node, 0).await;
@@ -44,14 +46,21 @@ async fn extension_waits_for_the_test() {
     assert_eq!(server.calls(0)[2..], ["EVAL 01", "EVAL 01"]);
     server.reply(0, 2, Ok(Value::Int(1)));
     server.reply(0, 3, Ok(Value::Int(1)));
-    assert_eq!((first.await.unwrap(), second.await.unwrap()), (Ok(Reply::Int(1)), Ok(Reply::Int(1))));
+    assert_eq!(
+        (first.await.unwrap(), second.await.unwrap()),
+        (Ok(Reply::Int(1)), Ok(Reply::Int(1)))
+    );
     assert_eq!((server.dialled(), server.dropped()), (1, 0));
     prove(&server, &node, 0).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn forgotten_connection_costs_100_ms_and_a_dial() {
-    let (server, node) = idle([FakeDial::Accept, FakeDial::AcceptAfter(Duration::from_millis(5))]).await;
+    let (server, node) = idle([
+        FakeDial::Accept,
+        FakeDial::AcceptAfter(Duration::from_millis(5)),
+    ])
+    .await;
     let sent = send(&node, &extend(1, 1_500)).await;
     after(99).await;
     assert_eq!(server.dialled(), 1);
@@ -77,7 +86,11 @@ async fn broken_connection_costs_a_dial() {
 /// The server is far away, or accepts no new connections.
 #[tokio::test(start_paused = true)]
 async fn late_reply_to_the_test_counts_if_it_comes_first() {
-    for dial in [FakeDial::AcceptAfter(Duration::from_millis(300)), FakeDial::Refuse, FakeDial::Hang] {
+    for dial in [
+        FakeDial::AcceptAfter(Duration::from_millis(300)),
+        FakeDial::Refuse,
+        FakeDial::Hang,
+    ] {
         let (server, node) = idle([FakeDial::Accept, dial]).await;
         let sent = send(&node, &extend(1, 1_500)).await;
         after(200).await;
@@ -108,7 +121,10 @@ async fn closing_cancels_the_test() {
     let (server, node) = idle([]).await;
     let sent = send(&node, &extend(1, 10_000)).await;
     node.close();
-    assert_eq!(sent.await.unwrap(), Err(Fault::NotExecuted(Cause::new(CauseKind::Closed))));
+    assert_eq!(
+        sent.await.unwrap(),
+        Err(Fault::NotExecuted(Cause::new(CauseKind::Closed)))
+    );
     settle().await;
     assert_eq!((server.dialled(), server.dropped()), (1, 1));
 }
@@ -116,7 +132,10 @@ async fn closing_cancels_the_test() {
 /// The address may lead to another server by then, and the credentials may have expired.
 #[tokio::test(start_paused = true)]
 async fn connection_in_use_is_replaced_within_30_seconds() {
-    let (server, node) = rig([FakeDial::Accept, FakeDial::AcceptAfter(Duration::from_millis(50))]);
+    let (server, node) = rig([
+        FakeDial::Accept,
+        FakeDial::AcceptAfter(Duration::from_millis(50)),
+    ]);
     while server.dialled() < 2 {
         assert!(server.now().since_epoch() < Duration::from_secs(31));
         prove(&server, &node, 0).await;
@@ -136,7 +155,8 @@ async fn connection_in_use_is_replaced_within_30_seconds() {
 async fn dropped_lease_does_not_wait_for_the_test() {
     let server = FakeServer::new([]);
     server.test_idle();
-    let manager = Manager::single_on(server.clone(), FakeServer::client(), Config::default()).unwrap();
+    let manager =
+        Manager::single_on(server.clone(), FakeServer::client(), Config::default()).unwrap();
     let lock = manager.lock("k");
     let lease = tokio::spawn(async move { lock.acquire().await });
     settle().await;
@@ -151,11 +171,17 @@ async fn dropped_lease_does_not_wait_for_the_test() {
 #[tokio::test(start_paused = true)]
 async fn acquires_are_written_at_once() {
     let (server, node) = idle([]).await;
-    let (first, second) = (send(&node, &set(1, 1_500)).await, send(&node, &set(2, 1_500)).await);
+    let (first, second) = (
+        send(&node, &set(1, 1_500)).await,
+        send(&node, &set(2, 1_500)).await,
+    );
     assert_eq!(server.calls(0)[1..], ["SET 01", "SET 02"]);
     server.reply(0, 1, Ok(Value::Nil));
     server.reply(0, 2, Ok(Value::Okay));
-    assert_eq!((first.await.unwrap(), second.await.unwrap()), (Ok(Reply::Nil), Ok(Reply::Ok)));
+    assert_eq!(
+        (first.await.unwrap(), second.await.unwrap()),
+        (Ok(Reply::Nil), Ok(Reply::Ok))
+    );
     after(2_000).await;
     assert_eq!(server.dialled(), 1);
 }
@@ -167,12 +193,18 @@ async fn acquire_on_a_forgotten_connection_is_stale_and_its_release_follows_it()
     after(100).await;
     assert!(is_test_command(&server.calls(1)[0]) && !sent.is_finished());
     server.reply(1, 0, Ok(Value::Int(0)));
-    assert_eq!(sent.await.unwrap(), Err(Fault::Unknown(Cause::new(CauseKind::Stale))));
+    assert_eq!(
+        sent.await.unwrap(),
+        Err(Fault::Unknown(Cause::new(CauseKind::Stale)))
+    );
     let released = send(&node, &delete(1, 1_500)).await;
     assert_eq!(server.calls(0)[1..], ["SET 01", "EVAL 01"]);
     server.reply(1, 1, Ok(Value::Int(0)));
     assert!(matches!(released.await.unwrap(), Err(Fault::Unknown(_))));
-    assert!(node.settled().now_or_never().is_some(), "closing does not wait for the dead connection");
+    assert!(
+        node.settled().now_or_never().is_some(),
+        "closing does not wait for the dead connection"
+    );
     after(70_000).await;
     assert_eq!(server.dropped(), 1);
 }
@@ -200,7 +232,8 @@ async fn release_on_a_forgotten_connection_learns_that_the_key_is_gone() {
 async fn try_acquire_goes_on_with_a_new_connection_and_a_new_token() {
     for is_reset in [false, true] {
         let server = FakeServer::new([]);
-        let manager = Manager::single_on(server.clone(), FakeServer::client(), Config::default()).unwrap();
+        let manager =
+            Manager::single_on(server.clone(), FakeServer::client(), Config::default()).unwrap();
         let try_acquire = |resource| {
             let lock = manager.lock(resource);
             tokio::spawn(async move { lock.try_acquire().await })
@@ -218,14 +251,21 @@ async fn try_acquire_goes_on_with_a_new_connection_and_a_new_token() {
         server.reply(1, 0, Ok(Value::Int(0)));
         server.reply(1, 1, Ok(Value::Okay));
         let (lease, lost) = (lease.await.unwrap().unwrap(), server.words(0, 1).remove(2));
-        assert!(server.words(1, 0).contains(&lost), "the old token is deleted first");
+        assert!(
+            server.words(1, 0).contains(&lost),
+            "the old token is deleted first"
+        );
         assert_ne!(lease.token().to_hex().as_str(), lost);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn watches_outlast_the_replacement_of_a_connection_to_the_same_server() {
-    let info = |run: &str| Ok(Value::BulkString(format!("run_id:{run}\r\nuptime_in_seconds:9").into()));
+    let info = |run: &str| {
+        Ok(Value::BulkString(
+            format!("run_id:{run}\r\nuptime_in_seconds:9").into(),
+        ))
+    };
     for (run, goes_on) in [(Some("same"), true), (Some("other"), false), (None, false)] {
         let (server, node) = rig([]);
         prove(&server, &node, 0).await;

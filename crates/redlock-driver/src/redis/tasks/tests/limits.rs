@@ -7,40 +7,73 @@ async fn unanswered_commands_are_bounded() {
     let (server, node) = rig([]);
     prove(&server, &node, 0).await;
     let overloaded = Some(Err(Fault::NotExecuted(Cause::new(CauseKind::Overloaded))));
-    let mut sent: Vec<_> =
-        (0..ROOM_FOR_ACQUIRES).map(|_| tokio::spawn(node.send_and_wait(&set(1, 1_000)))).collect();
+    let mut sent: Vec<_> = (0..ROOM_FOR_ACQUIRES)
+        .map(|_| tokio::spawn(node.send_and_wait(&set(1, 1_000))))
+        .collect();
     settle_all().await;
-    assert_eq!(node.send_and_wait(&set(2, 1_000)).now_or_never(), overloaded);
-    assert_eq!(node.send_and_wait(&delete(2, 1_000)).now_or_never(), overloaded, "it has nothing to delete");
-    sent.extend((0..2 * ROOM_FOR_ACQUIRES).map(|_| tokio::spawn(node.send_and_wait(&extend(1, 1_000)))));
-    settle_all().await;
-    assert!(sent.iter().all(|sent| !sent.is_finished()), "acquires leave room for renewals");
-    assert_eq!(node.send_and_wait(&extend(1, 1_000)).now_or_never(), overloaded);
+    assert_eq!(
+        node.send_and_wait(&set(2, 1_000)).now_or_never(),
+        overloaded
+    );
+    assert_eq!(
+        node.send_and_wait(&delete(2, 1_000)).now_or_never(),
+        overloaded,
+        "it has nothing to delete"
+    );
     sent.extend(
-        (3 * ROOM_FOR_ACQUIRES..MAX_UNANSWERED).map(|_| tokio::spawn(node.send_and_wait(&delete(1, 1_000)))),
+        (0..2 * ROOM_FOR_ACQUIRES).map(|_| tokio::spawn(node.send_and_wait(&extend(1, 1_000)))),
     );
     settle_all().await;
-    assert_eq!(node.send_and_wait(&delete(1, 1_000)).now_or_never(), overloaded);
+    assert!(
+        sent.iter().all(|sent| !sent.is_finished()),
+        "acquires leave room for renewals"
+    );
+    assert_eq!(
+        node.send_and_wait(&extend(1, 1_000)).now_or_never(),
+        overloaded
+    );
+    sent.extend(
+        (3 * ROOM_FOR_ACQUIRES..MAX_UNANSWERED)
+            .map(|_| tokio::spawn(node.send_and_wait(&delete(1, 1_000)))),
+    );
+    settle_all().await;
+    assert_eq!(
+        node.send_and_wait(&delete(1, 1_000)).now_or_never(),
+        overloaded
+    );
     // Its first repetition finds no room either.
     settle().await;
     // Written so far: the command of `prove`, the first one by itself, and then batches. The rest is queued.
     let written = server.calls(0).len();
-    assert!((2 + LARGEST_BATCH..MAX_UNANSWERED).contains(&written), "{written}");
+    assert!(
+        (2 + LARGEST_BATCH..MAX_UNANSWERED).contains(&written),
+        "{written}"
+    );
     server.reply(0, 1, Ok(Value::Okay));
     settle_all().await;
     assert!(server.calls(0).len() > written);
-    assert_eq!(send(&node, &delete(1, 1_000)).await.now_or_never().map(Result::unwrap), None);
+    assert_eq!(
+        send(&node, &delete(1, 1_000))
+            .await
+            .now_or_never()
+            .map(Result::unwrap),
+        None
+    );
     drop(sent);
 }
 
 #[tokio::test(start_paused = true)]
 async fn waiting_commands_are_bounded() {
     let (server, node) = rig([FakeDial::AcceptAfter(Duration::from_millis(50))]);
-    let sent: Vec<_> =
-        (0..ROOM_FOR_ACQUIRES).map(|_| tokio::spawn(node.send_and_wait(&set(1, 1_000)))).collect();
+    let sent: Vec<_> = (0..ROOM_FOR_ACQUIRES)
+        .map(|_| tokio::spawn(node.send_and_wait(&set(1, 1_000))))
+        .collect();
     settle_all().await;
     let overloaded = Some(Err(Fault::NotExecuted(Cause::new(CauseKind::Overloaded))));
-    assert_eq!(node.send_and_wait(&set(2, 1_000)).now_or_never(), overloaded);
+    assert_eq!(
+        node.send_and_wait(&set(2, 1_000)).now_or_never(),
+        overloaded
+    );
     let deleted = send(&node, &delete(1, 1_000)).await;
     after(50).await;
     settle_all().await;
@@ -57,7 +90,11 @@ async fn retired_connections_are_bounded() {
         let number = u8::try_from(connection).unwrap();
         let deadline = 100 * (u64::from(number) + 1);
         prove(&server, &node, connection).await;
-        let command = if connection == 1 { extend(number, deadline) } else { set(number, deadline) };
+        let command = if connection == 1 {
+            extend(number, deadline)
+        } else {
+            set(number, deadline)
+        };
         sent.push(send(&node, &command).await);
         after(100).await;
     }
@@ -86,7 +123,10 @@ async fn closing_fails_all_commands() {
         assert_eq!(sent.await.unwrap(), Err(Fault::Unknown(closed.clone())));
     }
     // It was not written yet, because the first command had no reply.
-    assert_eq!(current.await.unwrap(), Err(Fault::NotExecuted(closed.clone())));
+    assert_eq!(
+        current.await.unwrap(),
+        Err(Fault::NotExecuted(closed.clone()))
+    );
     settle().await;
     assert_eq!((server.dialled(), server.dropped()), (2, 2));
     assert_eq!(
@@ -103,7 +143,10 @@ async fn closing_cancels_the_dial() {
     let (server, node) = rig([FakeDial::AcceptAfter(Duration::from_millis(50))]);
     let sent = send(&node, &set(1, 1_000)).await;
     node.close();
-    assert_eq!(sent.await.unwrap(), Err(Fault::NotExecuted(Cause::new(CauseKind::Closed))));
+    assert_eq!(
+        sent.await.unwrap(),
+        Err(Fault::NotExecuted(Cause::new(CauseKind::Closed)))
+    );
     after(100).await;
     assert_eq!(server.calls(0), [""; 0]);
     assert_eq!(Arc::strong_count(&node), 1);
@@ -130,9 +173,13 @@ async fn closed_or_dropped_node_does_not_dial() {
 async fn errors_show_neither_password_nor_token() {
     let echo = redis::make_extension_error("ERR".into(), Some("no user hunter2".into()));
     let client = RedisError::from((ErrorKind::Client, "x", "hunter2".into()));
-    let (_bench, node) = rig([vec![FakeDial::Say(echo)], vec![FakeDial::Say(client); 100]].concat());
+    let (_bench, node) =
+        rig([vec![FakeDial::Say(echo)], vec![FakeDial::Say(client); 100]].concat());
     let first = send(&node, &set(1, 10_000)).await.await.unwrap();
-    assert_eq!(first, Err(Fault::NotExecuted(Cause::new(CauseKind::Server))));
+    assert_eq!(
+        first,
+        Err(Fault::NotExecuted(Cause::new(CauseKind::Server)))
+    );
     after(60).await;
     let second = node.send_and_wait(&set(1, 10_000)).await;
     assert_eq!(second, not_executed(CauseKind::Rejected, "client error"));
@@ -145,9 +192,16 @@ async fn errors_show_neither_password_nor_token() {
     let third = sent.await.unwrap();
     assert_eq!(third, Ok(Reply::Error(ServerError::new("ERR", ""))));
     let sent = send(&node, &set(1, 10_000)).await;
-    server.reply(0, 2, Err(io::Error::other(format!("hunter2 {token}")).into()));
+    server.reply(
+        0,
+        2,
+        Err(io::Error::other(format!("hunter2 {token}")).into()),
+    );
     let fourth = sent.await.unwrap();
 
     let shown = format!("{first:?} {second:?} {third:?} {fourth:?}");
-    assert!(!shown.contains("hunter2") && !shown.contains(&token), "{shown}");
+    assert!(
+        !shown.contains("hunter2") && !shown.contains(&token),
+        "{shown}"
+    );
 }

@@ -37,7 +37,9 @@ use crate::runtime::Runtime as _;
 
 pub(super) type Sent = JoinHandle<Result<Reply, Fault>>;
 
-fn rig(dials: impl IntoIterator<Item = FakeDial>) -> (FakeServer, Arc<ManagedConnection<FakeServer>>) {
+fn rig(
+    dials: impl IntoIterator<Item = FakeDial>,
+) -> (FakeServer, Arc<ManagedConnection<FakeServer>>) {
     rig_with(dials, ManagedOptions::default())
 }
 
@@ -46,7 +48,12 @@ fn rig_with(
     options: ManagedOptions,
 ) -> (FakeServer, Arc<ManagedConnection<FakeServer>>) {
     let server = FakeServer::new(dials);
-    let node = ManagedConnection::new(server.clone(), FakeServer::client(), Arc::from("node"), options);
+    let node = ManagedConnection::new(
+        server.clone(),
+        FakeServer::client(),
+        Arc::from("node"),
+        options,
+    );
     (server, node)
 }
 
@@ -125,7 +132,11 @@ fn error_reply(line: &str) -> Value {
 }
 
 fn paused() -> tokio::runtime::Runtime {
-    tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap()
+    tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .start_paused(true)
+        .build()
+        .unwrap()
 }
 
 async fn served(server: &FakeServer, node: &Arc<ManagedConnection<FakeServer>>, connection: usize) {

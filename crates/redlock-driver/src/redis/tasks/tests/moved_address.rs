@@ -13,8 +13,11 @@ use crate::runtime::Runtime as _;
 fn reply_to_all(server: &FakeServer, served: &mut [usize; 8]) {
     for (connection, served) in served.iter_mut().enumerate() {
         for call in server.calls(connection).into_iter().skip(*served) {
-            let value =
-                if call.starts_with("SET") { Value::Okay } else { Value::Int((connection == 0).into()) };
+            let value = if call.starts_with("SET") {
+                Value::Okay
+            } else {
+                Value::Int((connection == 0).into())
+            };
             server.reply(connection, *served, Ok(value));
             *served += 1;
         }
@@ -26,9 +29,15 @@ async fn holder_notices_a_moved_address_within_30_seconds_and_two_renewals() {
     for renewal in [500, 5_000] {
         let (server, mut served) = (FakeServer::new([]), [0; 8]);
         let renewal = Duration::from_millis(renewal);
-        let config = Config::builder().ttl(Duration::from_secs(20)).auto_renew(Renewal::Every(renewal));
-        let manager =
-            Manager::single_on(server.clone(), FakeServer::client(), config.build().unwrap()).unwrap();
+        let config = Config::builder()
+            .ttl(Duration::from_secs(20))
+            .auto_renew(Renewal::Every(renewal));
+        let manager = Manager::single_on(
+            server.clone(),
+            FakeServer::client(),
+            config.build().unwrap(),
+        )
+        .unwrap();
         let serving = server.clone();
         let replies = tokio::spawn(async move {
             loop {

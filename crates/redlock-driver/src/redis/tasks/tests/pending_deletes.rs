@@ -4,12 +4,19 @@ use super::*;
 
 /// The tokens of the deletes that arrived on a connection.
 fn deletes(server: &FakeServer, connection: usize) -> Vec<String> {
-    let calls = server.calls(connection).into_iter().filter(|call| !call.starts_with("SET "));
-    calls.map(|call| call.split_once(' ').unwrap().1.to_owned()).collect()
+    let calls = server
+        .calls(connection)
+        .into_iter()
+        .filter(|call| !call.starts_with("SET "));
+    calls
+        .map(|call| call.split_once(' ').unwrap().1.to_owned())
+        .collect()
 }
 
 fn tasks() -> usize {
-    tokio::runtime::Handle::current().metrics().num_alive_tasks()
+    tokio::runtime::Handle::current()
+        .metrics()
+        .num_alive_tasks()
 }
 
 fn is_settled(node: &Arc<ManagedConnection<FakeServer>>) -> bool {
@@ -25,10 +32,17 @@ async fn delete_is_sent_on_each_connection_until_it_has_a_reply() {
     for connection in 0..5 {
         server.hang_up(connection);
         after(500).await;
-        assert_eq!(deletes(&server, connection + 1), ["01"], "connection {connection}");
+        assert_eq!(
+            deletes(&server, connection + 1),
+            ["01"],
+            "connection {connection}"
+        );
         assert!(!is_settled(&node));
     }
-    assert_eq!(sent.await.unwrap(), unknown(CauseKind::Disconnected, "broken pipe"));
+    assert_eq!(
+        sent.await.unwrap(),
+        unknown(CauseKind::Disconnected, "broken pipe")
+    );
     server.reply(5, 0, Ok(Value::Int(0)));
     settle().await;
     assert!(is_settled(&node));
@@ -52,7 +66,11 @@ async fn connection_without_a_reply_to_a_delete_is_replaced() {
 
 #[tokio::test(start_paused = true)]
 async fn delete_is_sent_again_to_a_server_that_could_not_write() {
-    for transient in ["LOADING Redis is loading the dataset in memory", "READONLY You can't write", "BUSY"] {
+    for transient in [
+        "LOADING Redis is loading the dataset in memory",
+        "READONLY You can't write",
+        "BUSY",
+    ] {
         let (server, node) = rig([]);
         prove(&server, &node, 0).await;
         let sent = send(&node, &delete(1, 1_000)).await;
@@ -138,7 +156,10 @@ async fn closing_drops_pending_deletes() {
 /// The manager was dropped without being closed.
 #[tokio::test(start_paused = true)]
 async fn dropped_node_sends_its_pending_deletes() {
-    for dials in [vec![], vec![FakeDial::Accept, FakeDial::Refuse, FakeDial::Refuse]] {
+    for dials in [
+        vec![],
+        vec![FakeDial::Accept, FakeDial::Refuse, FakeDial::Refuse],
+    ] {
         let (server, node) = rig(dials);
         prove(&server, &node, 0).await;
         let sent = send(&node, &delete(1, 1_000)).await;

@@ -11,7 +11,10 @@ use crate::redis::socket::Connect as _;
 static SCRIPT: LuaScript = LuaScript::new(QueueScript::Counts, "return 1", |_| Ok(Reply::Int(1)));
 
 fn runner(server: &FakeServer, node: impl IntoNode<FakeServer>) -> ScriptRunner<FakeServer> {
-    Manager::single_on(server.clone(), node, Config::default()).unwrap().script_runner().unwrap()
+    Manager::single_on(server.clone(), node, Config::default())
+        .unwrap()
+        .script_runner()
+        .unwrap()
 }
 
 /// Runs the same script for each command of a claim.
@@ -42,10 +45,18 @@ impl ClaimScripts for SameScript {
 }
 
 async fn run(runner: &ScriptRunner<FakeServer>, request: &Request, urgent: bool) -> Sent {
-    let (sender, now) = (runner.claim_sender(Arc::new(SameScript { urgent })), runner.runtime().now());
+    let (sender, now) = (
+        runner.claim_sender(Arc::new(SameScript { urgent })),
+        runner.runtime().now(),
+    );
     let request = request.clone();
     let sent = tokio::spawn(async move {
-        reply_to(request, |request, sink, _| sender.send(now, request, sink), |id| sender.cancel(id)).await
+        reply_to(
+            request,
+            |request, sink, _| sender.send(now, request, sink),
+            |id| sender.cancel(id),
+        )
+        .await
     });
     settle().await;
     sent
@@ -53,7 +64,12 @@ async fn run(runner: &ScriptRunner<FakeServer>, request: &Request, urgent: bool)
 
 fn call(runner: &ScriptRunner<FakeServer>) -> Sent {
     let runner = runner.clone();
-    tokio::spawn(async move { runner.call(&SCRIPT, &["k"], &[], Duration::from_millis(500)).await.unwrap() })
+    tokio::spawn(async move {
+        runner
+            .call(&SCRIPT, &["k"], &[], Duration::from_millis(500))
+            .await
+            .unwrap()
+    })
 }
 
 #[tokio::test(start_paused = true)]
@@ -73,15 +89,20 @@ async fn repeated_end_has_as_much_time_as_the_first_and_its_reply_counts() {
     for is_users in [false, true] {
         let server = FakeServer::new([]);
         let runner = match is_users {
-            true => {
-                runner(&server, Node::connection("own", server.connect(&FakeServer::client()).await.unwrap()))
-            }
+            true => runner(
+                &server,
+                Node::connection("own", server.connect(&FakeServer::client()).await.unwrap()),
+            ),
             false => runner(&server, FakeServer::client()),
         };
         let sent = run(&runner, &delete(1, 5_000), false).await;
         after(9_000).await;
         assert_eq!(server.calls(0).len() + server.calls(1).len(), 2);
-        server.reply(usize::from(!is_users), usize::from(is_users), Ok(Value::Int(1)));
+        server.reply(
+            usize::from(!is_users),
+            usize::from(is_users),
+            Ok(Value::Int(1)),
+        );
         settle().await;
         assert_eq!(sent.now_or_never().unwrap().unwrap(), Ok(Reply::Int(1)));
     }
@@ -113,7 +134,10 @@ async fn calls_wait_for_room_while_the_server_replies_and_end_when_it_stops() {
         }
     }
     settle_all().await;
-    assert_eq!(calls.iter().filter(|call| call.is_finished()).count(), replied);
+    assert_eq!(
+        calls.iter().filter(|call| call.is_finished()).count(),
+        replied
+    );
     let written = server.calls(0).len();
     after(501).await;
     settle_all().await;
@@ -148,5 +172,8 @@ async fn successor_of_a_stalled_connection_does_not_send_the_text_again() {
     run(&runner, &extend(1, 500), false).await;
     after(600).await;
     run(&runner, &extend(2, 1_100), false).await;
-    assert_eq!([server.calls(0), server.calls(1)], [["EVAL 01"], ["EVALSHA 02"]]);
+    assert_eq!(
+        [server.calls(0), server.calls(1)],
+        [["EVAL 01"], ["EVALSHA 02"]]
+    );
 }

@@ -11,9 +11,18 @@ async fn delete_of_a_broken_connection_is_sent_on_the_next() {
     server.hang_up(0);
     settle().await;
     // The result of the first delete is unknown, and the reply to the second one does not show it.
-    assert_eq!(sent.await.unwrap(), unknown(CauseKind::Disconnected, "broken pipe"));
-    assert_eq!((server.calls(1), server.dialled()), (vec!["EVAL 01".to_owned()], 2));
-    assert!(server.reply(1, 0, Ok(Value::Int(0))), "the node waits for this reply");
+    assert_eq!(
+        sent.await.unwrap(),
+        unknown(CauseKind::Disconnected, "broken pipe")
+    );
+    assert_eq!(
+        (server.calls(1), server.dialled()),
+        (vec!["EVAL 01".to_owned()], 2)
+    );
+    assert!(
+        server.reply(1, 0, Ok(Value::Int(0))),
+        "the node waits for this reply"
+    );
     prove(&server, &node, 1).await;
     assert_eq!(server.calls(1).len(), 2);
 }
@@ -23,7 +32,13 @@ async fn only_deletes_are_sent_again() {
     let (server, node) = rig([]);
     // The server accepts this syntax.
     for _ in 0..2 {
-        done(&(server.clone(), Arc::clone(&node)), 0, OLD, &extend(9, 1_000)).await;
+        done(
+            &(server.clone(), Arc::clone(&node)),
+            0,
+            OLD,
+            &extend(9, 1_000),
+        )
+        .await;
     }
     let sent = [
         send(&node, &set(1, 1_000)).await,
@@ -46,7 +61,11 @@ async fn only_deletes_are_sent_again() {
 #[tokio::test(start_paused = true)]
 async fn pending_delete_is_sent_before_waiting_commands() {
     let refuse = FakeDial::RefuseAfter(Duration::from_millis(5));
-    let (server, node) = rig([FakeDial::Accept, refuse, FakeDial::AcceptAfter(Duration::from_millis(5))]);
+    let (server, node) = rig([
+        FakeDial::Accept,
+        refuse,
+        FakeDial::AcceptAfter(Duration::from_millis(5)),
+    ]);
     prove(&server, &node, 0).await;
     let _sent = send(&node, &delete(1, 1_000)).await;
     server.hang_up(0);
@@ -78,7 +97,10 @@ async fn delete_without_a_reply_is_sent_on_the_next_connection_too() {
     server.reply(1, 1, Ok(Value::Int(0)));
     // The delete that was sent again may have arrived first. So a missing key proves nothing.
     server.reply(0, 1, Ok(Value::Int(0)));
-    assert_eq!(first.await.unwrap(), Err(Fault::Unknown(Cause::new(CauseKind::Timeout))));
+    assert_eq!(
+        first.await.unwrap(),
+        Err(Fault::Unknown(Cause::new(CauseKind::Timeout)))
+    );
     server.reply(0, 2, Ok(Value::Int(1)));
     assert_eq!(second.await.unwrap(), Ok(Reply::Int(1)));
     assert_eq!(server.dialled(), 2);

@@ -12,8 +12,16 @@ use crate::redis::testing::{FakeDial, FakeServer, delete, extend, fenced, set};
 
 const GUARD: Duration = Duration::from_secs(30);
 
-fn rig(dials: impl IntoIterator<Item = FakeDial>) -> (FakeServer, Arc<ManagedConnection<FakeServer>>) {
-    rig_with(dials, ManagedOptions { restart_guard: Some(GUARD), ..ManagedOptions::default() })
+fn rig(
+    dials: impl IntoIterator<Item = FakeDial>,
+) -> (FakeServer, Arc<ManagedConnection<FakeServer>>) {
+    rig_with(
+        dials,
+        ManagedOptions {
+            restart_guard: Some(GUARD),
+            ..ManagedOptions::default()
+        },
+    )
 }
 
 fn info(run_id: &str, uptime: u64) -> Value {
@@ -22,7 +30,10 @@ fn info(run_id: &str, uptime: u64) -> Value {
 
 /// Waits for the result of a command, and fails if there is none.
 async fn ended(sent: Sent) -> Result<Reply, Fault> {
-    tokio::time::timeout(Duration::from_secs(60), sent).await.expect("a reply").unwrap()
+    tokio::time::timeout(Duration::from_secs(60), sent)
+        .await
+        .expect("a reply")
+        .unwrap()
 }
 
 #[track_caller]
@@ -40,11 +51,18 @@ async fn young_server_gets_no_acquire() {
     let (server, node) = rig([]);
     let waiting = send(&node, &set(1, 1_000_000)).await;
     let release = send(&node, &delete(2, 1_000_000)).await;
-    assert_eq!(server.calls(0), ["INFO -"], "other commands wait for its reply");
+    assert_eq!(
+        server.calls(0),
+        ["INFO -"],
+        "other commands wait for its reply"
+    );
     // The uptime counts from the arrival of the reply.
     after(500).await;
     server.reply(0, 0, Ok(info("a", 11)));
-    kept_back(&ended(waiting).await, "restarted 10 s ago, no votes for 20 s more");
+    kept_back(
+        &ended(waiting).await,
+        "restarted 10 s ago, no votes for 20 s more",
+    );
     settle().await;
     assert_eq!(server.calls(0), ["INFO -", "EVAL 02"], "a release is sent");
     server.reply(0, 1, Ok(Value::Int(1)));
@@ -55,7 +73,10 @@ async fn young_server_gets_no_acquire() {
     server.reply(0, 2, Ok(Value::Int(1)));
     ended(extension).await.unwrap();
     after(19_900).await;
-    kept_back(&ended(send(&node, &fenced(4, 1_000_000)).await).await, "no votes for 1 s more");
+    kept_back(
+        &ended(send(&node, &fenced(4, 1_000_000)).await).await,
+        "no votes for 1 s more",
+    );
     after(100).await;
     let _old_enough = send(&node, &set(5, 1_000_000)).await;
     assert_eq!(server.calls(0)[3..], ["SET 05"]);
@@ -73,7 +94,10 @@ async fn each_connection_asks_for_the_uptime() {
     assert_eq!(server.calls(1), ["INFO -"]);
     let second = send(&node, &set(2, 1_000_000)).await;
     server.reply(1, 0, Ok(info("b", 0)));
-    kept_back(&ended(second).await, "restarted 0 s ago, no votes for 30 s more");
+    kept_back(
+        &ended(second).await,
+        "restarted 0 s ago, no votes for 30 s more",
+    );
     assert_eq!(server.calls(1).len(), 1);
 }
 
@@ -81,23 +105,40 @@ async fn each_connection_asks_for_the_uptime() {
 async fn server_without_an_uptime_does_not_vote() {
     let (server, node) = rig([]);
     let first = send(&node, &set(1, 1_000_000)).await;
-    server.reply(0, 0, redis::parse_redis_value(b"-NOPERM no permissions to run the 'info' command\r\n"));
+    server.reply(
+        0,
+        0,
+        redis::parse_redis_value(b"-NOPERM no permissions to run the 'info' command\r\n"),
+    );
     kept_back(&ended(first).await, "+info");
     let _release = send(&node, &delete(2, 1_000_000)).await;
     assert_eq!(server.calls(0), ["INFO -", "EVAL 02"]);
     after(1_000).await;
     assert_eq!(server.calls(0)[2..], ["INFO -"], "asked again");
     // As Dragonfly replies.
-    server.reply(0, 2, Ok(Value::BulkString(b"redis_version:7.4.0\r\nuptime_in_seconds:1000\r\n".to_vec())));
+    server.reply(
+        0,
+        2,
+        Ok(Value::BulkString(
+            b"redis_version:7.4.0\r\nuptime_in_seconds:1000\r\n".to_vec(),
+        )),
+    );
     settle().await;
-    kept_back(&ended(send(&node, &set(3, 1_000_000)).await).await, "INFO has no run_id");
+    kept_back(
+        &ended(send(&node, &set(3, 1_000_000)).await).await,
+        "INFO has no run_id",
+    );
     after(1_000).await;
     server.reply(0, 3, Ok(info("a", 1_000)));
     settle().await;
     let _votes = send(&node, &set(4, 1_000_000)).await;
     assert_eq!(server.calls(0)[4..], ["SET 04"]);
     after(10_000).await;
-    assert_eq!(server.calls(0).len(), 5, "a known uptime is not queried again");
+    assert_eq!(
+        server.calls(0).len(),
+        5,
+        "a known uptime is not queried again"
+    );
 }
 
 #[tokio::test(start_paused = true)]

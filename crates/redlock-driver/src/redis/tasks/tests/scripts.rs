@@ -25,7 +25,11 @@ async fn missing_script_is_sent_in_full() {
     assert_eq!(sent.await.unwrap(), Ok(Reply::Text(b"5".as_slice().into())));
 
     let again = send(&node, &fenced(1, 1_000)).await;
-    server.reply(0, 5, error_reply("NOSCRIPT No matching script").extract_error());
+    server.reply(
+        0,
+        5,
+        error_reply("NOSCRIPT No matching script").extract_error(),
+    );
     settle().await;
     server.reply(0, 6, Ok(error_reply("NOSCRIPT again")));
     settle().await;
@@ -41,9 +45,18 @@ async fn missing_acquire_script_is_not_sent_behind_its_delete() {
     server.reply(0, 3, Ok(error_reply("NOSCRIPT first")));
     server.reply(0, 4, Ok(error_reply("NOSCRIPT first")));
     settle().await;
-    assert_eq!(server.calls(0)[3..], ["EVALSHA 01", "EVALSHA 01", "EVAL 01"]);
-    assert_eq!(server.words(0, 5)[1], redlock_core::script::COMPARE_AND_DELETE);
-    assert_eq!(acquire.await.unwrap(), Ok(Reply::Error(ServerError::new("NOSCRIPT", "first"))));
+    assert_eq!(
+        server.calls(0)[3..],
+        ["EVALSHA 01", "EVALSHA 01", "EVAL 01"]
+    );
+    assert_eq!(
+        server.words(0, 5)[1],
+        redlock_core::script::COMPARE_AND_DELETE
+    );
+    assert_eq!(
+        acquire.await.unwrap(),
+        Ok(Reply::Error(ServerError::new("NOSCRIPT", "first")))
+    );
     server.reply(0, 5, Ok(Value::Int(0)));
     assert_eq!(deleted.await.unwrap(), Ok(Reply::Int(0)));
 }
@@ -66,7 +79,10 @@ async fn acquire_is_sent_again_behind_a_repeated_delete() {
         server.reply(0, 3, Ok(error_reply("NOSCRIPT No matching script")));
         server.reply(0, 4, Ok(taken.clone()));
         settle().await;
-        assert_eq!(server.calls(0)[3..], ["EVALSHA 01", &verb, "EVAL 01", &verb]);
+        assert_eq!(
+            server.calls(0)[3..],
+            ["EVALSHA 01", &verb, "EVAL 01", &verb]
+        );
         server.reply(0, 5, Ok(Value::Int(1)));
         server.reply(0, 6, Ok(taken));
         assert_eq!(deleted.await.unwrap(), Ok(Reply::Int(1)));
@@ -82,8 +98,10 @@ async fn repeated_delete_is_sent_before_waiting_commands() {
     let _deleted = send(&node, &delete(1, 1_000)).await;
     server.reply(0, 3, Ok(error_reply("NOSCRIPT No matching script")));
     // These are queued before the driver of the connection has read the reply.
-    let sent =
-        [tokio::spawn(node.send_and_wait(&set(2, 1_000))), tokio::spawn(node.send_and_wait(&set(3, 1_000)))];
+    let sent = [
+        tokio::spawn(node.send_and_wait(&set(2, 1_000))),
+        tokio::spawn(node.send_and_wait(&set(3, 1_000))),
+    ];
     settle().await;
     let calls = server.calls(0);
     let place = |call: &str| calls.iter().position(|other| other == call).unwrap();

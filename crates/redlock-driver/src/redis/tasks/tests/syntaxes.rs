@@ -13,21 +13,41 @@ pub(super) struct Takes {
     scripts: bool,
 }
 
-pub(super) const OLD: Takes = Takes { set_ifeq: false, delifeq: false, delex: false, scripts: true };
-const VALKEY_8_1: Takes = Takes { set_ifeq: true, ..OLD };
-const VALKEY_9: Takes = Takes { delifeq: true, ..VALKEY_8_1 };
-const REDIS_8_4: Takes = Takes { delex: true, ..VALKEY_8_1 };
+pub(super) const OLD: Takes = Takes {
+    set_ifeq: false,
+    delifeq: false,
+    delex: false,
+    scripts: true,
+};
+const VALKEY_8_1: Takes = Takes {
+    set_ifeq: true,
+    ..OLD
+};
+const VALKEY_9: Takes = Takes {
+    delifeq: true,
+    ..VALKEY_8_1
+};
+const REDIS_8_4: Takes = Takes {
+    delex: true,
+    ..VALKEY_8_1
+};
 
 impl Takes {
     /// The same server with scripts forbidden.
     const fn without_scripts(self) -> Self {
-        Self { scripts: false, ..self }
+        Self {
+            scripts: false,
+            ..self
+        }
     }
 
     fn reply(self, words: &[String]) -> Value {
         let verb = words[0].as_str();
-        let unknown =
-            || error_reply(&format!("ERR unknown command '{verb}', with args beginning with: 'k' "));
+        let unknown = || {
+            error_reply(&format!(
+                "ERR unknown command '{verb}', with args beginning with: 'k' "
+            ))
+        };
         match verb {
             "SET" if words[3] == "NX" => Value::Okay,
             "SET" if self.set_ifeq => Value::Okay,
@@ -38,7 +58,9 @@ impl Takes {
             "DELIFEQ" if self.delifeq => Value::Int(1),
             "DELEX" if self.delex => Value::Int(1),
             "EVAL" | "EVALSHA" if self.scripts => Value::Int(1),
-            "EVAL" | "EVALSHA" => error_reply("NOPERM User u has no permissions to run the 'eval' command"),
+            "EVAL" | "EVALSHA" => {
+                error_reply("NOPERM User u has no permissions to run the 'eval' command")
+            }
             _ => unknown(),
         }
     }
@@ -55,7 +77,11 @@ async fn ask(
     let before = server.calls(connection).len();
     let sent = send(node, command).await;
     for call in before.. {
-        server.reply(connection, call, Ok(takes.reply(&server.words(connection, call))));
+        server.reply(
+            connection,
+            call,
+            Ok(takes.reply(&server.words(connection, call))),
+        );
         settle().await;
         if sent.is_finished() {
             break;
@@ -65,7 +91,10 @@ async fn ask(
             "the command has no result, and was not sent again"
         );
     }
-    (sent.await.unwrap(), server.calls(connection)[before..].to_vec())
+    (
+        sent.await.unwrap(),
+        server.calls(connection)[before..].to_vec(),
+    )
 }
 
 /// The same for a command that succeeds. Returns the commands that the server has received.
@@ -81,7 +110,10 @@ pub(super) async fn done(
 }
 
 /// Breaks this connection while a command is in flight.
-async fn lose((server, node): &(FakeServer, Arc<ManagedConnection<FakeServer>>), connection: usize) {
+async fn lose(
+    (server, node): &(FakeServer, Arc<ManagedConnection<FakeServer>>),
+    connection: usize,
+) {
     let lost = send(node, &set(2, 1_000_000)).await;
     server.hang_up(connection);
     settle().await;
@@ -96,12 +128,19 @@ type Calls = &'static [&'static str];
 async fn scripts_are_sent_in_full_once_and_then_by_digest() {
     for takes in [OLD, VALKEY_8_1, VALKEY_9, REDIS_8_4] {
         let rig = rig([]);
-        for command in [delete(1, 1_000_000), extend(1, 1_000_000), fenced(1, 1_000_000)] {
+        for command in [
+            delete(1, 1_000_000),
+            extend(1, 1_000_000),
+            fenced(1, 1_000_000),
+        ] {
             assert_eq!(done(&rig, 0, takes, &command).await, ["EVAL 01"]);
             assert_eq!(done(&rig, 0, takes, &command).await, ["EVALSHA 01"]);
         }
         lose(&rig, 0).await;
-        assert_eq!(done(&rig, 1, takes, &delete(1, 1_000_000)).await, ["EVAL 01"]);
+        assert_eq!(
+            done(&rig, 1, takes, &delete(1, 1_000_000)).await,
+            ["EVAL 01"]
+        );
     }
 }
 
@@ -109,8 +148,18 @@ async fn scripts_are_sent_in_full_once_and_then_by_digest() {
 async fn compare_commands_are_used_if_scripts_are_rejected() {
     let (delete, extend) = (delete(1, 1_000_000), extend(1, 1_000_000));
     let table: [(Takes, Calls, Calls, Calls); 2] = [
-        (VALKEY_9, &["EVAL 01", "DELIFEQ 01"], &["DELIFEQ 01"], &["SETIFEQ 01"]),
-        (REDIS_8_4, &["EVAL 01", "DELIFEQ 01", "DELEX 01"], &["DELEX 01"], &["EVAL 01", "EVALSHA 01"]),
+        (
+            VALKEY_9,
+            &["EVAL 01", "DELIFEQ 01"],
+            &["DELIFEQ 01"],
+            &["SETIFEQ 01"],
+        ),
+        (
+            REDIS_8_4,
+            &["EVAL 01", "DELIFEQ 01", "DELEX 01"],
+            &["DELEX 01"],
+            &["EVAL 01", "EVALSHA 01"],
+        ),
     ];
     for (takes, first, next, extends) in table {
         let (rig, takes) = (rig([]), takes.without_scripts());
@@ -133,11 +182,17 @@ async fn compare_commands_are_used_if_scripts_are_rejected() {
 async fn extension_before_the_first_release_probes_for_delifeq_once() {
     let (delete, extend) = (delete(1, 1_000_000), extend(1, 1_000_000));
     let (rig, takes) = (rig([]), VALKEY_9.without_scripts());
-    assert_eq!(done(&rig, 0, takes, &extend).await, ["EVAL 01", "DELIFEQ -", "SETIFEQ 01"]);
+    assert_eq!(
+        done(&rig, 0, takes, &extend).await,
+        ["EVAL 01", "DELIFEQ -", "SETIFEQ 01"]
+    );
     assert_eq!(done(&rig, 0, takes, &extend).await, ["SETIFEQ 01"]);
     assert_eq!(done(&rig, 0, takes, &delete).await, ["DELIFEQ 01"]);
     lose(&rig, 0).await;
-    assert_eq!(done(&rig, 1, takes, &extend).await, ["DELIFEQ -", "SETIFEQ 01"]);
+    assert_eq!(
+        done(&rig, 1, takes, &extend).await,
+        ["DELIFEQ -", "SETIFEQ 01"]
+    );
 }
 
 /// `SET` with `IFEQ` corrupts the memory of some Redis versions without `DELIFEQ`.
@@ -152,12 +207,17 @@ async fn set_if_equal_is_never_sent_to_a_server_without_delifeq() {
                     let (reply, _) = ask(&rig, 0, takes, command).await;
                     let down = !takes.scripts && (command == &extend || !takes.delex);
                     match reply {
-                        Ok(Reply::Error(error)) => assert!(down && error.code() == "NOPERM", "{error:?}"),
+                        Ok(Reply::Error(error)) => {
+                            assert!(down && error.code() == "NOPERM", "{error:?}")
+                        }
                         reply => assert!(!down && reply == Ok(Reply::Int(1)), "{reply:?}"),
                     }
                 }
                 let calls = rig.0.calls(0);
-                assert!(!calls.contains(&"SETIFEQ 01".to_owned()), "{takes:?}: {calls:?}");
+                assert!(
+                    !calls.contains(&"SETIFEQ 01".to_owned()),
+                    "{takes:?}: {calls:?}"
+                );
             }
         }
     }
@@ -165,7 +225,10 @@ async fn set_if_equal_is_never_sent_to_a_server_without_delifeq() {
     let rig = rig([]);
     done(&rig, 0, VALKEY_9.without_scripts(), &extend).await;
     lose(&rig, 0).await;
-    assert_eq!(done(&rig, 1, REDIS_8_4, &extend).await, ["DELIFEQ -", "EVAL 01"]);
+    assert_eq!(
+        done(&rig, 1, REDIS_8_4, &extend).await,
+        ["DELIFEQ -", "EVAL 01"]
+    );
 }
 
 /// After a reply that shows nothing, the next extension probes again.
@@ -186,7 +249,11 @@ async fn unclear_reply_to_a_probe_is_ignored() {
             settle().await;
         }
         assert_eq!(sent.await.unwrap(), Ok(Reply::Int(1)));
-        assert_eq!(rig.0.calls(0), ["EVAL 01", "DELIFEQ -", "EVALSHA 01"], "{reply:?}");
+        assert_eq!(
+            rig.0.calls(0),
+            ["EVAL 01", "DELIFEQ -", "EVALSHA 01"],
+            "{reply:?}"
+        );
         let (_, calls) = ask(&rig, 0, takes, &extend(1, 1_000)).await;
         assert_eq!(calls, ["EVALSHA 01", "DELIFEQ -", "SETIFEQ 01"]);
     }
@@ -215,11 +282,17 @@ async fn changed_rights_are_noticed() {
     done(&rig, 0, OLD, &delete).await;
     done(&rig, 0, OLD, &extend).await;
     let now = VALKEY_9.without_scripts();
-    assert_eq!(done(&rig, 0, now, &delete).await, ["EVALSHA 01", "EVAL 01", "DELIFEQ 01"]);
+    assert_eq!(
+        done(&rig, 0, now, &delete).await,
+        ["EVALSHA 01", "EVAL 01", "DELIFEQ 01"]
+    );
     assert_eq!(done(&rig, 0, now, &delete).await, ["DELIFEQ 01"]);
     assert_eq!(done(&rig, 0, now, &extend).await, ["SETIFEQ 01"]);
     let now = REDIS_8_4.without_scripts();
-    assert_eq!(done(&rig, 0, now, &delete).await, ["DELIFEQ 01", "DELEX 01"]);
+    assert_eq!(
+        done(&rig, 0, now, &delete).await,
+        ["DELIFEQ 01", "DELEX 01"]
+    );
     assert_eq!(done(&rig, 0, OLD, &delete).await, ["DELEX 01", "EVAL 01"]);
 }
 
@@ -228,7 +301,13 @@ async fn replacing_connection_begins_with_the_known_syntax() {
     let (rig, takes) = (rig([]), REDIS_8_4.without_scripts());
     done(&rig, 0, takes, &delete(1, 1_000)).await;
     let readonly = send(&rig.1, &set(2, 1_000)).await;
-    rig.0.reply(0, 3, Ok(error_reply("READONLY You can't write against a read only replica.")));
+    rig.0.reply(
+        0,
+        3,
+        Ok(error_reply(
+            "READONLY You can't write against a read only replica.",
+        )),
+    );
     settle().await;
     readonly.await.unwrap().unwrap();
     assert_eq!(done(&rig, 1, takes, &delete(1, 1_000)).await, ["DELEX 01"]);
@@ -247,8 +326,14 @@ async fn concurrent_first_commands_each_try_the_syntaxes() {
     for sent in [first, second] {
         assert_eq!(sent.await.unwrap(), Ok(Reply::Int(1)));
     }
-    assert_eq!(rig.0.calls(0), ["EVAL 01", "EVAL 02", "DELIFEQ 01", "DELIFEQ 02"]);
-    assert_eq!(done(&rig, 0, takes, &delete(3, 1_000)).await, ["DELIFEQ 03"]);
+    assert_eq!(
+        rig.0.calls(0),
+        ["EVAL 01", "EVAL 02", "DELIFEQ 01", "DELIFEQ 02"]
+    );
+    assert_eq!(
+        done(&rig, 0, takes, &delete(3, 1_000)).await,
+        ["DELIFEQ 03"]
+    );
 }
 
 /// Proxies and hosted servers have their own errors for unknown commands.
@@ -283,14 +368,31 @@ async fn unknown_error_leads_to_the_next_syntax() {
 
 #[tokio::test(start_paused = true)]
 async fn server_state_does_not_reject_a_syntax() {
-    let states = ["LOADING", "READONLY", "MASTERDOWN", "NOAUTH", "BUSY", "CLUSTERDOWN", "MOVED", "TRYAGAIN"];
+    let states = [
+        "LOADING",
+        "READONLY",
+        "MASTERDOWN",
+        "NOAUTH",
+        "BUSY",
+        "CLUSTERDOWN",
+        "MOVED",
+        "TRYAGAIN",
+    ];
     for code in states {
         let rig = rig([]);
         let sent = send(&rig.1, &delete(1, 1_000)).await;
-        rig.0.reply(0, 0, Ok(error_reply(&format!("{code} for now"))));
-        assert_eq!(sent.await.unwrap(), Ok(Reply::Error(ServerError::new(code, "for now"))));
+        rig.0
+            .reply(0, 0, Ok(error_reply(&format!("{code} for now"))));
+        assert_eq!(
+            sent.await.unwrap(),
+            Ok(Reply::Error(ServerError::new(code, "for now")))
+        );
         let connection = rig.0.dialled() - 1;
-        assert_eq!(done(&rig, connection, VALKEY_9, &delete(1, 1_000)).await, ["EVAL 01"], "{code}");
+        assert_eq!(
+            done(&rig, connection, VALKEY_9, &delete(1, 1_000)).await,
+            ["EVAL 01"],
+            "{code}"
+        );
     }
 }
 
@@ -298,27 +400,44 @@ async fn server_state_does_not_reject_a_syntax() {
 #[tokio::test(start_paused = true)]
 async fn key_of_another_type_is_the_same_fault_in_every_syntax() {
     let lines = [
-        (VALKEY_9.without_scripts(), "WRONGTYPE Operation against a key holding the wrong kind of value"),
-        (REDIS_8_4.without_scripts(), "ERR Key should be of string type if conditions are specified"),
+        (
+            VALKEY_9.without_scripts(),
+            "WRONGTYPE Operation against a key holding the wrong kind of value",
+        ),
+        (
+            REDIS_8_4.without_scripts(),
+            "ERR Key should be of string type if conditions are specified",
+        ),
         (
             OLD,
             "WRONGTYPE Operation against a key holding the wrong kind of value script: 6f, on @user_script:1.",
         ),
-        (OLD, "ERR Error running script (call to f_6f): @user_script:1: WRONGTYPE Operation against a key"),
+        (
+            OLD,
+            "ERR Error running script (call to f_6f): @user_script:1: WRONGTYPE Operation against a key",
+        ),
     ];
     for (takes, line) in lines {
         let (rig, command) = (rig([]), delete(1, 1_000));
         done(&rig, 0, takes, &command).await;
         let sent = send(&rig.1, &command).await;
-        rig.0.reply(0, rig.0.calls(0).len() - 1, Ok(error_reply(line)));
+        rig.0
+            .reply(0, rig.0.calls(0).len() - 1, Ok(error_reply(line)));
         settle().await;
         while !sent.is_finished() {
             let call = rig.0.calls(0).len() - 1;
-            rig.0.reply(0, call, Ok(OLD.without_scripts().reply(&rig.0.words(0, call))));
+            rig.0.reply(
+                0,
+                call,
+                Ok(OLD.without_scripts().reply(&rig.0.words(0, call))),
+            );
             settle().await;
         }
         let vote = redlock_core::interpret(&command.to_command().0.intent, sent.await.unwrap());
-        assert!(matches!(vote, redlock_core::Vote::Fault(Fault::Unknown(_))), "{line}: {vote:?}");
+        assert!(
+            matches!(vote, redlock_core::Vote::Fault(Fault::Unknown(_))),
+            "{line}: {vote:?}"
+        );
     }
 }
 
@@ -332,7 +451,12 @@ async fn extension_succeeds_only_with_the_reply_of_its_own_syntax() {
             Value::Nil,
             [Value::Int(1), Value::Int(0), trouble.clone()],
         ),
-        (OLD, Value::Int(1), Value::Int(0), [Value::Okay, Value::Nil, trouble]),
+        (
+            OLD,
+            Value::Int(1),
+            Value::Int(0),
+            [Value::Okay, Value::Nil, trouble],
+        ),
     ] {
         let rig = rig([]);
         done(&rig, 0, takes, &extend(1, 1_000)).await;
@@ -341,7 +465,11 @@ async fn extension_succeeds_only_with_the_reply_of_its_own_syntax() {
             rig.0.reply(0, rig.0.calls(0).len() - 1, Ok(value));
             settle().await;
             while !sent.is_finished() {
-                rig.0.reply(0, rig.0.calls(0).len() - 1, Ok(error_reply("ERR unknown command")));
+                rig.0.reply(
+                    0,
+                    rig.0.calls(0).len() - 1,
+                    Ok(error_reply("ERR unknown command")),
+                );
                 settle().await;
             }
             redlock_core::interpret(&extend(1, 0).to_command().0.intent, sent.await.unwrap())
@@ -350,7 +478,10 @@ async fn extension_succeeds_only_with_the_reply_of_its_own_syntax() {
         assert_eq!(served(no).await, redlock_core::Vote::No);
         for value in odd {
             let vote = served(value.clone()).await;
-            assert!(matches!(vote, redlock_core::Vote::Fault(_)), "{value:?}: {vote:?}");
+            assert!(
+                matches!(vote, redlock_core::Vote::Fault(_)),
+                "{value:?}: {vote:?}"
+            );
         }
     }
 }
@@ -370,7 +501,10 @@ async fn rejection_does_not_show_the_token() {
         rig.0.reply(0, call, Ok(error_reply(line)));
         settle().await;
     }
-    assert_eq!(sent.await.unwrap(), Ok(Reply::Error(ServerError::new("NOPERM", ""))));
+    assert_eq!(
+        sent.await.unwrap(),
+        Ok(Reply::Error(ServerError::new("NOPERM", "")))
+    );
 }
 
 /// Some proxies close the connection at a command that they do not know.
@@ -379,7 +513,8 @@ async fn connection_closed_at_a_syntax_leads_to_the_next_syntax() {
     let (rig, takes) = (rig([]), VALKEY_9.without_scripts());
     // The server replies, and has accepted no syntax yet.
     let busy = send(&rig.1, &set(99, 1_000_000)).await;
-    rig.0.reply(0, 0, Ok(error_reply("BUSY Redis is busy running a script")));
+    rig.0
+        .reply(0, 0, Ok(error_reply("BUSY Redis is busy running a script")));
     assert!(matches!(busy.await.unwrap(), Ok(Reply::Error(_))));
     let extended = send(&rig.1, &extend(1, 1_000_000)).await;
     assert_eq!(rig.0.calls(0)[1..], ["EVAL 01"]);
@@ -393,6 +528,12 @@ async fn connection_closed_at_a_syntax_leads_to_the_next_syntax() {
     settle().await;
     assert!(matches!(extended.await.unwrap(), Err(Fault::Unknown(_))));
     after(100).await;
-    assert_eq!(done(&rig, 2, takes, &extend(1, 1_000_000)).await, ["DELIFEQ -", "SETIFEQ 01"]);
-    assert_eq!(done(&rig, 2, takes, &delete(1, 1_000_000)).await, ["DELIFEQ 01"]);
+    assert_eq!(
+        done(&rig, 2, takes, &extend(1, 1_000_000)).await,
+        ["DELIFEQ -", "SETIFEQ 01"]
+    );
+    assert_eq!(
+        done(&rig, 2, takes, &delete(1, 1_000_000)).await,
+        ["DELIFEQ 01"]
+    );
 }

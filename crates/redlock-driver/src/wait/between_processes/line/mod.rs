@@ -56,7 +56,11 @@ impl Lines {
         };
         let mut nodes: Vec<_> = (0..=u8::MAX).zip(nodes).map(new).collect();
         nodes.sort_by(|one, other| one.node.name().cmp(other.node.name()));
-        Arc::new(Self { nodes, places: AtomicUsize::new(0), waiters: Arc::default() })
+        Arc::new(Self {
+            nodes,
+            places: AtomicUsize::new(0),
+            waiters: Arc::default(),
+        })
     }
 
     /// Joins the line for a key. If its node fails, the place moves to the end of the line at the next node.
@@ -76,14 +80,18 @@ impl Lines {
         let (lines, clock, key) = (Arc::clone(self), runtime.clone(), Arc::clone(key));
         let task = async move {
             let _counted = counted;
-            let (last, first) =
-                lines.nodes.split_at(usize::from(hash_slot(key.as_bytes())) % lines.nodes.len().max(1));
+            let (last, first) = lines
+                .nodes
+                .split_at(usize::from(hash_slot(key.as_bytes())) % lines.nodes.len().max(1));
             for node in first.iter().chain(last) {
                 if positions.is_dropped() || node.is_avoided(clock.now(), &key) {
                     continue;
                 }
                 positions.node = node.id;
-                if let Err(cause) = node.keep_place(&clock, &key, operation_timeout, &mut positions).await {
+                if let Err(cause) = node
+                    .keep_place(&clock, &key, operation_timeout, &mut positions)
+                    .await
+                {
                     debug!(target: log_target::LINE, node = %node.node.name(), %cause, "waiting line unavailable");
                     node.avoid(clock.now(), &key, &cause);
                 }
@@ -103,10 +111,14 @@ impl Lines {
 impl LineNode {
     fn is_avoided(&self, now: Instant, key: &Arc<str>) -> bool {
         let pauses = lock(&self.avoid_until);
-        [Keys::All, Keys::Slot(hash_slot(key.as_bytes())), Keys::One(Arc::clone(key))]
-            .iter()
-            .filter_map(|keys| pauses.get(keys))
-            .any(|end| now < *end)
+        [
+            Keys::All,
+            Keys::Slot(hash_slot(key.as_bytes())),
+            Keys::One(Arc::clone(key)),
+        ]
+        .iter()
+        .filter_map(|keys| pauses.get(keys))
+        .any(|end| now < *end)
     }
 
     /// Avoids the node after a failure: for this key after an error reply, for its slot on a cluster, and otherwise for
@@ -140,7 +152,9 @@ impl LineNode {
                 positions.send(is_first.ok_or_else(|| Cause::new(CauseKind::Disconnected))?);
             }
         } else if self.node.abilities().is_redis && self.node.watch(key).is_some() {
-            ScriptPlace::new(runtime, &self.node, key, operation_timeout).run(positions).await?;
+            ScriptPlace::new(runtime, &self.node, key, operation_timeout)
+                .run(positions)
+                .await?;
         }
         Ok(())
     }
@@ -148,8 +162,10 @@ impl LineNode {
 
 /// Returns how long a node gets no place after a failure.
 fn pause_after(cause: &Cause) -> Duration {
-    let is_refused =
-        matches!(cause.code().map(ErrorClass::of), Some(ErrorClass::Generic | ErrorClass::Forbidden));
+    let is_refused = matches!(
+        cause.code().map(ErrorClass::of),
+        Some(ErrorClass::Generic | ErrorClass::Forbidden)
+    );
     Duration::from_secs(if is_refused { 10 } else { 1 })
 }
 
@@ -187,12 +203,22 @@ struct Latest {
 
 fn channel() -> (PositionSender, Place) {
     let (latest, (alive, ended)) = (Arc::<Latest>::default(), oneshot::channel());
-    (PositionSender { node: NodeId::new(0), latest: Arc::clone(&latest), alive }, Place { latest, ended })
+    (
+        PositionSender {
+            node: NodeId::new(0),
+            latest: Arc::clone(&latest),
+            alive,
+        },
+        Place { latest, ended },
+    )
 }
 
 impl PositionSender {
     fn send(&self, is_first: bool) {
-        *lock(&self.latest.position) = Some(Position { node: self.node, is_first });
+        *lock(&self.latest.position) = Some(Position {
+            node: self.node,
+            is_first,
+        });
         self.latest.waker.wake();
     }
 
@@ -228,7 +254,9 @@ impl Stream for Place {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Position>> {
         self.latest.waker.register(cx.waker());
         let position = lock(&self.latest.position).take();
-        position
-            .map_or_else(|| self.ended.poll_unpin(cx).map(|_| None), |position| Poll::Ready(Some(position)))
+        position.map_or_else(
+            || self.ended.poll_unpin(cx).map(|_| None),
+            |position| Poll::Ready(Some(position)),
+        )
     }
 }

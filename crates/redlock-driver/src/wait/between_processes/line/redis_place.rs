@@ -37,7 +37,12 @@ pub(super) struct ScriptPlace<R> {
 }
 
 impl<R: Runtime> ScriptPlace<R> {
-    pub(super) fn new(runtime: &R, node: &Node, resource: &str, operation_timeout: Duration) -> Self {
+    pub(super) fn new(
+        runtime: &R,
+        node: &Node,
+        resource: &str,
+        operation_timeout: Duration,
+    ) -> Self {
         Self {
             runtime: runtime.clone(),
             node: node.clone(),
@@ -52,7 +57,8 @@ impl<R: Runtime> ScriptPlace<R> {
     pub(super) async fn run(mut self, positions: &mut PositionSender) -> Result<(), Cause> {
         let mut late = None;
         let result = self.stay(positions, &mut late).await;
-        let has_left = self.number == 0 || (result.is_ok() && self.leave(self.number).await.is_ok());
+        let has_left =
+            self.number == 0 || (result.is_ok() && self.leave(self.number).await.is_ok());
         if !has_left || late.is_some() {
             // The place would hold up the line until it expires. Its caller goes on to the next node meanwhile.
             let _ = fork::spawn(&self.runtime.clone(), self.clean_up(late));
@@ -64,7 +70,8 @@ impl<R: Runtime> ScriptPlace<R> {
     /// new place. Only the reply tells its number.
     async fn clean_up(self, late: Option<PendingReply>) {
         let end = self.runtime.now().saturating_add(LONGEST_STALL);
-        let late = pin!(async { parse(timeout::timeout_at(&self.runtime, end, late?).await?).ok() });
+        let late =
+            pin!(async { parse(timeout::timeout_at(&self.runtime, end, late?).await?).ok() });
         let reply = match select(late, pin!(self.leave_until_expiry(self.number))).await {
             Either::Left((None, leave)) => return leave.await,
             Either::Left((reply, _)) => reply,
@@ -80,7 +87,10 @@ impl<R: Runtime> ScriptPlace<R> {
         let end = self.runtime.now().saturating_add(self.ttl());
         while number != 0
             && self.runtime.now() < end
-            && self.leave(number).await.is_err_and(|it| it.kind() != CauseKind::Closed)
+            && self
+                .leave(number)
+                .await
+                .is_err_and(|it| it.kind() != CauseKind::Closed)
         {
             timeout::sleep(&self.runtime, RENEWAL / 4).await;
         }
@@ -114,7 +124,9 @@ impl<R: Runtime> ScriptPlace<R> {
             }
             // If the owner of the first place is dead, the next call must come right after its expiry.
             let expires_in = Duration::from_millis(left.unsigned_abs().saturating_add(10));
-            let next = sent.saturating_add(RENEWAL).min(self.runtime.now().saturating_add(expires_in));
+            let next = sent
+                .saturating_add(RENEWAL)
+                .min(self.runtime.now().saturating_add(expires_in));
             let mut may_watch_again = true;
             loop {
                 let woken = timeout::timeout_at(&self.runtime, next, becomes_first(&mut watch));
@@ -139,11 +151,16 @@ impl<R: Runtime> ScriptPlace<R> {
     /// Returns how long the place lasts after a call. If the reply to the first call is lost, the number of the place is
     /// unknown, and no call can remove it. So the first call sets the shortest ttl.
     fn ttl(&self) -> Duration {
-        place_ttl(if self.number == 0 { Duration::ZERO } else { self.operation_timeout })
+        place_ttl(if self.number == 0 {
+            Duration::ZERO
+        } else {
+            self.operation_timeout
+        })
     }
 
     fn watch(&self, number: i64) -> Option<Box<dyn KeyWatch>> {
-        self.node.watch(&format!("{}:{number}:first", self.line).into())
+        self.node
+            .watch(&format!("{}:{number}:first", self.line).into())
     }
 
     /// Returns the number of this place, that of the first one, the milliseconds until that one expires, and 1 if this is
@@ -154,21 +171,29 @@ impl<R: Runtime> ScriptPlace<R> {
         number: i64,
         late: &mut Option<PendingReply>,
     ) -> Result<[i64; 4], Cause> {
-        let deadline = self.runtime.now().saturating_add(reply_timeout(self.operation_timeout));
+        let deadline = self
+            .runtime
+            .now()
+            .saturating_add(reply_timeout(self.operation_timeout));
         let (ttl, number) = (self.ttl().as_millis().to_string(), number.to_string());
         let arguments = [&*ttl, &number, action, &self.resource].map(str::as_bytes);
-        let options = SendOptions { reply_timeout: self.operation_timeout, ..SendOptions::default() };
+        let options = SendOptions {
+            reply_timeout: self.operation_timeout,
+            ..SendOptions::default()
+        };
         let request = Request::script(&SCRIPT, &[&self.line], &arguments, deadline, options);
         loop {
             let mut pending = self.node.send_and_wait(&request).boxed();
-            let Some(reply) = timeout::timeout_at(&self.runtime, deadline, &mut pending).await else {
+            let Some(reply) = timeout::timeout_at(&self.runtime, deadline, &mut pending).await
+            else {
                 *late = Some(pending);
                 return Err(Cause::new(CauseKind::Timeout));
             };
             let next = self.runtime.now().saturating_add(OVERLOAD_PAUSE);
             // A burst of other leases can fill the node's room for commands. The call is repeated then, because after a
             // failure the manager would avoid this node for all lines.
-            let is_full = matches!(&reply, Err(fault) if fault.cause().kind() == CauseKind::Overloaded);
+            let is_full =
+                matches!(&reply, Err(fault) if fault.cause().kind() == CauseKind::Overloaded);
             if !is_full || next >= deadline {
                 return parse(reply);
             }
@@ -182,9 +207,12 @@ type PendingReply = BoxFuture<'static, Result<Reply, Fault>>;
 fn parse(reply: Result<Reply, Fault>) -> Result<[i64; 4], Cause> {
     match reply.map_err(|fault| fault.cause().clone())? {
         Reply::Array(numbers) => match numbers[..] {
-            [Reply::Int(number), Reply::Int(first), Reply::Int(left), Reply::Int(is_free)] => {
-                Ok([number, first, left, is_free])
-            }
+            [
+                Reply::Int(number),
+                Reply::Int(first),
+                Reply::Int(left),
+                Reply::Int(is_free),
+            ] => Ok([number, first, left, is_free]),
             _ => Err(Cause::new(CauseKind::UnexpectedReply)),
         },
         Reply::Error(error) => Err(error.to_cause()),
@@ -201,9 +229,14 @@ pub(crate) async fn wake_line(
     operation_timeout: Duration,
 ) {
     static WAKE: Description = Description::new(include_str!("wake.lua"));
-    let arguments = [place_ttl(operation_timeout).as_millis().to_string(), count.min(MOST_WOKEN).to_string()];
-    let (arguments, deadline) =
-        (arguments.each_ref().map(String::as_bytes), runtime.now().saturating_add(operation_timeout));
+    let arguments = [
+        place_ttl(operation_timeout).as_millis().to_string(),
+        count.min(MOST_WOKEN).to_string(),
+    ];
+    let (arguments, deadline) = (
+        arguments.each_ref().map(String::as_bytes),
+        runtime.now().saturating_add(operation_timeout),
+    );
     let request = Request::script(
         &WAKE,
         &[&line_key(resource, node.is_cluster())],
@@ -218,7 +251,9 @@ pub(crate) async fn wake_line(
 /// Resolves to true when the watched key is set, and to false if the node reports nothing more.
 async fn becomes_first(watch: &mut Option<Option<Box<dyn KeyWatch>>>) -> bool {
     // The place is the first already.
-    let Some(watch) = watch else { return pending().await };
+    let Some(watch) = watch else {
+        return pending().await;
+    };
     let Some(watch) = watch else { return false };
     poll_fn(|cx| {
         loop {
@@ -236,11 +271,19 @@ async fn becomes_first(watch: &mut Option<Option<Box<dyn KeyWatch>>>) -> bool {
 /// Returns the name of the line. It begins with the resource, so the same access rules cover it. On a Cluster its tag
 /// puts all keys of the line into one slot, which is that of the resource unless that has unusual braces.
 fn line_key(resource: &str, is_cluster: bool) -> String {
-    if is_cluster && resource.split_once('{').is_some_and(|(_, rest)| rest.starts_with('}')) {
+    if is_cluster
+        && resource
+            .split_once('{')
+            .is_some_and(|(_, rest)| rest.starts_with('}'))
+    {
         // If the first braces of a key are empty, a Cluster ignores all later tags. So a tag goes before them.
         return line_key(&resource.replacen('{', "{line}{", 1), true);
     }
-    let tag = if resource.contains(['{', '}']) { "line" } else { resource };
+    let tag = if resource.contains(['{', '}']) {
+        "line"
+    } else {
+        resource
+    };
     format!("{resource}:redlock-line:{{{tag}}}")
 }
 
@@ -274,7 +317,11 @@ mod tests {
             ("{}{b}", false),
         ] {
             let line = line_key(resource, true);
-            assert_eq!(hash_slot(&line), hash_slot(&format!("{line}:7:first")), "{line}");
+            assert_eq!(
+                hash_slot(&line),
+                hash_slot(&format!("{line}:7:first")),
+                "{line}"
+            );
             assert_eq!(hash_slot(&line) == hash_slot(resource), is_usual, "{line}");
         }
     }

@@ -42,13 +42,19 @@ impl PoolKey {
     pub(crate) fn new(resources: Arc<[Arc<str>]>) -> Self {
         let mut hasher = DefaultHasher::new();
         resources.hash(&mut hasher);
-        Self { resources, hash: hasher.finish() }
+        Self {
+            resources,
+            hash: hasher.finish(),
+        }
     }
 }
 
 impl Pools {
     pub(crate) fn new(nodes: Arc<[Node]>) -> Self {
-        Self { nodes, pools: Mutex::default() }
+        Self {
+            nodes,
+            pools: Mutex::default(),
+        }
     }
 
     /// Adds a caller to the search in a pool, which must not be empty.
@@ -63,7 +69,17 @@ impl Pools {
                 search: Search::new(size, seed, retry_delay),
                 ..PoolState::default()
             });
-            (Arc::new(Pool { resources, nodes, retry_delay, wake_on_release, seed, state }), 0)
+            (
+                Arc::new(Pool {
+                    resources,
+                    nodes,
+                    retry_delay,
+                    wake_on_release,
+                    seed,
+                    state,
+                }),
+                0,
+            )
         });
         *callers += 1;
         let pool = Arc::clone(pool);
@@ -73,12 +89,21 @@ impl Pools {
             state.callers.insert(number, None);
             (number, state.search.results)
         });
-        PoolMember { pools: self, id, pool, number, since }
+        PoolMember {
+            pools: self,
+            id,
+            pool,
+            number,
+            since,
+        }
     }
 
     /// Cancels all callers that wait.
     pub(crate) fn close(&self) {
-        let pools: Vec<_> = lock(&self.pools).values().map(|(pool, _)| Arc::clone(pool)).collect();
+        let pools: Vec<_> = lock(&self.pools)
+            .values()
+            .map(|(pool, _)| Arc::clone(pool))
+            .collect();
         for pool in pools {
             pool.close();
         }
@@ -100,7 +125,12 @@ impl PoolMember<'_> {
     pub(crate) async fn reach_front(&self) {
         poll_fn(|cx| {
             let mut state = lock(&self.pool.state);
-            if state.callers.keys().take(FRONT).any(|number| *number == self.number) {
+            if state
+                .callers
+                .keys()
+                .take(FRONT)
+                .any(|number| *number == self.number)
+            {
                 return Poll::Ready(());
             }
             let _stale = state.callers.insert(self.number, Some(cx.waker().clone()));
@@ -126,7 +156,11 @@ impl PoolMember<'_> {
                 Some(_) => state.search.idle.remove(&self.number),
                 None => state.search.idle.insert(self.number, cx.waker().clone()),
             };
-            Ok((candidate, candidate.is_none() && !std::mem::replace(&mut state.has_task, true), waker))
+            Ok((
+                candidate,
+                candidate.is_none() && !std::mem::replace(&mut state.has_task, true),
+                waker,
+            ))
         })?;
         if needs_task {
             fork::spawn(runtime, self.pool.task(runtime.clone())).map_err(|_| Error::NoRuntime)?;
@@ -136,19 +170,25 @@ impl PoolMember<'_> {
 
     /// Lets a scan that has paused try one resource.
     pub(crate) fn try_one_more(&self) {
-        self.pool.change(|state, _| state.search.budget = state.search.budget.max(1));
+        self.pool
+            .change(|state, _| state.search.budget = state.search.budget.max(1));
     }
 
     /// Returns one more attempt for a caller that has some.
     pub(crate) fn further_attempt(&self) -> Option<PoolAttempt<'_>> {
-        self.pool.change(|state, _| state.search.next(self.number, false)).map(|it| self.attempt(it))
+        self.pool
+            .change(|state, _| state.search.next(self.number, false))
+            .map(|it| self.attempt(it))
     }
 
     /// Returns the failure for a caller whose time is over, once the pool has been searched or if the caller
     /// `must_end`. Otherwise the caller is woken when there may be one.
     pub(crate) fn poll_failure(&self, must_end: bool, cx: &Context<'_>) -> Option<NotAcquired> {
         let (failure, _waker) = self.pool.change(|PoolState { search, .. }, _| {
-            match search.failure().filter(|_| must_end || search.has_searched(self.since)) {
+            match search
+                .failure()
+                .filter(|_| must_end || search.has_searched(self.since))
+            {
                 Some(failure) => (Some(failure.clone()), None),
                 None => (None, search.overdue.insert(self.number, cx.waker().clone())),
             }
@@ -157,19 +197,34 @@ impl PoolMember<'_> {
     }
 
     fn attempt(&self, candidate: Candidate) -> PoolAttempt<'_> {
-        PoolAttempt { pool: &self.pool, candidate, result: AttemptResult::Cancelled }
+        PoolAttempt {
+            pool: &self.pool,
+            candidate,
+            result: AttemptResult::Cancelled,
+        }
     }
 }
 
 impl Drop for PoolMember<'_> {
     fn drop(&mut self) {
-        let _wakers = self.pool.change(|PoolState { search, callers, .. }, woken| {
-            let caller = callers.remove(&self.number);
-            woken.extend(callers.values_mut().nth(FRONT - 1).and_then(Option::take));
-            (caller, search.idle.remove(&self.number), search.overdue.remove(&self.number))
-        });
+        let _wakers = self.pool.change(
+            |PoolState {
+                 search, callers, ..
+             },
+             woken| {
+                let caller = callers.remove(&self.number);
+                woken.extend(callers.values_mut().nth(FRONT - 1).and_then(Option::take));
+                (
+                    caller,
+                    search.idle.remove(&self.number),
+                    search.overdue.remove(&self.number),
+                )
+            },
+        );
         let mut pools = lock(&self.pools.pools);
-        let Some((_, callers)) = pools.get_mut(&self.id) else { return };
+        let Some((_, callers)) = pools.get_mut(&self.id) else {
+            return;
+        };
         *callers -= 1;
         if *callers == 0 {
             pools.remove(&self.id);
@@ -203,8 +258,11 @@ impl PoolAttempt<'_> {
 
     /// Reports a failure, and whether all other resources would have it too.
     pub(crate) fn on_failed(mut self, failure: NotAcquired, is_common: bool) {
-        self.result =
-            if is_common { AttemptResult::Unreachable(failure) } else { AttemptResult::Failed(failure) };
+        self.result = if is_common {
+            AttemptResult::Unreachable(failure)
+        } else {
+            AttemptResult::Failed(failure)
+        };
     }
 }
 

@@ -67,8 +67,17 @@ impl Search {
     /// Starts a search among `size` resources, at least one. The seed makes managers scan in different orders.
     pub(super) fn new(size: usize, seed: u64, retry_delay: Duration) -> Self {
         let [position, least] = [seed, seed >> 32].map(|random| random as usize % size);
-        let stride = (least..size).find(|stride| gcd(*stride, size) == 1).unwrap_or(1);
-        Self { size, position, stride, budget: size, retry_delay, ..Self::default() }
+        let stride = (least..size)
+            .find(|stride| gcd(*stride, size) == 1)
+            .unwrap_or(1);
+        Self {
+            size,
+            position,
+            stride,
+            budget: size,
+            retry_delay,
+            ..Self::default()
+        }
     }
 
     /// Adds a caller, and returns its number.
@@ -81,19 +90,28 @@ impl Search {
     /// Returns the resource that a caller is to try, if it is its turn. A caller that has an attempt already gets only
     /// resources that no idle caller can try, and none that is likely to be free.
     pub(super) fn next(&mut self, number: u64, is_idle: bool) -> Option<Candidate> {
-        let is_first = self.idle.first_key_value().is_none_or(|(first, _)| is_idle && *first >= number);
+        let is_first = self
+            .idle
+            .first_key_value()
+            .is_none_or(|(first, _)| is_idle && *first >= number);
         if !is_first || !self.has_candidate() {
             return None;
         }
         let candidate = match self.free.range(self.position..).chain(&self.free).next() {
-            Some(index) => is_idle.then_some(Candidate { index: *index, is_reported: true })?,
+            Some(index) => is_idle.then_some(Candidate {
+                index: *index,
+                is_reported: true,
+            })?,
             None => {
                 let index = self.again.pop_first().unwrap_or_else(|| {
                     self.budget -= 1;
                     self.position = (self.position + self.stride) % self.size;
                     self.position
                 });
-                Candidate { index, is_reported: false }
+                Candidate {
+                    index,
+                    is_reported: false,
+                }
             }
         };
         self.free.remove(&candidate.index);
@@ -101,7 +119,12 @@ impl Search {
         Some(candidate)
     }
 
-    pub(super) fn on_result(&mut self, candidate: Candidate, result: AttemptResult, woken: &mut WakeOnDrop) {
+    pub(super) fn on_result(
+        &mut self,
+        candidate: Candidate,
+        result: AttemptResult,
+        woken: &mut WakeOnDrop,
+    ) {
         let Candidate { index, is_reported } = candidate;
         self.in_flight -= 1;
         if !matches!(result, AttemptResult::Cancelled) {
@@ -115,7 +138,11 @@ impl Search {
             AttemptResult::Acquired => self.add_budget(SCAN_AFTER_SUCCESS),
             AttemptResult::Failed(failure) | AttemptResult::Unreachable(failure) => {
                 if is_reported {
-                    self.backoff = self.backoff.max(MOMENT).saturating_mul(2).min(self.retry_delay);
+                    self.backoff = self
+                        .backoff
+                        .max(MOMENT)
+                        .saturating_mul(2)
+                        .min(self.retry_delay);
                 }
                 if failure.is_taken() {
                     self.refusal = Some(failure);
@@ -141,7 +168,8 @@ impl Search {
     /// Lets resources with a fault be tried again, and the scan go on if it `scans`.
     pub(super) fn on_tick(&mut self, scans: bool) {
         self.is_unreachable = false;
-        self.again.extend(self.fault.as_ref().map(|(index, _)| *index));
+        self.again
+            .extend(self.fault.as_ref().map(|(index, _)| *index));
         if scans {
             self.budget = self.budget.max(MAX_IN_FLIGHT).min(self.size);
         }
@@ -154,12 +182,19 @@ impl Search {
 
     /// Why callers have no lease. It is a refusal only if no resource is known to have a fault.
     pub(super) fn failure(&self) -> Option<&NotAcquired> {
-        self.fault.as_ref().map(|(_, fault)| fault).or(self.refusal.as_ref())
+        self.fault
+            .as_ref()
+            .map(|(_, fault)| fault)
+            .or(self.refusal.as_ref())
     }
 
     /// Returns the waker of the caller whose turn it is.
     pub(super) fn next_caller(&self) -> Option<Waker> {
-        self.idle.values().next().filter(|_| self.has_candidate()).cloned()
+        self.idle
+            .values()
+            .next()
+            .filter(|_| self.has_candidate())
+            .cloned()
     }
 
     fn has_candidate(&self) -> bool {
@@ -174,7 +209,11 @@ impl Search {
 }
 
 const fn gcd(one: usize, other: usize) -> usize {
-    if other == 0 { one } else { gcd(other, one % other) }
+    if other == 0 {
+        one
+    } else {
+        gcd(other, one % other)
+    }
 }
 
 /// The most attempts at a time. It is far below the number of commands that a connection takes, so other leases keep

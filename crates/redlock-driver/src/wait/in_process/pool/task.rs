@@ -59,7 +59,10 @@ impl Pool {
     }
 
     /// Returns the task. If its runtime stops, one of the callers starts another.
-    pub(super) fn task<R: Runtime>(self: &Arc<Self>, runtime: R) -> impl Future<Output = ()> + use<R> {
+    pub(super) fn task<R: Runtime>(
+        self: &Arc<Self>,
+        runtime: R,
+    ) -> impl Future<Output = ()> + use<R> {
         let [pool, stopped] = [Arc::clone(self), Arc::clone(self)];
         let on_stop = OnDrop::new(move || {
             stopped.change(|state, woken| {
@@ -75,7 +78,11 @@ impl Pool {
 
     async fn run(&self, runtime: &impl Runtime) {
         let size = self.resources.len();
-        let watchable = if self.wake_on_release { size.min(MAX_WATCHED) } else { 0 };
+        let watchable = if self.wake_on_release {
+            size.min(MAX_WATCHED)
+        } else {
+            0
+        };
         let (mut to_watch, mut ended): (Vec<_>, _) = ((0..watchable).collect(), Vec::new());
         let (mut watches, mut leases) = (FuturesUnordered::new(), FuturesUnordered::new());
         let jitter = || random_pause(self.seed, runtime.now(), self.retry_delay / 2);
@@ -120,8 +127,11 @@ impl Pool {
     /// Reports a resource while its key is free at a majority. Returns `index` when too few nodes report on it.
     async fn watch(&self, runtime: &impl Runtime, index: usize) -> usize {
         let (key, quorum) = (&self.resources[index], quorum(self.nodes.len()));
-        let mut watches: Vec<_> =
-            self.nodes.iter().filter_map(|node| Some((node.watch(key)?, KeyState::Changed))).collect();
+        let mut watches: Vec<_> = self
+            .nodes
+            .iter()
+            .filter_map(|node| Some((node.watch(key)?, KeyState::Changed)))
+            .collect();
         let mut report = None;
         poll_fn(|cx| {
             watches.retain_mut(|(watch, last)| {
@@ -132,13 +142,25 @@ impl Pool {
                 }
                 *last != KeyState::Ended
             });
-            if watches.iter().filter(|(_, state)| *state == KeyState::Free).count() < quorum {
+            if watches
+                .iter()
+                .filter(|(_, state)| *state == KeyState::Free)
+                .count()
+                < quorum
+            {
                 if report.take().is_some() {
                     self.change(|state, _| state.search.set_free(index, false));
                 }
-                return if watches.len() < quorum { Poll::Ready(index) } else { Poll::Pending };
+                return if watches.len() < quorum {
+                    Poll::Ready(index)
+                } else {
+                    Poll::Pending
+                };
             }
-            report.get_or_insert_with(|| Box::pin(self.report(runtime, index))).poll_unpin(cx).map(|()| index)
+            report
+                .get_or_insert_with(|| Box::pin(self.report(runtime, index)))
+                .poll_unpin(cx)
+                .map(|()| index)
         })
         .await
     }

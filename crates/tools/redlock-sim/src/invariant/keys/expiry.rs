@@ -21,12 +21,20 @@ pub(crate) fn check(
     }
 }
 
-pub(crate) fn check_gone(participants: &Participants, handle: usize) -> Result<(), InvariantViolation> {
-    match (0..participants.servers.len()).find(|server| participants.expires_at(*server, handle).is_some()) {
+pub(crate) fn check_gone(
+    participants: &Participants,
+    handle: usize,
+) -> Result<(), InvariantViolation> {
+    match (0..participants.servers.len())
+        .find(|server| participants.expires_at(*server, handle).is_some())
+    {
         None => Ok(()),
         Some(server) => Err(InvariantViolation::new(
             "expiry",
-            format!("{} at server {server} has outlived everything", participants.key_names(handle)),
+            format!(
+                "{} at server {server} has outlived everything",
+                participants.key_names(handle)
+            ),
         )),
     }
 }

@@ -46,7 +46,11 @@ impl Leftover {
         verdict: &Verdict,
     ) -> Result<bool, InvariantViolation> {
         let record = std::mem::take(&mut self.records[handle]);
-        let gave_up = participants.handles[handle].machine.stats().forgotten_cleanups > 0;
+        let gave_up = participants.handles[handle]
+            .machine
+            .stats()
+            .forgotten_cleanups
+            > 0;
         if record.disturbed || gave_up || record.tokens.is_empty() {
             return Ok(false);
         }

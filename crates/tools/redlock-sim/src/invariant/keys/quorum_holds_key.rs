@@ -15,19 +15,28 @@ pub(crate) fn check(participants: &Participants, handle: usize) -> Result<(), In
         return Ok(());
     }
     let machine = &participants.handles[handle].machine;
-    let end = machine.valid_until().map_or(0, |end| participants.true_time(handle, end));
+    let end = machine
+        .valid_until()
+        .map_or(0, |end| participants.true_time(handle, end));
     let outlives = |server: &Server, key: &str| {
-        server.expires_at(participants.now, key).is_some_and(|until| until >= end)
+        server
+            .expires_at(participants.now, key)
+            .is_some_and(|until| until >= end)
     };
     let keeps = |server: &&Server| {
         participants.has_all(server, handle, machine.token())
-            && participants.keys(handle).iter().all(|key| outlives(server, key))
+            && participants
+                .keys(handle)
+                .iter()
+                .all(|key| outlives(server, key))
     };
     let kept = participants.servers.iter().filter(keeps).count();
     if kept * 2 <= participants.servers.len() {
         let (name, key) = (participants.name(handle), participants.key_names(handle));
-        let what =
-            format!("{name} holds {key} until {} ms, but only {kept} servers do so for it", format_ms(end));
+        let what = format!(
+            "{name} holds {key} until {} ms, but only {kept} servers do so for it",
+            format_ms(end)
+        );
         return Err(InvariantViolation::new("backing", what));
     }
     Ok(())

@@ -11,7 +11,8 @@ pub(crate) fn check(participants: &Participants, handle: usize) -> Result<(), In
     let having = participants.servers.iter().filter(has).count();
     if having * 2 > participants.servers.len() {
         let (name, key) = (participants.name(handle), participants.key_names(handle));
-        let what = format!("{name} was told that {key} was refused, but {having} servers have it for it");
+        let what =
+            format!("{name} was told that {key} was refused, but {having} servers have it for it");
         return Err(InvariantViolation::new("refusal", what));
     }
     Ok(())

@@ -24,7 +24,10 @@ struct Record {
 
 impl Spans {
     pub(crate) fn new(drift_ppm: u32) -> Self {
-        Self { fastest: (drift_ppm / 2).cast_signed(), records: PerHandle::default() }
+        Self {
+            fastest: (drift_ppm / 2).cast_signed(),
+            records: PerHandle::default(),
+        }
     }
 
     pub(crate) fn reset(&mut self, handle: usize) {
@@ -32,7 +35,12 @@ impl Spans {
     }
 
     pub(crate) fn acquired(&mut self, participants: &Participants, handle: usize) {
-        if let Some(span) = participants.handles[handle].machine.spec().config().hold_at_least() {
+        if let Some(span) = participants.handles[handle]
+            .machine
+            .spec()
+            .config()
+            .hold_at_least()
+        {
             self.records[handle].end = participants.now + true_span(span, self.fastest) - ROUNDING;
         }
     }
@@ -46,18 +54,27 @@ impl Spans {
         self.check(participants, handle)
     }
 
-    pub(crate) fn check(&self, participants: &Participants, handle: usize) -> Result<(), InvariantViolation> {
+    pub(crate) fn check(
+        &self,
+        participants: &Participants,
+        handle: usize,
+    ) -> Result<(), InvariantViolation> {
         let (now, end) = (participants.now, self.records[handle].promised);
         if now >= end {
             return Ok(());
         }
         let keeps = |server: &&Server| {
-            participants.keys(handle).iter().all(|key| server.expires_at(now, key) >= Some(end))
+            participants
+                .keys(handle)
+                .iter()
+                .all(|key| server.expires_at(now, key) >= Some(end))
         };
         let kept = participants.servers.iter().filter(keeps).count();
         if kept * 2 <= participants.servers.len() {
             let (name, end) = (participants.name(handle), format_ms(end));
-            let what = format!("{name} has released, but only {kept} servers keep its span until {end} ms");
+            let what = format!(
+                "{name} has released, but only {kept} servers keep its span until {end} ms"
+            );
             return Err(InvariantViolation::new("span", what));
         }
         Ok(())

@@ -27,7 +27,11 @@ impl Verdict {
     }
 
     pub(crate) fn in_flight(&mut self, handle: usize, server: usize, command: &Command) {
-        self.in_flight[handle].push(Acquire { id: command.id, server, token: command.intent.token() });
+        self.in_flight[handle].push(Acquire {
+            id: command.id,
+            server,
+            token: command.intent.token(),
+        });
     }
 
     pub(crate) fn request_done(&mut self, request: &Request) {
@@ -37,7 +41,9 @@ impl Verdict {
 
     /// Returns whether an acquire with one of these tokens may still be executed.
     pub(crate) fn acquire_in_flight(&self, handle: usize, tokens: &[Token]) -> bool {
-        self.in_flight[handle].iter().any(|acquire| tokens.contains(&acquire.token))
+        self.in_flight[handle]
+            .iter()
+            .any(|acquire| tokens.contains(&acquire.token))
     }
 
     pub(crate) fn released(
@@ -48,7 +54,9 @@ impl Verdict {
         let machine = &participants.handles[handle].machine;
         let token = machine.token();
         let awaits = |server| {
-            self.in_flight[handle].iter().any(|acquire| acquire.server == server && acquire.token == token)
+            self.in_flight[handle]
+                .iter()
+                .any(|acquire| acquire.server == server && acquire.token == token)
         };
         let bound = (participants.servers.iter().enumerate())
             .filter(|(index, server)| participants.has_any(server, handle, token) || awaits(*index))

@@ -39,10 +39,18 @@ impl Bounds {
             ));
         }
         if drained.refused && drained.commands > 0 {
-            return Err(broken(participants, handle, "commands of a request that was refused".to_owned()));
+            return Err(broken(
+                participants,
+                handle,
+                "commands of a request that was refused".to_owned(),
+            ));
         }
         if drained.hints == drained.inputs && drained.granted {
-            return Err(broken(participants, handle, "hints alone have granted something".to_owned()));
+            return Err(broken(
+                participants,
+                handle,
+                "hints alone have granted something".to_owned(),
+            ));
         }
         let after = machine.valid_until();
         let before = std::mem::replace(&mut self.ends[handle], after);

@@ -76,7 +76,11 @@ impl Deadline {
             && std::mem::take(&mut record.extension_waits)
         {
             // The extension is not waiting for a renewal any more, so one operation timeout must do.
-            let timeout = participants.handles[handle].machine.spec().config().operation_timeout();
+            let timeout = participants.handles[handle]
+                .machine
+                .spec()
+                .config()
+                .operation_timeout();
             let soonest = participants.machine_time(handle).saturating_add(timeout);
             let deadline = &mut record.open[RequestKind::Extend.index()];
             *deadline = deadline.map(|deadline| deadline.min(soonest));

@@ -10,7 +10,10 @@ pub(crate) fn check(
     handle: usize,
     drained: &Drained,
 ) -> Result<(), InvariantViolation> {
-    let (machine, machine_time) = (&participants.handles[handle].machine, participants.machine_time(handle));
+    let (machine, machine_time) = (
+        &participants.handles[handle].machine,
+        participants.machine_time(handle),
+    );
     let next = machine.next_timeout();
     let in_the_past = drained.timed && next.is_some_and(|(at, _)| at <= machine_time);
     let differs = next.map(|(at, _)| at) != drained.wait;

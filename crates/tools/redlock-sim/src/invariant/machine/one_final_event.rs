@@ -86,7 +86,10 @@ impl OneFinalEvent {
         if record.held || record.open[ACQUIRE] || record.open[EXTEND] {
             return Err(InvariantViolation::new(
                 "terminal",
-                format!("{} gave up, and is left with {record:?}", participants.name(handle)),
+                format!(
+                    "{} gave up, and is left with {record:?}",
+                    participants.name(handle)
+                ),
             ));
         }
         Ok(())
@@ -102,7 +105,10 @@ impl OneFinalEvent {
         if record.held || record.open.contains(&true) {
             return Err(InvariantViolation::new(
                 "terminal",
-                format!("{} is at rest, and yet has {record:?}", participants.name(handle)),
+                format!(
+                    "{} is at rest, and yet has {record:?}",
+                    participants.name(handle)
+                ),
             ));
         }
         Ok(())

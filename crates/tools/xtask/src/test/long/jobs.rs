@@ -35,17 +35,35 @@ pub(super) const JOBS: &[LongJob] = &[
     optimized("contention", UNDER_LOAD, CONTENTION),
     job(
         "frozen-node",
-        &[tests("crates/redlock-tokio/tests/frozen_node_under_load.rs", &["frozen_node_under_load"])],
+        &[tests(
+            "crates/redlock-tokio/tests/frozen_node_under_load.rs",
+            &["frozen_node_under_load"],
+        )],
     ),
     job("queues", &[KILLED_WORKERS, QUEUE, QUEUE.on_valkey()]),
     job("program", &[PROGRAM.with_services(), GUARDIAN]),
     job("etcd", &[ETCD]),
     optimized("drills", UNDER_LOAD, OPERATIONS),
-    optimized("planned-failovers", UNDER_LOAD, &[tests(DRILLS, &["planned::", "--test-threads=3"])]),
-    optimized("late-sentinels", UNDER_LOAD, &[tests(DRILLS, &["evidence::"])]),
-    optimized("outages", UNDER_LOAD, &[tests(DRILLS, &["repeated::", "paused::"])]),
+    optimized(
+        "planned-failovers",
+        UNDER_LOAD,
+        &[tests(DRILLS, &["planned::", "--test-threads=3"])],
+    ),
+    optimized(
+        "late-sentinels",
+        UNDER_LOAD,
+        &[tests(DRILLS, &["evidence::"])],
+    ),
+    optimized(
+        "outages",
+        UNDER_LOAD,
+        &[tests(DRILLS, &["repeated::", "paused::"])],
+    ),
     optimized("simulation", SIMULATION, &[SEEDS]),
-    job("random", &[DIFFERENTIAL, DIFFERENTIAL.on_valkey(), NODE_MACHINE]),
+    job(
+        "random",
+        &[DIFFERENTIAL, DIFFERENTIAL.on_valkey(), NODE_MACHINE],
+    ),
     job("model", MODELS),
     task("fuzz", || fuzz::run(&fuzz::Options::default()).map(all_ran)),
     task("no-logs", program_without_logs),
@@ -54,7 +72,9 @@ pub(super) const JOBS: &[LongJob] = &[
     task("bench", || builds::test_bench().map(all_ran)),
     task("packages", || packages::run().map(all_ran)),
     task("api", || api::compare(&[api::NO_FEATURES]).map(all_ran)),
-    task("api-features", || api::compare(&[api::ALL_FEATURES]).map(all_ran)),
+    task("api-features", || {
+        api::compare(&[api::ALL_FEATURES]).map(all_ran)
+    }),
     task("upgrade", upgrade_on_both_servers),
 ];
 
@@ -63,10 +83,16 @@ const ADAPTERS: &[Selection] = &[
     tests("crates/redlock-async-std/tests/real_servers.rs", SUITE),
     tests("crates/redlock-blocking/tests/real_servers.rs", SUITE),
     tests("crates/redlock-smol/tests/real_servers.rs", SUITE),
-    tests("crates/redlock-tokio/tests/real_servers_on_one_thread.rs", SUITE),
+    tests(
+        "crates/redlock-tokio/tests/real_servers_on_one_thread.rs",
+        SUITE,
+    ),
     tests("crates/redlock-tokio/tests/real_servers.rs", SUITE),
     tests("crates/redlock-tokio/tests/real_servers.rs", SUITE).on_valkey(),
-    tests("tests/tls/tests/real_servers/main.rs", &["slow_look_up_is_outlasted"]),
+    tests(
+        "tests/tls/tests/real_servers/main.rs",
+        &["slow_look_up_is_outlasted"],
+    ),
 ];
 
 const SUITE: &[&str] = &[
@@ -89,7 +115,10 @@ const CONTENTION: &[Selection] = &[
             "fencing_tokens_are_unique",
         ],
     ),
-    tests("crates/redlock-tokio/tests/transfers.rs", &["no_money_is_lost"]),
+    tests(
+        "crates/redlock-tokio/tests/transfers.rs",
+        &["no_money_is_lost"],
+    ),
 ];
 
 const KILLED_WORKERS: Selection = tests(
@@ -99,7 +128,13 @@ const KILLED_WORKERS: Selection = tests(
 
 const QUEUE: Selection = tests(
     "crates/redlock-claims/tests/queue/main.rs",
-    &["one_of_many_managers", "burst_of_adds", "have_the_same_replies", "narrow_link", "dead_letters_that"],
+    &[
+        "one_of_many_managers",
+        "burst_of_adds",
+        "have_the_same_replies",
+        "narrow_link",
+        "dead_letters_that",
+    ],
 );
 
 const PROGRAM: Selection = tests(
@@ -117,11 +152,18 @@ const PROGRAM: Selection = tests(
     ],
 );
 
-const GUARDIAN: Selection = tests("crates/redlock-cli/src/main.rs", &["work_never_outlives_the_lease"]);
+const GUARDIAN: Selection = tests(
+    "crates/redlock-cli/src/main.rs",
+    &["work_never_outlives_the_lease"],
+);
 
 const ETCD: Selection = tests(
     "crates/redlock-etcd/tests/servers/main.rs",
-    &["log_in_once_each", "lead_to_no_second_holder", "overlapping_sets_have_one_holder"],
+    &[
+        "log_in_once_each",
+        "lead_to_no_second_holder",
+        "overlapping_sets_have_one_holder",
+    ],
 );
 
 /// Drills have the default timeouts, which expire on a busy machine. Optimized drills mostly wait, so several run at a time.
@@ -140,8 +182,15 @@ const OPERATIONS: &[Selection] = &[
             "--test-threads=4",
         ],
     ),
-    tests(DRILLS, &["cluster::planned_failover", "sentinel::planned_failover", "cluster::resharding"])
-        .on_valkey(),
+    tests(
+        DRILLS,
+        &[
+            "cluster::planned_failover",
+            "sentinel::planned_failover",
+            "cluster::resharding",
+        ],
+    )
+    .on_valkey(),
 ];
 
 const SEEDS: Selection = tests(
@@ -158,27 +207,51 @@ const SEEDS: Selection = tests(
     ],
 );
 
-const DIFFERENTIAL: Selection = tests("tests/tests/differential/main.rs", &["--exact", "random_sequences"]);
+const DIFFERENTIAL: Selection = tests(
+    "tests/tests/differential/main.rs",
+    &["--exact", "random_sequences"],
+);
 
-const NODE_MACHINE: Selection = tests("crates/redlock-driver/src/lib.rs", &["random_inputs_keep_the_rules"]);
+const NODE_MACHINE: Selection = tests(
+    "crates/redlock-driver/src/lib.rs",
+    &["random_inputs_keep_the_rules"],
+);
 
 /// Each model has two threads of its own.
 const MODELS: &[Selection] = &[
-    tests("tests/model/tests/quorum.rs", &["--ignored", "--test-threads=1"]),
-    tests("tests/model/tests/single.rs", &["--ignored", "--test-threads=1"]),
-    tests("tests/model/tests/fencing.rs", &["--ignored", "--test-threads=1"]),
+    tests(
+        "tests/model/tests/quorum.rs",
+        &["--ignored", "--test-threads=1"],
+    ),
+    tests(
+        "tests/model/tests/single.rs",
+        &["--ignored", "--test-threads=1"],
+    ),
+    tests(
+        "tests/model/tests/fencing.rs",
+        &["--ignored", "--test-threads=1"],
+    ),
 ];
 
 const fn job(name: &'static str, selections: &'static [Selection]) -> LongJob {
-    LongJob { name, work: Work::Tests(selections, None) }
+    LongJob {
+        name,
+        work: Work::Tests(selections, None),
+    }
 }
 
 const fn optimized(name: &'static str, build: Build, selections: &'static [Selection]) -> LongJob {
-    LongJob { name, work: Work::Tests(selections, Some(build)) }
+    LongJob {
+        name,
+        work: Work::Tests(selections, Some(build)),
+    }
 }
 
 const fn task(name: &'static str, run: fn() -> Result<NotRun, String>) -> LongJob {
-    LongJob { name, work: Work::Task(run) }
+    LongJob {
+        name,
+        work: Work::Task(run),
+    }
 }
 
 const fn all_ran((): ()) -> NotRun {
@@ -188,7 +261,13 @@ const fn all_ran((): ()) -> NotRun {
 /// Tests the program in a build that has no log events, because nothing may depend on them.
 fn program_without_logs() -> Result<NotRun, String> {
     crate::servers::provide()?;
-    let mut test = cargo(&["test", "--locked", "-p", "redlock-cli", "--features=tls,tracing/max_level_off"]);
+    let mut test = cargo(&[
+        "test",
+        "--locked",
+        "-p",
+        "redlock-cli",
+        "--features=tls,tracing/max_level_off",
+    ]);
     test.args([
         "--test=black_box",
         "--",
@@ -196,8 +275,14 @@ fn program_without_logs() -> Result<NotRun, String> {
         "failures::lost_lease::",
         "changed_password::",
     ]);
-    execute(test.args(["server_stalls", "only_slow_nodes", "output::", "nodes::tls::", "verbose_prints"]))
-        .map(all_ran)
+    execute(test.args([
+        "server_stalls",
+        "only_slow_nodes",
+        "output::",
+        "nodes::tls::",
+        "verbose_prints",
+    ]))
+    .map(all_ran)
 }
 
 fn lint_each_crate() -> Result<NotRun, String> {
@@ -230,20 +315,40 @@ mod tests {
     }
 
     fn selections() -> impl Iterator<Item = &'static Selection> {
-        JOBS.iter().flat_map(|job| if let Work::Tests(selections, _) = job.work { selections } else { &[] })
+        JOBS.iter().flat_map(|job| {
+            if let Work::Tests(selections, _) = job.work {
+                selections
+            } else {
+                &[]
+            }
+        })
     }
 
     /// Returns the sources that contain this text, except those of xtask.
     fn files_with(text: &str) -> Vec<String> {
         let mut grep = Command::new("grep");
-        grep.args(["-rlF", "--include=*.rs", "--exclude-dir=xtask", text, "crates", "tests"]);
-        output(grep.current_dir(workspace_root())).unwrap().lines().map(str::to_owned).collect()
+        grep.args([
+            "-rlF",
+            "--include=*.rs",
+            "--exclude-dir=xtask",
+            text,
+            "crates",
+            "tests",
+        ]);
+        output(grep.current_dir(workspace_root()))
+            .unwrap()
+            .lines()
+            .map(str::to_owned)
+            .collect()
     }
 
     #[test]
     fn each_long_form_has_a_job() {
-        let is_selected =
-            |text: &str| selections().flat_map(Selection::names).any(|name| text.contains(name));
+        let is_selected = |text: &str| {
+            selections()
+                .flat_map(Selection::names)
+                .any(|name| text.contains(name))
+        };
         // The drills and the tests of an upgrade are not selected by name, and the helpers of the suite have no tests.
         let exempt = ["/drills/", "tests/released/tests/", "suite/support.rs"];
         let is_checked = |file: &&String| !exempt.iter().any(|part| file.contains(part));
@@ -252,21 +357,31 @@ mod tests {
                 let source = read(file);
                 for item in source.split("\n}\n").filter(|item| item.contains(mark)) {
                     // If a helper has the long form, any test of its file counts.
-                    let is_test =
-                        ["#[test]", "#[tokio::test", "pub async fn"].iter().any(|it| item.contains(it));
-                    assert!(is_selected(if is_test { item } else { &source }), "{file}: {item}");
+                    let is_test = ["#[test]", "#[tokio::test", "pub async fn"]
+                        .iter()
+                        .any(|it| item.contains(it));
+                    assert!(
+                        is_selected(if is_test { item } else { &source }),
+                        "{file}: {item}"
+                    );
                 }
             }
         }
         for file in files_with("#[ignore = \"slow") {
-            assert!(MODELS.iter().any(|selection| selection.source == file), "{file}");
+            assert!(
+                MODELS.iter().any(|selection| selection.source == file),
+                "{file}"
+            );
         }
     }
 
     #[test]
     fn each_selected_name_is_in_the_sources() {
         for selection in selections() {
-            assert!(workspace_root().join(selection.source).exists(), "{selection:?}");
+            assert!(
+                workspace_root().join(selection.source).exists(),
+                "{selection:?}"
+            );
             for name in selection.names().filter(|name| !name.contains("::")) {
                 assert!(!files_with(name).is_empty(), "{name}");
             }
@@ -275,9 +390,14 @@ mod tests {
 
     #[test]
     fn workflow_and_documentation_have_each_job() {
-        let (workflow, page) = (read(".github/workflows/ci.yml"), read("docs/internals/testing.md"));
+        let (workflow, page) = (
+            read(".github/workflows/ci.yml"),
+            read("docs/internals/testing.md"),
+        );
         let matrix = workflow.split_once(" job:\n").unwrap().1.lines();
-        let listed: Vec<_> = matrix.map_while(|line| line.trim().strip_prefix("- ")).collect();
+        let listed: Vec<_> = matrix
+            .map_while(|line| line.trim().strip_prefix("- "))
+            .collect();
         assert_eq!(listed, JOBS.iter().map(|job| job.name).collect::<Vec<_>>());
         for name in listed {
             assert!(page.contains(&format!("| `{name}` |")), "{name}");

@@ -14,7 +14,10 @@ use crate::steps::{Steps, now};
 pub(super) fn run(names: &[&str]) -> Result<(), String> {
     let jobs: Vec<&LongJob> = match names {
         [] => JOBS.iter().collect(),
-        names => names.iter().map(|name| find(name)).collect::<Result<_, _>>()?,
+        names => names
+            .iter()
+            .map(|name| find(name))
+            .collect::<Result<_, _>>()?,
     };
     let (mut results, mut failures) = (Results::of_this_commit()?, Vec::new());
     for job in jobs {
@@ -27,12 +30,20 @@ pub(super) fn run(names: &[&str]) -> Result<(), String> {
         failures.extend(outcome.err().inspect(|reason| println!("{reason}")));
     }
     print!("\n==== summary\n{results}");
-    if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
+    if failures.is_empty() {
+        Ok(())
+    } else {
+        Err(failures.join("\n"))
+    }
 }
 
 /// Prints the results on this commit. Fails unless all jobs have passed.
 pub(super) fn summary() -> Result<(), String> {
     let results = Results::of_this_commit()?;
     print!("{results}");
-    if results.left().is_empty() { Ok(()) } else { Err("not all jobs have passed".to_owned()) }
+    if results.left().is_empty() {
+        Ok(())
+    } else {
+        Err("not all jobs have passed".to_owned())
+    }
 }

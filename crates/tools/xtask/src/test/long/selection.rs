@@ -23,7 +23,12 @@ pub(super) struct Selection {
 
 /// Selects tests to run on the system's Redis.
 pub(super) const fn tests(source: &'static str, arguments: &'static [&'static str]) -> Selection {
-    Selection { source, arguments, is_on_valkey: false, needs_services: false }
+    Selection {
+        source,
+        arguments,
+        is_on_valkey: false,
+        needs_services: false,
+    }
 }
 
 /// Runs the programs side by side, and the tests that need a quiet machine alone.
@@ -33,12 +38,18 @@ pub(super) fn run(selections: &[Selection], optimized: Option<Build>) -> Result<
     if selections.iter().any(|selection| selection.needs_services) {
         servers::provide_services()?;
     }
-    let valkey =
-        selections.iter().any(|selection| selection.is_on_valkey).then(Valkey::provide).transpose()?;
+    let valkey = selections
+        .iter()
+        .any(|selection| selection.is_on_valkey)
+        .then(Valkey::provide)
+        .transpose()?;
     let program = valkey.as_ref().and_then(Valkey::program);
     let second = TestEnvironment::new(program.map(|program| program.path.clone()), true)?;
 
-    let sources: Vec<_> = selections.iter().map(|selection| selection.source).collect();
+    let sources: Vec<_> = selections
+        .iter()
+        .map(|selection| selection.source)
+        .collect();
     let programs = match optimized {
         Some(build) => build.optimized_test_programs(&sources)?,
         None => builds::some_test_programs(&sources)?,
@@ -49,37 +60,60 @@ pub(super) fn run(selections: &[Selection], optimized: Option<Build>) -> Result<
             jobs.push(selection.job(&programs, &redis)?);
         } else if let Some(program) = program {
             let job = selection.job(&programs, &second)?;
-            jobs.push(Job { name: format!("{} on {}", job.name, program.version), ..job });
+            jobs.push(Job {
+                name: format!("{} on {}", job.name, program.version),
+                ..job
+            });
         }
     }
     quiet::set_apart(&mut jobs)?;
     println!("{}", side_by_side::run(jobs, &redis)?);
     let no_valkey = valkey.as_ref().and_then(Valkey::not_run);
-    Ok(redis.finish()?.into_iter().chain(second.finish()?).chain(no_valkey).collect())
+    Ok(redis
+        .finish()?
+        .into_iter()
+        .chain(second.finish()?)
+        .chain(no_valkey)
+        .collect())
 }
 
 impl Selection {
     /// Returns the same tests, to run on Valkey.
     pub(super) const fn on_valkey(self) -> Self {
-        Self { is_on_valkey: true, ..self }
+        Self {
+            is_on_valkey: true,
+            ..self
+        }
     }
 
     /// Returns the same tests, for which Celery and other real programs are fetched.
     pub(super) const fn with_services(self) -> Self {
-        Self { needs_services: true, ..self }
+        Self {
+            needs_services: true,
+            ..self
+        }
     }
 
     /// Returns the parts of names among the arguments.
     pub(super) fn names(&self) -> impl Iterator<Item = &'static str> {
-        self.arguments.iter().copied().filter(|argument| !argument.starts_with('-'))
+        self.arguments
+            .iter()
+            .copied()
+            .filter(|argument| !argument.starts_with('-'))
     }
 
     /// Returns the command. Fails if a name matches no test, because a test that was renamed would be left out unnoticed.
     fn job(&self, programs: &[TestProgram], environment: &TestEnvironment) -> Result<Job, String> {
         let mut job = TestProgram::find(programs, self.source)?.job(environment);
-        job.command.args(self.arguments).args(suite::repetitions(self.source));
+        job.command
+            .args(self.arguments)
+            .args(suite::repetitions(self.source));
         let tests = job.tests()?;
-        let missing = self.names().find(|name| !tests.iter().any(|test| test.contains(name)));
-        missing.map_or(Ok(job), |name| Err(format!("no test in {} is called {name}", self.source)))
+        let missing = self
+            .names()
+            .find(|name| !tests.iter().any(|test| test.contains(name)));
+        missing.map_or(Ok(job), |name| {
+            Err(format!("no test in {} is called {name}", self.source))
+        })
     }
 }

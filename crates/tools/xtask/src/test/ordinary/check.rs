@@ -23,15 +23,19 @@ pub(in crate::test) fn run() -> Result<Vec<String>, String> {
     // Fetching mostly waits for the network, and the first steps leave processors idle.
     let fetch = thread::spawn(find_servers);
     check_sources(&mut steps)?;
-    let (servers, valkey) =
-        steps.run("servers", || fetch.join().unwrap_or_else(|panic| resume_unwind(panic)))?;
+    let (servers, valkey) = steps.run("servers", || {
+        fetch.join().unwrap_or_else(|panic| resume_unwind(panic))
+    })?;
     let Tested { count, mut not_run } = run_tests(&mut steps, &servers, &valkey)?;
 
     println!("\n==== summary");
     print!("{}", steps.summary());
     println!("servers: {}", servers.description);
     if let Some(program) = valkey.program() {
-        println!("the tests that depend on the server also ran on {}", program.version);
+        println!(
+            "the tests that depend on the server also ran on {}",
+            program.version
+        );
     }
     not_run.extend(valkey.not_run());
     print!("{}", last_lines(&not_run));
@@ -42,8 +46,12 @@ pub(in crate::test) fn run() -> Result<Vec<String>, String> {
 /// Runs the steps that need no server.
 fn check_sources(steps: &mut Steps) -> Result<(), String> {
     steps.run("tools", tools)?;
-    steps.run("format", || execute(&mut cargo(&["fmt", "--all", "--check"])))?;
-    steps.run("dependency rules", || dependencies::check().and_then(|()| imports::check()))?;
+    steps.run("format", || {
+        execute(&mut cargo(&["fmt", "--all", "--check"]))
+    })?;
+    steps.run("dependency rules", || {
+        dependencies::check().and_then(|()| imports::check())
+    })?;
     steps.run("links", links::check)?;
     steps.run("listing of the API", api::listing::check)?;
     steps.run("packages made", packages::make)
@@ -54,11 +62,18 @@ fn find_servers() -> Result<(Servers, Valkey), String> {
     println!("{}", servers.description);
     let valkey = Valkey::provide()?;
     if let Valkey::Found(program) = &valkey {
-        println!("beside them: {}, {}", program.version, program.path.display());
+        println!(
+            "beside them: {}, {}",
+            program.version,
+            program.path.display()
+        );
     }
     println!("for redlock-etcd: {}", servers::provide_etcd()?.version);
     let (postgres, promtool) = (servers::provide_postgres()?, servers::provide_promtool()?);
-    println!("for example-service: {}, {}", postgres.version, promtool.version);
+    println!(
+        "for example-service: {}, {}",
+        postgres.version, promtool.version
+    );
     Ok((servers, valkey))
 }
 
@@ -88,8 +103,7 @@ const LONGEST: [&str; 11] = [
 ];
 
 /// A released test with a race of its own. `tests/released/README.md` names the test that takes its place.
-const REPLACED: &str =
-    "released_guide::queue_worker::work_that_hangs_in_a_thread_is_tried_again_and_does_not_prevent_a_stop";
+const REPLACED: &str = "released_guide::queue_worker::work_that_hangs_in_a_thread_is_tried_again_and_does_not_prevent_a_stop";
 
 /// The result of the tests.
 struct Tested {
@@ -105,7 +119,10 @@ fn run_tests(steps: &mut Steps, servers: &Servers, valkey: &Valkey) -> Result<Te
     let environment = TestEnvironment::new(servers.program.clone(), false)?;
     let second = TestEnvironment::new(valkey.program().map(|program| program.path.clone()), false)?;
     steps.run("tests, lints without the features of tests", || {
-        let mut all: Vec<Job> = programs.iter().map(|program| program.job(&environment)).collect();
+        let mut all: Vec<Job> = programs
+            .iter()
+            .map(|program| program.job(&environment))
+            .collect();
         // Other systems lack some of these tests.
         if cfg!(target_os = "linux") {
             quiet::check_names(&all)?;
@@ -113,7 +130,11 @@ fn run_tests(steps: &mut Steps, servers: &Servers, valkey: &Valkey) -> Result<Te
         suite::skip_repetitions(&mut all);
         let mut jobs = Vec::new();
         for job in &all {
-            let has_run = |test: &str| PARTS.iter().any(|part| part.source == job.name && part.has(test));
+            let has_run = |test: &str| {
+                PARTS
+                    .iter()
+                    .any(|part| part.source == job.name && part.has(test))
+            };
             jobs.extend(job.only(|test| !has_run(test) && test != REPLACED)?);
         }
         if let Some(program) = valkey.program() {
@@ -123,10 +144,21 @@ fn run_tests(steps: &mut Steps, servers: &Servers, valkey: &Valkey) -> Result<Te
         jobs.sort_by_key(|job| rank(job).unwrap_or(LONGEST.len()));
         schedule(&mut jobs)?;
         // This also lints the core, the driver, queues, the adapter for tokio, and etcd without TLS.
-        jobs.push(Job::build(&builds::lint_alone(&["-p", "redlock-cli", "--features=etcd"])));
-        jobs.extend(BUILDS.into_iter().map(|build| build.doc_tests(&environment)));
+        jobs.push(Job::build(&builds::lint_alone(&[
+            "-p",
+            "redlock-cli",
+            "--features=etcd",
+        ])));
+        jobs.extend(
+            BUILDS
+                .into_iter()
+                .map(|build| build.doc_tests(&environment)),
+        );
         let count = side_by_side::run(jobs, &environment)?;
         second.finish()?;
-        Ok(Tested { count, not_run: environment.finish()? })
+        Ok(Tested {
+            count,
+            not_run: environment.finish()?,
+        })
     })
 }

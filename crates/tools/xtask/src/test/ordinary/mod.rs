@@ -14,8 +14,13 @@ pub(super) fn run() -> Result<Vec<String>, String> {
 }
 
 /// The folders whose tests only compute: they have no server and no real clock.
-const COMPUTING: [&str; 5] =
-    ["crates/redlock-core/", "crates/tools/redlock-sim/", "fuzz/", "tests/model/", "tests/simulation/"];
+const COMPUTING: [&str; 5] = [
+    "crates/redlock-core/",
+    "crates/tools/redlock-sim/",
+    "fuzz/",
+    "tests/model/",
+    "tests/simulation/",
+];
 
 /// Gives tests that need a quiet machine jobs of their own, and those that only compute a low priority.
 fn schedule(jobs: &mut Vec<Job>) -> Result<(), String> {
@@ -23,7 +28,9 @@ fn schedule(jobs: &mut Vec<Job>) -> Result<(), String> {
     let only_computes = |job: &&mut Job| {
         job.kind == Kind::Tests && COMPUTING.iter().any(|folder| job.name.starts_with(folder))
     };
-    jobs.iter_mut().filter(only_computes).for_each(Job::set_computation);
+    jobs.iter_mut()
+        .filter(only_computes)
+        .for_each(Job::set_computation);
     Ok(())
 }
 
@@ -48,6 +55,9 @@ mod tests {
     fn summary_names_what_did_not_run() {
         assert_eq!(last_lines(&[]), "all passed\n");
         let list = last_lines(&["a::one".to_owned(), "b::two".to_owned()]);
-        assert!(list.ends_with(":\n  a::one\n  b::two\nall others passed, 2 not run\n"), "{list}");
+        assert!(
+            list.ends_with(":\n  a::one\n  b::two\nall others passed, 2 not run\n"),
+            "{list}"
+        );
     }
 }

@@ -14,7 +14,10 @@ pub(super) struct Part {
 /// The parts that take longest come first, so that none of them runs alone at the end.
 pub(super) const PARTS: &[Part] = &[
     part("crates/redlock-tokio/tests/real_servers.rs", ""),
-    part(PROGRAM, "signals:: work:: services::stand_ins services::inheritance"),
+    part(
+        PROGRAM,
+        "signals:: work:: services::stand_ins services::inheritance",
+    ),
     part(
         PROGRAM,
         "run:: failures::lost_lease failures::killed failures::frozen holders::release released_queue::",
@@ -27,7 +30,10 @@ pub(super) const PARTS: &[Part] = &[
     part("crates/redlock-tokio/tests/in_memory/main.rs", ""),
     part("tests/released/tests/modules.rs", ""),
     part("tests/released/tests/examples.rs", ""),
-    part("tests/released/2bf268d/redlock-blocking/tests/threads.rs", ""),
+    part(
+        "tests/released/2bf268d/redlock-blocking/tests/threads.rs",
+        "",
+    ),
     part("tests/released/82bc3c5/redlock-tokio/tests/paused.rs", ""),
     part("crates/redlock-cli/src/main.rs", ""),
     part("crates/redlock-blocking/tests/threads/main.rs", ""),
@@ -48,8 +54,12 @@ const PROGRAM: &str = "crates/redlock-cli/tests/black_box/main.rs";
 const ADAPTER: &str = "acquire:: release:: renewal:: cancel::";
 
 /// Nothing runs beside a test that needs a quiet machine, so a part has only these of them.
-const QUIET: [&str; 4] =
-    ["released::", "run::work::", "work::wrappers::lost_lease", "work::wrappers::worker_"];
+const QUIET: [&str; 4] = [
+    "released::",
+    "run::work::",
+    "work::wrappers::lost_lease",
+    "work::wrappers::worker_",
+];
 
 const fn part(source: &'static str, names: &'static str) -> Part {
     Part { source, names }
@@ -58,10 +68,15 @@ const fn part(source: &'static str, names: &'static str) -> Part {
 impl Part {
     /// Returns whether this test of its program belongs to the part.
     pub(super) fn has(&self, test: &str) -> bool {
-        let (left_out, named): (Vec<_>, Vec<_>) =
-            self.names.split_whitespace().partition(|name| name.starts_with('!'));
-        let is_among =
-            |names: &[&str]| names.iter().any(|name| test.starts_with(name.trim_start_matches('!')));
+        let (left_out, named): (Vec<_>, Vec<_>) = self
+            .names
+            .split_whitespace()
+            .partition(|name| name.starts_with('!'));
+        let is_among = |names: &[&str]| {
+            names
+                .iter()
+                .any(|name| test.starts_with(name.trim_start_matches('!')))
+        };
         (named.is_empty() || is_among(&named))
             && !is_among(&left_out)
             && (!quiet::has(test) || is_among(&QUIET))
@@ -69,9 +84,14 @@ impl Part {
 
     /// Checks that each name has a test. Otherwise a module that was renamed would change its command unnoticed.
     pub(super) fn check_names(&self, tests: &[String]) -> Result<(), String> {
-        let mut names = self.names.split_whitespace().map(|name| name.trim_start_matches('!'));
+        let mut names = self
+            .names
+            .split_whitespace()
+            .map(|name| name.trim_start_matches('!'));
         let missing = names.find(|name| !tests.iter().any(|test| test.starts_with(name)));
-        missing.map_or(Ok(()), |name| Err(format!("no test in {} begins with {name}", self.source)))
+        missing.map_or(Ok(()), |name| {
+            Err(format!("no test in {} begins with {name}", self.source))
+        })
     }
 }
 
@@ -81,12 +101,21 @@ mod tests {
 
     #[test]
     fn tests_are_chosen_by_the_beginning_of_their_names() {
-        let tests = ["a::one", "a::two", "b::a::one", "a::managers_get_similar_shares"].map(str::to_owned);
+        let tests = [
+            "a::one",
+            "a::two",
+            "b::a::one",
+            "a::managers_get_similar_shares",
+        ]
+        .map(str::to_owned);
         let chosen = |names| tests.each_ref().map(|test| part("", names).has(test));
         assert_eq!(chosen(""), [true, true, true, false]);
         assert_eq!(chosen("a:: !a::two"), [true, false, false, false]);
         assert_eq!(chosen("!a::"), [false, false, true, false]);
         assert_eq!(part("", "a:: !b::").check_names(&tests), Ok(()));
-        assert_eq!(part("x", "a:: !c::").check_names(&tests), Err("no test in x begins with c::".to_owned()));
+        assert_eq!(
+            part("x", "a:: !c::").check_names(&tests),
+            Err("no test in x begins with c::".to_owned())
+        );
     }
 }

@@ -23,7 +23,9 @@ pub(in crate::test) fn run() -> Result<Vec<String>, String> {
             if cfg!(target_os = "linux") {
                 part.check_names(&job.tests()?)?;
             }
-            job.name = format!("{} {}", part.source, part.names).trim_end().to_owned();
+            job.name = format!("{} {}", part.source, part.names)
+                .trim_end()
+                .to_owned();
             jobs.extend(job.only(|test| part.has(test))?);
         }
         schedule(&mut jobs)?;

@@ -52,11 +52,26 @@ pub(super) enum Mark {
 
 impl Host {
     pub(super) fn new(random: &mut Random) -> Self {
-        let sight =
-            *random.one_of(&[Sight::Full, Sight::Full, Sight::SomeHidden, Sight::NoProc, Sight::NoSubreaper]);
-        let mut host = Self { sight, tasks: BTreeMap::new(), zombies: Vec::new(), last_pid: COMMAND - 1 };
+        let sight = *random.one_of(&[
+            Sight::Full,
+            Sight::Full,
+            Sight::SomeHidden,
+            Sight::NoProc,
+            Sight::NoSubreaper,
+        ]);
+        let mut host = Self {
+            sight,
+            tasks: BTreeMap::new(),
+            zombies: Vec::new(),
+            last_pid: COMMAND - 1,
+        };
         host.fork(
-            &Process { pid: GUARDIAN, group: COMMAND, session: INIT, ..Process::default() },
+            &Process {
+                pid: GUARDIAN,
+                group: COMMAND,
+                session: INIT,
+                ..Process::default()
+            },
             Mark::Other,
             random,
         );
@@ -65,7 +80,12 @@ impl Host {
 
     /// Lets one process do something.
     pub(super) fn step(&mut self, random: &mut Random) {
-        let running: Vec<_> = self.tasks.values().filter(|task| task.runs()).cloned().collect();
+        let running: Vec<_> = self
+            .tasks
+            .values()
+            .filter(|task| task.runs())
+            .cloned()
+            .collect();
         if running.is_empty() {
             return;
         }
@@ -93,35 +113,69 @@ impl Host {
             is_protected: random.below(20) == 0,
             ..parent.clone()
         };
-        let is_hidden =
-            self.sight == Sight::NoProc || (self.sight == Sight::SomeHidden && random.below(2) == 0);
+        let is_hidden = self.sight == Sight::NoProc
+            || (self.sight == Sight::SomeHidden && random.below(2) == 0);
         let is_stuck = random.below(40) == 0;
-        self.tasks.insert(process.pid, Task { process, is_hidden, is_stuck, signals: Vec::new(), mark });
+        self.tasks.insert(
+            process.pid,
+            Task {
+                process,
+                is_hidden,
+                is_stuck,
+                signals: Vec::new(),
+                mark,
+            },
+        );
     }
 
     pub(super) fn end(&mut self, pid: i32, status: Status) {
-        let Some(Task { process, .. }) = self.tasks.remove(&pid) else { return };
-        for child in self.tasks.values_mut().filter(|child| child.process.parent == pid) {
-            child.process.parent = if self.sight == Sight::NoSubreaper { INIT } else { GUARDIAN };
+        let Some(Task { process, .. }) = self.tasks.remove(&pid) else {
+            return;
+        };
+        for child in self
+            .tasks
+            .values_mut()
+            .filter(|child| child.process.parent == pid)
+        {
+            child.process.parent = if self.sight == Sight::NoSubreaper {
+                INIT
+            } else {
+                GUARDIAN
+            };
         }
         if process.parent == GUARDIAN {
-            self.zombies.push((Process { state: State::Zombie, ..process }, status));
+            self.zombies.push((
+                Process {
+                    state: State::Zombie,
+                    ..process
+                },
+                status,
+            ));
         }
     }
 
     /// Sends a signal, and returns the processes that have got it. A terminal needs no permission.
-    pub(super) fn signal(&mut self, signal: Signal, target: &Target, is_terminal: bool) -> Vec<i32> {
+    pub(super) fn signal(
+        &mut self,
+        signal: Signal,
+        target: &Target,
+        is_terminal: bool,
+    ) -> Vec<i32> {
         let is_hit = |process: &&Process| match target {
             Target::CommandGroup => process.group == COMMAND,
             Target::Group(members) => process.group == members[0].group,
             Target::Process(one) => process.pid == one.pid,
         };
-        let hit = self.processes().filter(is_hit).filter(|process| is_terminal || !process.is_protected);
+        let hit = self
+            .processes()
+            .filter(is_hit)
+            .filter(|process| is_terminal || !process.is_protected);
         let hit: Vec<_> = hit.map(|process| process.pid).collect();
         for pid in &hit {
             let task = self.tasks.get_mut(pid).unwrap();
             task.signals.push(signal);
-            let is_handled = signal != Signal::KILL && task.process.handled >> (signal.as_raw() - 1) & 1 == 1;
+            let is_handled =
+                signal != Signal::KILL && task.process.handled >> (signal.as_raw() - 1) & 1 == 1;
             match signal {
                 Signal::CONT => task.process.state = State::Running,
                 Signal::TSTP => task.process.state = State::Stopped,
@@ -135,7 +189,10 @@ impl Host {
     /// Returns the least that a reading shows: nothing below a hidden process, and no orphan of process 1.
     pub(super) fn table(&self) -> Table {
         let (mut processes, mut parents) = (Vec::new(), BTreeSet::from([GUARDIAN]));
-        for Task { process, is_hidden, .. } in self.tasks.values() {
+        for Task {
+            process, is_hidden, ..
+        } in self.tasks.values()
+        {
             if parents.contains(&process.parent) && *is_hidden {
                 processes.push(Process {
                     state: State::Hidden,
@@ -150,14 +207,22 @@ impl Host {
         }
         let zombies = || self.zombies.iter().map(|(process, _)| process);
         processes.extend(zombies().cloned());
-        let members = self.processes().chain(zombies()).filter(|process| process.group == COMMAND);
+        let members = self
+            .processes()
+            .chain(zombies())
+            .filter(|process| process.group == COMMAND);
         let group = match members.map(|process| process.is_protected).min() {
             None => GroupState::Empty,
             Some(true) => GroupState::Protected,
             Some(false) => GroupState::Exists,
         };
         Table {
-            root: Process { pid: GUARDIAN, group: GUARDIAN, session: INIT, ..Process::default() },
+            root: Process {
+                pid: GUARDIAN,
+                group: GUARDIAN,
+                session: INIT,
+                ..Process::default()
+            },
             processes,
             group,
         }

@@ -23,7 +23,11 @@ const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
 fn work_never_outlives_the_lease_unless_it_is_killed_or_named() {
-    let seeds = if env::var_os("REDLOCK_LONG").is_some() { 20_000 } else { 600 };
+    let seeds = if env::var_os("REDLOCK_LONG").is_some() {
+        20_000
+    } else {
+        600
+    };
     let seen: BTreeSet<_> = (0..seeds).flat_map(|seed| Run::new(seed).play()).collect();
     let all = [
         "exit after a reload",
@@ -109,7 +113,10 @@ impl Run {
                     return self.seen;
                 }
                 if self.host.zombies.is_empty() {
-                    self.now = self.machine.deadline().clamp(self.now + Duration::from_nanos(1), until);
+                    self.now = self
+                        .machine
+                        .deadline()
+                        .clamp(self.now + Duration::from_nanos(1), until);
                 }
             }
         }
@@ -120,7 +127,8 @@ impl Run {
         let is_awake = !self.is_frozen && !self.is_dead;
         if is_awake && self.kill_by.is_none() {
             self.valid_until = self.now + TTL;
-            self.inbox.push(Input::Order(Order::ValidUntil(self.valid_until)));
+            self.inbox
+                .push(Input::Order(Order::ValidUntil(self.valid_until)));
         }
         match self.random.below(70) {
             0 | 1 if is_awake => {
@@ -130,8 +138,9 @@ impl Run {
             2..5 if is_awake && !self.has_ended => {
                 self.mark_work();
                 self.reloaded_at = Some(self.now);
-                self.inbox
-                    .push(Input::Order(Order::Forward(*self.random.one_of(&[Signal::HUP, Signal::USR1]))));
+                self.inbox.push(Input::Order(Order::Forward(
+                    *self.random.one_of(&[Signal::HUP, Signal::USR1]),
+                )));
             }
             5 if is_awake => {
                 self.note_loss(Duration::MAX);
@@ -148,7 +157,10 @@ impl Run {
             }
             8 | 9 => self.is_frozen = !self.is_frozen,
             10 => self.kill_parent(),
-            11 | 12 => self.host.end(COMMAND, *self.random.one_of(&[Status::Exited(1), Status::Killed(9)])),
+            11 | 12 => self.host.end(
+                COMMAND,
+                *self.random.one_of(&[Status::Exited(1), Status::Killed(9)]),
+            ),
             _ => self.host.step(&mut self.random),
         }
     }
@@ -175,8 +187,13 @@ impl Run {
 
     fn note_loss(&mut self, limit: Duration) {
         self.note_stop();
-        let grace = if self.policy.on_lost == OnLost::Kill { Duration::ZERO } else { self.policy.grace };
-        self.kill_by.get_or_insert_with(|| limit.min(self.now + grace));
+        let grace = if self.policy.on_lost == OnLost::Kill {
+            Duration::ZERO
+        } else {
+            self.policy.grace
+        };
+        self.kill_by
+            .get_or_insert_with(|| limit.min(self.now + grace));
     }
 
     /// Does what the loop of the guardian does. Returns whether the machine has finished.
@@ -184,7 +201,10 @@ impl Run {
         if self.now >= self.valid_until {
             self.note_loss(Duration::MAX);
         }
-        let is_forwarding = self.inbox.iter().any(|input| matches!(input, Input::Order(Order::Forward(_))));
+        let is_forwarding = self
+            .inbox
+            .iter()
+            .any(|input| matches!(input, Input::Order(Order::Forward(_))));
         if self.has_ended && !self.is_frozen && !self.is_dead {
             self.inbox.push(Input::Order(Order::Finish));
         }
@@ -195,8 +215,12 @@ impl Run {
         self.wait_for_children();
         if self.machine.tick(self.now).is_some() {
             let table = self.host.table();
-            self.at_last_look =
-                self.host.tasks.values().map(|task| (task.process.pid, task.process.clone())).collect();
+            self.at_last_look = self
+                .host
+                .tasks
+                .values()
+                .map(|task| (task.process.pid, task.process.clone()))
+                .collect();
             if self.random.below(8) == 0 {
                 self.host.step(&mut self.random);
             }
@@ -214,7 +238,9 @@ impl Run {
                 self.seed
             );
             self.seen.extend(
-                self.reloaded_at.filter(|_| !self.host.tasks.is_empty()).map(|_| "exit after a reload"),
+                self.reloaded_at
+                    .filter(|_| !self.host.tasks.is_empty())
+                    .map(|_| "exit after a reload"),
             );
         }
         self.judge(is_finished);
@@ -226,7 +252,9 @@ impl Run {
             if process.pid == COMMAND {
                 self.has_ended = true;
                 self.is_told_to_stop |= status != Status::Killed(Signal::KILL.as_raw())
-                    && self.reloaded_at.is_some_and(|time| self.now < time + self.policy.grace.max(SECOND));
+                    && self
+                        .reloaded_at
+                        .is_some_and(|time| self.now < time + self.policy.grace.max(SECOND));
                 self.machine.handle(Input::CommandEnded(status), self.now);
             }
             self.machine.handle(Input::ChildChanged, self.now);
@@ -235,25 +263,42 @@ impl Run {
 
     fn carry_out(&mut self, output: Output, is_forwarding: bool) {
         match output {
-            Output::Signal { signal, targets, is_reported } => {
-                let is_service =
-                    self.host.tasks.get(&COMMAND).is_some_and(|command| !command.process.is_shell);
-                let hit: Vec<_> =
-                    targets.iter().flat_map(|target| self.host.signal(signal, target, false)).collect();
-                let is_for_program =
-                    is_forwarding && is_reported && !self.policy.signal_all && self.kill_by.is_none();
+            Output::Signal {
+                signal,
+                targets,
+                is_reported,
+            } => {
+                let is_service = self
+                    .host
+                    .tasks
+                    .get(&COMMAND)
+                    .is_some_and(|command| !command.process.is_shell);
+                let hit: Vec<_> = targets
+                    .iter()
+                    .flat_map(|target| self.host.signal(signal, target, false))
+                    .collect();
+                let is_for_program = is_forwarding
+                    && is_reported
+                    && !self.policy.signal_all
+                    && self.kill_by.is_none();
                 if is_service && is_for_program && self.host.sight == Sight::Full {
                     assert!(
                         hit.iter().all(|&pid| pid == COMMAND),
                         "seed {}: {hit:?} got {signal:?}",
                         self.seed
                     );
-                    self.seen.extend((self.host.tasks.len() > 1).then_some("worker left alone"));
+                    self.seen
+                        .extend((self.host.tasks.len() > 1).then_some("worker left alone"));
                 }
-                self.seen.extend((signal == Signal::KILL).then_some("killed"));
+                self.seen
+                    .extend((signal == Signal::KILL).then_some("killed"));
             }
             Output::Notice(Notice::NotStopped(names)) => {
-                assert!(self.kill_by.is_some(), "seed {}: it gives up a valid lease", self.seed);
+                assert!(
+                    self.kill_by.is_some(),
+                    "seed {}: it gives up a valid lease",
+                    self.seed
+                );
                 self.named += &names.unwrap();
                 self.seen.insert("not stopped");
             }
@@ -270,8 +315,11 @@ impl Run {
             "seed {}: the command runs",
             self.seed
         );
-        for task in
-            self.host.tasks.values().filter(|task| task.must_end(self.host.sight) && self.is_told_to_stop)
+        for task in self
+            .host
+            .tasks
+            .values()
+            .filter(|task| task.must_end(self.host.sight) && self.is_told_to_stop)
         {
             let is_in_group = task.process.group == COMMAND;
             if is_finished && (is_in_group || self.host.sight != Sight::NoSubreaper) {
@@ -284,9 +332,11 @@ impl Run {
                 );
             }
             // A process may have started, or left its group, after the last table was read.
-            let is_due =
-                self.at_last_look.get(&task.process.pid).is_some_and(|then| then.group == task.process.group)
-                    && (is_in_group || self.host.sight == Sight::Full);
+            let is_due = self
+                .at_last_look
+                .get(&task.process.pid)
+                .is_some_and(|then| then.group == task.process.group)
+                && (is_in_group || self.host.sight == Sight::Full);
             // A suspended job gets its grace time when it continues.
             if is_due && !self.was_suspended && self.kill_by.is_some_and(|time| self.now >= time) {
                 assert!(
