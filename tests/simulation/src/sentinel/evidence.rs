@@ -3,7 +3,7 @@
 use redlock_driver::{Manager, Renewal};
 
 use super::fixed::{LEADER, connected, play, play_at};
-use crate::choices::Millis;
+use crate::choices::{Millis, duration};
 use crate::world::handle::{World, pause};
 use crate::world::runtime::{Simulated, manager};
 use crate::world::sentinel::{SENTINELS, SentinelAccess};
@@ -207,6 +207,34 @@ fn stale_sentinels_cost_a_new_process_no_time_even_beside_a_stale_replica() {
         cycle(&manager).await;
         manager.close().await;
         assert!(world.now() - begun <= 35, "{} ms", world.now() - begun);
+    });
+}
+
+/// The `WAIT` behind the release outlasts the timeout of the manager.
+#[test]
+fn close_repeats_the_release_of_a_lock_with_a_long_timeout_after_an_unnoticed_failover() {
+    play(SentinelAccess::AllSentinels, 1, async |world| {
+        world.state().partition(0, vec![LEADER], FOR_EVER);
+        let manager = connected(&world, 0).await;
+        let lease = manager
+            .lock("a")
+            .configure(|it| it.operation_timeout(duration(3_000)))
+            .acquire()
+            .await
+            .unwrap();
+
+        promote_unnoticed(&world);
+        drop(lease);
+        let closing = world.spawn(async move { manager.close().await });
+
+        pause(1_100).await;
+        for node in SENTINELS {
+            let mut state = world.state();
+            state.sentinel(node).epoch = 1;
+            state.sentinel(node).primary = 1;
+        }
+        closing.await.unwrap();
+        assert_eq!(world.state().lock_at(0, "a"), None);
     });
 }
 

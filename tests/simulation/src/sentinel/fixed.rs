@@ -37,7 +37,8 @@ fn idle_manager_and_its_queues_ask_each_sentinel_once_a_second_on_one_connection
             .await;
             let before = commands(&world);
             pause(10_500).await;
-            assert_eq!(commands(&world) - before, 30);
+            // Every tenth query also lists the replicas.
+            assert_eq!(commands(&world) - before, 33);
             let state = world.state();
             assert_eq!(
                 state

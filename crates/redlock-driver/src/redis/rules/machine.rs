@@ -140,6 +140,8 @@ pub(crate) enum Output {
     AskSentinels(Instant),
     /// The server refuses `WAIT` with this error, or accepts it again.
     WaitRefused(Option<Cause>),
+    /// The server has this replica online, which is left out until it is seen again.
+    ReplicaOnline(Arc<str>),
     /// The sentinels have begun a failover, or name another primary.
     Failover {
         has_moved: bool,

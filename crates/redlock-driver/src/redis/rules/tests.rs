@@ -356,6 +356,7 @@ impl World {
                 | Output::Read
                 | Output::Moved
                 | Output::WaitRefused(_)
+                | Output::ReplicaOnline(_)
                 | Output::NotReplaced(_) => {}
             }
         }

@@ -252,6 +252,12 @@ impl Member {
         self.group.input(now, |_| ());
     }
 
+    /// Notes that the primary has this replica online.
+    pub(crate) fn on_replica_online(&self, now: Instant, name: &str) {
+        self.group
+            .input(now, |machine| machine.on_replica_online(name));
+    }
+
     pub(super) fn group(&self) -> &Group {
         &self.group
     }

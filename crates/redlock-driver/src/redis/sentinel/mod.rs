@@ -7,6 +7,7 @@
 
 mod group;
 mod queries;
+mod replies;
 mod rules;
 mod task;
 
@@ -22,8 +23,8 @@ use self::group::Group;
 pub(crate) use self::group::Member;
 use self::queries::checked;
 use self::rules::primary::SentinelMachine;
-pub(crate) use self::rules::replicas::{Candidates, Need};
-pub(crate) use self::rules::{Fallback, Primary, Verdict, View, failover_cause};
+pub(crate) use self::rules::replicas::{Candidates, Write, WriteKind};
+pub(crate) use self::rules::{Fallback, Primary, Verdict, View, failover_cause, reset_advice};
 use super::connect::dial::{Attempt, Progress, no_connection, within};
 use super::connect::server::Server;
 use super::connect::url::{is_tls, node_name};
@@ -112,8 +113,8 @@ impl Sentinels {
         if let Some(member) = Self::groups_here(&groups, runtime).find_map(Group::join) {
             return member;
         }
-        let machine =
-            SentinelMachine::new(self.0.sentinels.iter().map(|it| node_name(it.client())));
+        let names = self.0.sentinels.iter().map(|it| node_name(it.client()));
+        let machine = SentinelMachine::new(&self.0.service, names);
         let here = runtime
             .here()
             .map(|here| Box::new(here) as Box<dyn Any + Send + Sync>);
@@ -247,11 +248,15 @@ impl Sentinels {
             );
             member.on_wait_refused(runtime.now(), reply.err().filter(is_refusal));
         }
-        member
-            .group()
-            .missing()
-            .or_else(|| member.group().refusal())
-            .map_or(Ok(()), Err)
+
+        let group = member.group();
+        if let Some(missing) = group.missing() {
+            return Err(match group.with(|it| it.stale_entries_warning()) {
+                Some(warning) => missing.and(format!("; {warning}")),
+                None => missing,
+            });
+        }
+        group.refusal().map_or(Ok(()), Err)
     }
 
     /// Returns how long the primary may be silent until most sentinels consider it down, while they are followed.

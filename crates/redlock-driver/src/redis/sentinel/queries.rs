@@ -1,6 +1,5 @@
 //! The connection to one sentinel: the login, the queries, and the events of a failover.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
@@ -8,9 +7,10 @@ use redis::{Client, FromRedisValue, PushInfo, PushKind, RedisResult, Value, cmd}
 use redlock_core::{Cause, CauseKind, Instant, Problem};
 
 use super::Sentinels;
-use super::rules::replicas::{ListedReplica, ReplicaState};
-use super::rules::{FailoverStage, Listing, Peer, Primary, Query, SentinelReport};
-use crate::redis::codec::{address_name, is_refusal};
+use super::replies::{CachedInfo, Instance, announced_replicas, unannounced_replicas};
+use super::rules::replicas::ListedReplica;
+use super::rules::{FailoverStage, Listing, Primary, Query, SentinelReport};
+use crate::redis::codec::is_refusal;
 use crate::redis::connect::dial::Attempt;
 use crate::redis::connect::server::Server;
 use crate::redis::socket::{Connect, Connection, PushSender};
@@ -31,8 +31,6 @@ pub(super) struct FirstReport {
     /// The sentinel has refused a command that a login may allow.
     wants_login: bool,
 }
-
-type Fields = BTreeMap<String, String>;
 
 impl Sentinels {
     /// Connects to a sentinel, and asks it for the primary and the other sentinels. It subscribes to the events of failovers
@@ -170,51 +168,55 @@ impl Sentinels {
         let unknown = || Problem::UnknownService.cause().and(format!(" {service}"));
         let list = async {
             if has_replicas {
-                Some(sentinel.query(&["REPLICAS", service]).await)
+                Some(
+                    sentinel
+                        .query::<Vec<Instance>>(&["REPLICAS", service])
+                        .await,
+                )
             } else {
                 None
             }
         };
         let (state, list) = join(sentinel.query(&["MASTER", service]), list).await;
-        let state: Fields = state.map_err(|cause| match cause.problem() {
+        let state: Instance = state.map_err(|cause| match cause.problem() {
             Problem::UnknownService => unknown(),
             Problem::UnknownCommand => cause
                 .restated(CauseKind::Rejected, cause.brief() + NO_SENTINEL)
                 .with_problem(Problem::WrongUrl),
             _ => cause,
         })?;
-        let field = |name: &str| state.get(name).map_or("", String::as_str);
-        let number = |name| field(name).parse::<u64>().ok();
-        let stage = match field("failover-state") {
-            _ if !has_flag(&state, "failover_in_progress") => FailoverStage::None,
-            "wait_start" => FailoverStage::None,
-            "reconf_slaves" | "update_config" => FailoverStage::Promoted,
-            _ => FailoverStage::Started,
-        };
+        let stage = state.failover_stage();
+
         // Until the end of its failover, the leader has the new epoch beside the old address.
-        let (host, port) = match address(&state).filter(|_| stage != FailoverStage::Promoted) {
+        let (host, port) = match state.address().filter(|_| stage != FailoverStage::Promoted) {
             Some(address) => address,
             None => sentinel
                 .query::<Option<_>>(&["GET-MASTER-ADDR-BY-NAME", service])
                 .await?
                 .ok_or_else(unknown)?,
         };
-        let epoch = number("config-epoch").unwrap_or(0);
-        let promoted_for = if stage == FailoverStage::Promoted {
-            Some(0)
+
+        let epoch = state.number("config-epoch").unwrap_or(0);
+        let promoted_for = if epoch == 0 {
+            None
+        } else if stage == FailoverStage::Promoted {
+            Some(Duration::ZERO)
         } else {
-            number("role-reported-time")
+            state
+                .number("role-reported-time")
+                .map(Duration::from_millis)
         };
-        let replica_count = field("num-slaves").parse().unwrap_or(0);
+
         let replicas = match list {
-            Some(Err(cause)) if !is_refusal(&cause) => return Err(cause),
-            list => list.map(|list| {
-                list.map(|it: Vec<_>| read_replicas(&state, stage, replica_count, &it))
-            }),
+            None => None,
+            Some(Ok(list)) => Some(Ok(self.all_replicas(sentinel, &state, &list).await)),
+            Some(Err(cause)) if is_refusal(&cause) => Some(Err(cause)),
+            Some(Err(cause)) => return Err(cause),
         };
+
         Ok(SentinelReport {
-            quorum: field("quorum").parse().unwrap_or(0),
-            replica_count,
+            quorum: state.count("quorum"),
+            replica_count: state.count("num-slaves"),
             replicas,
             epoch,
             primary: Primary {
@@ -222,36 +224,45 @@ impl Sentinels {
                 port,
             },
             stage,
-            sentinels: field("num-other-sentinels")
-                .parse()
-                .unwrap_or(0_usize)
-                .saturating_add(1),
-            promoted_for: promoted_for
-                .filter(|_| epoch > 0)
-                .map(Duration::from_millis),
-            down_after: Duration::from_millis(number("down-after-milliseconds").unwrap_or(0)),
+            sentinels: state.count("num-other-sentinels").saturating_add(1),
+            promoted_for,
+            down_after: state.duration("down-after-milliseconds"),
         })
+    }
+
+    /// Returns the replicas that a sentinel has listed, and those that it only counts.
+    async fn all_replicas(
+        &self,
+        sentinel: &SentinelConnection<impl Connection>,
+        primary: &Instance,
+        list: &[Instance],
+    ) -> Vec<ListedReplica> {
+        let mut replicas = announced_replicas(primary, list);
+
+        let unannounced = primary.count("num-slaves").saturating_sub(list.len());
+        if unannounced > 0 {
+            // If the user may not send this command, all of them must confirm.
+            let reply = sentinel.query(&["INFO-CACHE", &self.0.service]).await;
+            let (_service, cache): (String, Vec<CachedInfo>) = reply.unwrap_or_default();
+
+            // The first entry is that of the primary.
+            let of_replicas = cache.get(1..).unwrap_or_default();
+            replicas.extend(unannounced_replicas(unannounced, of_replicas));
+        }
+        replicas
     }
 
     async fn list(&self, sentinel: &SentinelConnection<impl Connection>) -> Listing {
         let others = ["SENTINELS", &*self.0.service];
         let (id, peers) = join(
             sentinel.query::<String>(&["MYID"]),
-            sentinel.query::<Vec<Fields>>(&others),
+            sentinel.query::<Vec<Instance>>(&others),
         )
         .await;
-        let peer = |fields: &Fields| {
-            let (host, port) = address(fields)?;
-            Some(Peer {
-                id: fields.get("runid")?.as_str().into(),
-                host: host.into(),
-                port,
-                is_down: has_flag(fields, "s_down"),
-            })
-        };
+
         Listing {
             id: id.ok().map(Into::into),
-            peers: peers.map(|it| it.iter().filter_map(peer).collect()),
+            peers: peers.map(|it| it.iter().filter_map(Instance::to_peer).collect()),
         }
     }
 }
@@ -283,62 +294,6 @@ pub(super) fn is_news(message: &PushInfo, service: &str) -> bool {
     }
 }
 
-/// Reads the reply to `SENTINEL REPLICAS`, beside that to `SENTINEL MASTER`. The states follow `sentinelSelectSlave` in
-/// `sentinel.c`, but not the flag `disconnected`: a replica has that right after its promotion.
-fn read_replicas(
-    primary: &Fields,
-    stage: FailoverStage,
-    count: usize,
-    list: &[Fields],
-) -> Vec<ListedReplica> {
-    let read = |listed| {
-        // Until the end of its failover, the leader lists the new primary in place of the old one.
-        let fields = if stage == FailoverStage::Promoted && has_flag(listed, "promoted") {
-            primary
-        } else {
-            listed
-        };
-        let field = |name: &str| fields.get(name).map_or("", String::as_str);
-        let silence = Duration::from_millis(field("last-ok-ping-reply").parse().unwrap_or(0));
-        let state = match field("master-link-status") {
-            _ if has_flag(fields, "s_down")
-                || silence > LONGEST_SILENCE
-                || field("runid").is_empty() =>
-            {
-                ReplicaState::Down
-            }
-            // Even with the priority 0, because `WAIT` counts its confirmation like any other.
-            "ok" => ReplicaState::InSync,
-            _ if field("slave-priority") == "0" => ReplicaState::Down,
-            _ => ReplicaState::NotInSync,
-        };
-        let (host, port) = address(fields).unwrap_or_default();
-        ListedReplica {
-            name: address_name(&host, port),
-            id: field("runid").into(),
-            state,
-        }
-    };
-    // A replica with `replica-announced no` is counted and not listed, and can be promoted.
-    let hidden =
-        (1..=count.saturating_sub(list.len()).min(MOST_HIDDEN)).map(|number| ListedReplica {
-            name: format!("{number} with replica-announced no").into(),
-            id: "".into(),
-            state: ReplicaState::InSync,
-        });
-    list.iter().map(read).chain(hidden).collect()
-}
-
-fn has_flag(fields: &Fields, flag: &str) -> bool {
-    fields
-        .get("flags")
-        .is_some_and(|flags| flags.split(',').any(|it| it == flag))
-}
-
-fn address(fields: &Fields) -> Option<(String, u16)> {
-    Some((fields.get("ip")?.clone(), fields.get("port")?.parse().ok()?))
-}
-
 fn wants_login(cause: &Cause) -> bool {
     cause.problem() == Problem::NoPassword || cause.problem().is_forbidden()
 }
@@ -349,12 +304,6 @@ pub(super) fn checked(reply: RedisResult<Value>, server: &Server) -> Result<Valu
         .and_then(Value::extract_error)
         .map_err(|error| server.explain_reply(error))
 }
-
-/// A sentinel promotes no replica that has not replied to it for 5 s. Another sentinel may have had a reply 1 s later.
-const LONGEST_SILENCE: Duration = Duration::from_secs(6);
-
-/// Bounds the memory for a number that a server has sent.
-const MOST_HIDDEN: usize = 64;
 
 /// A sentinel sends `+elected-leader` with the first step of a failover, even if that is forced.
 const CHANNELS: [&str; 2] = ["+elected-leader", SWITCH];

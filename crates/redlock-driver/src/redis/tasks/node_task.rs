@@ -284,6 +284,12 @@ impl<R: Connect> NodeTask<R> {
                         member.on_wait_refused(self.shared.runtime.now(), error);
                     }
                 }
+                Output::ReplicaOnline(name) => {
+                    if let Some(member) = self.sentinels.as_ref().and_then(|it| it.member.as_ref())
+                    {
+                        member.on_replica_online(self.shared.runtime.now(), &name);
+                    }
+                }
                 Output::Close(generation) => self.close(generation),
                 // The watches of keys go on until `check_tracking` has compared their server with that of the next
                 // connection.
@@ -395,6 +401,7 @@ fn log(node: &str, output: &Output) {
         | Output::Read
         | Output::AskSentinels(_)
         | Output::WaitRefused(_)
+        | Output::ReplicaOnline(_)
         | Output::Close(_) => {}
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use redis::Value;
-use redlock_core::{Cause, Reply};
+use redlock_core::{Cause, Instant, Reply};
 
 use super::Pipeline;
 use crate::redis::codec::{self, PackedPipeline, address_name, is_refusal};
@@ -36,6 +36,12 @@ impl<S> Pipeline<S> {
     /// Whether a check has been written, and has no reply.
     pub(crate) fn is_checking(&self) -> bool {
         self.in_flight.iter().any(|batch| batch.checks)
+    }
+
+    /// Returns when the check was written that has no reply.
+    pub(crate) fn checking_since(&self) -> Option<Instant> {
+        let batch = self.in_flight.iter().find(|batch| batch.checks)?;
+        Some(batch.written_at)
     }
 }
 

@@ -12,8 +12,10 @@ use std::time::Duration;
 use redlock_core::{Cause, CauseKind, Fault, Instant, Problem, Reply};
 
 use crate::redis::rules::machine::{NodeMachine, Output};
-use crate::redis::rules::pipeline::{Answer, BatchId, Check, Checked, Entry, Pipeline};
-use crate::redis::sentinel::{Candidates, Fallback, Need, View};
+use crate::redis::rules::pipeline::{
+    Answer, BatchId, Check, Checked, Entry, LARGEST_BATCH, Pipeline,
+};
+use crate::redis::sentinel::{Candidates, Fallback, View, Write, WriteKind, reset_advice};
 use crate::request::{RequestId, Role};
 
 /// The replies of a node that lack evidence, and the state of its checks.
@@ -35,7 +37,7 @@ pub(super) struct Evidence<S> {
 
 /// A reply that is held back.
 struct Held<S> {
-    need: Need,
+    need: Write,
     batch: BatchId,
     /// The replicas that have confirmed it in the last check.
     confirming: Option<Arc<[Arc<str>]>>,
@@ -70,15 +72,15 @@ impl<S> NodeMachine<S> {
         {
             return Some(answer);
         }
-        let is_grant = match entry.request.role {
-            Role::Acquire => true,
-            Role::Other => entry.request.description.is_replicated,
-            Role::Extend | Role::Release => false,
+        let kind = match entry.request.role {
+            Role::Acquire => WriteKind::Grant,
+            Role::Other if entry.request.description.is_replicated => WriteKind::Grant,
+            Role::Other | Role::Extend | Role::Release => WriteKind::Renewal,
         };
         evidence.held.push_back(Held {
-            need: Need {
-                read_at: now,
-                is_grant,
+            need: Write {
+                kind,
+                reply_read_at: now,
             },
             batch,
             confirming: None,
@@ -102,14 +104,31 @@ impl<S> NodeMachine<S> {
             };
             for held in evidence.held.iter_mut().filter(covers) {
                 held.confirming = Some(Arc::clone(&checked.confirming));
-                let need = Need {
-                    read_at: Instant::EPOCH,
-                    ..held.need
-                };
+                let need = Write::covered_by_reports(held.need.kind);
                 is_enough &= state
                     .view
                     .candidates()
-                    .is_some_and(|it| it.are_among(need, &checked.confirming));
+                    .is_some_and(|it| it.have_confirmed(need, &checked.confirming));
+            }
+            if let Some(candidates) = state.view.candidates() {
+                for name in checked.confirming.iter().chain(&checked.behind) {
+                    if candidates.is_unseen(name) {
+                        self.outputs
+                            .push_back(Output::ReplicaOnline(Arc::clone(name)));
+                    }
+                }
+
+                // A replica that is left out may have ended the `WAIT` before a slower one has
+                // confirmed. The next check waits for both, so it needs no pause.
+                let grant = Write::covered_by_reports(WriteKind::Grant);
+                let was_cut_short = checked
+                    .confirming
+                    .iter()
+                    .any(|it| candidates.leaves_out(grant, it));
+                let is_first_failure = !is_enough && evidence.failed_check.is_none();
+                if is_first_failure && was_cut_short {
+                    evidence.review_at = Some(now);
+                }
             }
             let refusal = checked.refusal.take();
             if refusal.is_some() || evidence.refused_on.is_some_and(|it| it < batch.generation) {
@@ -158,7 +177,7 @@ impl<S> NodeMachine<S> {
                         request,
                         ..
                     } => request.deadline,
-                    _ => need.read_at.saturating_add(LONGEST_WAIT),
+                    _ => need.reply_read_at.saturating_add(LONGEST_WAIT),
                 };
                 is_late
                     && !is_checking
@@ -206,7 +225,7 @@ impl<S> NodeMachine<S> {
         let is_awaited =
             |it: &Held<S>| it.answer.entry().id == id && it.answer.entry().sink.is_some();
         let Held { need, answer, .. } = held.remove(held.iter().position(is_awaited)?)?;
-        self.releases.remember(need.read_at, &answer);
+        self.releases.remember(need.reply_read_at, &answer);
         answer.finish().map(|delivery| delivery.into_parts().0)
     }
 
@@ -241,11 +260,11 @@ impl<S> NodeMachine<S> {
                  confirming,
                  ..
              }| {
-                evidence.is_vouched(view, need.read_at, batch.generation)
+                evidence.is_vouched(view, need.reply_read_at, batch.generation)
                     || view
                         .candidates()
                         .zip(confirming.as_ref())
-                        .is_some_and(|(all, it)| all.are_among(*need, it))
+                        .is_some_and(|(all, it)| all.have_confirmed(*need, it))
             },
         );
         if evidence.held.is_empty() {
@@ -293,17 +312,17 @@ impl<S> NodeMachine<S> {
                 .map(|it| it.answer.entry());
             let waiting = self
                 .waiting
-                .front()
+                .iter()
+                .take(LARGEST_BATCH)
                 .filter(|_| connection.generation == self.last_generation);
             let unanswered = connection
                 .entries()
                 .chain(waiting)
                 .take_while(|_| is_for_all);
-            let Some(entry) = held.chain(unanswered).find(|it| it.is_wanted()) else {
+            let wanted = held.chain(unanswered).filter(|it| it.is_wanted());
+            let Some(timeout) = wait_timeout(now, view, wanted) else {
                 continue;
             };
-            // The rest of the time is for the round trip, and for a server that checks its timeouts every 100 ms.
-            let timeout = (entry.reply_timeout / 3).clamp(REVIEW, LONGEST_WAIT);
             connection.check = Some(Check {
                 replicas: evidence.awaited(candidates),
                 timeout,
@@ -377,19 +396,17 @@ impl<S> Evidence<S> {
     /// Returns for how many replicas the next `WAIT` waits. A wait for a replica that is not online would hold up the renewals
     /// behind it. And a replica that is left out must not end the wait for a slower one.
     fn awaited(&self, candidates: &Candidates) -> usize {
-        let need = |is_grant| Need {
-            read_at: Instant::EPOCH,
-            is_grant,
-        };
+        let grant = Write::covered_by_reports(WriteKind::Grant);
+        let renewal = Write::covered_by_reports(WriteKind::Renewal);
         match &self.failed_check {
-            None => candidates.needed(need(false)),
+            None => candidates.needed(renewal),
             Some(Checked {
                 confirming, behind, ..
             }) => {
                 confirming.len()
                     + behind
                         .iter()
-                        .filter(|it| !candidates.leaves_out(need(true), it))
+                        .filter(|it| !candidates.leaves_out(grant, it))
                         .count()
             }
         }
@@ -422,7 +439,7 @@ impl<S> Held<S> {
         let sentinels = view
             .sentinels
             .iter()
-            .filter(|(_, until)| *until < Some(self.need.read_at));
+            .filter(|(_, until)| *until < Some(self.need.reply_read_at));
         let confirming = self.confirming.as_deref().unwrap_or_default();
         let replicas = view
             .candidates()
@@ -433,11 +450,44 @@ impl<S> Held<S> {
             name("replica", replicas),
         );
         let detail = format!(
-            "a failover may be under way: no report from {sentinels}, and no confirmation from {replicas}"
+            "a failover may be under way: no report from {sentinels}, and no confirmation from {replicas}; {}",
+            reset_advice(&view.service)
         );
         Cause::described(CauseKind::NotReplicated, detail).with_problem(Problem::Unconfirmed)
     }
 }
+
+/// Returns the timeout of the `WAIT` that confirms these requests, if there are any.
+///
+/// A repeated `WAIT` begins another round trip to the replicas. So a distant replica confirms only
+/// if one `WAIT` gets most of the time of its call.
+fn wait_timeout<'a, S: 'a>(
+    now: Instant,
+    view: &View,
+    mut entries: impl Iterator<Item = &'a Entry<S>>,
+) -> Option<Duration> {
+    let first = entries.next()?;
+    let last_deadline = entries
+        .map(|entry| entry.request.deadline)
+        .fold(first.request.deadline, Instant::max);
+    let time_left = last_deadline.saturating_since(now).min(first.reply_timeout);
+
+    // The reply must come while the caller waits, or its error cannot name the replica.
+    let available = time_left.saturating_sub(SERVER_TIMER_INTERVAL + view.reply_time);
+
+    // A replica that is gone blocks the connection for the whole timeout, so a long call gives the
+    // `WAIT` only a third of its time.
+    let timeout = available
+        .min(DISTANT_ROUND_TRIP)
+        .max(first.reply_timeout / 3);
+    Some(timeout.clamp(REVIEW, LONGEST_WAIT))
+}
+
+/// The round trip to a replica on the other side of the world.
+const DISTANT_ROUND_TRIP: Duration = Duration::from_millis(350);
+
+/// How often an idle server checks the timeout of a `WAIT`.
+const SERVER_TIMER_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The time between two reviews of the replies that are held.
 const REVIEW: Duration = Duration::from_millis(20);

@@ -5,7 +5,7 @@ mod evidence;
 use std::mem;
 use std::time::Duration;
 
-use redlock_core::{CauseKind, Instant};
+use redlock_core::{CauseKind, Instant, Problem};
 
 use self::evidence::Evidence;
 use super::machine::{Dial, NodeMachine, Output, Phase};
@@ -73,24 +73,30 @@ impl<S> NodeMachine<S> {
 
     /// Whether the sentinels have been busy with a failover, or may have been, at any time within the last `span`.
     pub(crate) fn had_failover(&self, now: Instant, span: Duration) -> bool {
-        self.failover.as_deref().is_some_and(
-            |FailoverState {
-                 view,
-                 viewed_at,
-                 finished_at,
-                 evidence,
-                 ..
-             }| {
-                is_unfinished(view)
-                    || evidence
-                        .failed_at
-                        .max(*finished_at)
-                        .is_some_and(|at| now.saturating_since(at) <= span)
-                    || view
-                        .promoted_for
-                        .is_some_and(|age| age + now.saturating_since(*viewed_at) <= span)
-            },
-        )
+        let Some(state) = &self.failover else {
+            return false;
+        };
+        let view = &state.view;
+
+        // In Valkey's coordinated failover, the primary steps down before any sentinel but the
+        // leader knows of it.
+        let has_stepped_down =
+            matches!(&self.phase, Phase::Down(cause) if cause.problem() == Problem::NotPrimary);
+        if is_unfinished(view) || (has_stepped_down && !view.is_complete) {
+            return true;
+        }
+
+        // The check for a lock with a long timeout may fail only after `span`.
+        let checking_since = self.current.as_ref().and_then(|it| it.checking_since());
+        if checking_since.is_some_and(|at| now.saturating_since(at) > span / 2) {
+            return true;
+        }
+
+        let is_recent = |at| now.saturating_since(at) <= span;
+        let view_age = now.saturating_since(state.viewed_at);
+        state.evidence.failed_at.is_some_and(is_recent)
+            || state.finished_at.is_some_and(is_recent)
+            || view.promoted_for.is_some_and(|age| age + view_age <= span)
     }
 
     fn on_verdict(&mut self, now: Instant, verdict: &Verdict, has_moved: bool, is_new_term: bool) {

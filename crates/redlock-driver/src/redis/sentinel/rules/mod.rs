@@ -80,11 +80,15 @@ pub(super) struct Peer {
     pub(super) port: u16,
     /// It has the flag `s_down`.
     pub(super) is_down: bool,
+    /// How long ago it has replied to the sentinel that names it, if ever.
+    pub(super) silence: Option<Duration>,
 }
 
 /// What all sentinels together say at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct View {
+    /// The name of the primary in the configuration of the sentinels.
+    pub(crate) service: Arc<str>,
     pub(crate) verdict: Verdict,
     /// Grows with each failover, so that a node also notices one that is over when it looks.
     pub(crate) term: u64,
@@ -165,4 +169,12 @@ impl Peer {
 pub(crate) fn failover_cause(kind: CauseKind) -> Cause {
     let cause = Problem::Failover.cause();
     cause.restated(kind, cause.brief())
+}
+
+/// Says how to remove the stale entries that a message has named.
+pub(crate) fn reset_advice(service: &str) -> String {
+    format!(
+        "if they are gone for good, send SENTINEL RESET {service} to each remaining sentinel, one \
+         at a time"
+    )
 }

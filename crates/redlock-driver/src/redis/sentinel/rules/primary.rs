@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use redlock_core::{Cause, Instant, Problem};
 
-use super::replicas::{Candidates, ReplicaState};
+use super::replicas::{Contact, Link, ListedReplica, ReplicaRule};
 use super::roster::{Roster, Sentinel};
 use super::schedule::{REPLY_MARGIN, vouched_until};
-use super::{FailoverStage, Fallback, Listing, Primary, Query, SentinelReport, Verdict, View};
+use super::{
+    FailoverStage, Fallback, Listing, Primary, Query, SentinelReport, Verdict, View, reset_advice,
+};
 
 /// Combines the reports of the sentinels of one primary.
 ///
@@ -27,7 +29,12 @@ use super::{FailoverStage, Fallback, Listing, Primary, Query, SentinelReport, Ve
 ///   After [`LONGEST_DOUBT`] the primary of the majority is used.
 #[derive(Debug)]
 pub(crate) struct SentinelMachine {
+    /// The name of the primary in the configuration of the sentinels.
+    service: Arc<str>,
     pub(crate) roster: Roster,
+    replica_rule: ReplicaRule,
+    /// The last view has left out a replica.
+    leaves_out_replica: bool,
     /// How long the last connection took to open, without a login that was refused.
     pub(crate) open_time: Option<Duration>,
     /// From when the first verdict waits for no more reports.
@@ -43,10 +50,13 @@ pub(crate) struct SentinelMachine {
 /// Inputs.
 impl SentinelMachine {
     /// Makes a machine for the addresses of a URL. Their places are their keys.
-    pub(crate) fn new(names: impl Iterator<Item = Arc<str>>) -> Self {
+    pub(crate) fn new(service: &str, names: impl Iterator<Item = Arc<str>>) -> Self {
         let roster = Roster::new(names);
         Self {
+            service: service.into(),
             roster,
+            replica_rule: ReplicaRule::default(),
+            leaves_out_replica: false,
             open_time: None,
             decide_at: None,
             primary: None,
@@ -82,7 +92,10 @@ impl SentinelMachine {
             .zip(sentinel.id.as_ref())
             .is_some_and(|(new, old)| new != old);
         let former = is_other.then(|| sentinel.clone());
-        sentinel.report.take_if(|_| is_other);
+        if is_other {
+            sentinel.report = None;
+            sentinel.was_reset = false;
+        }
         let replicas = report.replicas.take().map(|list| (asked_at, list));
         let has_changed = sentinel.failure.take().is_some() || listing.is_some();
         if let Some(listing) = listing {
@@ -116,9 +129,11 @@ impl SentinelMachine {
                 sentinel.schedule.ask_at(now);
             }
             if let Some(last) = last {
+                sentinel.was_reset |= report.sentinels < last.sentinels;
                 self.compare_epochs(&last, &report);
             }
         }
+        self.roster.forget_removed();
         self.decide_at
             .get_or_insert_with(|| now.saturating_add(FIRST_REPORTS));
         if has_changed {
@@ -154,6 +169,11 @@ impl SentinelMachine {
         {
             sentinel.unusable_since = (!is_open).then(|| sentinel.unusable_since.unwrap_or(now));
         }
+    }
+
+    /// Notes that the primary has this replica online.
+    pub(crate) fn on_replica_online(&mut self, name: &str) {
+        self.replica_rule.on_online(name);
     }
 
     /// Plans the queries for a reply of the primary that was read at this time, or is expected then.
@@ -196,6 +216,7 @@ impl SentinelMachine {
         let verdict = self.decide(now);
         let is_failover = verdict == Verdict::Failover;
         self.term += u64::from(!mem::replace(&mut self.is_failover, is_failover) && is_failover);
+        let fallback = self.update_fallback();
         let counted = || {
             self.roster
                 .sentinels
@@ -225,11 +246,8 @@ impl SentinelMachine {
         };
         View {
             is_complete: self.is_complete(),
-            fallback: match self.candidates() {
-                Some(candidates) => Fallback::Replicas(candidates),
-                None if self.roster.refusal().is_some() => Fallback::Forbidden,
-                None => Fallback::Unknown,
-            },
+            service: Arc::clone(&self.service),
+            fallback,
             sentinels: self
                 .roster
                 .sentinels
@@ -313,16 +331,51 @@ impl SentinelMachine {
         let are_all_prompt = self.is_complete()
             && !self.roster.sentinels.iter().any(Sentinel::is_pending)
             && round_trips().max() <= round_trips().min().map(|least| least + REPLY_MARGIN);
-        !are_all_prompt
-            && list.as_ref().is_ok_and(|list| {
-                now.saturating_since(*listed_at) >= INTERVAL
-                    || list.iter().any(|it| it.state != ReplicaState::InSync)
-                    || self.candidates().is_some_and(|it| it.leaves_out_any())
-            })
+        let Ok(list) = list else {
+            return false;
+        };
+
+        let is_healthy = |replica: &ListedReplica| {
+            let has_link = matches!(replica.link, Link::Up { .. } | Link::Unknown);
+            has_link && replica.contact == Contact::Replies
+        };
+        let may_leave_out = self.leaves_out_replica || !list.iter().all(is_healthy);
+
+        // While all sentinels are prompt, no reply needs the list. It is kept recent for the case
+        // that they all fail.
+        let max_age = match (are_all_prompt, may_leave_out) {
+            (false, true) => Duration::ZERO,
+            (false, false) | (true, true) => INTERVAL,
+            (true, false) => IDLE_LIST_INTERVAL,
+        };
+        now.saturating_since(*listed_at) >= max_age
     }
 
-    fn candidates(&self) -> Option<Candidates> {
-        Candidates::of(&self.roster, &self.primary.as_ref()?.0)
+    /// Passes the lists of replicas to their rule, and returns what replaces a missing sentinel.
+    fn update_fallback(&mut self) -> Fallback {
+        let primary = self.primary.as_ref().map(|(primary, _)| primary);
+        let Some(reports) = primary.and_then(|it| self.roster.replica_reports(it)) else {
+            return match self.roster.refusal() {
+                Some(_) => Fallback::Forbidden,
+                None => Fallback::Unknown,
+            };
+        };
+
+        let candidates = self.replica_rule.update(&reports);
+        self.leaves_out_replica = candidates.leaves_out_any();
+        Fallback::Replicas(candidates)
+    }
+
+    /// Returns a warning if stale entries of sentinels would let the next failure stop all calls.
+    pub(crate) fn stale_entries_warning(&self) -> Option<String> {
+        if !self.roster.has_too_many_stale_entries() {
+            return None;
+        }
+        Some(format!(
+            "with so many sentinels down, all calls can fail when one more sentinel and a replica \
+             are down: {}",
+            reset_advice(&self.service)
+        ))
     }
 
     /// Whether each sentinel vouches, or has yet to give its first report.
@@ -470,6 +523,9 @@ fn started_at(sentinel: &Sentinel) -> Option<Instant> {
 
 /// How often a sentinel is asked while there are no calls. Not every change has an event.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
+
+/// How often a sentinel lists its replicas while all is healthy. It asks them as often itself.
+const IDLE_LIST_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How often a sentinel is asked while it is expected to name another primary.
 const SHORT_INTERVAL: Duration = Duration::from_millis(100);

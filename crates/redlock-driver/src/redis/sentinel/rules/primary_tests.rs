@@ -1,6 +1,7 @@
 use redlock_core::{CauseKind, Problem};
 
 use super::super::Peer;
+use super::super::replicas::{Write, WriteKind};
 use super::*;
 
 const OLD: u16 = 1;
@@ -53,6 +54,7 @@ fn list(machine: &mut SentinelMachine, key: usize, id: &str, others: &[&str]) {
         host: (*it).into(),
         port: 1,
         is_down: false,
+        silence: None,
     });
     let listing = Listing {
         id: Some(id.into()),
@@ -79,7 +81,7 @@ fn decide(machine: &mut SentinelMachine, now: u64) -> Verdict {
 }
 
 fn with_url(names: &[&str]) -> SentinelMachine {
-    SentinelMachine::new(names.iter().map(|name| (*name).into()))
+    SentinelMachine::new("main", names.iter().map(|name| (*name).into()))
 }
 
 /// Three sentinels that name the old primary in epoch 5.
@@ -238,39 +240,179 @@ fn load_balancer_does_not_prolong_the_wait_for_a_primary_that_cannot_be_used() {
     }
 }
 
-#[test]
-fn stale_entries_raise_the_majority_only_to_three_or_to_the_quorum() {
-    for (up, down, quorum, majority) in [
-        (1, 0, 1, 1),
-        (1, 0, 2, 2),
-        (1, 2, 1, 2),
-        (2, 3, 2, 3),
-        (3, 12, 2, 3),
-        (3, 4, 4, 4),
-        (7, 0, 2, 4),
-    ] {
-        let mut machine = with_url(&["a:1"]);
-        let peer = |port: u16| Peer {
-            id: port.to_string().into(),
-            host: "b".into(),
-            port,
-            is_down: port >= up,
+/// What a sentinel knows. Each sentinel and replica has one letter as its id and its host.
+#[derive(Clone, Copy)]
+struct Knows {
+    id: char,
+    /// The peers that have replied to it a second ago.
+    heard: &'static str,
+    /// The peers with the flag `s_down`.
+    down: &'static str,
+    silent_replicas: &'static str,
+    quorum: usize,
+}
+
+const ALONE: Knows = Knows {
+    id: 'a',
+    heard: "",
+    down: "",
+    silent_replicas: "r",
+    quorum: 2,
+};
+
+impl Knows {
+    fn reply(self) -> (SentinelReport, Option<Listing>) {
+        let peer = |id: char| Peer {
+            id: id.to_string().into(),
+            host: id.to_string().into(),
+            port: 1,
+            is_down: self.down.contains(id),
+            silence: Some(Duration::from_secs(1)),
         };
-        let listing = Listing {
-            id: None,
-            peers: Ok((1..up + down).map(peer).collect()),
+        let peers: Vec<_> = self
+            .heard
+            .chars()
+            .chain(self.down.chars())
+            .map(peer)
+            .collect();
+
+        let replica = |host| ListedReplica {
+            name: format!("{host}:1").into(),
+            run_id: None,
+            has_priority_0: false,
+            contact: Contact::Silent,
+            link: Link::Unknown,
         };
         let report = SentinelReport {
-            sentinels: (up + down).into(),
-            quorum,
+            sentinels: peers.len() + 1,
+            quorum: self.quorum,
+            replicas: Some(Ok(self.silent_replicas.chars().map(replica).collect())),
             ..report((5, OLD, FailoverStage::None))
         };
-        machine.on_report(at(0), 0, at(0), (report, Some(listing)));
+
+        let listing = Listing {
+            id: Some(self.id.to_string().into()),
+            peers: Ok(peers),
+        };
+        (report, Some(listing))
+    }
+
+    fn tell(self, machine: &mut SentinelMachine, key: usize) {
+        machine.on_report(at(0), key, at(0), self.reply());
+    }
+}
+
+/// Returns a machine that reaches only this sentinel.
+fn reaching_only(sentinel: Knows) -> SentinelMachine {
+    let mut machine = with_url(&["a:1"]);
+    sentinel.tell(&mut machine, 0);
+    for key in 1..followed(&machine).len() {
+        fail(&mut machine, key);
+    }
+    machine
+}
+
+fn needed_replicas(machine: &mut SentinelMachine) -> usize {
+    let grant = Write::covered_by_reports(WriteKind::Grant);
+    machine.view(at(9_000)).candidates().unwrap().needed(grant)
+}
+
+#[test]
+fn stale_entries_raise_the_majority_only_to_three_or_to_the_quorum() {
+    for (heard, down, quorum, needed) in [
+        ("", "", 2, 0),
+        ("", "bc", 1, 1),
+        ("b", "cde", 2, 1),
+        ("bc", "defghijklmno", 2, 0),
+        ("bc", "defg", 4, 1),
+    ] {
+        let mut machine = reaching_only(Knows {
+            heard,
+            down,
+            quorum,
+            ..ALONE
+        });
+        assert_eq!(needed_replicas(&mut machine), needed, "{heard}, {down}");
+    }
+}
+
+#[test]
+fn peers_count_for_three_seconds_after_their_last_reply() {
+    let sentinel = Knows {
+        heard: "bc",
+        ..ALONE
+    };
+    let mut machine = reaching_only(sentinel);
+
+    for (now, needed) in [(2_000, 0), (2_001, 1)] {
+        let (report, _) = sentinel.reply();
+        machine.on_report(at(now), 0, at(now), (report, None));
+        assert_eq!(needed_replicas(&mut machine), needed);
+    }
+}
+
+#[test]
+fn peer_does_not_count_while_its_own_report_is_awaited() {
+    let mut machine = with_url(&["a:1"]);
+    Knows {
+        heard: "bc",
+        ..ALONE
+    }
+    .tell(&mut machine, 0);
+    assert_eq!(needed_replicas(&mut machine), 1);
+}
+
+#[test]
+fn lists_of_removed_sentinels_are_forgotten_but_not_on_the_word_of_a_lone_new_one() {
+    for (id, quorum, needed) in [('a', 2, 0), ('a', 1, 0), ('n', 1, 0), ('n', 2, 1)] {
+        let mut machine = with_url(&["a:1", "b:1", "c:1"]);
+        Knows {
+            id: 'b',
+            heard: "ac",
+            ..ALONE
+        }
+        .tell(&mut machine, 1);
+        fail(&mut machine, 1);
+        Knows {
+            down: "bc",
+            ..ALONE
+        }
+        .tell(&mut machine, 0);
+        assert_eq!(needed_replicas(&mut machine), 1);
+
+        let emptied = Knows {
+            id,
+            quorum,
+            silent_replicas: "",
+            ..ALONE
+        };
+        emptied.tell(&mut machine, 0);
+        emptied.tell(&mut machine, 0);
         assert_eq!(
-            machine.roster.majority(),
-            majority,
-            "{up} up, {down} down, quorum {quorum}"
+            needed_replicas(&mut machine),
+            needed,
+            "{id}, quorum {quorum}"
         );
+        assert_eq!(machine.view(at(9_000)).is_complete, quorum == 1);
+    }
+}
+
+#[test]
+fn check_warns_if_stale_entries_leave_no_sentinel_to_spare() {
+    for (heard, down, warns) in [
+        ("", "", false),
+        ("bc", "d", false),
+        ("bc", "de", true),
+        ("b", "c", true),
+    ] {
+        let warning = reaching_only(Knows {
+            heard,
+            down,
+            ..ALONE
+        })
+        .stale_entries_warning();
+        let has_cure = warning.is_some_and(|it| it.contains("SENTINEL RESET main"));
+        assert_eq!(has_cure, warns, "{heard}, {down}");
     }
 }
 

@@ -1,168 +1,229 @@
-//! Decides which replicas must confirm a reply of the primary, if a sentinel cannot be asked. Does no I/O.
+//! Decides which replicas must confirm a write, if a sentinel cannot be asked. Does no I/O.
 //!
-//! That sentinel may be promoting a replica, which then confirms no further write of the old primary. So a write that all
-//! candidates have confirmed is on the next primary. A sentinel that is cut off together with the primary sees all replicas
-//! as down, so a replica is left out only on the word of a majority.
+//! That sentinel may be promoting a replica, which then confirms no further write of the old
+//! primary. The rule, with the functions of `sentinel.c` that it follows:
+//!
+//! 1. Each replica that a sentinel lists must confirm, by its name, unless it is *left out*.
+//! 2. A sentinel *rules out* a replica that it would not promote (`sentinelSelectSlave`), and one
+//!    that is not in sync, whose promotion would lose leases in any case. See [`listed`].
+//! 3. A replica is left out while a majority of the sentinels rules it out.
+//! 4. If all sentinels that we can ask rule it out, fewer are enough: so many that the rest cannot
+//!    elect a leader (`sentinelGetLeader`). See [`election`].
+//! 5. In 4, the peers that one of them still hears count too, because no partition is between them.
+//! 6. When too few sentinels are left to say so, a replica stays out until a sentinel or the
+//!    primary sees it again, but only beside another replica that must confirm.
+//!
+//! A zone that is cut off sees all other replicas as down. It has too few sentinels for 3 to 5, so
+//! its writes wait for replicas that cannot confirm them.
 
+mod candidates;
+mod election;
+mod listed;
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use redlock_core::Instant;
 
-use super::Primary;
-use super::roster::{Roster, Sentinel};
+use self::candidates::{Candidate, LeftOut};
+pub(crate) use self::candidates::{Candidates, Write, WriteKind};
+pub(crate) use self::election::Electorate;
+use self::listed::Opinion;
+pub(crate) use self::listed::{Contact, Link, ListedReplica};
 use super::schedule::vouched_until;
 
-/// A replica as one sentinel lists it.
-#[derive(Clone, Debug)]
-pub(crate) struct ListedReplica {
-    pub(crate) name: Arc<str>,
-    /// Its run id. Empty if the sentinel has not reached it yet.
-    pub(crate) id: Arc<str>,
-    pub(crate) state: ReplicaState,
+/// Applies the rule of this module, and remembers which replicas it has left out.
+#[derive(Debug, Default)]
+pub(crate) struct ReplicaRule {
+    /// The names of the replicas that were left out of all writes, and have not been seen since.
+    /// It has only names that a sentinel lists.
+    unseen: BTreeSet<Arc<str>>,
 }
 
-/// What a sentinel thinks of a replica.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum ReplicaState {
-    InSync,
-    /// The sentinel could promote it, although it has no link to the primary. That would lose leases in any case.
-    NotInSync,
-    /// The sentinel would not promote it.
-    Down,
+/// What the sentinels say about the replicas of one primary.
+#[derive(Debug)]
+pub(crate) struct Reports<'a> {
+    /// The address of the primary.
+    pub(crate) primary: Arc<str>,
+    /// A sentinel still makes the replicas follow that primary.
+    pub(crate) is_reconfiguring: bool,
+    /// One list for each sentinel that replies.
+    pub(crate) current: Vec<SentinelList<'a>>,
+    /// The last lists of all sentinels, also of those that have failed since.
+    pub(crate) all: Vec<SentinelList<'a>>,
+    /// Each sentinel that has not failed has its list in `current`.
+    pub(crate) has_each_list: bool,
+    pub(crate) electorate: Electorate,
 }
 
-/// The replicas that any sentinel has listed.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Candidates(Vec<Candidate>);
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Candidate {
-    /// A former primary may be listed by its host name and by its IP address.
-    names: Vec<Arc<str>>,
-    id: Arc<str>,
-    /// For replies that were read by this time, a majority says that it is not in sync, or down.
-    not_in_sync_until: Option<Instant>,
-    down_until: Option<Instant>,
-}
-
-/// A reply that needs confirmation.
+/// The replicas that one sentinel lists.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Need {
-    pub(crate) read_at: Instant,
-    /// It grants a lease or adds an item. Then replicas that are not in sync must confirm it too, because sentinels take up to
-    /// 10 s to notice that one has caught up. Other replies do not wait for these, or a full copy would cost all held leases.
-    pub(crate) is_grant: bool,
+pub(crate) struct SentinelList<'a> {
+    /// When the query was sent.
+    pub(crate) asked_at: Instant,
+    pub(crate) replicas: &'a [ListedReplica],
+    /// How many other sentinels it has heard shortly before that time.
+    pub(crate) heard_peers: usize,
 }
 
-impl Candidates {
-    /// Combines the lists of the sentinels that name this primary, also of those that have failed since. Returns `None`
-    /// without any list.
-    pub(super) fn of(roster: &Roster, primary: &Primary) -> Option<Self> {
-        let lists = || {
-            roster
-                .sentinels
+/// What one sentinel that replies says about one replica.
+struct Vote {
+    opinion: Opinion,
+    asked_at: Instant,
+    heard_peers: usize,
+}
+
+impl ReplicaRule {
+    /// Takes the latest reports, and returns which replicas must confirm which writes.
+    pub(crate) fn update(&mut self, reports: &Reports<'_>) -> Candidates {
+        self.unseen.retain(|name| reports.lists(name));
+
+        let mut candidates = Vec::new();
+        for names in reports.names_by_server() {
+            let grant_votes = reports.votes(&names, WriteKind::Grant);
+            let renewal_votes = reports.votes(&names, WriteKind::Renewal);
+            let candidate = Candidate {
+                names,
+                grants: reports.count(&grant_votes),
+                renewals: reports.count(&renewal_votes),
+            };
+
+            self.remember(&candidate, &grant_votes);
+            candidates.push(candidate);
+        }
+
+        self.leave_out_unseen(&mut candidates);
+        Candidates::new(candidates)
+    }
+
+    /// Notes that the primary has this replica online.
+    pub(crate) fn on_online(&mut self, name: &str) {
+        self.unseen.remove(name);
+    }
+
+    fn remember(&mut self, candidate: &Candidate, votes: &[Vote]) {
+        let has_vote = |opinion| votes.iter().any(|vote| vote.opinion == opinion);
+
+        if has_vote(Opinion::MayPromote) {
+            self.unseen.retain(|name| !candidate.names.contains(name));
+        } else if candidate.grants != LeftOut::No && has_vote(Opinion::RuledOut) {
+            self.unseen.extend(candidate.names.iter().cloned());
+        }
+    }
+
+    /// Applies step 6 of the rule.
+    fn leave_out_unseen(&self, candidates: &mut [Candidate]) {
+        let is_unseen = |it: &Candidate| it.names.iter().all(|name| self.unseen.contains(name));
+
+        // Without enough sentinels and without any replica, nothing would show a partition.
+        let has_other_replica = candidates
+            .iter()
+            .any(|it| it.renewals == LeftOut::No && !is_unseen(it));
+        if !has_other_replica {
+            return;
+        }
+
+        for candidate in candidates {
+            if candidate.grants == LeftOut::No && is_unseen(candidate) {
+                candidate.grants = LeftOut::UntilSeen;
+                candidate.renewals = LeftOut::UntilSeen;
+            }
+        }
+    }
+}
+
+impl Reports<'_> {
+    /// Applies steps 3 to 5 of the rule.
+    fn count(&self, votes: &[Vote]) -> LeftOut {
+        let mut ruled_out_at: Vec<Instant> = votes
+            .iter()
+            .filter(|vote| vote.opinion != Opinion::MayPromote)
+            .map(|vote| vote.asked_at)
+            .collect();
+        ruled_out_at.sort_unstable_by_key(|at| Reverse(*at));
+
+        let is_unanimous = self.has_each_list && ruled_out_at.len() == votes.len();
+        let needed = if is_unanimous {
+            self.electorate.blocking()
+        } else {
+            self.electorate.majority()
+        };
+
+        // The result is as old as the oldest of the reports that it needs.
+        let asked_at = match ruled_out_at.get(needed - 1) {
+            Some(asked_at) => Some(*asked_at),
+            None if is_unanimous => votes
                 .iter()
-                .filter_map(|it| it.replicas_of(primary))
+                .filter(|vote| vote.opinion == Opinion::RuledOut)
+                .filter(|vote| 1 + vote.heard_peers >= needed)
+                .map(|vote| vote.asked_at)
+                .max(),
+            None => None,
         };
-        lists().next()?;
-        let mut all = Vec::<Candidate>::new();
-        for ListedReplica { name, id, .. } in lists().flat_map(|(_, list)| list) {
-            match all
-                .iter_mut()
-                .find(|it| it.names.contains(name) || (!id.is_empty() && it.id == *id))
-            {
-                Some(known) if known.names.contains(name) => {}
-                Some(known) => known.names.push(Arc::clone(name)),
-                None => {
-                    let (names, id) = (vec![Arc::clone(name)], Arc::clone(id));
-                    all.push(Candidate {
-                        names,
-                        id,
-                        not_in_sync_until: None,
-                        down_until: None,
-                    });
-                }
+
+        match asked_at {
+            Some(asked_at) => LeftOut::Until(vouched_until(asked_at)),
+            None => LeftOut::No,
+        }
+    }
+
+    /// Returns what each sentinel that replies says about the replica with these names.
+    fn votes(&self, names: &[Arc<str>], kind: WriteKind) -> Vec<Vote> {
+        let vote = |list: &SentinelList<'_>| {
+            let weakest = list
+                .replicas
+                .iter()
+                .filter(|replica| names.contains(&replica.name))
+                .map(|replica| replica.opinion(kind, |address| self.is_other_server(address)))
+                .min();
+
+            Vote {
+                // A sentinel cannot promote a replica that it does not list.
+                opinion: weakest.unwrap_or(Opinion::RuledOut),
+                asked_at: list.asked_at,
+                heard_peers: list.heard_peers,
+            }
+        };
+        self.current.iter().map(vote).collect()
+    }
+
+    /// Returns whether a replica that follows this address surely does not follow the primary.
+    ///
+    /// An unknown address may be another name of the primary. But while a failover reconfigures
+    /// the replicas, each one that follows the new primary has got its address from the leader.
+    fn is_other_server(&self, address: &str) -> bool {
+        address != &*self.primary && (self.is_reconfiguring || self.lists(address))
+    }
+
+    /// Returns whether any sentinel lists a replica by this name.
+    fn lists(&self, name: &str) -> bool {
+        let mut replicas = self.all.iter().flat_map(|list| list.replicas);
+        replicas.any(|replica| &*replica.name == name)
+    }
+
+    /// Returns the names of each replica. A former primary may be listed by its host name and by
+    /// its IP address, with one run id.
+    fn names_by_server(&self) -> Vec<Vec<Arc<str>>> {
+        // A restart changes the run id, so the latest list decides.
+        let mut lists = self.all.clone();
+        lists.sort_by_key(|list| list.asked_at);
+
+        let mut run_ids = BTreeMap::new();
+        for replica in lists.iter().flat_map(|list| list.replicas) {
+            let known = run_ids.entry(&replica.name).or_insert(None);
+            if let Some(run_id) = &replica.run_id {
+                *known = Some(run_id);
             }
         }
-        for Candidate {
-            names,
-            not_in_sync_until,
-            down_until,
-            ..
-        } in &mut all
-        {
-            [*not_in_sync_until, *down_until] =
-                [ReplicaState::NotInSync, ReplicaState::Down].map(|state| {
-                    // A sentinel cannot promote a replica that it does not list.
-                    let said_at = |sentinel: &Sentinel| {
-                        let (asked_at, list) = sentinel.replicas_of(primary)?;
-                        list.iter()
-                            .all(|it| it.state >= state || !names.contains(&it.name))
-                            .then_some(asked_at)
-                    };
-                    let has_majority = |at: &Instant| {
-                        roster.count(|it| said_at(it) >= Some(*at)) >= roster.majority()
-                    };
-                    roster
-                        .sentinels
-                        .iter()
-                        .filter_map(said_at)
-                        .filter(has_majority)
-                        .max()
-                        .map(vouched_until)
-                });
+
+        let mut servers = BTreeMap::<_, Vec<_>>::new();
+        for (name, run_id) in run_ids {
+            let server = run_id.unwrap_or(name);
+            servers.entry(server).or_default().push(Arc::clone(name));
         }
-        Some(Self(all))
-    }
-
-    /// Whether any of them is left out.
-    pub(super) fn leaves_out_any(&self) -> bool {
-        self.0.iter().any(|it| it.not_in_sync_until.is_some())
-    }
-
-    /// Returns how many of them must confirm a reply.
-    pub(crate) fn needed(&self, need: Need) -> usize {
-        self.0.iter().filter(|it| it.is_needed(need)).count()
-    }
-
-    /// Whether the replica with this address is left out.
-    pub(crate) fn leaves_out(&self, need: Need, name: &Arc<str>) -> bool {
-        self.0
-            .iter()
-            .any(|it| !it.is_needed(need) && it.names.contains(name))
-    }
-
-    /// Whether a reply counts that these replicas have confirmed. The primary may know a replica by another address than the
-    /// sentinels do, so each one counts that is not known to be left out.
-    #[inline]
-    pub(crate) fn are_among(&self, need: Need, confirming: &[Arc<str>]) -> bool {
-        confirming
-            .iter()
-            .filter(|name| !self.leaves_out(need, name))
-            .count()
-            >= self.needed(need)
-    }
-
-    /// Returns the addresses of those whose confirmation is missing.
-    pub(crate) fn missing(&self, need: Need, confirming: &[Arc<str>]) -> Vec<&str> {
-        let is_missing = |it: &&Candidate| {
-            it.is_needed(need) && !it.names.iter().any(|it| confirming.contains(it))
-        };
-        self.0
-            .iter()
-            .filter(is_missing)
-            .filter_map(|it| Some(&**it.names.first()?))
-            .collect()
-    }
-}
-
-impl Candidate {
-    fn is_needed(&self, Need { read_at, is_grant }: Need) -> bool {
-        Some(read_at)
-            > if is_grant {
-                self.down_until
-            } else {
-                self.not_in_sync_until
-            }
+        servers.into_values().collect()
     }
 }

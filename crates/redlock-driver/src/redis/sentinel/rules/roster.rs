@@ -1,14 +1,15 @@
 //! Keeps the list of the sentinels that are followed: those of the URL, and those that these name. Does no I/O.
 
+use std::cmp;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use redlock_core::{Cause, CauseKind, Instant, Party};
 
-use super::replicas::ListedReplica;
+use super::replicas::{Electorate, Reports, SentinelList};
 use super::schedule::Schedule;
-use super::{Listing, Peer, Primary, ReplicaList, SentinelReport};
+use super::{FailoverStage, Listing, Peer, Primary, ReplicaList, SentinelReport};
 
 /// The sentinels that are followed.
 ///
@@ -40,6 +41,8 @@ pub(crate) struct Sentinel {
     pub(crate) listing: Option<(Instant, Listing)>,
     /// The replicas of the primary in its report, with the time at which the query was sent.
     pub(crate) replicas: Option<(Instant, ReplicaList)>,
+    /// Its list of sentinels has become shorter under the same id, as after `SENTINEL RESET`.
+    pub(crate) was_reset: bool,
     /// Why it cannot be asked.
     pub(crate) failure: Option<Cause>,
     /// Since when the primary of its report cannot be reached.
@@ -230,60 +233,147 @@ impl Roster {
 
     /// Returns how many sentinels there are, also those that are not followed.
     pub(crate) fn known(&self) -> usize {
-        let most = |replies| {
-            let asked = self.sentinels.iter().filter(|it| it.replies() == replies);
-            asked.filter_map(|it| Some(it.report()?.sentinels)).max()
-        };
-        most(true)
-            .or_else(|| most(false))
-            .unwrap_or(0)
-            .max(self.replying())
+        let list_lengths = self.current_reports().map(|report| report.sentinels);
+        list_lengths.fold(self.replying(), usize::max)
     }
 
-    /// Returns how many sentinels must agree that a replica is left out: a majority of all.
-    ///
-    /// Sentinels that come back with new ids leave entries behind, which may outnumber the others for ever. So entries that
-    /// are reported as down raise the number no further than to three, or to the `quorum`.
-    pub(crate) fn majority(&self) -> usize {
-        let in_url = self
+    /// Returns what the sentinels say about the replicas of a primary, if any has listed them.
+    pub(crate) fn replica_reports(&self, primary: &Primary) -> Option<Reports<'_>> {
+        let all: Vec<_> = self
             .sentinels
             .iter()
-            .filter(|it| it.found.is_none())
-            .count();
-        let down = self
-            .sentinels
+            .filter_map(|it| it.replicas_of(primary))
+            .collect();
+        if all.is_empty() {
+            return None;
+        }
+
+        let has_list = |it: &Sentinel| it.replicas_of(primary).is_some();
+        let with_lists = self.distinct(has_list);
+        let is_reconfiguring = with_lists
             .iter()
-            .filter(|it| it.replies())
-            .map(|it| it.peers().iter().filter(|it| it.is_down).count());
-        let known = self.known().max(self.quorum());
-        let present = known.saturating_sub(down.max().unwrap_or(0)).max(in_url);
-        (known / 2 + 1).min((present / 2 + 1).max(self.quorum()).max(3))
+            .filter_map(|it| it.report())
+            .any(|report| report.stage == FailoverStage::Promoted);
+        let mut not_failed = self.sentinels.iter().filter(|it| it.failure.is_none());
+
+        Some(Reports {
+            primary: primary.name(),
+            is_reconfiguring,
+            current: with_lists
+                .iter()
+                .filter_map(|it| it.replicas_of(primary))
+                .collect(),
+            all,
+            has_each_list: not_failed.all(has_list),
+            electorate: self.electorate(),
+        })
     }
 
-    /// Returns the `quorum` of the sentinels. There are at least so many, even if one that is new or reset knows no other.
+    /// Drops the lists of the sentinels that have failed, if the others list none of them.
+    pub(crate) fn forget_removed(&mut self) {
+        let has_old_list = |it: &Sentinel| !it.replies() && it.replicas.is_some();
+        if !self.sentinels.iter().any(has_old_list) || self.replying() < self.known() {
+            return;
+        }
+
+        // A sentinel that is started in a zone that is cut off lists no others either. It has not
+        // been reset, and falls short of its quorum.
+        let was_reset = self.count(|it| it.was_reset) > 0;
+        if !was_reset && self.replying() < self.quorum() {
+            return;
+        }
+
+        for sentinel in &mut self.sentinels {
+            if !sentinel.replies() {
+                sentinel.replicas = None;
+            }
+        }
+    }
+
+    /// Returns whether entries are reported as down, and are so many that the failure of one more
+    /// sentinel may look like a partition.
+    pub(crate) fn has_too_many_stale_entries(&self) -> bool {
+        let replying = self.distinct(|_| true);
+        let has_stale_entries = replying.iter().any(|it| it.peers_down() > 0);
+        let alive = replying
+            .iter()
+            .map(|it| 1 + it.peers().len() - it.peers_down())
+            .max()
+            .unwrap_or(0);
+
+        // At worst, the sentinel with the shortest list fails.
+        let mut lengths: Vec<_> = self.current_reports().map(|it| it.sentinels).collect();
+        lengths.sort_unstable();
+        let mut electorate = self.electorate();
+        if let Some(second_shortest) = lengths.get(1) {
+            electorate.shortest_list = *second_shortest;
+        }
+
+        has_stale_entries && alive <= electorate.blocking()
+    }
+
+    fn electorate(&self) -> Electorate {
+        // The list of a sentinel that has failed counts until `forget_removed` drops it.
+        let longest_list = self
+            .sentinels
+            .iter()
+            .filter(|it| it.replicas.is_some())
+            .filter_map(|it| Some(it.report()?.sentinels))
+            .fold(self.known(), usize::max);
+        let shortest_list = self.current_reports().map(|it| it.sentinels).min();
+
+        let replying = self.sentinels.iter().filter(|it| it.replies());
+        let down = replying.map(Sentinel::peers_down).max().unwrap_or(0);
+        let in_url = self.sentinels.iter().filter(|it| it.found.is_none());
+
+        let min_quorum = self.current_reports().map(|it| it.quorum).min();
+        Electorate {
+            longest_list,
+            shortest_list: shortest_list.unwrap_or(0),
+            present: self.known().saturating_sub(down).max(in_url.count()),
+            min_quorum: min_quorum.unwrap_or(0),
+            max_quorum: self.quorum(),
+        }
+    }
+
+    /// Returns the highest `quorum`. There are at least so many sentinels, even if one that is new
+    /// or reset knows no other.
     pub(crate) fn quorum(&self) -> usize {
+        let quorums = self.current_reports().map(|report| report.quorum);
+        quorums.max().unwrap_or(0)
+    }
+
+    /// Returns the reports of the sentinels that reply. If none does, returns the last ones.
+    fn current_reports(&self) -> impl Iterator<Item = &SentinelReport> {
+        let have_all_failed = !self.sentinels.iter().any(Sentinel::replies);
         self.sentinels
             .iter()
-            .filter_map(|it| Some(it.report()?.quorum))
-            .max()
-            .unwrap_or(0)
+            .filter(move |it| it.replies() || have_all_failed)
+            .filter_map(Sentinel::report)
     }
 
-    /// Counts the sentinels that reply and for which `counts` is true. One with several addresses counts once.
+    /// Counts the sentinels that reply and for which `counts` is true.
     pub(crate) fn count(&self, counts: impl Fn(&Sentinel) -> bool) -> usize {
-        let distinct = |is_included: fn(&&Sentinel) -> bool| {
-            let counted = self
-                .sentinels
+        self.distinct(counts).len()
+    }
+
+    /// Returns the sentinels that reply and for which `counts` is true. One with several addresses
+    /// is there once.
+    fn distinct(&self, counts: impl Fn(&Sentinel) -> bool) -> Vec<&Sentinel> {
+        let distinct_among = |is_included: fn(&Sentinel) -> bool| -> Vec<_> {
+            let mut seen = BTreeSet::new();
+            self.sentinels
                 .iter()
-                .filter(|it| it.replies() && counts(it))
-                .filter(is_included);
-            counted
-                .map(|it| it.id.as_ref().unwrap_or(&it.name))
-                .collect::<BTreeSet<_>>()
-                .len()
+                .filter(|it| it.replies() && counts(it) && is_included(it))
+                .filter(|it| seen.insert(it.id.as_ref().unwrap_or(&it.name)))
+                .collect()
         };
-        // An address of the URL without an id may lead to a sentinel that is also followed at the address that it announces.
-        distinct(|it| it.id.is_some()).max(distinct(|it| it.found.is_none()))
+
+        // An address of the URL without an id may lead to a sentinel that is also followed at the
+        // address that it announces. So the two sets cannot be added.
+        let with_id = distinct_among(|it| it.id.is_some());
+        let in_url = distinct_among(|it| it.found.is_none());
+        cmp::max_by_key(in_url, with_id, Vec::len)
     }
 
     pub(crate) fn replying(&self) -> usize {
@@ -300,13 +390,37 @@ impl Sentinel {
         self.report().map(|report| &report.primary)
     }
 
-    /// Returns its last list of the replicas of this primary, with the time at which the query was sent.
-    pub(crate) fn replicas_of(&self, primary: &Primary) -> Option<(Instant, &[ListedReplica])> {
-        let (asked_at, list) = self
-            .replicas
-            .as_ref()
-            .filter(|_| self.primary() == Some(primary))?;
-        Some((*asked_at, list.as_deref().ok()?))
+    /// Returns its last list of the replicas of this primary.
+    fn replicas_of(&self, primary: &Primary) -> Option<SentinelList<'_>> {
+        if self.primary() != Some(primary) {
+            return None;
+        }
+
+        let (asked_at, list) = self.replicas.as_ref()?;
+        Some(SentinelList {
+            asked_at: *asked_at,
+            replicas: list.as_deref().ok()?,
+            heard_peers: self.peers_heard(*asked_at),
+        })
+    }
+
+    /// Counts the peers that have replied to it within [`MAX_PEER_SILENCE`] before this time.
+    fn peers_heard(&self, at: Instant) -> usize {
+        let Some((listed_at, _)) = &self.listing else {
+            return 0;
+        };
+
+        let list_age = at.saturating_since(*listed_at);
+        self.peers()
+            .iter()
+            .filter(|peer| !peer.is_down)
+            .filter_map(|peer| peer.silence)
+            .filter(|silence| *silence + list_age <= MAX_PEER_SILENCE)
+            .count()
+    }
+
+    fn peers_down(&self) -> usize {
+        self.peers().iter().filter(|peer| peer.is_down).count()
     }
 
     pub(crate) const fn replies(&self) -> bool {
@@ -332,3 +446,7 @@ pub(crate) fn no_report() -> Cause {
 
 /// No further sentinels are added to this many. Deployments have three to seven.
 const MOST_SENTINELS: usize = 64;
+
+/// Sentinels ping each other every second, and their lists are up to a second old. A replica counts
+/// as silent only after twice this time, so in a partition the peers are missed first.
+const MAX_PEER_SILENCE: Duration = Duration::from_secs(3);

@@ -1,0 +1,234 @@
+//! Compares the replicas that must confirm a write with those that have confirmed it.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use redlock_core::Instant;
+
+/// The replicas that any sentinel lists, and the writes that each must confirm.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Candidates(Vec<Candidate>);
+
+/// One replica.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Candidate {
+    /// The names by which sentinels list it. There is at least one.
+    pub(super) names: Vec<Arc<str>>,
+    pub(super) grants: LeftOut,
+    pub(super) renewals: LeftOut,
+}
+
+/// Whether a replica is left out of one kind of writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LeftOut {
+    No,
+    /// For the replies that were read by this time. Later ones need later reports.
+    Until(Instant),
+    /// Until a sentinel or the primary sees it again.
+    UntilSeen,
+}
+
+/// A write whose reply needs confirmation.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Write {
+    pub(crate) kind: WriteKind,
+    pub(crate) reply_read_at: Instant,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WriteKind {
+    /// It grants a lease or adds an item.
+    Grant,
+    /// It extends or releases a lease. Reads count as this kind too.
+    Renewal,
+}
+
+impl Write {
+    /// Returns a write for which all reports are recent enough. It shows what a write of this kind
+    /// will need if the sentinels repeat their reports.
+    pub(crate) const fn covered_by_reports(kind: WriteKind) -> Self {
+        Self {
+            kind,
+            reply_read_at: Instant::EPOCH,
+        }
+    }
+}
+
+impl Candidates {
+    pub(super) const fn new(candidates: Vec<Candidate>) -> Self {
+        Self(candidates)
+    }
+
+    /// Returns how many replicas must confirm a write.
+    pub(crate) fn needed(&self, write: Write) -> usize {
+        self.0.iter().filter(|it| it.must_confirm(write)).count()
+    }
+
+    /// Returns whether the replica with this address is left out of a write.
+    pub(crate) fn leaves_out(&self, write: Write, address: &Arc<str>) -> bool {
+        match self.find(address) {
+            Some(candidate) => !candidate.must_confirm(write),
+            None => is_backup(address),
+        }
+    }
+
+    /// Returns whether any replica is left out of any write.
+    pub(crate) fn leaves_out_any(&self) -> bool {
+        self.0.iter().any(|it| it.renewals != LeftOut::No)
+    }
+
+    /// Returns whether the replica with this address is left out only until it is seen again.
+    pub(crate) fn is_unseen(&self, address: &Arc<str>) -> bool {
+        self.find(address)
+            .is_some_and(|it| it.grants == LeftOut::UntilSeen)
+    }
+
+    /// Returns whether a write counts that the replicas at these addresses have confirmed.
+    #[inline]
+    pub(crate) fn have_confirmed(&self, write: Write, confirming: &[Arc<str>]) -> bool {
+        self.missing(write, confirming).is_empty()
+    }
+
+    /// Returns the names of the replicas that must confirm a write, and are not at these addresses.
+    pub(crate) fn missing(&self, write: Write, confirming: &[Arc<str>]) -> Vec<&str> {
+        // Each of these is a new replica, or a listed one under another name.
+        let mut unlisted: Vec<_> = confirming
+            .iter()
+            .filter(|address| self.find(address).is_none() && !is_backup(address))
+            .collect();
+
+        let mut missing = Vec::new();
+        for candidate in &self.0 {
+            let has_confirmed = candidate.names.iter().any(|it| confirming.contains(it));
+            if has_confirmed || !candidate.must_confirm(write) {
+                continue;
+            }
+
+            if let Some(index) = unlisted.iter().position(|it| candidate.may_be_at(it)) {
+                unlisted.swap_remove(index);
+            } else {
+                missing.extend(candidate.names.first().map(|name| &**name));
+            }
+        }
+        missing
+    }
+
+    fn find(&self, address: &Arc<str>) -> Option<&Candidate> {
+        self.0.iter().find(|it| it.names.contains(address))
+    }
+}
+
+impl Candidate {
+    fn must_confirm(&self, write: Write) -> bool {
+        let left_out = match write.kind {
+            WriteKind::Grant => self.grants,
+            WriteKind::Renewal => self.renewals,
+        };
+
+        match left_out {
+            LeftOut::No => true,
+            LeftOut::Until(until) => write.reply_read_at > until,
+            LeftOut::UntilSeen => false,
+        }
+    }
+
+    /// Returns whether the primary may know this replica by an address that no sentinel lists.
+    ///
+    /// Sentinels take the addresses from the primary. But they may resolve a host name, and they
+    /// list a former primary as it was configured. So a host name may stand for an IP address.
+    fn may_be_at(&self, address: &str) -> bool {
+        self.names.iter().all(|name| match port_of(name) {
+            Some(port) => port_of(address) == Some(port) && is_ip(name) != is_ip(address),
+            // With `replica-announced no`, its address is not known.
+            None => true,
+        })
+    }
+}
+
+/// Returns whether this address is that of a program such as `redis-cli --rdb`, which connects as a
+/// replica and listens on no port.
+fn is_backup(address: &str) -> bool {
+    port_of(address) == Some("0")
+}
+
+fn port_of(address: &str) -> Option<&str> {
+    address.rsplit_once(':').map(|(_, port)| port)
+}
+
+fn is_ip(address: &str) -> bool {
+    address.parse::<SocketAddr>().is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    const GRANT: Write = Write::covered_by_reports(WriteKind::Grant);
+
+    fn names(list: &str, separator: char) -> Vec<Arc<str>> {
+        list.split(separator).map(Arc::from).collect()
+    }
+
+    fn candidate(aliases: &str, left_out: LeftOut) -> Candidate {
+        Candidate {
+            names: names(aliases, '='),
+            grants: left_out,
+            renewals: left_out,
+        }
+    }
+
+    #[test]
+    fn confirmations_are_matched_by_name_where_names_are_known() {
+        for (listed, confirming, missing) in [
+            ("a:1 b:1", "b:1 a:1", ""),
+            ("a:1 b:1", "b:1 new:1", "a:1"),
+            ("127.0.0.1:1", "127.0.0.9:1", "127.0.0.1:1"),
+            ("a:1=127.0.0.1:1", "127.0.0.1:1", ""),
+            ("a:1=127.0.0.1:1", "127.0.0.9:1", "a:1"),
+            ("a:1", "[::1]:1", ""),
+            ("127.0.0.1:1", "a:1", ""),
+            ("a:1", "127.0.0.1:2", "a:1"),
+            ("a:1 b:1", "127.0.0.1:1", "b:1"),
+            ("a:1 127.0.0.1:1", "127.0.0.1:1", "a:1"),
+            ("unannounced", "a:1", ""),
+            ("unannounced", "backup:0", "unannounced"),
+            ("unannounced", "out:1", "unannounced"),
+        ] {
+            let mut all = vec![candidate("out:1", LeftOut::UntilSeen)];
+            all.extend(listed.split(' ').map(|it| candidate(it, LeftOut::No)));
+            let all = Candidates::new(all);
+            let confirming = names(confirming, ' ');
+
+            let found = all.missing(GRANT, &confirming).join(" ");
+            assert_eq!(found, missing, "{listed}, {confirming:?}");
+            assert_eq!(all.have_confirmed(GRANT, &confirming), missing.is_empty());
+        }
+    }
+
+    #[test]
+    fn replica_is_left_out_only_of_replies_that_its_reports_cover() {
+        let at = |millis| Instant::from_epoch(Duration::from_millis(millis));
+        let all = Candidates::new(vec![candidate("a:1", LeftOut::Until(at(50)))]);
+
+        for (read_at, needed) in [(49, 0), (50, 0), (51, 1)] {
+            let write = Write {
+                reply_read_at: at(read_at),
+                ..GRANT
+            };
+            assert_eq!(all.needed(write), needed);
+            assert_eq!(all.leaves_out(write, &"a:1".into()), needed == 0);
+        }
+        assert!(all.leaves_out_any());
+        assert!(!all.is_unseen(&"a:1".into()));
+    }
+
+    #[test]
+    fn backup_is_left_out_and_another_unlisted_replica_is_not() {
+        let all = Candidates::new(vec![candidate("a:1", LeftOut::No)]);
+        assert!(all.leaves_out(GRANT, &"backup:0".into()));
+        assert!(!all.leaves_out(GRANT, &"new:1".into()));
+        assert!(!all.leaves_out_any());
+    }
+}
