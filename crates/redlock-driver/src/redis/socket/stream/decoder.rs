@@ -4,10 +4,11 @@ use std::io::{self, Read};
 
 use redis::{Parser, RedisResult, Value};
 
+use super::fast_path;
+
 /// Buffers received bytes and decodes them reply by reply.
 ///
-/// Nearly every command of a lease gets one of a few short replies, which are decoded here. The `redis` crate's parser
-/// decodes all others. If it decodes all, 64 callers on one node get 12 % fewer leases.
+/// The `redis` crate's parser gets the replies that [`fast_path`] does not decode.
 pub(super) struct ReplyDecoder {
     bytes: Box<[u8]>,
     begin: usize,
@@ -61,15 +62,18 @@ impl ReplyDecoder {
     pub(super) fn next(&mut self) -> RedisResult<Option<Value>> {
         let rest = self.bytes.get(self.begin..self.end).unwrap_or_default();
         if self.partial.is_none() {
-            match decode_short(rest) {
-                Short::Reply(value, length) => {
-                    self.begin += length;
-                    return Ok(Some(value));
-                }
-                Short::Unfinished => return Ok(None),
-                Short::Other => {}
+            if let Some((value, behind)) = fast_path::decode(rest) {
+                self.begin = self.end - behind.len();
+                return Ok(Some(value));
+            }
+
+            // After the last reply the buffer is empty. A parser would then get the next reply,
+            // which the fast path may be able to decode.
+            if rest.is_empty() {
+                return Ok(None);
             }
         }
+
         let Partial {
             mut parser,
             progress,
@@ -93,48 +97,6 @@ impl ReplyDecoder {
             return Ok(None);
         }
         reply.map(Some)
-    }
-}
-
-/// The result of decoding a short reply.
-enum Short {
-    /// The reply and its length in bytes.
-    Reply(Value, usize),
-    /// More bytes are needed to tell.
-    Unfinished,
-    /// A reply for the `redis` crate's parser.
-    Other,
-}
-
-fn decode_short(bytes: &[u8]) -> Short {
-    match bytes {
-        [b'+', b'O', b'K', b'\r', b'\n', ..] => Short::Reply(Value::Okay, 5),
-        [b'$', b'-', b'1', b'\r', b'\n', ..] => Short::Reply(Value::Nil, 5),
-        [b':', digit @ b'0'..=b'9', b'\r', b'\n', ..] => {
-            Short::Reply(Value::Int(i64::from(digit - b'0')), 4)
-        }
-        // The reply to a script with several deletes.
-        [
-            b':',
-            tens @ b'1'..=b'9',
-            ones @ b'0'..=b'9',
-            b'\r',
-            b'\n',
-            ..,
-        ] => Short::Reply(Value::Int(i64::from((tens - b'0') * 10 + (ones - b'0'))), 5),
-        [b'_', b'\r', b'\n', ..] => Short::Reply(Value::Nil, 3),
-        // A fencing token below a billion.
-        [b'$', length @ b'1'..=b'9', b'\r', b'\n', rest @ ..] => {
-            let length = usize::from(length - b'0');
-            match rest.get(..length) {
-                Some(text) if rest.get(length..length + 2) == Some(b"\r\n") => {
-                    Short::Reply(Value::BulkString(text.to_vec()), length + 6)
-                }
-                _ => Short::Other,
-            }
-        }
-        _ if bytes.len() < 5 && !bytes.contains(&b'\n') => Short::Unfinished,
-        _ => Short::Other,
     }
 }
 

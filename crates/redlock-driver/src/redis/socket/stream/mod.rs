@@ -4,6 +4,7 @@
 //! and push messages need that. If all connections are such, 64 callers on one node get 27 % fewer leases.
 
 mod decoder;
+mod fast_path;
 mod requests;
 
 #[cfg(test)]
