@@ -167,6 +167,28 @@ async fn joined_claims_get_the_largest_items() {
     }
 }
 
+/// Claims that share a script get their items when the last has arrived. On a narrow link, all of
+/// them would time out.
+#[tokio::test]
+async fn claims_of_large_items_share_no_script_once_the_size_is_known() {
+    let Some(servers) = own_servers(1) else {
+        return;
+    };
+    let server = &servers[0];
+    let queue = queue(&server.url(), "jobs", |settings| settings);
+    let items = Vec::from_iter((0..40).map(|id| (id.to_string(), vec![b'x'; 60_000])));
+
+    // Half of these claims find no item, which must not count as a small one.
+    assert!(queue.add_many(&items[..8]).await.iter().all(Result::is_ok));
+    let first = join_all((0..16).map(async |_| queue.try_claim().await.unwrap())).await;
+    assert_eq!(first.iter().flatten().count(), 8);
+
+    assert!(queue.add_many(&items[8..]).await.iter().all(Result::is_ok));
+    let before = scripts(server);
+    let _second = join_all((0..32).map(|_| claim(&queue))).await;
+    assert_eq!(scripts(server) - before, 32);
+}
+
 /// A script that was executed in part leaves such entries.
 #[tokio::test]
 async fn joined_claims_skip_entries_that_are_left() {

@@ -58,34 +58,54 @@ impl BatchSize {
     /// Returns how many of these requests are written together: at least one.
     #[inline]
     pub(super) fn count<'a, S: 'a>(&self, entries: impl Iterator<Item = &'a Entry<S>>) -> usize {
+        let mut count = 0;
         let mut bytes = 0;
-        let fits = |entry: &&Entry<S>| {
-            bytes += entry.request.argument_bytes()
-                + if entry.request.is_claim() {
-                    self.claim_reply
-                } else {
-                    0
-                };
-            bytes <= LARGEST_BATCH_BYTES
-        };
-        entries.take(LARGEST_BATCH).take_while(fits).count().max(1)
+        for entry in entries.take(LARGEST_BATCH) {
+            bytes += entry.request.argument_bytes();
+            if entry.request.is_claim() {
+                bytes += self.claim_reply;
+            }
+
+            if bytes > LARGEST_BATCH_BYTES {
+                break;
+            }
+            count += 1;
+        }
+
+        count.max(1)
     }
 
-    /// Takes the replies to a batch.
+    /// Learns the size of items from the replies to a batch.
     #[inline]
     pub(super) fn learn<S>(&mut self, entries: &VecDeque<Entry<S>>, replies: &[Value]) {
         for entry in entries.iter().filter(|entry| entry.request.is_claim()) {
-            if let Some(Value::Array(fields)) = replies.get(usize::from(entry.place.0)) {
-                let bytes = fields.iter().map(|it| {
-                    if let Value::BulkString(text) = it {
-                        text.len()
-                    } else {
-                        0
-                    }
-                });
-                self.claim_reply = bytes.sum::<usize>().max(self.claim_reply / 2);
-            }
+            // A claim that has found no item says nothing about the size of the next.
+            let Some(Value::Array(fields)) = reply_to_claim(entry, replies) else {
+                continue;
+            };
+
+            let bytes: usize = fields.iter().map(string_length).sum();
+            self.claim_reply = bytes.max(self.claim_reply / 2);
         }
+    }
+}
+
+/// Finds the reply to one claim. That of a joined claim is an element of its script's reply.
+fn reply_to_claim<'a, S>(entry: &Entry<S>, replies: &'a [Value]) -> Option<&'a Value> {
+    let (command, joined) = entry.place;
+    let reply = replies.get(usize::from(command))?;
+
+    match (joined, reply) {
+        (None, reply) => Some(reply),
+        (Some([index, _]), Value::Array(parts)) => parts.get(usize::from(index)),
+        (Some(_), _) => None,
+    }
+}
+
+const fn string_length(value: &Value) -> usize {
+    match value {
+        Value::BulkString(bytes) => bytes.len(),
+        _ => 0,
     }
 }
 
