@@ -1,10 +1,11 @@
 //! Many items in one call.
 
+use futures_util::future::join_all;
 use redlock_claims::{Added, Claims, Error, MAX_PAYLOAD};
 use redlock_tests::harness::{HANG_LIMIT, own_servers};
 use redlock_tokio::{Config, Fault, Manager, MemoryServer, Tokio};
 
-use crate::support::{Fixture, claim, ms, numbers, queue};
+use crate::support::{Fixture, claim, ms, next, numbers, queue};
 
 #[tokio::test]
 async fn each_item_has_its_result_and_keeps_its_order() {
@@ -106,4 +107,46 @@ async fn items_behind_a_batch_that_fails_are_not_sent() {
     server.restart_with_data();
     assert!(queue.add_many(&items).await.iter().all(Result::is_ok));
     assert_eq!(numbers(&queue).await, [2_000, 0, 0, 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repeated_id_is_known_although_a_worker_has_completed_it() {
+    let Some(servers) = own_servers(1) else {
+        return;
+    };
+    let queue = queue(&servers[0].url(), "jobs", |settings| settings);
+    let mut items = Vec::from_iter((0..100_000).map(|id| (id.to_string(), "")));
+    items.extend_from_within(..4);
+
+    let workers = join_all((0..4).map(async |_| next(&queue).await.complete().await.unwrap()));
+    let (results, _) = tokio::join!(queue.add_many(&items), workers);
+
+    let (first, repeated) = results.split_at(100_000);
+    assert!(first.iter().all(|result| *result == Ok(Added::New)));
+    assert_eq!(repeated, [Added::Known; 4].map(Ok));
+    assert_eq!(numbers(&queue).await, [100_000 - 4, 0, 0, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn repeated_id_fails_only_if_its_first_valid_item_does() {
+    let server = MemoryServer::new(Tokio::default());
+    server.set_reply_delay(ms(100));
+    let manager = Manager::single(&server, Config::default()).unwrap();
+    let queue = Claims::new(&manager, "work").unwrap();
+
+    let too_large = "x".repeat(MAX_PAYLOAD + 1);
+    let mut items = vec![("1".to_owned(), too_large.as_str())];
+    items.extend((1..2_000).chain([1, 1_999]).map(|id| (id.to_string(), "")));
+
+    let hang_after_first_batch = async {
+        tokio::time::sleep(ms(50)).await;
+        server.hang();
+    };
+    let (results, ()) = tokio::join!(queue.add_many(&items), hang_after_first_batch);
+
+    assert!(matches!(results[0], Err(Error::PayloadTooLarge { .. })));
+    assert_eq!(results[1], Ok(Added::New));
+    assert_eq!(results[2_000], Ok(Added::Known));
+    assert!(results[1_999].is_err());
+    assert_eq!(results[2_001], results[1_999]);
 }

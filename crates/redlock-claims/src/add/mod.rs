@@ -1,26 +1,20 @@
 //! Adds items.
 
+mod bulk;
+mod result;
+
 use std::time::Duration;
 
-use redlock_driver::{Error as LeaseError, Fault, Reply, Runtime, ScriptCall};
+use redlock_driver::{Error as LeaseError, Reply, Runtime, ScriptCall};
 
+use self::bulk::BulkAdd;
+pub use self::result::Added;
+use self::result::check_item;
 use crate::claims::Claims;
 use crate::error::Error;
-use crate::item::{MAX_ID, MAX_PAYLOAD};
 use crate::queue::{add_call, unexpected};
 use crate::scripts;
 use crate::time::delay_argument;
-
-/// The result of [`Claims::add`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(clippy::exhaustive_enums, reason = "released without `non_exhaustive`")]
-pub enum Added {
-    /// The item was added.
-    New,
-    /// The queue already has an item with this id: it waits, a worker has it, or it was set aside. Only
-    /// [`Claims::add_or_update`] changes it.
-    Known,
-}
 
 impl<R: Runtime> Claims<R> {
     /// Adds an item at the end of the queue. Nothing happens if the queue has an item with this id, so an `add` that
@@ -60,11 +54,18 @@ impl<R: Runtime> Claims<R> {
         let (_, digits) = self
             .add_first(call, vec![[id.into(), payload.into()]])
             .await;
-        read_added(&digits, 0)
+
+        match *digits? {
+            [digit] => Ok(Added::from_digit(digit)),
+            _ => Err(Error::Server(unexpected())),
+        }
     }
 
-    /// Does the same as [`add`](Self::add) for each pair of an id and a payload, and returns a result for each, in the same
-    /// order. That is also their order in the queue. If an id occurs twice, the second is [`Added::Known`].
+    /// Does the same as [`add`](Self::add) for each pair of an id and a payload, and returns a
+    /// result for each, in the same order. That is also their order in the queue.
+    ///
+    /// If an id occurs twice, only its first valid item is sent. The second is [`Added::Known`],
+    /// even if a worker has completed the first by then. If the first fails, both have its error.
     ///
     /// The items are sent in batches, one after the other and each within the operation timeout. A batch is as large as the link
     /// has shown that it can carry, and has at most 512 items and 128 KiB. So any number of items blocks neither the server nor
@@ -101,34 +102,27 @@ impl<R: Runtime> Claims<R> {
     /// Each item has those of [`add`](Self::add). One that is empty or too large does not affect the others. If a batch
     /// fails, the later items are not sent: they have its cause, as [`Fault::NotExecuted`]. An item with [`Fault::Unknown`] may
     /// have been added.
+    ///
+    /// [`Fault::NotExecuted`]: redlock_driver::Fault::NotExecuted
+    /// [`Fault::Unknown`]: redlock_driver::Fault::Unknown
     #[must_use = "each item may have failed"]
     pub async fn add_many(
         &self,
         items: &[(impl AsRef<str>, impl AsRef<[u8]>)],
     ) -> Vec<Result<Added, Error>> {
-        let item = |at: usize| {
-            items
-                .get(at)
-                .map(|(id, payload)| (id.as_ref(), payload.as_ref()))
-        };
-        let (mut results, mut most) = (Vec::with_capacity(items.len()), ScriptCall::MOST_ITEMS);
-        // The reply to the last batch, and the places in it that are not read yet.
-        let (mut digits, mut unread) = (Ok(Box::default()), 0..0);
-        while let Some((id, payload)) = item(results.len()) {
-            if let Err(error) = check_item(id, payload) {
-                results.push(Err(error));
-            } else if let Some(at) = unread.next() {
-                results.push(read_added(&digits, at));
-            } else if let Err(error) = &digits {
-                results.push(Err(not_sent(error.clone())));
-            } else {
-                let batch = copy_batch((results.len()..).map_while(item), most);
-                (unread.end, digits) = self.add_first(&self.queue.add, batch).await;
-                // Items that find no room are copied again for the next batch.
-                (unread.start, most) = (0, ScriptCall::MOST_ITEMS.min(4 * unread.end + 16));
+        let mut bulk = BulkAdd::with_capacity(items.len());
+        for (id, payload) in items {
+            bulk.push(id.as_ref(), payload.as_ref());
+            if bulk.unsent() >= ScriptCall::MOST_ITEMS {
+                self.add_batch(&mut bulk).await;
             }
         }
-        results
+
+        while bulk.unsent() > 0 {
+            self.add_batch(&mut bulk).await;
+        }
+
+        bulk.finish()
     }
 
     /// Adds an item, or gives the one with this id a new payload and all of its attempts. Either way, a claim that
@@ -165,6 +159,15 @@ impl<R: Runtime> Claims<R> {
         Ok(if is_new { Added::New } else { Added::Known })
     }
 
+    /// Sends the next batch of an [`add_many`](Self::add_many), and notes its results.
+    async fn add_batch(&self, bulk: &mut BulkAdd<'_>) {
+        let (sent, reply) = self.add_first(&self.queue.add, bulk.next_batch()).await;
+        match reply {
+            Ok(digits) => bulk.on_reply(&digits),
+            Err(error) => bulk.on_error(sent, error),
+        }
+    }
+
     /// Sends as many of the first items as there is room for. Returns their number, and a digit for each.
     async fn add_first(
         &self,
@@ -179,48 +182,5 @@ impl<R: Runtime> Claims<R> {
             ),
             None => (0, Err(LeaseError::NoRuntime.into())),
         }
-    }
-}
-
-/// Copies the first valid items, as many as one script takes and `most` at most.
-fn copy_batch<'a>(
-    items: impl Iterator<Item = (&'a str, &'a [u8])>,
-    most: usize,
-) -> Vec<[Vec<u8>; 2]> {
-    const { assert!(MAX_ID + MAX_PAYLOAD <= ScriptCall::MOST_BYTES) };
-    let mut size = 0;
-    let valid = items.filter(|(id, payload)| check_item(id, payload).is_ok());
-    let first = valid.take(most).take_while(|(id, payload)| {
-        size += id.len() + payload.len();
-        size <= ScriptCall::MOST_BYTES
-    });
-    first
-        .map(|(id, payload)| [id.into(), payload.into()])
-        .collect()
-}
-
-fn read_added(digits: &Result<Box<[u8]>, Error>, at: usize) -> Result<Added, Error> {
-    let digit = digits.as_ref().map_err(Error::clone)?.get(at);
-    Ok(if digit == Some(&b'1') {
-        Added::New
-    } else {
-        Added::Known
-    })
-}
-
-const fn check_item(id: &str, payload: &[u8]) -> Result<(), Error> {
-    match (id.len(), payload.len()) {
-        (0, _) => Err(Error::EmptyId),
-        (size, _) if size > MAX_ID => Err(Error::IdTooLong { size }),
-        (_, size) if size > MAX_PAYLOAD => Err(Error::PayloadTooLarge { size }),
-        _ => Ok(()),
-    }
-}
-
-/// Returns the error for items that are not sent after this one.
-fn not_sent(error: Error) -> Error {
-    match error {
-        Error::Server(Fault::Unknown(cause)) => Error::Server(Fault::NotExecuted(cause)),
-        error => error,
     }
 }
