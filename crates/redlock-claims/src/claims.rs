@@ -1,12 +1,13 @@
 //! The handle of a queue.
 
 use std::fmt;
+use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::lock::Mutex;
 use redlock_driver::{
     Config, ConfigBuilder, Error as LeaseError, Lock, LuaScript, Manager, NotAcquiredReason,
-    Renewal, Reply, Runtime, ScriptRunner,
+    Renewal, Reply, Runtime, ScriptRunner, cooperative,
 };
 
 use crate::claim::Claim;
@@ -218,14 +219,20 @@ impl<R: Runtime> Claims<R> {
         keys: &[&str],
         arguments: &[&[u8]],
     ) -> Result<Reply, Error> {
-        let reply =
-            self.queue
+        let timeout = self.config().operation_timeout();
+        let call = async {
+            match self
+                .queue
                 .scripts
-                .call(script, keys, arguments, self.config().operation_timeout());
-        reply
-            .await
-            .ok_or(LeaseError::NoRuntime)?
-            .map_err(Error::Server)
+                .call(script, keys, arguments, timeout)
+                .await
+            {
+                Some(reply) => reply.map_err(Error::Server),
+                None => Err(LeaseError::NoRuntime.into()),
+            }
+        };
+
+        cooperative(pin!(call)).await
     }
 }
 

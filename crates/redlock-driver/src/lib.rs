@@ -83,9 +83,9 @@ pub use redlock_core::{
     Command, CommandExtras, CommandId, DelayedRelease, Intent, Reply, ServerError,
 };
 pub use renamed::*;
-#[doc(hidden)]
-pub use runtime::on_thread;
 pub use runtime::{NotRunning, Runtime, SuspendAwareClock, catch_panic};
+#[doc(hidden)]
+pub use runtime::{cooperative, on_thread, timeout::yield_now};
 pub use shared_api::*;
 
 /// Checks whether a set of nodes is suitable for leases: what [`Manager::verify`] takes and returns.

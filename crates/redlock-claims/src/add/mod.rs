@@ -3,9 +3,11 @@
 mod bulk;
 mod result;
 
+use std::future::ready;
+use std::pin::pin;
 use std::time::Duration;
 
-use redlock_driver::{Error as LeaseError, Reply, Runtime, ScriptCall};
+use redlock_driver::{Error as LeaseError, Reply, Runtime, ScriptCall, cooperative, yield_now};
 
 use self::bulk::BulkAdd;
 pub use self::result::Added;
@@ -47,8 +49,12 @@ impl<R: Runtime> Claims<R> {
         id: &str,
         payload: impl AsRef<[u8]>,
     ) -> Result<Added, Error> {
-        let payload = payload.as_ref();
+        cooperative(pin!(self.add_one(delay, id, payload.as_ref()))).await
+    }
+
+    async fn add_one(&self, delay: Duration, id: &str, payload: &[u8]) -> Result<Added, Error> {
         check_item(id, payload)?;
+
         let delayed = (!delay.is_zero()).then(|| add_call(&self.queue.keys, self.config(), delay));
         let call = delayed.as_ref().unwrap_or(&self.queue.add);
         let (_, digits) = self
@@ -122,7 +128,13 @@ impl<R: Runtime> Claims<R> {
             self.add_batch(&mut bulk).await;
         }
 
-        bulk.finish()
+        // If an item has failed, the call may have waited for nothing, and its caller repeats it.
+        let results = bulk.finish();
+        if results.iter().any(Result::is_err) {
+            yield_now().await;
+        }
+
+        results
     }
 
     /// Adds an item, or gives the one with this id a new payload and all of its attempts. Either way, a claim that
@@ -144,11 +156,10 @@ impl<R: Runtime> Claims<R> {
     /// As for [`add`](Self::add). A call that has failed may still arrive, also after a later one.
     pub async fn add_or_update(&self, id: &str, payload: impl AsRef<[u8]>) -> Result<Added, Error> {
         let payload = payload.as_ref();
-        check_item(id, payload)?;
-        let (keys, ttl) = (
-            self.queue.keys.all(),
-            delay_argument(self.config().ttl().as_duration()),
-        );
+        cooperative(pin!(ready(check_item(id, payload)))).await?;
+
+        let keys = self.queue.keys.all();
+        let ttl = delay_argument(self.config().ttl().as_duration());
         let is_new = self
             .change(
                 &scripts::UPDATE,

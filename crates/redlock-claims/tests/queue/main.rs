@@ -19,6 +19,7 @@ mod readme;
 mod stored;
 mod suspects;
 mod unlisted;
+mod yielding;
 
 /// The tests of the released states.
 #[rustfmt::skip]

@@ -16,7 +16,7 @@ use redlock_core::{
 use thiserror::Error as ThisError;
 
 use crate::lease::{LeaseInner, Operation};
-use crate::runtime::Runtime;
+use crate::runtime::{Runtime, cooperative};
 
 /// A lease that was acquired. It ends when it is released or dropped, when a quorum of nodes reports that it is gone,
 /// or when the local clock reaches the end of its validity.
@@ -156,7 +156,7 @@ impl<R: Runtime> Lease<R> {
     pub async fn run<T>(&self, work: impl Future<Output = T>) -> Result<T, LockLost> {
         let mut lost = self.lost();
         let mut work = pin!(work);
-        poll_fn(|cx| {
+        let call = poll_fn(|cx| {
             if let Poll::Ready(reason) = Pin::new(&mut lost).poll(cx) {
                 return Poll::Ready(Err(LockLost { reason }));
             }
@@ -168,8 +168,9 @@ impl<R: Runtime> Lease<R> {
                 Some(reason) => Poll::Ready(Err(LockLost { reason })),
                 None => Poll::Ready(Ok(done)),
             }
-        })
-        .await
+        });
+
+        cooperative(pin!(call)).await
     }
 
     /// Sets the ttl of the lease, starting now, and that of later automatic renewals. This needs a quorum of the nodes.
@@ -189,9 +190,13 @@ impl<R: Runtime> Lease<R> {
     ///   in progress. Nothing is sent then.
     /// - [`Error::NoRuntime`] in a forked child.
     pub async fn extend(&self, ttl: Duration) -> Result<(), Error> {
-        self.inner.check_process()?;
-        self.inner.extend(ttl)?;
-        self.result_of(Operation::Extend).await
+        let call = pin!(async {
+            self.inner.check_process()?;
+            self.inner.extend(ttl)?;
+            self.result_of(Operation::Extend).await
+        });
+
+        cooperative(call).await
     }
 
     /// Releases the lease, and returns as soon as the result is certain. From the first poll on, the lease is not held.

@@ -1,6 +1,7 @@
 //! The interface to an async runtime (a clock, a timer, a way to spawn tasks), and what leases build on it.
 
 mod clock;
+mod coop;
 pub(crate) mod fork;
 mod random;
 mod shortage;
@@ -18,6 +19,8 @@ use redlock_core::Instant;
 use thiserror::Error;
 
 pub use self::clock::SuspendAwareClock;
+pub use self::coop::cooperative;
+pub(crate) use self::coop::cooperative_if;
 pub(crate) use self::random::{LeaseSeed, RandomPool};
 pub use self::shortage::on_thread;
 pub(crate) use self::sync::{CancelSignal, Clock, OnDrop, WakeOnDrop, lock};

@@ -43,8 +43,9 @@ pub(crate) async fn poll_until(runtime: &impl Runtime, mut condition: impl FnMut
     }
 }
 
-/// Lets the runtime poll other tasks first.
-pub(crate) async fn yield_now() {
+/// Lets the runtime poll other tasks first. For the crates of this workspace, and not part of the
+/// API.
+pub async fn yield_now() {
     let mut yielded = false;
     poll_fn(|cx| {
         if std::mem::replace(&mut yielded, true) {

@@ -14,7 +14,7 @@ use super::Holder;
 use crate::lease::Context;
 use crate::node::Node;
 use crate::request::Request;
-use crate::runtime::{Runtime, fork, timeout};
+use crate::runtime::{Runtime, cooperative, fork, timeout};
 
 pub(crate) type HolderResult = Result<Option<Holder>, Error>;
 
@@ -30,6 +30,13 @@ pub(crate) struct HolderReader<R> {
 impl<R: Runtime> HolderReader<R> {
     /// Runs `read` in a task of the runtime, so that this future may be polled anywhere. Dropping it ends the task.
     pub(crate) async fn in_task<F>(self, read: impl FnOnce(Self) -> F) -> HolderResult
+    where
+        F: Future<Output = HolderResult> + Send + 'static,
+    {
+        cooperative(pin!(self.check_and_spawn(read))).await
+    }
+
+    async fn check_and_spawn<F>(self, read: impl FnOnce(Self) -> F) -> HolderResult
     where
         F: Future<Output = HolderResult> + Send + 'static,
     {

@@ -7,6 +7,7 @@ mod resources;
 mod settings_rules;
 mod split_vote;
 
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, slice};
@@ -17,7 +18,7 @@ use self::acquire::Acquirer;
 pub use self::resources::IntoResources;
 use self::settings_rules::always_fenced;
 use crate::api::lease::{Lease, RunError};
-use crate::runtime::Runtime;
+use crate::runtime::{Runtime, cooperative_if};
 use crate::wait::AcquireMode;
 
 /// Acquires leases on a resource, or on several at once, any number of times and from any task. Cheap to clone.
@@ -243,9 +244,13 @@ impl<R: Runtime> Lock<R> {
                 .acquire(self.spec.clone()?, AcquireMode::Attempts, None)
                 .await
         };
-        self.end_call(
-            failover_retry::across_failover(slice::from_ref(self), |error| error, acquire).await,
-        )
+        let call = pin!(failover_retry::across_failover(
+            slice::from_ref(self),
+            |error| error,
+            acquire
+        ));
+
+        self.end_call(self.cooperative(call).await)
     }
 
     /// Acquires a lease with one attempt, without waiting behind other callers.
@@ -272,11 +277,15 @@ impl<R: Runtime> Lock<R> {
     /// # Errors
     /// As for [`acquire`](Self::acquire).
     pub async fn try_acquire(&self) -> Result<Lease<R>, Error> {
-        self.end_call(
-            self.acquirer
-                .acquire(self.spec.clone()?, AcquireMode::Once, None)
-                .await,
-        )
+        let call = pin!(async {
+            self.end_call(
+                self.acquirer
+                    .acquire(self.spec.clone()?, AcquireMode::Once, None)
+                    .await,
+            )
+        });
+
+        self.cooperative(call).await
     }
 
     /// Acquires a lease with as many attempts as fit into this time, whatever the failures: nodes that are down may
@@ -292,11 +301,15 @@ impl<R: Runtime> Lock<R> {
     /// to reply to the last attempt does not count as unreachable. Behind a key that is seen to have no expiry, it is
     /// [`NeverExpires`](redlock_core::NotAcquiredReason::NeverExpires).
     pub async fn acquire_within(&self, patience: Duration) -> Result<Lease<R>, Error> {
-        self.end_call(
-            self.acquirer
-                .acquire(self.spec.clone()?, AcquireMode::Within(patience), None)
-                .await,
-        )
+        let call = pin!(async {
+            self.end_call(
+                self.acquirer
+                    .acquire(self.spec.clone()?, AcquireMode::Within(patience), None)
+                    .await,
+            )
+        });
+
+        self.cooperative(call).await
     }
 
     /// Takes over a lease that was [handed over](Lease::hand_over), with one attempt. The new lease has the settings of
@@ -323,7 +336,11 @@ impl<R: Runtime> Lock<R> {
     /// - [`Error::Config`] for several resources, `hold_at_least`, etcd, or a transport of your own.
     /// - The others of [`acquire`](Self::acquire).
     pub async fn take_over(&self, ticket: &Ticket) -> Result<Lease<R>, Error> {
-        self.end_call(self.acquirer.take_over(self.spec.clone()?, ticket).await)
+        let call = pin!(async {
+            self.end_call(self.acquirer.take_over(self.spec.clone()?, ticket).await)
+        });
+
+        self.cooperative(call).await
     }
 
     /// Acquires a lease, runs `work` while it is held, and releases the lease, whatever the work returns.
@@ -385,6 +402,19 @@ impl<R: Runtime> Lock<R> {
             .as_ref()
             .map(LeaseSpec::config)
             .map_err(Clone::clone)
+    }
+
+    /// Makes an acquire yield before it fails, so that a loop around it does not block its runtime.
+    fn cooperative(
+        &self,
+        call: Pin<&mut impl Future<Output = Result<Lease<R>, Error>>>,
+    ) -> impl Future<Output = Result<Lease<R>, Error>> {
+        cooperative_if(call, |error| match error {
+            // Outside of a runtime, programs get this error at the first poll. Within one that
+            // shuts down, the acquirer has yielded. That leaves a forked child.
+            Error::NoRuntime => self.acquirer.context().check_process().is_err(),
+            _ => true,
+        })
     }
 
     /// Gives a lease to the caller, or counts its error.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use super::acquire_any::{Choice, no_resource};
 use crate::api::lease::{Lease, RunError};
 use crate::api::lock::Lock;
 use crate::api::lock::failover_retry::across_failover;
-use crate::runtime::{Runtime, random_seed};
+use crate::runtime::{Runtime, cooperative, random_seed};
 use crate::wait::{AcquireMode, PoolKey};
 
 /// Acquires a lease on one of several resources, whichever is free. [`Lease::resource`] says which. Cheap to clone.
@@ -242,6 +243,10 @@ impl<R: Runtime> AnyLock<R> {
     }
 
     async fn acquire_in(&self, mode: AcquireMode) -> Result<Lease<R>, Error> {
+        cooperative(pin!(self.choose_and_acquire(mode))).await
+    }
+
+    async fn choose_and_acquire(&self, mode: AcquireMode) -> Result<Lease<R>, Error> {
         let (config, first) = (self.config()?, self.locks.first().ok_or_else(no_resource)?);
         first.acquirer().context().check_process()?;
         let (locks, key, runtime) = (&*self.locks, &self.key, first.runtime());

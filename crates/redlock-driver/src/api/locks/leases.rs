@@ -13,7 +13,7 @@ use redlock_core::LockLost;
 
 use super::{LocksRunError, PartError, parts};
 use crate::api::lease::Lease;
-use crate::runtime::Runtime;
+use crate::runtime::{Runtime, cooperative};
 
 /// The leases of several locks, held together. They count as held while each of them is.
 ///
@@ -88,12 +88,16 @@ impl<R: Runtime> Leases<R> {
     ///
     /// [`Error::LockLost`]: redlock_core::Error::LockLost
     pub async fn run<T>(&self, work: impl Future<Output = T>) -> Result<T, PartError> {
-        // The loss is polled first: work that ends together with a lease was not done in time.
-        match select(pin!(self.lost()), pin!(work)).await {
-            Either::Left((lost, _)) => Err(lost),
-            // The work may have blocked for longer than the leases were valid.
-            Either::Right((done, _)) => self.check().map(|()| done),
-        }
+        let call = pin!(async {
+            // The loss is polled first: work that ends together with a lease was not done in time.
+            match select(pin!(self.lost()), pin!(work)).await {
+                Either::Left((lost, _)) => Err(lost),
+                // The work may have blocked for longer than the leases were valid.
+                Either::Right((done, _)) => self.check().map(|()| done),
+            }
+        });
+
+        cooperative(call).await
     }
 
     /// Sets the ttl of all leases, starting now, and that of later automatic renewals.
@@ -107,7 +111,8 @@ impl<R: Runtime> Leases<R> {
     /// The worst error of [`Lease::extend`] and its part: a loss before all others. Nothing is sent if the ttl is out
     /// of bounds for one of the leases.
     pub async fn extend(&self, ttl: Duration) -> Result<(), PartError> {
-        parts::extend(self.iter().collect(), ttl).await
+        let call = parts::extend(self.iter().collect(), ttl);
+        cooperative(pin!(call)).await
     }
 
     /// Releases all leases, and returns when the result of each is certain. From the first poll on, none of them is

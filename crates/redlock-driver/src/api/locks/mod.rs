@@ -8,6 +8,7 @@ pub mod parts;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ pub use self::any::AnyLock;
 pub use self::leases::Leases;
 use crate::api::lock::Lock;
 use crate::api::lock::failover_retry::across_failover;
-use crate::runtime::Runtime;
+use crate::runtime::{Runtime, cooperative};
 use crate::wait::AcquireMode;
 
 /// Acquires the leases of several locks: all of them, or none. Cheap to clone.
@@ -143,11 +144,15 @@ impl<R: Runtime> Locks<R> {
         patience: Duration,
         without_time: AcquireMode,
     ) -> Result<Leases<R>, PartError> {
-        self.check()?;
-        let begun = self.parts[0].runtime().now();
-        let acquired = acquire_all::acquire_all(&self.parts, patience, without_time).await;
-        self.parts[0].count_wait(begun, acquired.as_ref().err().map(|failed| &failed.error));
-        acquired
+        let call = pin!(async {
+            self.check()?;
+            let begun = self.parts[0].runtime().now();
+            let acquired = acquire_all::acquire_all(&self.parts, patience, without_time).await;
+            self.parts[0].count_wait(begun, acquired.as_ref().err().map(|failed| &failed.error));
+            acquired
+        });
+
+        cooperative(call).await
     }
 
     /// Acquires all leases, runs `work` while they are held, and releases them, whatever the work returns.

@@ -7,6 +7,7 @@ mod rules;
 mod texts;
 mod trial;
 
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ pub(crate) use self::trial::Tried;
 use crate::api::lease::Lease;
 use crate::api::manager::Manager;
 use crate::node::Node;
-use crate::runtime::{Runtime, fork, lock, timeout};
+use crate::runtime::{Runtime, cooperative, fork, lock, timeout};
 
 /// The result of [`Manager::verify`](crate::Manager::verify).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,6 +104,10 @@ impl<R: Runtime> Manager<R> {
         limit: Duration,
         trial: &Trial,
     ) -> Result<TopologyReport, Error> {
+        cooperative(pin!(self.examine_nodes(limit, trial))).await
+    }
+
+    async fn examine_nodes(&self, limit: Duration, trial: &Trial) -> Result<TopologyReport, Error> {
         self.check_process()?;
         let (runtime, nodes) = (self.runtime().clone(), Arc::clone(self.nodes()));
         if trial.has_fencing() && nodes.len() > 1 && !nodes.iter().all(Node::supports_extras) {
