@@ -34,7 +34,7 @@ impl<R: Runtime> Claims<R> {
     /// If the future is dropped, the oldest items may be deleted all the same.
     ///
     /// # Errors
-    /// [`Error::Server`] if the server has not replied as expected. Repeat the call to delete the rest.
+    /// As for [`counts`](Self::counts). Repeat the call to delete the rest.
     pub async fn clear_failed(&self, older_than: Duration) -> Result<u64, Error> {
         let mut deleted = 0;
         self.clear_failed_counting(older_than, &mut deleted)

@@ -13,11 +13,13 @@ use crate::tokens::End;
 
 /// An item that this worker has, until [`valid_for`](Self::valid_for) is over.
 ///
-/// It is a lease on the item: it renews itself, it ends by the local clock, and it is lost if another worker has got
-/// the item.
+/// It is a lease on the item: it ends by the local clock, and it is lost if another worker has got
+/// the item. It renews itself, unless [`Claims::configure`](crate::Claims::configure) has turned
+/// that off.
 ///
-/// If a claim is dropped, in a panic too, the next worker gets the item. The attempt counts then, so that an item that
-/// kills its workers is set aside. The background work ends with the runtime: see
+/// If a claim is dropped, in a panic too, its item is given back as after a crash, and may have to
+/// wait behind other suspects. The attempt counts then, so that an item that kills its workers is
+/// set aside. The background work ends with the runtime: see
 /// [`Claims::close`](crate::Claims::close).
 #[must_use = "a claim that is dropped gives its item back"]
 pub struct Claim<R: Runtime> {
@@ -60,15 +62,17 @@ impl<R: Runtime> Claim<R> {
         self.item.attempt
     }
 
-    /// Whether the item has no further attempt, so that [`retry_in`](Self::retry_in) sets it aside. To say why it has
-    /// failed, call [`set_aside`](Self::set_aside) then. Needs no network.
+    /// Whether the item has no further attempt, so that [`retry_in`](Self::retry_in) sets it aside.
+    /// To say why it has failed, call [`set_aside`](Self::set_aside) then. Needs no network, and so
+    /// does not see an [update](crate::Claims::add_or_update), which restores all attempts.
     #[must_use]
     pub fn is_last_attempt(&self) -> bool {
         self.item.attempt >= self.queue.attempts
     }
 
-    /// A number that is larger than those of all earlier claims of the queue, also after an id was added again. The
-    /// protected resource should remember the largest that it has seen for an id, and refuse smaller ones.
+    /// A number that is larger than those of all earlier claims of the queue, also after an id was
+    /// added again, as long as the server loses no data. The protected resource should remember the
+    /// largest that it has seen for an id, and refuse smaller ones.
     ///
     /// Each claim has a token, so this is never `None`.
     #[must_use]
@@ -120,7 +124,9 @@ impl<R: Runtime> Claim<R> {
         self.lease.extend(ttl).await
     }
 
-    /// Removes the item from the queue, because its work is done.
+    /// Removes the item from the queue, because its work is done. An item that was
+    /// [updated](crate::Claims::add_or_update) during the claim goes to the end of the queue
+    /// instead.
     ///
     /// This also works after the claim has run out, until another worker finds that.
     ///
@@ -129,16 +135,19 @@ impl<R: Runtime> Claim<R> {
     ///
     /// # Errors
     /// None of them is a reason for the worker to stop: at worst the item is handed out again.
-    /// - [`Error::LockLost`] if another worker has got the item, or the queue was closed. Also if the claim has run out
-    ///   and there is no reply in time.
-    /// - [`Error::NotReleased`] if the server refuses the command or does not reply in time. It names the cause. The
-    ///   command is sent again in the background until the claim has run out. If that fails too, another worker gets the item.
+    /// - [`Error::LockLost`] if another worker has got the item, the item was removed, or the queue
+    ///   was closed. Also if the claim has run out and there is no reply in time.
+    /// - [`Error::NotReleased`] if the server refuses the command or does not reply in time. It
+    ///   names the cause. If the server is out of reach, restarts or fails over, the command is
+    ///   sent again in the background, at least until the claim has run out. After other refusals,
+    ///   such as a missing permission, it is not.
     pub async fn complete(self) -> Result<(), Error> {
         self.end(End::Complete).await
     }
 
-    /// Gives the item back because its work has failed. It is handed out again after `delay`. After its
-    /// [last attempt](Self::is_last_attempt) it is set aside at once.
+    /// Gives the item back because its work has failed. It is handed out again after `delay`. After
+    /// its [last attempt](Self::is_last_attempt) it is set aside at once, unless it was
+    /// [updated](crate::Claims::add_or_update) during the claim.
     ///
     /// # Cancel safety
     /// As for [`complete`](Self::complete).

@@ -17,12 +17,17 @@ use crate::queue::{Queue, replicas_argument, unexpected};
 
 /// A queue whose items are claimed by one worker at a time. Cheap to clone.
 ///
-/// Any number of processes may add and claim items. A queue need not be created, and its fencing tokens go on growing
-/// when it is empty. It has connections of its own.
+/// Any number of processes may add and claim items. A queue need not be created, and its fencing
+/// tokens go on growing when it is empty. It has connections of its own, unless the manager was
+/// made from a connection of yours.
 ///
-/// Any number of calls such as [`add`](Self::add) may be made at once. They wait for room, in order, for as long as the
-/// server replies, and each has the operation timeout from when it is sent. If the server stops replying, each call ends
-/// within two operation timeouts.
+/// Any number of calls such as [`add`](Self::add) may be made at once. They wait for room, in
+/// order, for as long as the server replies, and each has the operation timeout from when it is
+/// sent. If the server stops replying, each call ends within two operation timeouts.
+///
+/// Calls that are in flight together may run in another order if the server has lost its scripts,
+/// as after `SCRIPT FLUSH`. If the order of items matters, await each add before the next, or use
+/// [`add_many`](Self::add_many).
 ///
 /// With their feature `claims`, the adapters have this type without a parameter, such as `redlock_tokio::claims::Claims`.
 pub struct Claims<R> {
@@ -49,7 +54,7 @@ impl<R: Runtime> Claims<R> {
     /// # Errors
     /// - [`Error::NoServer`] for a manager with several nodes, or with neither Redis nor a `MemoryServer`.
     /// - [`Error::InvalidName`] for a name that is empty, or has a brace and no `{tag}`.
-    /// - [`Error::Unsupported`] for a manager with `restart_guard` or `hold_at_least`.
+    /// - [`Error::Unsupported`] for a manager with `restart_guard`, `hold_at_least` or `repair`.
     pub fn new(manager: &Manager<R>, name: impl Into<Arc<str>>) -> Result<Self, Error> {
         let scripts = manager.script_runner().ok_or(Error::NoServer)?;
         let settings = manager.config().to_builder().attempts(ATTEMPTS);
@@ -175,8 +180,11 @@ impl<R: Runtime> Claims<R> {
         Ok(item.map(|item| Claim::new(lease, item, Arc::clone(&self.queue), operation_timeout)))
     }
 
-    /// Gives back the items of all claims that this handle and its clones have made, configured ones too, and waits
-    /// until the server has replied. Callers that wait for an item fail at once, and so do later claims.
+    /// Gives back the items of all claims that this handle and its clones have made, configured
+    /// ones too, and waits for the replies for as long as [`Manager::close`] does. Callers that
+    /// wait for an item fail at once, and so do later claims. Other calls, such as
+    /// [`add`](Self::add), work until the manager is closed.
+    ///
     /// Call it before the program ends, or close the manager, which does this too.
     ///
     /// The attempts count, because the work may have begun. To avoid that, [`release`](Claim::release) the claims.

@@ -18,7 +18,7 @@ impl<R: Runtime> Claims<R> {
     /// They are read in small pages, each within the operation timeout, so a long list delays no other command.
     ///
     /// # Errors
-    /// [`Error::Server`] if the server has not replied as expected.
+    /// As for [`counts`](Self::counts).
     pub async fn failed(&self, most: u32) -> Result<Vec<Item>, Error> {
         self.list(List::Failed, None, most).await
     }

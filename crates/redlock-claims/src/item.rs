@@ -15,7 +15,8 @@ pub struct Item {
     pub id: Box<str>,
     /// The payload with which it was added or last updated.
     pub payload: Box<[u8]>,
-    /// The number of its last attempt, counted from 1.
+    /// The number of its last attempt, counted from 1. It is 0 for a claimed item that was updated
+    /// during its claim.
     pub attempt: u32,
     /// For a claimed item: when its claim runs out unless it is renewed.
     pub claimed_until: Option<SystemTime>,

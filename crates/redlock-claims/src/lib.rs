@@ -38,10 +38,11 @@
 //!
 //! # What is guaranteed, and what is not
 //!
-//! A claim is a lease on whatever item the server picks, with the same promise: until [`Claim::valid_for`] is over, no
-//! other worker has the item. An item is handed out until a worker completes it or its attempts are used up. So the
-//! work may be done twice, for example if a worker crashes before it says that it is done. If that would do harm, let
-//! the protected resource check [`Claim::fencing_token`].
+//! A claim is a lease on whatever item the server picks, with the same promise: until
+//! [`Claim::valid_for`] is over, no other worker has the item, unless you [remove](Claims::remove)
+//! it and add it again. An item is handed out until a worker completes it or its attempts are used
+//! up. So the work may be done twice, for example if a worker crashes before it says that it is
+//! done. If that would do harm, let the protected resource check [`Claim::fencing_token`].
 //!
 //! # How it works
 //!

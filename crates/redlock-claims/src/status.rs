@@ -39,7 +39,8 @@ pub struct Status {
     /// The age of the oldest item that waits for a worker, by the server's clock. It counts from when the item was added,
     /// revived or given back, from the end of its delay, or from when its claim ran out.
     ///
-    /// `None` if no item waits. A ready item is left out if an older version of this crate has put it there.
+    /// `None` if no item waits. A ready item is left out if an older version of this crate has put
+    /// it there, or if 256 others come before it.
     pub oldest_age: Option<Duration>,
 }
 
@@ -47,7 +48,8 @@ impl<R: Runtime> Claims<R> {
     /// Counts the items.
     ///
     /// # Errors
-    /// [`Error::Server`] if the server has not replied as expected.
+    /// - [`Error::Server`] if the server has not replied as expected, or if the manager is closed.
+    /// - [`Error::Lease`] with `NoRuntime` if no async runtime runs here.
     pub async fn counts(&self) -> Result<Counts, Error> {
         let Reply::Array(numbers) = self.count(&[]).await? else {
             return Err(Error::Server(unexpected()));

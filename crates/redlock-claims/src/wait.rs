@@ -20,9 +20,11 @@ use crate::time::within;
 impl<R: Runtime> Claims<R> {
     /// Claims the next item, and waits for one for at most `patience`. Returns `None` if there was none.
     ///
-    /// The server reports new items, unless `wake_on_release` is off: then the worker asks after each `retry_delay`. Items whose delay is over, and those of workers that have crashed, are claimed
-    /// when they are due. A server that cannot be reached is asked again as long as there is time. The last request may
-    /// end one operation timeout after `patience`.
+    /// The server reports new items, unless `wake_on_release` is off or `CLIENT TRACKING` is not
+    /// available: then the worker asks after each `retry_delay`. Items whose delay is over, and
+    /// those of workers that have crashed, are claimed when they are due. A server that cannot be
+    /// reached is asked again as long as there is time. The last [`try_claim`](Self::try_claim) may
+    /// begin when `patience` ends, and each of its requests has the operation timeout.
     ///
     /// Idle processes wait in line, so an item wakes one of them. One that is killed delays an item by up to 1.6 s with the
     /// default settings. If the user may not run `SET` and `DEL`, there is no line, and each item wakes all of them.

@@ -9,9 +9,11 @@ use crate::background::{BackgroundThread, wait};
 use crate::close_on_drop::CloseOnDrop;
 use crate::lost::Lost;
 
-/// An item that this worker has, until [`valid_for`](Self::valid_for) is over. It is renewed in the background.
+/// An item that this worker has, until [`valid_for`](Self::valid_for) is over. It is renewed in the
+/// background, unless [`Claims::configure`](super::Claims::configure) has turned that off.
 ///
-/// If a claim is dropped, in a panic too, the next worker gets the item, and the attempt counts.
+/// If a claim is dropped, in a panic too, its item is given back as after a crash, and the attempt
+/// counts. See [`redlock_claims::Claim`].
 #[must_use = "a claim that is dropped gives its item back"]
 #[derive(Debug)]
 pub struct Claim {
@@ -37,7 +39,7 @@ impl Claim {
         self.claim.id()
     }
 
-    /// The payload of the item.
+    /// The payload that the item had when it was claimed.
     #[must_use]
     pub fn payload(&self) -> &[u8] {
         self.claim.payload()
@@ -50,12 +52,14 @@ impl Claim {
     }
 
     /// Whether the item has no further attempt, so that [`retry_in`](Self::retry_in) sets it aside.
+    /// It does not see an [update](super::Claims::add_or_update), which restores all attempts.
     #[must_use]
     pub fn is_last_attempt(&self) -> bool {
         self.claim.is_last_attempt()
     }
 
-    /// A number that is larger than those of all earlier claims of the queue. Each claim has one, so this is never `None`.
+    /// A number that is larger than those of all earlier claims of the queue, as long as the server
+    /// loses no data. Each claim has one, so this is never `None`.
     #[must_use]
     pub fn fencing_token(&self) -> Option<FencingToken> {
         self.claim.fencing_token()
@@ -94,7 +98,9 @@ impl Claim {
         wait(|| self.claim.extend(ttl))
     }
 
-    /// Removes the item from the queue, because its work is done.
+    /// Removes the item from the queue, because its work is done. An item that was
+    /// [updated](super::Claims::add_or_update) during the claim goes to the end of the queue
+    /// instead.
     ///
     /// # Errors
     /// As for [`redlock_claims::Claim::complete`].
@@ -110,7 +116,9 @@ impl Claim {
         wait(|| self.claim.retry_in(delay))
     }
 
-    /// Sets the item aside at once, because further attempts would fail too. The first 512 bytes of `reason` are stored.
+    /// Sets the item aside at once, because further attempts would fail too.
+    /// [`redlock_claims::Claim::set_aside`] says how much of `reason` is stored, and what becomes
+    /// of an item that was updated.
     ///
     /// # Errors
     /// As for [`redlock_claims::Claim::set_aside`].

@@ -180,8 +180,9 @@ impl Claims {
         wait(|| self.claims.clear_failed(older_than))
     }
 
-    /// Gives back the items of all claims that this handle and its clones have made. Threads that wait for an item get
-    /// an error at once, and later claims fail.
+    /// Gives back the items of all claims that this handle and its clones have made. Threads that
+    /// wait for an item get an error at once, and later claims fail. It blocks for as long as
+    /// [`redlock_claims::Claims::close`] waits.
     pub fn close(&self) {
         if !is_forked() {
             block_on(self.claims.close());

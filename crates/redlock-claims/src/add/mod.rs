@@ -19,8 +19,9 @@ use crate::scripts;
 use crate::time::delay_argument;
 
 impl<R: Runtime> Claims<R> {
-    /// Adds an item at the end of the queue. Nothing happens if the queue has an item with this id, so an `add` that
-    /// has failed may be repeated. If a worker may have the item and must not miss the change, use
+    /// Adds an item at the end of the queue. Nothing happens if the queue has an item with this id,
+    /// so an `add` that has failed may be repeated. The id of a completed item is new again. If a
+    /// worker may have the item and must not miss the change, use
     /// [`add_or_update`](Self::add_or_update).
     ///
     /// Adds that wait together share one request, and fail together if the server refuses it. A lone add is sent at once.
@@ -33,7 +34,8 @@ impl<R: Runtime> Claims<R> {
     ///
     /// # Errors
     /// - [`Error::EmptyId`], [`Error::IdTooLong`] and [`Error::PayloadTooLarge`]: nothing was sent.
-    /// - [`Error::Server`] if the server is full, or has not replied as expected.
+    /// - [`Error::Server`] if the server is full or has not replied as expected, or if the manager
+    ///   is closed.
     /// - [`Error::Lease`] with `NoRuntime` if no async runtime runs here.
     pub async fn add(&self, id: &str, payload: impl AsRef<[u8]>) -> Result<Added, Error> {
         self.add_in(Duration::ZERO, id, payload).await

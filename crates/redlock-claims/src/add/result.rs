@@ -11,6 +11,8 @@ pub enum Added {
     New,
     /// The queue already has an item with this id: it waits, a worker has it, or it was set aside.
     /// Only [`Claims::add_or_update`](crate::Claims::add_or_update) changes it.
+    ///
+    /// Also an id that is repeated within one [`Claims::add_many`](crate::Claims::add_many).
     Known,
 }
 
