@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use redlock_driver::{ConfigError, Error as LeaseError, Fault, NotAcquiredReason, Outcome};
+use redlock_driver::{ConfigError, Error as LeaseError, Fault};
 use thiserror::Error as ThisError;
 
 use crate::item::{MAX_ID, MAX_PAYLOAD};
@@ -59,23 +59,13 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether the same call may work later: the server is out of reach, restarts or is full, or does not accept the
-    /// login, which a provider of credentials may cure.
-    ///
-    /// False for a closed queue, for missing permissions, for a key of another type, and for input that cannot work.
+    /// Returns whether the same call may work later, by [the rule for
+    /// locks](LeaseError::is_transient). False for a closed queue, and for input that cannot work.
     #[must_use]
     pub fn is_transient(&self) -> bool {
         match self {
             Self::Server(fault) => !fault.cause().is_lasting(),
-            Self::Lease(LeaseError::NotAcquired(failure)) => {
-                let lasts = |outcome: &_| matches!(outcome, Outcome::Fault(fault) if fault.cause().is_lasting());
-                failure.reason != NotAcquiredReason::Cancelled
-                    && !failure.quorum.nodes.iter().any(|node| lasts(&node.outcome))
-            }
-            // From a claim, converted by `?`.
-            Self::Lease(
-                LeaseError::NotExtended(_) | LeaseError::NotReleased(_) | LeaseError::LockLost(_),
-            ) => true,
+            Self::Lease(error) => error.is_transient(),
             _ => false,
         }
     }

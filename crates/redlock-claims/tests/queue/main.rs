@@ -18,6 +18,7 @@ mod memory;
 mod readme;
 mod stored;
 mod suspects;
+mod transient;
 mod unlisted;
 mod yielding;
 

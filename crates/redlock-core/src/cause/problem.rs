@@ -33,6 +33,8 @@ problems! {
     NoCredentials => "no credentials",
     /// The provider of certificates has failed.
     NoCertificates => "no certificates",
+    /// The `redis` crate cannot read one of the system's CA certificates.
+    NoSystemCertificates => "cannot load the system's CA certificates",
     /// An attempt to connect has panicked.
     Panicked => "connecting has panicked",
     /// The server's certificate is from a CA that the client does not trust.
@@ -50,7 +52,7 @@ problems! {
     /// The server refuses the client's certificate.
     CertificateRefused ["UnknownCA", "BadCertificate", "UnsupportedCertificate", "CertificateExpired", "CertificateUnknown"],
     /// The URL turns off the verification of certificates.
-    Insecure ["invalid client config"],
+    Insecure ["Cannot create insecure client"],
     /// The reply to a TLS handshake is not TLS.
     NoTls ["InvalidContentType"],
     /// The reply to a request for etcd is not HTTP/2.
@@ -87,6 +89,8 @@ problems! {
     NoCounter,
     /// The server refuses `EVAL` or `EVALSHA`.
     NoEval,
+    /// A script calls a command that the server does not have, or does not allow in scripts.
+    NotInScripts ["not allowed from script", "command called from script", "command called from Lua script"],
     /// The server does not know `GET` or `PTTL`, as a sentinel does not.
     UnknownRead,
     /// The server does not know another command.
@@ -107,6 +111,8 @@ problems! {
     Refused ["connection refused", "Connection refused"],
     /// The peer has reset the connection.
     Reset ["connection reset"],
+    /// The peer has closed the connection during the TLS handshake.
+    HandshakeEof ["tls handshake eof"],
     /// A node is down because its dial is late.
     NoConnection => "no connection in time",
     /// A request had no connection by its deadline.

@@ -4,8 +4,8 @@ use super::{Cause, CauseKind, ConnectStep, Problem};
 use crate::command::ErrorClass;
 
 impl Cause {
-    /// Returns what to do about this error of a server. Returns `None` if the cause is not a server's error, or if the
-    /// error text says it.
+    /// Returns what to do about this error of a server. Returns `None` if the cause is not a
+    /// server's error, or if no remedy is known.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         if self.kind == CauseKind::NoScripts {
@@ -57,10 +57,20 @@ impl Cause {
     #[doc(hidden)]
     #[must_use]
     pub fn is_lasting(&self) -> bool {
-        self.problem.is_forbidden()
-            || matches!(self.problem, Problem::NoCounter | Problem::NoEval)
-            || matches!(self.kind, CauseKind::Closed | CauseKind::NoScripts)
-            || self.code().map(ErrorClass::of) == Some(ErrorClass::WrongKey)
+        if matches!(self.kind, CauseKind::Closed | CauseKind::NoScripts) {
+            return true;
+        }
+
+        match self.problem {
+            Problem::ForbiddenKey
+            | Problem::ForbiddenCommand
+            | Problem::NoCounter
+            | Problem::NoEval
+            | Problem::NotInScripts => true,
+            // With another kind, it may be the reply of only one of several servers.
+            Problem::UnknownCommand | Problem::UnknownRead => self.kind == CauseKind::Server,
+            _ => self.code().map(ErrorClass::of) == Some(ErrorClass::WrongKey),
+        }
     }
 
     /// Returns what to do about any cause that has only one likely reason. For our own crates, and not part of the API.

@@ -46,13 +46,15 @@ pub enum Error {
     /// Fencing was requested on several independent nodes or by the clock, and the transport does not support it.
     #[error(transparent)]
     FencingUnsupported(#[from] FencingUnsupported),
-    /// A setting cannot work. No command was sent.
+    /// A setting cannot work. No command was sent, except that a failed `hand_over` releases its
+    /// lease.
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// The manager was closed.
     #[error("the manager is closed")]
     Closed,
-    /// The operation was started outside of an async runtime, or the runtime has shut down.
+    /// The operation was started outside of an async runtime, or in a forked child, or the runtime
+    /// has shut down.
     #[error("no async runtime is running here")]
     NoRuntime,
     /// The operating system returned no random bytes for a token.
@@ -67,8 +69,10 @@ impl Error {
     /// Whether the same call, or a new acquire after a loss, may work later: the resource is taken, or the nodes are out of
     /// reach, restart, are full, or do not accept the login, which a provider of credentials may cure.
     ///
-    /// False for a closed manager, for missing permissions, for a key that never expires or has another type, for a ticket
-    /// that is not valid, and for input that cannot work.
+    /// False for a closed manager, for missing permissions, for a command that the server does not
+    /// have or does not allow in scripts, for a key that never expires or has another type, for a
+    /// ticket that is not valid, and for [`Error::Config`]. An unknown error of a server counts as
+    /// transient, and so does a wrong address or certificate.
     #[must_use]
     pub fn is_transient(&self) -> bool {
         match self {
@@ -82,7 +86,9 @@ impl Error {
             Self::HolderUnknown(unknown) => {
                 !unknown.failures.iter().all(|(_, cause)| cause.is_lasting())
             }
-            Self::LockLost(lost) => lost.reason != LossReason::Closed,
+            Self::LockLost(lost) => {
+                !matches!(lost.reason, LossReason::Closed | LossReason::InvalidTicket)
+            }
             _ => matches!(self, Self::ExtensionPending),
         }
     }
@@ -301,9 +307,12 @@ pub enum LossReason {
     /// `renew_attempts` renewals in a row failed while the lease was still valid.
     #[error("as many renewals failed as renew_attempts allows")]
     RenewalFailed,
-    /// The handle was dropped, or the manager closed.
+    /// The handle was dropped, the manager was closed, or the runtime has stopped.
     #[error("it was dropped, or its manager closed")]
     Closed,
+    /// The nodes do not have the ticket that `take_over` was given.
+    #[error("its ticket was used, has expired, or is for another resource")]
+    InvalidTicket,
 }
 
 /// Fencing was requested on several independent nodes or by the clock, and this transport cannot propose numbers.

@@ -65,7 +65,7 @@ enum Entry {
     Lost(LossReason),
     Released(ReleaseOutcome),
     /// Boxed because failures are rare and allocate a report anyway.
-    Failure(Box<Event>),
+    Boxed(Box<Event>),
 }
 
 impl From<Broadcast> for Entry {
@@ -130,7 +130,9 @@ impl Outbox {
             | Event::AttemptFailed { .. }
             | Event::ExtendFailed(_)
             | Event::RenewFailed { .. }
-            | Event::ReleaseFailed(_) => Entry::Failure(Box::new(event)),
+            | Event::ReleaseFailed(_)
+            | Event::HandedOver
+            | Event::LostAtRelease => Entry::Boxed(Box::new(event)),
         });
     }
 
@@ -174,7 +176,7 @@ impl Outbox {
             Entry::Renewed(valid_until) => Event::Renewed { valid_until },
             Entry::Lost(reason) => Event::Lost { reason },
             Entry::Released(outcome) => Event::Released(outcome),
-            Entry::Failure(event) => *event,
+            Entry::Boxed(event) => *event,
             Entry::Broadcast { .. } => return None,
         }))
     }

@@ -22,7 +22,8 @@ pub enum Output {
     Wait(Option<Instant>),
 }
 
-/// A change of the lease. Each request ends with exactly one event that reports its outcome.
+/// A change of the lease. Each acquire, extension and release ends with exactly one event that
+/// reports its outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Event {
@@ -70,7 +71,9 @@ pub enum Event {
         /// The replies of the nodes.
         cause: QuorumError,
     },
-    /// The lease is over. Comes at most once per acquisition, and never after a release was requested.
+    /// The lease is over: it was lost, or given up with [`LossReason::Closed`]. Comes at most once
+    /// per acquisition. After a release was requested, it comes only to the listener of a manager,
+    /// if the manager or its runtime stops before that release has a result.
     Lost {
         /// Why.
         reason: LossReason,
@@ -79,6 +82,11 @@ pub enum Event {
     Released(ReleaseOutcome),
     /// A release ended, but it is not certain that the nodes are free.
     ReleaseFailed(QuorumError),
+    /// The lease was handed over. Only the listener of a manager gets this event.
+    HandedOver,
+    /// A release has found that the lease was lost, and no [`Lost`](Self::Lost) has reported that.
+    /// [`Released`](Self::Released) follows. Only the listener of a manager gets this event.
+    LostAtRelease,
 }
 
 /// The reason for the time that [`LeaseMachine::next_timeout`](crate::LeaseMachine::next_timeout) returns.
