@@ -24,6 +24,7 @@ pub enum NodeState {
     ///   That ends with a reply in time.
     /// - It replies, but refuses leases on any key: it is full or a replica, cannot save, has too few replicas, or does not
     ///   allow `SET` or any way to release. That ends when such a command succeeds, or it passes a [`probe`](crate::Manager::probe).
+    /// - It has failed a probe, for any reason. That ends in the same way.
     /// - A [`restart_guard`](redlock_core::ConfigBuilder::restart_guard) keeps it from voting.
     #[non_exhaustive]
     Down {

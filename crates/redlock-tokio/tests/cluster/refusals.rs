@@ -1,9 +1,13 @@
 //! Servers that reply, but grant no lease.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use redis::cmd;
-use redlock_tests::harness::{Cluster, HANG_LIMIT, Server, Warnings, may_own_servers, wait_until};
+use redlock_tests::harness::{
+    Cluster, FakeServer, HANG_LIMIT, Server, Warnings, may_own_servers, wait_until,
+};
 use redlock_tokio::{Config, ConfigBuilder, Health, Manager, NodeState};
 use tokio::time::sleep;
 
@@ -220,7 +224,14 @@ async fn error_about_one_key_is_no_refusal_and_missing_replicas_are_one() {
     manager.lock("lock:a").try_acquire().await.unwrap_err();
     assert!(!manager.health().is_usable());
     server.config_set("maxmemory", "0");
-    assert!(manager.probe("forbidden").await.unwrap().is_usable());
+    assert!(manager.probe("lock:counter").await.unwrap().is_usable());
+
+    // A probe that may not write shows nothing.
+    for _ in 0..2 {
+        let health = manager.probe("forbidden").await.unwrap();
+        assert!(causes(&health)[0].contains("NOPERM"), "{health}");
+    }
+    assert!(manager.probe("lock:a").await.unwrap().is_usable());
 
     send(&server, "ACL SETUSER default allkeys");
     let config = patient()
@@ -359,4 +370,73 @@ async fn probe_of_an_exact_key_finds_a_full_server_and_disturbs_no_lease() {
                 .is_usable()
         );
     }
+}
+
+#[tokio::test]
+async fn probe_fails_for_any_reply_but_a_success() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = Server::builder().direct().start();
+
+    for (allowed, reply, cause) in [
+        (
+            &[][..],
+            "-ERR max requests limit exceeded",
+            "limit exceeded",
+        ),
+        (&[], "-MOVED 1 127.0.0.1:1", "MOVED"),
+        (&["GET"], "-QUOTA no more writes", "no more writes"),
+        (&["GET"], ":7", "unexpected reply"),
+        (&["GET", "SET"], "-QUOTA no more scripts", "no more scripts"),
+    ] {
+        let is_broken = Arc::new(AtomicBool::new(false));
+        let switch = Arc::clone(&is_broken);
+        let service = FakeServer::in_front_of(&server, move |words| {
+            let refuses = is_broken.load(Ordering::Relaxed) && !allowed.contains(&words[0]);
+            refuses.then(|| format!("{reply}\r\n"))
+        });
+        let manager = single(service.url());
+        assert!(manager.probe("a").await.unwrap().is_usable(), "{reply}");
+
+        switch.store(true, Ordering::Relaxed);
+        for name in ["a", "a", "b"] {
+            let health = manager.probe(name).await.unwrap();
+            assert!(causes(&health)[0].contains(cause), "{reply}: {health}");
+
+            _ = manager.holder(name).await;
+            assert!(!manager.health().is_usable(), "{reply}");
+        }
+
+        switch.store(false, Ordering::Relaxed);
+        let health = manager.probe("a").await.unwrap();
+        assert!(health.is_usable(), "{reply}: {health}");
+    }
+}
+
+/// With `REDLOCK_REDIS_PROXY`, the proxy stays up, and replies with errors of its own.
+#[tokio::test]
+async fn probe_follows_a_server_that_stops() {
+    if !may_own_servers() {
+        return;
+    }
+    let server = Server::start();
+    let manager = single(server.url());
+    assert!(manager.probe("a").await.unwrap().is_usable());
+
+    server.kill();
+    for _ in 0..5 {
+        assert!(!manager.probe("a").await.unwrap().is_usable());
+        manager.lock("b").try_acquire().await.unwrap_err();
+        assert!(!manager.health().is_usable());
+    }
+
+    server.restart();
+    let recovery = async {
+        while !manager.probe("a").await.unwrap().is_usable() {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(HANG_LIMIT, recovery).await.unwrap();
+    drop(manager.lock("c").try_acquire().await.unwrap());
 }

@@ -7,7 +7,10 @@ use std::sync::Arc;
 
 use futures_channel::oneshot;
 use futures_util::future::{join, join_all, join3};
-use redlock_core::{Command, CommandId, Instant, Intent, NodeId, Problem, Reply, Token, Ttl};
+use redlock_core::{
+    Cause, CauseKind, Command, CommandId, Fault, Instant, Intent, NodeId, Problem, Reply, Token,
+    Ttl,
+};
 
 use super::reader::{HolderReader, HolderResult};
 use crate::lease::{Asked, Context};
@@ -15,24 +18,42 @@ use crate::request::description::TRIAL;
 use crate::request::{NodeState, Request, Role};
 use crate::runtime::{Runtime, fork, timeout};
 
+/// One trial at one node.
+struct NodeTrial {
+    node: usize,
+    resource: Arc<str>,
+    purpose: Purpose,
+}
+
+#[derive(Clone, Copy)]
+enum Purpose {
+    /// The caller has named the resource, and the node is down unless the trial succeeds.
+    Probe,
+    /// The node has refused the resource, and the trial shows whether that is over.
+    Retry,
+}
+
 impl<R: Runtime> HolderReader<R> {
     /// Reads the key and makes a trial at each node, and waits for all of them.
     pub(crate) async fn probe(&self) {
-        let Context {
-            nodes, refusals, ..
-        } = &*self.context;
-        let read = Request::read(Arc::clone(&self.key), self.deadline());
-        let trials =
-            (0..nodes.len()).map(|index| self.start_trial(index, Arc::clone(&self.key), false));
-        // A read is all that etcd gets, and a cluster passes it on to its shards that are down.
-        let reads = nodes.iter().map(|node| self.read_at(node, &read));
+        let nodes = &self.context.nodes;
+
         // A refused key may be on another shard, or have other access rules than this one.
-        join3(
-            join_all(trials),
-            join_all(reads),
-            self.retry(refusals.open()),
-        )
-        .await;
+        let mut refused = self.context.refusals.open();
+        refused.retain(|(_, key)| *key != self.key);
+
+        // A read is all that etcd gets, and a cluster passes it on to its shards that are down.
+        let read = Request::read(Arc::clone(&self.key), self.deadline());
+        let reads = nodes.iter().map(|node| self.read_at(node, &read));
+
+        let trials = (0..nodes.len()).map(|node| {
+            self.start_trial(NodeTrial {
+                node,
+                resource: Arc::clone(&self.key),
+                purpose: Purpose::Probe,
+            })
+        });
+        join3(join_all(trials), join_all(reads), self.retry(refused)).await;
     }
 
     /// Does what [`read`](Self::read) does, and makes a trial at the nodes that refuse leases. A service that reports
@@ -48,7 +69,11 @@ impl<R: Runtime> HolderReader<R> {
         let Context { runtime, nodes, .. } = &*self.context;
         let mut awaited = Vec::new();
         for (index, key) in refused {
-            let trial = self.start_trial(index, key, true);
+            let trial = self.start_trial(NodeTrial {
+                node: index,
+                resource: key,
+                purpose: Purpose::Retry,
+            });
             if !matches!(
                 nodes[index].health(runtime.now()),
                 Some((NodeState::Down { .. }, _))
@@ -59,92 +84,111 @@ impl<R: Runtime> HolderReader<R> {
         join_all(awaited).await;
     }
 
-    /// Starts a trial in a task, and returns a future that waits for it for one operation timeout. If its two round trips take
-    /// longer, the next report of the health has its result.
-    fn start_trial(
-        &self,
-        node: usize,
-        resource: Arc<str>,
-        was_refused: bool,
-    ) -> impl Future<Output = ()> {
-        let (this, deadline, (running, ended)) =
-            (self.clone(), self.deadline(), oneshot::channel::<()>());
+    /// Starts a trial in a task, and returns a future that waits for it for one operation timeout.
+    /// If its two round trips take longer, the next report of the health has the second result.
+    fn start_trial(&self, trial: NodeTrial) -> impl Future<Output = ()> {
+        let runtime = &self.context.runtime;
+        let node = &self.context.nodes[trial.node];
+        let deadline = self.deadline();
+        let (set_running, set_ended) = oneshot::channel::<()>();
+        let (script_running, script_ended) = oneshot::channel::<()>();
+
+        let this = self.clone();
         // Without a runtime there is no health to report.
-        let _ = fork::spawn(&self.context.runtime, async move {
-            this.trial(node, &resource, was_refused, deadline).await;
-            drop(running);
+        let _ = fork::spawn(runtime, async move {
+            let script = this.try_set(&trial, deadline).await;
+            drop(set_running);
+
+            if let Some(script) = script {
+                let reply = this.send_for(&trial, &script).await;
+                this.record(&trial, Asked::Trial, &reply);
+            }
+            drop(script_running);
         });
+
         async move {
-            if timeout::timeout_at(&self.context.runtime, deadline, ended)
-                .await
-                .is_none()
-            {
-                self.context.nodes[node].handle_timeout();
+            // The `SET` ends by the deadline. A second timer could fire before that is recorded.
+            let _ = set_ended.await;
+
+            let ended = timeout::timeout_at(runtime, deadline, script_ended).await;
+            if ended.is_none() {
+                node.handle_timeout();
             }
         }
     }
 
-    /// Makes a trial, and records its replies. Returns `None` if the node is not Redis, or does not reply in time.
-    async fn trial(
-        &self,
-        index: usize,
-        resource: &Arc<str>,
-        was_refused: bool,
-        deadline: Instant,
-    ) -> Option<()> {
+    /// Sends the `SET` of a trial, and records its reply. Returns the script if the trial goes on.
+    async fn try_set(&self, trial: &NodeTrial, deadline: Instant) -> Option<Request> {
         let Context {
             runtime,
             nodes,
-            refusals,
             leases,
             ..
         } = &*self.context;
-        let node = nodes
-            .get(index)
-            .filter(|node| node.abilities().supports_trials && !leases.is_closed())?;
+        if !nodes[trial.node].abilities().supports_trials || leases.is_closed() {
+            return None;
+        }
+
         let mut token = [0; Token::LEN];
-        runtime.fill_with_random(&mut token).ok()?;
-        let intent = Intent::SetNxPx {
-            token: Token::from_bytes(token),
-            ttl: Ttl::from_millis(1)?,
-        };
-        let key = trial_key(resource).into();
+        if let Err(error) = runtime.fill_with_random(&mut token) {
+            let cause = Cause::described(CauseKind::Unreachable, error.to_string());
+            self.record(trial, Asked::Set, &Err(Fault::NotExecuted(cause)));
+            return None;
+        }
         let set = Request::from(Command {
             id: CommandId::new(0),
             node: NodeId::new(0),
             deadline,
-            key,
-            intent,
+            key: trial_key(&trial.resource).into(),
+            intent: Intent::SetNxPx {
+                token: Token::from_bytes(token),
+                ttl: Ttl::from_millis(1)?,
+            },
         });
-        let record = |asked, reply: &_| {
-            if was_refused {
-                refusals.on_retrial(runtime.now(), index, resource, asked, reply);
-            } else {
-                refusals.on_reply(runtime.now(), index, resource, asked, reply);
-            }
-        };
-        let key = match self.send(node, &set).await? {
+
+        let key = match self.send_for(trial, &set).await {
             Ok(Reply::Error(error)) if error.to_cause().problem() == Problem::ForbiddenKey => {
-                Arc::clone(resource)
+                Arc::clone(&trial.resource)
             }
             reply => {
-                record(Asked::Set, &reply);
+                self.record(trial, Asked::Set, &reply);
                 if !matches!(reply, Ok(Reply::Ok | Reply::Nil)) {
-                    return Some(());
+                    return None;
                 }
                 Arc::clone(&set.key)
             }
         };
-        // In the role of a release it would be repeated until it succeeds.
-        let script = Request {
+
+        Some(Request {
+            // In the role of a release it would be repeated until it succeeds.
             role: Role::Extend,
             description: &TRIAL,
             key,
             deadline: self.deadline(),
             ..set
-        };
-        record(Asked::Trial, &self.send(node, &script).await?);
-        Some(())
+        })
+    }
+
+    /// Sends a request of a trial, and waits for the reply until its deadline.
+    async fn send_for(&self, trial: &NodeTrial, request: &Request) -> Result<Reply, Fault> {
+        let node = &self.context.nodes[trial.node];
+        let mut reply = self.send(node, request).await;
+
+        // If an idle connection turns out to be dead, an acquire is repeated too.
+        if matches!(&reply, Some(Err(fault)) if fault.cause().kind() == CauseKind::Stale) {
+            reply = self.send(node, request).await;
+        }
+
+        reply.unwrap_or_else(|| Err(Fault::Unknown(Cause::new(CauseKind::Timeout))))
+    }
+
+    fn record(&self, trial: &NodeTrial, asked: Asked, reply: &Result<Reply, Fault>) {
+        let now = self.context.runtime.now();
+        let refusals = &self.context.refusals;
+        match trial.purpose {
+            Purpose::Probe => refusals.on_trial(now, trial.node, &trial.resource, asked, reply),
+            Purpose::Retry => refusals.on_retrial(now, trial.node, &trial.resource, asked, reply),
+        }
     }
 }
 

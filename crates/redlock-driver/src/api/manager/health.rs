@@ -14,7 +14,7 @@ use crate::runtime::Runtime;
 impl<R: Runtime> Manager<R> {
     /// Returns the state of each node, as the last requests have shown it. Does no I/O, and does not wait.
     ///
-    /// A manager sends nothing by itself, so the states of an idle one are old. A health check calls
+    /// An idle manager does not test its nodes, so their states are old. A health check calls
     /// [`probe`](Self::probe) instead.
     #[must_use]
     pub fn health(&self) -> Health {
@@ -70,6 +70,9 @@ impl<R: Runtime> Manager<R> {
     /// name that expires after a millisecond, and a script that sets and deletes that name. If the user has no permission for
     /// the longer name, the script uses `resource`, in one atomic step. They use the connections of the leases, and do not count in
     /// [`stats`](Self::stats).
+    ///
+    /// A node is down unless these writes succeed, also if the user may not lock `resource`. If the
+    /// reply to the script comes after the timeout, only later reports have its result.
     ///
     /// On a Redis Cluster it asks the shard of `resource`, and the shards that are down. On etcd it only reads, and each error
     /// counts as down.

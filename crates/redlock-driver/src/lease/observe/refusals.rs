@@ -1,12 +1,15 @@
 //! Remembers which nodes reply but refuse leases, and logs when that begins and ends.
 //!
 //! The state of a connection cannot tell that: such a server serves reads, and a full one also renewals and releases.
+//!
+//! The error of a lease counts only if it is known to concern all keys. The trial of a probe counts
+//! as refused unless it succeeds.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use redlock_core::{Cause, CauseKind, Fault, Instant, Party, Problem, Reply};
+use redlock_core::{Cause, CauseKind, ErrorClass, Fault, Instant, Party, Problem, Reply};
 use tracing::warn;
 
 use crate::log_target;
@@ -34,9 +37,49 @@ struct Refusal {
     key: Arc<str>,
     since: Instant,
     cause: Cause,
-    /// The user may not release leases, so a lease that is granted does not end it.
-    is_of_release: bool,
+    kind: RefusalKind,
     is_logged: bool,
+}
+
+/// What has failed, which decides what success ends a refusal.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RefusalKind {
+    /// The server grants no leases.
+    Acquire,
+    /// The server releases no leases, although it may grant them.
+    Release,
+    /// A trial had no usable reply. This is not logged, because the connection logs its outages.
+    NoReply,
+}
+
+impl Refusal {
+    /// Returns whether this reply shows that the refusal is over.
+    fn ends_with(&self, asked: Asked, reply: &Reply) -> bool {
+        // Only a command that writes is confirmed by replicas.
+        let needs_write = self.cause.kind() == CauseKind::NotReplicated;
+
+        if let (Asked::Trial, Reply::Int(deleted)) = (asked, reply) {
+            return *deleted == 1 || !needs_write;
+        }
+
+        match self.kind {
+            RefusalKind::NoReply => !matches!(reply, Reply::Error(_)),
+            // A delete that finds no key of ours does not run `DEL`.
+            RefusalKind::Release => matches!((asked, reply), (Asked::Delete, Reply::Int(1))),
+            RefusalKind::Acquire => match (asked, reply) {
+                (Asked::Set, Reply::Ok) => true,
+                (Asked::Other(Role::Acquire), Reply::Ok | Reply::Text(_) | Reply::Int(1..)) => true,
+                // A server checks its state before it runs a `SET`. A script may find the key taken
+                // before its first write.
+                (Asked::Set, Reply::Nil) => !needs_write,
+                // A full server still renews leases.
+                (Asked::Other(Role::Extend), Reply::Int(1)) => {
+                    needs_write || has_code(&self.cause, &NO_WRITES)
+                }
+                _ => false,
+            },
+        }
+    }
 }
 
 /// What a command asks of a server, as far as its reply says something about other leases.
@@ -90,38 +133,57 @@ impl Refusals {
         reply: &Result<Reply, Fault>,
     ) {
         if let Some(cause) = refusal(asked, reply) {
-            return self.begin(now, node, key, asked, cause);
+            let releases = matches!(asked, Asked::Delete | Asked::Trial);
+            let kind = if releases && is_forbidden(&cause) {
+                RefusalKind::Release
+            } else {
+                RefusalKind::Acquire
+            };
+            self.begin(now, node, key, asked, kind, cause);
+        } else if let Ok(reply) = reply {
+            self.end_if(now, node, key, |open| open.ends_with(asked, reply));
         }
-        self.end_if(
-            now,
-            node,
-            key,
-            |Refusal {
-                 cause,
-                 is_of_release,
-                 ..
-             }| match (asked, reply) {
-                (Asked::Trial, Ok(Reply::Int(done))) => {
-                    *done == 1 || cause.kind() != CauseKind::NotReplicated
-                }
-                // A delete that finds no key of ours does not run `DEL`.
-                _ if *is_of_release => matches!((asked, reply), (Asked::Delete, Ok(Reply::Int(1)))),
-                (
-                    Asked::Set | Asked::Other(Role::Acquire),
-                    Ok(Reply::Ok | Reply::Text(_) | Reply::Int(1..)),
-                ) => true,
-                // A server checks its state before it runs a `SET`. A script may find the key taken before its first write.
-                (Asked::Set, Ok(Reply::Nil)) => cause.kind() != CauseKind::NotReplicated,
-                (Asked::Other(Role::Extend), Ok(Reply::Int(1))) => {
-                    cause.kind() == CauseKind::NotReplicated || has_code(cause, &NO_WRITES)
-                }
-                _ => false,
-            },
-        );
     }
 
-    /// Takes the reply to a trial that was sent because `key` had been refused. Any other error ends that refusal: the user
-    /// may have lost the permission for that key, and the node would stay down for a program that only reads.
+    /// Takes the reply to a request of a probe. Anything but a success leaves the node down.
+    pub(crate) fn on_trial(
+        &self,
+        now: Instant,
+        node: usize,
+        key: &Arc<str>,
+        asked: Asked,
+        reply: &Result<Reply, Fault>,
+    ) {
+        let is_success = matches!(
+            (asked, reply),
+            (Asked::Set, Ok(Reply::Ok | Reply::Nil)) | (Asked::Trial, Ok(Reply::Int(_)))
+        );
+        if is_success || refusal(asked, reply).is_some() {
+            return self.on_reply(now, node, key, asked, reply);
+        }
+
+        // If the connection reports the outage, it reports its end too.
+        let health = self.nodes.get(node).and_then(|(node, _)| node.health(now));
+        if matches!(health, Some((NodeState::Down { .. }, _))) {
+            return;
+        }
+
+        let cause = match reply {
+            Ok(Reply::Error(error)) => error.to_cause(),
+            Ok(_) => Cause::new(CauseKind::UnexpectedReply),
+            Err(fault) => fault.cause().clone(),
+        };
+        let kind = if reply.is_err() {
+            RefusalKind::NoReply
+        } else if asked == Asked::Trial && !is_about_key(&cause) {
+            RefusalKind::Release
+        } else {
+            RefusalKind::Acquire
+        };
+        self.begin(now, node, key, asked, kind, cause);
+    }
+
+    /// Takes the reply to a trial that was sent because `key` had been refused.
     pub(crate) fn on_retrial(
         &self,
         now: Instant,
@@ -130,10 +192,13 @@ impl Refusals {
         asked: Asked,
         reply: &Result<Reply, Fault>,
     ) {
-        if matches!(reply, Ok(Reply::Error(_))) && refusal(asked, reply).is_none() {
-            self.end_if(now, node, key, |_| true);
-        } else {
-            self.on_reply(now, node, key, asked, reply);
+        match reply {
+            // If the user has lost the permission for that key, no trial of it can succeed. The
+            // node would stay down for a program that only reads.
+            Ok(Reply::Error(error)) if is_about_key(&error.to_cause()) => {
+                self.end_if(now, node, key, |open| open.key == *key);
+            }
+            _ => self.on_trial(now, node, key, asked, reply),
         }
     }
 
@@ -169,38 +234,59 @@ impl Refusals {
         })
     }
 
-    fn begin(&self, now: Instant, node: usize, key: &Arc<str>, asked: Asked, cause: Cause) {
-        let is_of_release = matches!(asked, Asked::Delete | Asked::Trial) && is_forbidden(&cause);
+    /// Opens a refusal for the shard of `key`, or updates the one that is open.
+    fn begin(
+        &self,
+        now: Instant,
+        node: usize,
+        key: &Arc<str>,
+        asked: Asked,
+        kind: RefusalKind,
+        cause: Cause,
+    ) {
         let Some((node, refusals)) = self.nodes.get(node) else {
             return;
         };
-        let (shard, mut refusals) = (node.shard_of(key), lock(refusals));
+        let shard = node.shard_of(key);
+        let mut refusals = lock(refusals);
         let NodeRefusals { open, logged_at } = &mut *refusals;
-        let at = open
-            .iter()
-            .position(|it| node.shard_of(&it.key) == shard)
-            .unwrap_or_else(|| {
+
+        let index = match open.iter().position(|it| node.shard_of(&it.key) == shard) {
+            Some(index) => index,
+            None => {
                 self.count.fetch_add(1, Ordering::Relaxed);
                 open.push(Refusal {
                     key: Arc::clone(key),
                     since: now,
                     cause: cause.clone(),
-                    is_of_release,
+                    kind,
                     is_logged: false,
                 });
                 open.len() - 1
-            });
-        let refusal = &mut open[at];
-        // The cleanup of a refused acquire must not replace the cause of that acquire.
-        if asked != Asked::Delete || !is_of_release {
-            (refusal.key, refusal.cause, refusal.is_of_release) =
-                (Arc::clone(key), cause.clone(), is_of_release);
-        }
-        if refusal.is_logged || logged_at.is_some_and(|at| now.saturating_since(at) < LOG_PAUSE) {
+            }
+        };
+        // A missing reply says less than the cause of a refusal that is open.
+        if kind == RefusalKind::NoReply {
             return;
         }
-        (refusal.is_logged, *logged_at) = (true, Some(now));
+
+        let refusal = &mut open[index];
+        // The cleanup of a refused acquire must not replace the cause of that acquire.
+        let may_be_cleanup = asked == Asked::Delete && kind == RefusalKind::Release;
+        if !may_be_cleanup || refusal.kind == RefusalKind::NoReply {
+            refusal.key = Arc::clone(key);
+            refusal.cause = cause.clone();
+            refusal.kind = kind;
+        }
+
+        let is_too_soon = logged_at.is_some_and(|at| now.saturating_since(at) < LOG_PAUSE);
+        if refusal.is_logged || is_too_soon {
+            return;
+        }
+        refusal.is_logged = true;
+        *logged_at = Some(now);
         drop(refusals);
+
         warn!(
             target: log_target::REFUSALS, node = %shard.as_ref().unwrap_or_else(|| node.name()), %cause,
             "node is refusing leases"
@@ -245,6 +331,12 @@ fn refusal(asked: Asked, reply: &Result<Reply, Fault>) -> Option<Cause> {
         _ => has_code(&cause, &NO_WRITES) || has_code(&cause, &["OOM"]),
     };
     is_refusal.then_some(cause)
+}
+
+/// Whether the server has refused a key, and may accept others.
+fn is_about_key(cause: &Cause) -> bool {
+    cause.problem() == Problem::ForbiddenKey
+        || cause.code().map(ErrorClass::of) == Some(ErrorClass::WrongKey)
 }
 
 /// Whether the server has refused a command, whatever its key.
