@@ -24,7 +24,8 @@
 //!   features.
 //! - `conformance`: the checks that the crate `redlock-conformance` exports.
 //! - `smol-io`: timers and connections for async-std, smol and similar runtimes.
-//! - `rustls`: checks, before a connection over TLS is opened, that rustls has a crypto provider.
+//! - `rustls`: turns on TLS 1.2, and checks, before a connection over TLS is opened, that rustls
+//!   has a crypto provider.
 //! - `certificates`: `rustls`, and certificates in an address. Each runtime of the `redis` crate must have TLS then.
 //! - `smol-rustls`: `smol-io` with TLS and `certificates`.
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use redis::cmd;
-use redlock_tests::harness::{HANG_LIMIT, may_own_servers, wait_until};
+use redlock_tests::harness::{HANG_LIMIT, Server, may_own_servers, wait_until};
 use redlock_tls_tests::{Authority, TlsCluster, TlsServer};
 
 use crate::support::{Files, Finished, Running, find_and_end_a_stuck_job, subcommand};
@@ -228,4 +228,58 @@ fn etcd_with_client_certificates() {
     let url = servers.urls()[0].replace("https", "etcds");
     find_and_end_a_stuck_job(|words| redlock(&url, ALL, words));
     Finished::of(&mut redlock(&url, "", &["list"])).assert(64, "needs --tls-ca");
+}
+
+const RUN: &[&str] = &["run", "--resource", "r", "--", "true"];
+
+#[test]
+fn server_with_only_tls_1_2_is_reached() {
+    if !may_own_servers() {
+        return;
+    }
+    let authority = Authority::new();
+    let builder = Server::builder().arg("--tls-protocols", "TLSv1.2");
+    let server = TlsServer::start_with(builder, &authority, &authority.identity("127.0.0.1"), true);
+
+    let redlock = client(&authority);
+    Finished::of(&mut redlock(&server.url(), ALL, RUN)).assert(0, "");
+}
+
+#[test]
+fn system_certificates_that_cannot_be_read_are_named() {
+    if !may_own_servers() {
+        return;
+    }
+    let authority = Authority::new();
+    let server = TlsServer::start(&authority, &authority.identity("127.0.0.1"), true);
+    let redlock = client(&authority);
+
+    // Not even root can read a link to itself.
+    let system = Files::new();
+    std::os::unix::fs::symlink("unrelated.pem", system.path("unrelated.pem")).unwrap();
+
+    let mut command = redlock(&server.url(), ALL, RUN);
+    let failed = Finished::of(command.env("SSL_CERT_DIR", system.path("")));
+    failed.assert(69, "cannot load the system's CA certificates");
+    failed.assert(69, "unrelated.pem");
+
+    Finished::of(command.env_remove("SSL_CERT_DIR")).assert(0, "");
+}
+
+#[test]
+fn server_at_maxclients_is_named() {
+    if !may_own_servers() {
+        return;
+    }
+    let authority = Authority::new();
+    let server = TlsServer::start(&authority, &authority.identity("127.0.0.1"), true);
+    let redlock = client(&authority);
+
+    let mut only_client = server.server.connection();
+    cmd("CONFIG")
+        .arg(&["SET", "maxclients", "1"])
+        .exec(&mut only_client)
+        .unwrap();
+
+    Finished::of(&mut redlock(&server.url(), ALL, RUN)).assert(69, "maxclients");
 }

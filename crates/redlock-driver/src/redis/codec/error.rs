@@ -1,7 +1,7 @@
 //! Converts errors of the `redis` crate into replies, faults and causes.
 //!
-//! An error of the server is a reply, which the core judges by its code. The crate's own kinds are judged here. Texts
-//! are built from categories, kinds of I/O errors and the server's line, never from an address with its user part.
+//! An error of the server is a reply, which the core judges by its code. The crate's own kinds are
+//! judged here. A cause keeps the text of its error, but never an address with its user part.
 
 use std::error::Error;
 use std::io;
@@ -23,7 +23,7 @@ pub(crate) fn error_reply(error: &RedisError) -> Result<Reply, Fault> {
     if let Some(code) = reply_code(error) {
         return Ok(Reply::Error(reply::server_error(code, error.detail())));
     }
-    let cause = |kind| Cause::with_detail(kind, error.category());
+    let cause = |kind| Cause::with_detail(kind, library_text(error));
     Err(match error.kind() {
         ErrorKind::Io if error.is_timeout() => Fault::Unknown(Cause::new(CauseKind::Timeout)),
         ErrorKind::Io => Fault::Unknown(disconnected(error)),
@@ -57,6 +57,13 @@ pub(crate) fn connect_cause(error: &RedisError, password: Option<&str>) -> Cause
     {
         return cause;
     }
+    if let Some(cause) = system_certificates_cause(error) {
+        return cause;
+    }
+    if error.kind() == ErrorKind::AuthenticationFailed {
+        return login_cause(error, password);
+    }
+
     let kind = match (reply_code(error), error.kind()) {
         (Some("DENIED" | "NOAUTH" | "NOPERM" | "NOPROTO" | "WRONGPASS"), _) => CauseKind::Rejected,
         (Some(_), _) => CauseKind::Server,
@@ -77,12 +84,79 @@ pub(crate) fn connect_cause(error: &RedisError, password: Option<&str>) -> Cause
     let text = match (reply_code(error), io_error(error)) {
         (Some(code), _) => reply::server_error(code, error.detail()).to_cause().brief(),
         (None, Some(io)) => io_text(io),
-        (None, None) => error.category().to_owned(),
+        (None, None) => library_text(error),
     };
-    match password {
-        Some(password) if !password.is_empty() && text.contains(password) => Cause::new(kind),
-        _ => Cause::with_detail(kind, text),
+
+    if has_password(&text, password) {
+        Cause::new(kind)
+    } else {
+        Cause::with_detail(kind, text)
     }
+}
+
+/// Converts an error of `rustls-native-certs`. The `redis` crate loads the system's certificates
+/// even if it has a CA of the user's, and fails if one file is unreadable.
+fn system_certificates_cause(error: &RedisError) -> Option<Cause> {
+    if error.kind() != ErrorKind::Io || io_error(error).is_some() {
+        return None;
+    }
+    // The only other error of this kind is an invalid DNS name, which has no source.
+    error.source()?.source()?;
+
+    let remedy = "repair that file, or name the CA file in SSL_CERT_FILE and unset SSL_CERT_DIR";
+    let cause = Problem::NoSystemCertificates.cause();
+    Some(cause.and(format!(": {error} (remedy: {remedy})")))
+}
+
+/// Converts the error of a refused `AUTH`, with the server's reply if that is known.
+fn login_cause(error: &RedisError, password: Option<&str>) -> Cause {
+    let refused = Cause::with_detail(CauseKind::Rejected, error.category());
+    let reply = match (error.code(), error.detail()) {
+        (Some(code), detail) => reply::server_error(code, detail).to_cause(),
+        (None, Some(line)) => Cause::with_detail(CauseKind::Server, line),
+        (None, None) => return refused,
+    };
+
+    if has_password(&reply.brief(), password) {
+        refused
+    } else if reply.problem() == Problem::MaxClients {
+        // The server sends this before it reads the password.
+        reply
+    } else {
+        refused.and(format!(": {}", reply.brief()))
+    }
+}
+
+/// Makes the error of a refused `AUTH` from the server's reply, which becomes its detail.
+#[cfg(feature = "aio")]
+pub(crate) fn refused_login(reply: &RedisError) -> RedisError {
+    let reply = reply::server_error(reply.code().unwrap_or_default(), reply.detail());
+    RedisError::from((
+        ErrorKind::AuthenticationFailed,
+        "Password authentication failed",
+        reply.to_cause().brief(),
+    ))
+}
+
+fn has_password(text: &str, password: Option<&str>) -> bool {
+    password.is_some_and(|password| !password.is_empty() && text.contains(password))
+}
+
+/// Returns the text of an error of the `redis` crate, or of the library whose error it wraps.
+fn library_text(error: &RedisError) -> String {
+    // A server's reply to `AUTH` may repeat the password, which is not known here.
+    if error.kind() == ErrorKind::AuthenticationFailed {
+        return error.category().to_owned();
+    }
+
+    let text = error.to_string();
+    // The crate writes its own errors as `description - Kind: detail`. The detail may quote a URL
+    // with its password, or a reply with a token.
+    let description = match text.split_once(" - ") {
+        Some((description, _)) if error.source().is_none() => description,
+        _ => &text,
+    };
+    format!("{}: {description}", error.category())
 }
 
 /// Converts the error of a command that belongs to no lease. For the program too, and not part of the API.
@@ -92,8 +166,8 @@ pub fn query_cause(error: RedisError) -> Cause {
         (Some(code), _) => reply::server_error(code, error.detail()).to_cause(),
         _ if error.is_timeout() => Cause::new(CauseKind::Timeout),
         (_, Some(io)) => Cause::with_detail(CauseKind::Disconnected, io_text(io)),
-        _ if error.is_io_error() => Cause::new(CauseKind::Disconnected),
-        _ => Cause::with_detail(CauseKind::UnexpectedReply, error.category()),
+        _ if error.is_io_error() => disconnected(&error),
+        _ => Cause::with_detail(CauseKind::UnexpectedReply, library_text(&error)),
     }
 }
 
@@ -117,8 +191,12 @@ fn disconnected(error: &RedisError) -> Cause {
         Some(io) if io.kind() == io::ErrorKind::ConnectionAborted => {
             Cause::with_detail(CauseKind::Disconnected, io.to_string())
         }
+        // rustls reports an alert of the server like this.
+        Some(io) if io.kind() == io::ErrorKind::InvalidData => {
+            Cause::with_detail(CauseKind::Disconnected, io.to_string())
+        }
         Some(io) => Cause::with_detail(CauseKind::Disconnected, io.kind().to_string()),
-        None => Cause::new(CauseKind::Disconnected),
+        None => Cause::with_detail(CauseKind::Disconnected, library_text(error)),
     }
 }
 
@@ -382,23 +460,41 @@ mod tests {
             (
                 (ErrorKind::RESP3NotSupported, "why").into(),
                 CauseKind::Rejected,
-                "resp3 is not supported by server",
+                "resp3 is not supported by server: why",
             ),
             (
                 (ErrorKind::Parse, "why").into(),
                 CauseKind::Rejected,
-                "parse error",
+                "parse error: why",
             ),
             (
                 (ErrorKind::EmptySentinelList, "why").into(),
                 CauseKind::Unreachable,
-                "empty sentinel list",
+                "empty sentinel list: why",
             ),
         ];
         for (error, kind, detail) in table {
             let cause = connect_cause(&error, None);
             assert_eq!((cause.kind(), cause.detail()), (kind, Some(detail)));
         }
+    }
+
+    #[test]
+    fn refused_login_has_the_reply_of_the_server() {
+        let cause = |text: &str| {
+            let reply = redis::make_extension_error("ERR".to_owned(), Some(text.to_owned()));
+            connect_cause(&refused_login(&reply), Some("hunter2"))
+        };
+
+        let full = cause("max number of clients reached");
+        assert_eq!(full.problem(), Problem::MaxClients);
+
+        let unknown = cause("quota exceeded");
+        assert_eq!(unknown.brief(), "authentication failed: ERR quota exceeded");
+
+        let echoed = cause("who is hunter2?");
+        assert_eq!(echoed.brief(), "authentication failed");
+        assert_eq!(echoed.problem(), Problem::WrongPassword);
     }
 
     #[test]
@@ -422,7 +518,10 @@ mod tests {
         );
 
         let error = RedisError::from((ErrorKind::Client, "why", "hunter2".to_owned()));
-        assert_eq!(connect_cause(&error, None).detail(), Some("client error"));
+        assert_eq!(
+            connect_cause(&error, None).detail(),
+            Some("client error: why")
+        );
         let fault = error_reply(&error).unwrap_err();
         assert!(!format!("{fault:?}").contains("hunter2"));
     }

@@ -13,7 +13,7 @@ pub(super) use self::encode::begin_script;
 pub(crate) use self::error::is_refusal;
 pub use self::error::query_cause;
 #[cfg(feature = "aio")]
-pub(super) use self::error::{MAX_CLIENTS, unexpected_message};
+pub(super) use self::error::{MAX_CLIENTS, refused_login, unexpected_message};
 pub(super) use self::error::{breaks_connection, connect_cause, error_reply, io_error};
 pub(crate) use self::info::{InfoFields, RUN_ID, UPTIME, address_name, sentinel_cause, uptime};
 pub use self::packed::PackedPipeline;

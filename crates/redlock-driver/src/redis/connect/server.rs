@@ -126,7 +126,7 @@ impl Server {
         };
         let connection = without_panic(Box::pin(steps))
             .await
-            .map_err(|cause| cause.with_step(path.fail()))?;
+            .map_err(|cause| self.explain_step(cause, path.fail()))?;
         path.reach(runtime.now(), Some(ConnectStep::Reply));
         Ok(connection)
     }
@@ -197,6 +197,21 @@ impl Server {
                 .explain(&error)
                 .and(format!(" (also allowed: {})", others.join(", ")))),
             Err(error) => Err(self.explain(&error)),
+        }
+    }
+
+    /// Adds the step that has failed, and the likely reasons if the peer has closed the connection
+    /// before TLS could carry its error.
+    fn explain_step(&self, cause: Cause, step: Option<ConnectStep>) -> Cause {
+        let cause = cause.with_step(step);
+
+        // If the peer closes at once, the end of the TCP handshake is not reported.
+        let is_in_handshake = matches!(step, Some(ConnectStep::Tcp | ConnectStep::Tls));
+        let is_closed = matches!(cause.problem(), Problem::HandshakeEof | Problem::Reset);
+        if is_tls(&self.client) && is_in_handshake && is_closed {
+            cause.and(" (the server may be at its maxclients, or a proxy may have no backend)")
+        } else {
+            cause
         }
     }
 

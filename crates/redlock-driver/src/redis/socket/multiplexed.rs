@@ -12,15 +12,15 @@ use futures_util::task::AtomicWaker;
 use redis::aio::MultiplexedConnection;
 use redis::io::AsyncDNSResolver;
 use redis::{
-    AsyncConnectionConfig, Client, Cmd, ConnectionAddr, ErrorKind, RedisConnectionInfo,
-    RedisFuture, RedisResult, Value, cmd,
+    AsyncConnectionConfig, Client, Cmd, ConnectionAddr, RedisConnectionInfo, RedisFuture,
+    RedisResult, Value, cmd,
 };
 use redlock_core::ConnectStep;
 
 use super::route::Route;
 use super::stream::StreamConnection;
 use super::traits::{AioConnection, Connection, MAX_UNANSWERED};
-use crate::redis::codec::PackedPipeline;
+use crate::redis::codec::{self, PackedPipeline};
 
 /// Returns the settings for connections of the `redis` crate.
 ///
@@ -161,11 +161,7 @@ async fn log_in(
     }
     match replies.0 {
         Err(error) if error.code().is_none() => Err(error),
-        Err(_) if settings.password().is_some() => Err((
-            ErrorKind::AuthenticationFailed,
-            "Password authentication failed",
-        )
-            .into()),
+        Err(error) if settings.password().is_some() => Err(codec::refused_login(&error)),
         // To `PING` any reply will do, also a refusal.
         _ => replies.1,
     }
