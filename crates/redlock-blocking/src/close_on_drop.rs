@@ -2,6 +2,8 @@
 
 use std::mem;
 
+use futures_util::FutureExt as _;
+
 use crate::background::{self, BackgroundThread, block_on};
 
 /// Closes the driver's manager when this is dropped. All handles of a manager share one.
@@ -13,7 +15,15 @@ pub(crate) struct CloseOnDrop {
 impl CloseOnDrop {
     /// Does nothing in a forked child: the connections are the parent's too, and every call fails there anyway.
     pub(crate) fn close(&self) {
-        if !background::is_forked() {
+        if background::is_forked() {
+            return;
+        }
+
+        if background::is_current_thread() {
+            // A listener has dropped the last handle, and this thread cannot wait for its own
+            // tasks. After one poll, closing goes on in a task.
+            self.manager.close().now_or_never();
+        } else {
             block_on(self.manager.close());
         }
     }

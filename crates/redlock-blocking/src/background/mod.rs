@@ -18,7 +18,10 @@ use redlock_driver::{
     SuspendAwareClock, catch_panic, smol_io, system_look_up,
 };
 
-/// The runtime of this crate: one thread per process, named `redlock`, which starts with the first lease.
+pub(crate) use self::tasks::is_current_thread;
+
+/// The runtime of this crate: one thread per process, named `redlock`, which starts with the first
+/// call that needs a server.
 ///
 /// Programs need this type only to pass a custom node to a `Manager`.
 #[derive(Clone, Debug, Default)]

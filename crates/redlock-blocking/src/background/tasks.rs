@@ -18,6 +18,8 @@ static BACKGROUND: AtomicWaker = AtomicWaker::new();
 const MOST_IN_A_ROW: usize = 128;
 
 thread_local! {
+    /// This is the background thread.
+    static IS_BACKGROUND: Cell<bool> = const { Cell::new(false) };
     /// The next task that this thread wakes runs on it.
     static TAKES_TASK: Cell<bool> = const { Cell::new(false) };
     /// This is a caller's thread, and runs a task.
@@ -33,6 +35,7 @@ pub(super) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
 
 /// Runs the tasks that are woken, for ever.
 pub(super) fn run_all() -> impl Future<Output = ()> {
+    IS_BACKGROUND.set(true);
     poll_fn(|cx| {
         for _ in 0..MOST_IN_A_ROW {
             let mut woken = WOKEN.lock().unwrap_or_else(PoisonError::into_inner);
@@ -59,6 +62,11 @@ pub(super) fn wake_here(waker: std::task::Waker) {
 /// Whether this is a caller's thread that runs a task.
 pub(super) fn runs_on_caller() -> bool {
     RUNS_TASK.get()
+}
+
+/// Whether this is the background thread.
+pub(crate) fn is_current_thread() -> bool {
+    IS_BACKGROUND.get()
 }
 
 fn schedule(runnable: Runnable) {

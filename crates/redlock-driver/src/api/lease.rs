@@ -148,7 +148,8 @@ impl<R: Runtime> Lease<R> {
     /// ```
     ///
     /// # Cancel safety
-    /// Dropping the future drops the work. The lease stays as it is.
+    /// Dropping the future drops the work. The lease stays as it is. Threads and tasks that the
+    /// work has spawned go on, so they must own the lease: see [`Lock::run`](crate::Lock::run).
     ///
     /// # Errors
     /// [`LockLost`] if the lease was lost before the work had ended, or at the same moment. The end of such work may
@@ -180,7 +181,8 @@ impl<R: Runtime> Lease<R> {
     /// [`valid_for`](Self::valid_for) returns how much.
     ///
     /// # Cancel safety
-    /// If the future is dropped after its first poll, the extension continues in the background.
+    /// If the future is dropped after its first poll, the extension continues in the background,
+    /// unless it still waited for a [listener](crate::Manager::set_listener) that is far behind.
     ///
     /// # Errors
     /// - [`Error::NotExtended`] if too few nodes replied. The lease is still held until its old end, or until the new
@@ -192,6 +194,7 @@ impl<R: Runtime> Lease<R> {
     pub async fn extend(&self, ttl: Duration) -> Result<(), Error> {
         let call = pin!(async {
             self.inner.check_process()?;
+            self.inner.context().wait_for_listener().await;
             self.inner.extend(ttl)?;
             self.result_of(Operation::Extend).await
         });
@@ -204,7 +207,7 @@ impl<R: Runtime> Lease<R> {
     /// The result does not depend on the slowest nodes. Their keys are deleted in the background.
     ///
     /// # Cancel safety
-    /// The lease is released even if the future is dropped, or never polled.
+    /// Dropping the future releases the lease too, even before the first poll.
     ///
     /// # Errors
     /// - [`Error::LockLost`] if the lease had ended before. Another client may have held it meanwhile.
@@ -268,14 +271,16 @@ impl<R: Runtime> Lease<R> {
     }
 
     async fn result_of(&self, operation: Operation) -> Result<(), Error> {
-        // Without a result the lease has ended, because its runtime has stopped.
-        let closed = || {
-            Err(LockLost {
+        let result = self.inner.result_of(operation).await;
+        self.inner.context().flush_events().await;
+
+        match result {
+            Some(result) => result,
+            // Without a result the lease has ended, because its runtime has stopped.
+            None => Err(Error::LockLost(LockLost {
                 reason: LossReason::Closed,
-            }
-            .into())
-        };
-        self.inner.result_of(operation).await.unwrap_or_else(closed)
+            })),
+        }
     }
 }
 
@@ -382,7 +387,8 @@ impl<R> fmt::Debug for Lost<R> {
 #[derive(Clone, PartialEq, ThisError)]
 #[non_exhaustive]
 pub enum RunError<T> {
-    /// The lease was not acquired, so the work did not run; or it was lost, so the work did not finish.
+    /// The lease was not acquired, so the work did not run; or it was lost before the work had
+    /// ended. Work without a further `.await` has then run to its end, and its value is dropped.
     #[error(transparent)]
     Lease(#[from] Error),
     /// The work has finished, but the release found that the lease was lost before. Another client may have held it

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_core::{Error, LockLost, LossReason, Ticket, printable};
+use redlock_core::{Error, Event, LockLost, LossReason, Ticket, printable};
 use tracing::debug;
 
 use super::completions::Operation;
@@ -22,11 +22,20 @@ impl<R: Runtime> LeaseInner<R> {
     /// Ends the lease without deleting its key.
     pub(crate) fn hand_over(self: &Arc<Self>) -> Result<Ticket, Error> {
         let ticket = self.input(|state, now| {
+            let ticket = match state.machine.hand_over(now) {
+                Ok(ticket) => ticket,
+                Err(error) => return Err(state.completions.loss_error().unwrap_or(error)),
+            };
+
+            let events = &self.context.events;
             state
-                .machine
-                .hand_over(now)
-                .map_err(|error| state.completions.loss_error().unwrap_or(error))
+                .reporter
+                .report(events, self.spec.resource(), &Event::HandedOver);
+            Ok(ticket)
         })?;
+        // If the caller waited for the listener and were cancelled, the ticket would be lost.
+        self.timer.wake_for_events();
+
         // A lease that is handed over cannot be lost, so its signal ends. The sender is dropped outside the lock, because
         // that runs wakers.
         let unneeded = self.lock().completions.lost.take();
@@ -54,7 +63,7 @@ impl<R: Runtime> LeaseInner<R> {
         {
             // A node refuses if it does not have the ticket, even if the resource is free.
             Err(Error::NotAcquired(failure)) if failure.is_taken() => Err(LockLost {
-                reason: LossReason::Refused,
+                reason: LossReason::InvalidTicket,
             }
             .into()),
             result => result,

@@ -20,6 +20,7 @@ use super::labels::Labels;
 use super::observe::histogram::Stopwatch;
 use super::observe::log;
 use super::observe::refusals::Asked;
+use super::observe::reporter::EventReporter;
 use super::registry::Context;
 use super::wait_task::WaitState;
 use crate::request::{Request, RequestId};
@@ -48,6 +49,7 @@ pub(super) struct LockedLease {
     pub(super) labels: Option<Box<Labels>>,
     pub(super) completions: Completions,
     pub(super) stopwatch: Stopwatch,
+    pub(super) reporter: EventReporter,
     pub(super) in_flight: Vec<InFlight>,
     /// Commands that can be sent only within a task of the runtime, because the node has to start a task of its own.
     pub(super) unsent: Vec<Request>,
@@ -88,7 +90,7 @@ impl<R: Runtime> LeaseInner<R> {
         start: Option<Start>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            timer: context.leases.timer(&context.runtime),
+            timer: context.leases.timer(&context.runtime, &context.events),
             timer_key: OnceLock::new(),
             spec: machine.spec().clone(),
             state: Mutex::new(LockedLease {
@@ -99,6 +101,7 @@ impl<R: Runtime> LeaseInner<R> {
                 machine,
                 completions: Completions::default(),
                 stopwatch: Stopwatch::STOPPED,
+                reporter: EventReporter::default(),
                 // With room for some earlier commands, whose replies a quorum did not need.
                 in_flight: Vec::with_capacity(context.nodes.len() * 3 / 2),
                 unsent: Vec::new(),
@@ -127,6 +130,10 @@ impl<R: Runtime> LeaseInner<R> {
 
     pub(crate) fn runtime(&self) -> &R {
         &self.context.runtime
+    }
+
+    pub(crate) fn context(&self) -> &Context<R> {
+        &self.context
     }
 
     pub(crate) const fn spec(&self) -> &LeaseSpec {
@@ -338,7 +345,11 @@ impl<R: Runtime> LeaseInner<R> {
         let turn = std::mem::take(&mut state.waiting.turn);
         let notifications = state.completions.cancel_all();
         state.lost = None;
+        state
+            .reporter
+            .on_settled(&self.context.events, self.spec.resource());
         drop(state);
+
         // Outside the lock, because this runs wakers.
         notifications
             .into_iter()

@@ -239,15 +239,18 @@ impl<R: Runtime> LeaseInner<R> {
             .stopwatch
             .on_event(now, event, &self.context.counters.times);
         let notification = state.completions.on_event(event);
-        let is_reported = log::is_enabled() || self.context.listener.get().is_some();
+        let events = &self.context.events;
+        state.reporter.report(events, self.spec.resource(), event);
+
+        let is_reported = log::is_enabled() || events.has_listener();
         if notification.is_none() && last_attempt.is_none() && !is_reported {
             return state;
         }
+
         drop(state);
         drop(last_attempt);
-        if is_reported {
-            self.context.report(&self.spec, event, time);
-        }
+        self.context.log(&self.spec, event, time);
+        self.timer.wake_for_events();
         if let Some(notification) = notification {
             notification.send();
             *woke = true;

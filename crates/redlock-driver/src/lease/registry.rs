@@ -1,8 +1,7 @@
 //! The state that the leases of a manager share, and the list of running leases.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_channel::oneshot;
@@ -13,7 +12,7 @@ use super::observe::log;
 use super::observe::refusals::Refusals;
 use super::observe::stats::Counters;
 use crate::node::Node;
-use crate::runtime::{Runtime, TimerDriver, TimerTarget, lock};
+use crate::runtime::{EventQueue, Runtime, TimerDriver, TimerTarget, lock};
 use crate::wait::{Lines, RecentLeases};
 
 /// The state that the leases of a manager share.
@@ -25,10 +24,8 @@ pub(crate) struct Context<R> {
     pub(crate) lines: Arc<Lines>,
     pub(crate) recent: RecentLeases,
     pub(crate) refusals: Refusals,
-    pub(crate) listener: OnceLock<Listener>,
+    pub(crate) events: Arc<EventQueue>,
 }
-
-type Listener = Box<dyn Fn(&str, &Event) + Send + Sync>;
 
 impl<R> Context<R> {
     /// Fails in a forked child of the process that has used the nodes.
@@ -37,6 +34,21 @@ impl<R> Context<R> {
             Err(Error::NoRuntime)
         } else {
             Ok(())
+        }
+    }
+
+    /// Waits until the listener has had all events so far.
+    pub(crate) async fn flush_events(&self) {
+        // In a forked child, the events are those of the parent.
+        if self.events.has_listener() && self.check_process().is_ok() {
+            self.events.flush().await;
+        }
+    }
+
+    /// Holds a new operation back while the listener is far behind.
+    pub(crate) async fn wait_for_listener(&self) {
+        if self.events.is_full() {
+            self.events.flush().await;
         }
     }
 }
@@ -58,7 +70,7 @@ impl<R: Runtime> Context<R> {
             lines,
             recent,
             refusals,
-            listener: OnceLock::new(),
+            events: Arc::default(),
         }
     }
 
@@ -73,23 +85,19 @@ impl<R: Runtime> Context<R> {
         let Error::NotAcquired(failure) = error else {
             return;
         };
-        let (now, event) = (self.runtime.now(), Event::AcquireFailed(failure.clone()));
+        let now = self.runtime.now();
+        let event = Event::AcquireFailed(failure.clone());
+
         self.counters.count(&event, stopwatch);
-        self.report(
-            spec,
-            &event,
-            stopwatch.on_event(now, &event, &self.counters.times),
-        );
+        let waited = stopwatch.on_event(now, &event, &self.counters.times);
+        self.events.push(spec.resource(), &event);
+        self.log(spec, &event, waited);
     }
 
-    /// Passes an event to the log and to the listener. The caller must hold no lock.
-    pub(super) fn report(&self, spec: &LeaseSpec, event: &Event, time: Option<Duration>) {
+    /// Logs an event. The caller must hold no lock.
+    pub(super) fn log(&self, spec: &LeaseSpec, event: &Event, time: Option<Duration>) {
         if log::is_enabled() {
             log::event(spec, self.runtime.now(), event, time);
-        }
-        if let Some(listener) = self.listener.get() {
-            // This task may serve a connection or the timer, so a panic would end other leases.
-            _ = catch_unwind(AssertUnwindSafe(|| listener(spec.resource(), event)));
         }
     }
 }
@@ -125,7 +133,7 @@ impl<R: Runtime> LeaseRegistry<R> {
 
     /// Returns the timer for leases that are acquired on this runtime. If the runtime cannot be identified, each lease
     /// gets a new timer.
-    pub(crate) fn timer(&self, runtime: &R) -> Arc<TimerDriver<R>> {
+    pub(crate) fn timer(&self, runtime: &R, events: &Arc<EventQueue>) -> Arc<TimerDriver<R>> {
         let here = runtime.here();
         let mut state = lock(&self.state);
         let found = here
@@ -134,7 +142,7 @@ impl<R: Runtime> LeaseRegistry<R> {
         if let Some(found) = found {
             return Arc::clone(found);
         }
-        let timer = Arc::new(TimerDriver::new(runtime.clone()));
+        let timer = Arc::new(TimerDriver::new(runtime.clone(), Arc::clone(events)));
         // Unused timers are removed each time that their number doubles.
         if state.timers.len().is_power_of_two() {
             state.timers.retain(|timer| Arc::strong_count(timer) > 1);

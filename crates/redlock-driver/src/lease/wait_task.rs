@@ -166,6 +166,7 @@ pub(super) async fn run<R: Runtime>(lease: Arc<LeaseInner<R>>) {
             advice.map(Some)
         });
         if let Some(advice) = advice.await {
+            lease.context.wait_for_listener().await;
             lease.follow(&advice);
         }
     }

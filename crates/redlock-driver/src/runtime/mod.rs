@@ -2,6 +2,7 @@
 
 mod clock;
 mod coop;
+mod event_queue;
 pub(crate) mod fork;
 mod random;
 mod shortage;
@@ -21,6 +22,7 @@ use thiserror::Error;
 pub use self::clock::SuspendAwareClock;
 pub use self::coop::cooperative;
 pub(crate) use self::coop::cooperative_if;
+pub(crate) use self::event_queue::EventQueue;
 pub(crate) use self::random::{LeaseSeed, RandomPool};
 pub use self::shortage::on_thread;
 pub(crate) use self::sync::{CancelSignal, Clock, OnDrop, WakeOnDrop, lock};

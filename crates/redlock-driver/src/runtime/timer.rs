@@ -11,16 +11,18 @@ use std::time::Duration;
 
 use redlock_core::Instant;
 
+use super::event_queue::EventQueue;
 use super::sync::lock;
-use super::{NotRunning, Runtime, fork};
+use super::{NotRunning, Runtime, fork, timeout};
 
-/// Calls each target at its deadline.
+/// Calls each target at its deadline, and delivers the events for which no caller waits.
 ///
 /// If the runtime stops, no lease on it can be renewed or released, so all of them end.
 pub(crate) struct TimerDriver<R> {
     runtime: R,
     /// Identifies the runtime, if that is possible.
     here: Option<Box<dyn Any + Send + Sync>>,
+    events: Arc<EventQueue>,
     state: Mutex<TimerState>,
 }
 
@@ -71,7 +73,7 @@ struct Slot {
 
 impl<R: Runtime> TimerDriver<R> {
     /// Makes a driver for the runtime that is running here.
-    pub(crate) fn new(runtime: R) -> Self {
+    pub(crate) fn new(runtime: R, events: Arc<EventQueue>) -> Self {
         let here = runtime
             .here()
             .map(|here| Box::new(here) as Box<dyn Any + Send + Sync>);
@@ -91,6 +93,7 @@ impl<R: Runtime> TimerDriver<R> {
         Self {
             runtime,
             here,
+            events,
             state: Mutex::new(state),
         }
     }
@@ -159,6 +162,13 @@ impl<R: Runtime> TimerDriver<R> {
         let mut state = lock(&self.state);
         state.calls.push(target);
         wake(state);
+    }
+
+    /// Wakes the task if an event waits for the listener. The caller must hold no lock.
+    pub(crate) fn wake_for_events(&self) {
+        if self.events.has_events() {
+            wake(lock(&self.state));
+        }
     }
 
     pub(crate) fn deregister(&self, key: TimerKey) {
@@ -289,10 +299,18 @@ async fn drive<R: Runtime>(mut guard: DriverGuard<R>) {
         driver.poll_expired(armed, &mut due);
         if due.finished {
             guard.0 = None;
+            driver.events.flush().await;
             return;
         }
         due.expired.drain(..).for_each(TimerTarget::on_deadline);
         due.calls.drain(..).for_each(TimerTarget::on_runtime);
+
+        if driver.events.has_events() {
+            driver.events.flush().await;
+            // While other threads keep adding events, this loop would never yield.
+            timeout::yield_now().await;
+        }
+
         if armed.is_none_or(|armed| due.wakes_at < armed) {
             timer.set(Some(driver.runtime.sleep_until(due.wakes_at)));
             armed = Some(due.wakes_at);

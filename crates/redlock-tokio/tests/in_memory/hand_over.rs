@@ -70,3 +70,18 @@ async fn node_without_the_ticket_is_not_called_locked() {
         "{text}"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn outage_is_transient_and_a_used_ticket_is_not() {
+    for servers in [servers(1), servers(3)] {
+        let ticket = ticket(&servers).await;
+        let lock = manager(&servers).lock("a");
+
+        servers.iter().for_each(|server| server.refuse(true));
+        assert!(lock.take_over(&ticket).await.unwrap_err().is_transient());
+
+        servers.iter().for_each(|server| server.refuse(false));
+        let _lease = lock.take_over(&ticket).await.unwrap();
+        assert!(!lock.take_over(&ticket).await.unwrap_err().is_transient());
+    }
+}

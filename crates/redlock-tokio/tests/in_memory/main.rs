@@ -4,6 +4,7 @@ mod close;
 mod hand_over;
 mod health;
 mod lease;
+mod listener;
 mod locks;
 mod pool;
 mod readers_writers;

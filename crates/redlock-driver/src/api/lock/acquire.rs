@@ -127,6 +127,8 @@ impl<R: Runtime> Acquirer<R> {
         part_of: Option<Instant>,
     ) -> Result<Lease<R>, Error> {
         self.context.check_process()?;
+        self.context.wait_for_listener().await;
+
         let may_split = matches!(mode, AcquireMode::Attempts) && self.context.nodes.len() > 1;
         // Callers whose time ends together share one attempt. Only the caller that has made it settles the vote.
         let mut has_asked = false;
@@ -150,6 +152,8 @@ impl<R: Runtime> Acquirer<R> {
             }
             acquired => acquired,
         };
+
+        self.context.flush_events().await;
         self.explain(acquired).await
     }
 
@@ -161,7 +165,11 @@ impl<R: Runtime> Acquirer<R> {
     ) -> Result<Lease<R>, Error> {
         self.context.check_process()?;
         self.require_redis("take_over")?;
-        self.explain(self.try_take_over(spec, ticket).await).await
+        self.context.wait_for_listener().await;
+
+        let acquired = self.try_take_over(spec, ticket).await;
+        self.context.flush_events().await;
+        self.explain(acquired).await
     }
 
     async fn try_take_over(&self, spec: LeaseSpec, ticket: &Ticket) -> Result<Lease<R>, Error> {

@@ -222,8 +222,8 @@ impl<R: Runtime> Manager<R> {
     /// Call it only for the keys of locks. It reads the whole value, and one of more than 4 MiB can end the connection,
     /// which fails the commands that are under way on it.
     ///
-    /// A node that is known to refuse leases also gets the `SET` of [`probe`](Self::probe), which shows when it grants
-    /// them again.
+    /// A node that is known to refuse leases also gets the writes of [`probe`](Self::probe), which
+    /// shows when it grants them again.
     ///
     /// # Errors
     /// - [`Error::HolderUnknown`] if the nodes without a reply could complete a majority.
@@ -277,27 +277,61 @@ impl<R: Runtime> Manager<R> {
             .snapshot(self.inner.context.leases.count())
     }
 
-    /// Calls `listener` with the resource and each [`Event`] of this manager's leases, such as a renewal or a failed attempt.
-    /// Returns false, and does nothing, if the manager has a listener already.
+    /// Calls `listener` with the resource and each [`Event`] of this manager's leases, such as a
+    /// renewal or a failed attempt. Set it before the first acquire. Returns false, and does
+    /// nothing, if the manager has a listener already.
+    ///
+    /// Exactly one closing event follows each `Acquired`. This listener names all of them:
     ///
     /// ```
-    /// # use redlock_driver::{Manager, Runtime, events::Event};
-    /// # fn example<R: Runtime>(manager: Manager<R>) {
-    /// manager.set_listener(|resource, event| {
-    ///     if let Event::RenewFailed { cause, .. } = event {
-    ///         eprintln!("{resource} was not renewed: {cause}");
+    /// # use std::sync::Arc;
+    /// # use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+    /// # use redlock_driver::events::{Event, ReleaseOutcome};
+    /// # use redlock_driver::{LossReason, Manager, Runtime};
+    /// # fn example<R: Runtime>(manager: Manager<R>, held: Arc<AtomicI64>, lost: Arc<AtomicI64>) {
+    /// manager.set_listener(move |_resource, event| match event {
+    ///     Event::Acquired { .. } => {
+    ///         held.fetch_add(1, Relaxed);
     ///     }
+    ///     // `Closed` is no loss: the program has dropped the lease, or closed the manager.
+    ///     Event::Lost {
+    ///         reason: LossReason::Closed,
+    ///     }
+    ///     | Event::Released(ReleaseOutcome::Released)
+    ///     | Event::ReleaseFailed(_)
+    ///     | Event::HandedOver => {
+    ///         held.fetch_sub(1, Relaxed);
+    ///     }
+    ///     Event::Lost { .. } | Event::LostAtRelease => {
+    ///         held.fetch_sub(1, Relaxed);
+    ///         lost.fetch_add(1, Relaxed);
+    ///     }
+    ///     _ => {}
     /// });
     /// # }
     /// ```
     ///
-    /// The events of one lease come in order. One of `lock_all` has the name of its first resource. Claims are not reported.
-    /// Times are on the clock of the runtime: see [`Runtime::now`].
+    /// # Which events come
+    /// Events describe leases, and not calls. A call that tries several leases, as `lock_any` does,
+    /// can report `AcquireFailed` and still succeed. [`stats`](Self::stats) counts failed calls.
+    /// A lease of `lock_all` has the name of its first resource. Claims are not reported. Times
+    /// are on the clock of the runtime: see [`Runtime::now`].
     ///
-    /// The listener must not block or wait for a lease, because it runs in the tasks that serve connections and timers. Its
-    /// panic is caught. If it owns a clone of the manager, that is never dropped: call [`close`](Self::close).
+    /// # When the listener runs
+    /// It gets one event at a time, in order. It runs in a task of the library, or in a call that
+    /// waits. It never runs inside a `drop`, or inside a method that does not wait, such as
+    /// `check`. So it may drop a lease, and lock a mutex under which other code drops leases.
+    ///
+    /// An acquire, an extension and a release return after the listener has had their event, and
+    /// [`close`](Self::close) after it has had all events. So **do not hold a mutex that the
+    /// listener needs during a call that waits**. Once the runtime has stopped, only such a call
+    /// delivers the remaining events.
+    ///
+    /// The listener must return quickly, and must not wait for a lease: its time delays renewals,
+    /// and adds to the time limits of calls. Its panic is caught. If it owns a clone of the
+    /// manager, that is never dropped: call `close`.
     pub fn set_listener(&self, listener: impl Fn(&str, &Event) + Send + Sync + 'static) -> bool {
-        self.inner.context.listener.set(Box::new(listener)).is_ok()
+        self.inner.context.events.set_listener(Box::new(listener))
     }
 
     /// Releases all leases, waits until their keys are deleted, and closes the connections.
@@ -305,12 +339,13 @@ impl<R: Runtime> Manager<R> {
     /// It waits for the reply of each node to each delete, also to those that are sent again because their connection
     /// broke. It goes on while Redis confirms deletes. It gives up one operation timeout after the last confirmation, and
     /// after at most one second for leases on a node that is down. While sentinels replace the primary, it waits for the
-    /// new one, for 15 seconds at most. Keys that are not deleted by then expire with their ttl. On Redis, their leases count
-    /// in [`Stats::not_released`].
+    /// new one, for up to 15 seconds and one operation timeout. Keys that are not deleted by then
+    /// expire with their ttl. On Redis, their leases count in [`Stats::not_released`].
     ///
-    /// Leases that are still held are lost with [`LossReason::Closed`](redlock_core::LossReason::Closed). Acquires in
-    /// progress end as cancelled, and later ones fail with [`Error::Closed`]. All clones are closed too, and so are
-    /// the queues on this manager. In a forked child it does nothing.
+    /// Leases that are still held are lost with
+    /// [`LossReason::Closed`](redlock_core::LossReason::Closed). Acquires that have begun to ask
+    /// the nodes end as cancelled, and all others fail with [`Error::Closed`]. All clones are
+    /// closed too, and so are the queues on this manager. In a forked child it does nothing.
     ///
     /// # Cancel safety
     /// The manager is closed even if the future is dropped after its first poll.
@@ -346,6 +381,7 @@ impl<R: Runtime> Manager<R> {
             stopped.iter().for_each(|context| stop(context));
         });
         let runtime = self.runtime().clone();
+        let events = Arc::clone(&self.inner.context.events);
         let (sender, closed) = oneshot::channel();
         let finish = async move {
             let settled = async {
@@ -360,13 +396,17 @@ impl<R: Runtime> Manager<R> {
             };
             close::while_confirmed(&runtime, &contexts, limit, settled).await;
             drop(stop);
+            // The caller may be the `drop` of a blocking manager, so this task calls the listener.
+            events.flush().await;
             // The caller may have stopped waiting.
             let _ = sender.send(());
         };
         // Without a runtime the task is dropped, which stops everything at once.
         let _ = fork::spawn(self.runtime(), finish);
-        // This fails only if the runtime stops, and then there is nothing left to close.
-        let _ = closed.await;
+        if closed.await.is_err() {
+            // The runtime has stopped, so no task delivers the last events.
+            self.inner.context.flush_events().await;
+        }
     }
 
     /// Resolves when [`close`](Self::close) begins.

@@ -1,6 +1,8 @@
-//! Records what happens to leases, for `Manager::stats`, `Manager::health` and the log. It decides nothing.
+//! Records what happens to leases, for `Manager::stats`, `Manager::health`, the listener and the
+//! log. It decides nothing.
 
 pub(crate) mod histogram;
 pub(crate) mod log;
 pub(crate) mod refusals;
+pub(crate) mod reporter;
 pub(crate) mod stats;

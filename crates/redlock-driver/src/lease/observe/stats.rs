@@ -16,7 +16,8 @@ use super::histogram::{Histogram, Stopwatch, Times};
 pub struct Stats {
     /// Leases acquired.
     pub acquired: u64,
-    /// Acquires that ended without a lease, also because the caller gave up.
+    /// Acquires that ended without a lease, also because the caller gave up after its turn had
+    /// come. Each lease that `lock_any` or `Locks` tries in vain counts, even if the call succeeds.
     pub not_acquired: u64,
     /// Calls that failed because another client has the resource: [`is_taken`](redlock_core::NotAcquired::is_taken) is true
     /// for their error. A call of `lock_any` or `Locks` counts once, as in [`waited`](Self::waited).
@@ -33,9 +34,11 @@ pub struct Stats {
     pub renewed: u64,
     /// Automatic renewals that failed and were repeated.
     pub renewals_failed: u64,
-    /// Leases that were lost before they were released or dropped.
+    /// Leases that were known to be lost before they were released or dropped. A loss that only the
+    /// release finds counts in [`already_expired`](Self::already_expired).
     pub lost: u64,
-    /// Leases that ended without a release, because the handle was dropped or the manager closed.
+    /// Leases that ended without a release, because the handle was dropped or the manager closed. A
+    /// listener gets `Lost` with the reason `Closed` for them.
     pub given_up: u64,
     /// Leases that were handed over. One that is taken over counts as acquired.
     pub handed_over: u64,

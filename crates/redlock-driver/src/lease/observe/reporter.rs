@@ -1,0 +1,49 @@
+//! Chooses the events of one lease for the listener.
+
+use std::sync::Arc;
+
+use redlock_core::{Event, LossReason, ReleaseOutcome};
+
+use crate::runtime::EventQueue;
+
+/// Queues the events of a lease, so that exactly one closing event follows `Acquired`.
+#[derive(Debug, Default)]
+pub(crate) struct EventReporter {
+    /// `Acquired` was reported, and no closing event yet.
+    is_held: bool,
+}
+
+impl EventReporter {
+    pub(crate) fn report(&mut self, queue: &EventQueue, resource: &Arc<str>, event: &Event) {
+        match event {
+            Event::Acquired { .. } => {
+                self.is_held = true;
+                queue.push(resource, event);
+            }
+            Event::Lost { .. }
+            | Event::Released(ReleaseOutcome::Released)
+            | Event::ReleaseFailed(_)
+            | Event::HandedOver => self.close(queue, resource, event),
+            // This outcome also follows `Lost`, so a listener cannot count it as an end.
+            Event::Released(ReleaseOutcome::AlreadyExpired) => {
+                self.close(queue, resource, &Event::LostAtRelease);
+                queue.push(resource, event);
+            }
+            _ => queue.push(resource, event),
+        }
+    }
+
+    /// Reports the end of a lease whose manager or runtime has stopped during its release.
+    pub(crate) fn on_settled(&mut self, queue: &EventQueue, resource: &Arc<str>) {
+        let reason = LossReason::Closed;
+        self.close(queue, resource, &Event::Lost { reason });
+    }
+
+    /// Queues a closing event, unless the lease has had one.
+    fn close(&mut self, queue: &EventQueue, resource: &Arc<str>, event: &Event) {
+        if self.is_held {
+            self.is_held = false;
+            queue.push(resource, event);
+        }
+    }
+}
