@@ -108,7 +108,9 @@ impl<R: Runtime> Claim<R> {
     /// Runs `work` while the item is this worker's. If the claim is lost, the work is dropped at an await point.
     ///
     /// # Cancel safety
-    /// Dropping the future drops the work. The claim stays as it is.
+    /// Dropping the future drops the work. The claim stays as it is. Threads and tasks that the
+    /// work has spawned go on, so they must own the claim: see
+    /// [`Lock::run`](redlock_driver::Lock::run).
     ///
     /// # Errors
     /// [`LockLost`] if the claim was lost before the work had ended, or at the same moment.

@@ -25,6 +25,7 @@ fn printed_code_is_that_of_the_service() {
         include_str!("../../src/health.rs"),
         include_str!("../../src/main.rs"),
         include_str!("../../src/orders.rs"),
+        include_str!("blocking_work.rs"),
     ];
     let unindented = |code: &str| {
         code.lines()

@@ -7,10 +7,12 @@
 )]
 
 mod alerts;
+mod blocking_work;
 mod database;
 mod guide;
 mod log;
 mod outages;
+mod own_error;
 mod prometheus;
 mod service;
 

@@ -94,7 +94,7 @@ impl<R: Runtime> Lock<R> {
     /// Renews the lease automatically while it is held. A duration is the interval; [`Renewal`] has other choices.
     ///
     /// The runtime's threads send the renewals. If work computes for long without an `.await`, no renewal is sent and
-    /// the lease is lost. Run such work with `tokio::task::block_in_place`, `spawn_blocking` or `smol::unblock`.
+    /// the lease is lost. Run such work on a thread that owns the lease: see [`run`](Self::run).
     #[must_use]
     pub fn auto_renew(self, renewal: impl Into<Renewal>) -> Self {
         self.configure(|settings| settings.auto_renew(renewal))
@@ -134,7 +134,9 @@ impl<R: Runtime> Lock<R> {
     /// Each node has a counter at `key`, which stays when the lease is released. Tokens increase only while the counters
     /// exist, so every node must persist its counter and never evict it.
     ///
-    /// On one node the tokens are small numbers. On several they have 16 digits, because they follow the clock.
+    /// On one node the tokens count from 1. On several, and with
+    /// [`fencing_by_clock`](ConfigBuilder::fencing_by_clock), they follow the clock and have 16
+    /// digits.
     ///
     /// For a counter that several resources share, use [`shared_fencing`](Self::shared_fencing).
     #[must_use]
@@ -225,11 +227,15 @@ impl<R: Runtime> Lock<R> {
     /// timeout: 2.15 s by default. Behind other callers of its manager it can take one `retry_delay` more.
     ///
     /// If several nodes refuse the last attempt although no client has a majority, it is repeated after random pauses.
-    /// That takes up to six operation timeouts more. While sentinels replace the primary, the attempts begin again, for 15
-    /// seconds at most. With `replicas` they also wait until those have copied the new primary, for 30 seconds at most.
+    /// That takes up to six operation timeouts more. While sentinels replace the primary, and with
+    /// `replicas` until those have copied the new one, the attempts begin again. They do so for up
+    /// to 30 seconds after the first of these series has failed.
     ///
     /// # Cancel safety
     /// The future may be dropped at any point. Keys that it has set are deleted in the background.
+    ///
+    /// A future that was polled, and is then kept without further polls, is not cancelled. It keeps
+    /// its turn, and can acquire the lease and renew it until the future is dropped.
     ///
     /// # Errors
     /// - [`Error::NotAcquired`], with the reason and the outcome on each node.
@@ -289,8 +295,9 @@ impl<R: Runtime> Lock<R> {
     }
 
     /// Acquires a lease with as many attempts as fit into this time, whatever the failures: nodes that are down may
-    /// come back. With zero it makes one attempt. The configured number of attempts does not count. Callers of one
-    /// manager take turns as for [`acquire`](Self::acquire).
+    /// come back. The first attempt gets its whole operation timeout, even with zero. The
+    /// configured number of attempts does not count. Callers of one manager take turns as for
+    /// [`acquire`](Self::acquire).
     ///
     /// # Cancel safety
     /// As for [`acquire`](Self::acquire).
@@ -330,8 +337,9 @@ impl<R: Runtime> Lock<R> {
     /// A call that is dropped or fails may use up the ticket, and so free the resource.
     ///
     /// # Errors
-    /// - [`Error::LockLost`] if the nodes do not have the ticket: it was used, its span is over, or it is for another
-    ///   resource.
+    /// - [`Error::LockLost`] if the nodes do not have the ticket: it was used, its span is over, or
+    ///   it is for another resource. The reason is
+    ///   [`InvalidTicket`](redlock_core::LossReason::InvalidTicket).
     /// - [`Error::NotAcquired`] if too few nodes replied, or they refuse scripts.
     /// - [`Error::Config`] for several resources, `hold_at_least`, etcd, or a transport of your own.
     /// - The others of [`acquire`](Self::acquire).
@@ -363,7 +371,28 @@ impl<R: Runtime> Lock<R> {
     /// If `?` does not compile, write `.map_err(Error::from)?`. [`RunError`] says why.
     ///
     /// # Cancel safety
-    /// Dropping the future drops the work, and releases the lease in the background.
+    /// Dropping the future drops the work, and releases the lease in the background. An HTTP server
+    /// does that when its client disconnects. **Threads and tasks that the work has spawned go on
+    /// without the lease.** So do not call `spawn_blocking` or `spawn` inside `run`. Acquire the
+    /// lease, and move it to the thread:
+    ///
+    /// ```
+    /// # use redlock_driver::{Lock, Renewal, Runtime};
+    /// # fn print_label(_parcel: u8) {}
+    /// # async fn example<R: Runtime>(lock: Lock<R>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let lease = lock.auto_renew(Renewal::ThirdOfTtl).acquire().await?;
+    /// // The thread owns the lease, and releases it when it ends.
+    /// let printed = tokio::task::spawn_blocking(move || {
+    ///     for parcel in 1..=3 {
+    ///         lease.check()?;
+    ///         print_label(parcel);
+    ///     }
+    ///     lease.check()
+    /// });
+    /// printed.await??;
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
     /// - [`RunError::Lease`], as for [`acquire`](Self::acquire), or with [`Error::LockLost`] if the lease was lost

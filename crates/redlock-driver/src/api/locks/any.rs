@@ -152,7 +152,8 @@ impl<R: Runtime> AnyLock<R> {
     ///
     /// # Errors
     /// As for [`Lock::acquire`], and [`Error::Config`] if there is no resource.
-    /// [`is_taken`](redlock_core::NotAcquired::is_taken) is true only if all resources are taken.
+    /// [`is_taken`](redlock_core::NotAcquired::is_taken) is true only if all resources that it has
+    /// tried are taken.
     pub async fn acquire(&self) -> Result<Lease<R>, Error> {
         self.counted(
             across_failover(
@@ -164,8 +165,9 @@ impl<R: Runtime> AnyLock<R> {
         )
     }
 
-    /// Acquires a lease on one of the resources. It makes one attempt for each of them, in random order, until one
-    /// succeeds.
+    /// Acquires a lease on one of the resources. It makes one attempt for each of them, in random
+    /// order, until one succeeds. Except on a cluster, it also stops when the nodes are
+    /// unreachable.
     ///
     /// # Cancel safety
     /// As for [`Lock::acquire`].

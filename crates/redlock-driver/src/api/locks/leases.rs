@@ -81,7 +81,8 @@ impl<R: Runtime> Leases<R> {
     /// Runs `work` while all leases are held. If one is lost, the work is dropped at an await point.
     ///
     /// # Cancel safety
-    /// Dropping the future drops the work. The leases stay as they are.
+    /// Dropping the future drops the work. The leases stay as they are. Threads and tasks that the
+    /// work has spawned go on, so they must own the leases: see [`Lock::run`](crate::Lock::run).
     ///
     /// # Errors
     /// A [`PartError`] with [`Error::LockLost`] if a lease was lost before the work had ended, or at the same moment.
@@ -105,7 +106,7 @@ impl<R: Runtime> Leases<R> {
     /// If this fails for some of them, the others are extended all the same.
     ///
     /// # Cancel safety
-    /// If the future is dropped after its first poll, the extensions continue in the background.
+    /// As for [`Lease::extend`].
     ///
     /// # Errors
     /// The worst error of [`Lease::extend`] and its part: a loss before all others. Nothing is sent if the ttl is out
@@ -119,7 +120,7 @@ impl<R: Runtime> Leases<R> {
     /// held.
     ///
     /// # Cancel safety
-    /// The leases are released even if the future is dropped, or never polled.
+    /// Dropping the future releases the leases too, even before the first poll.
     ///
     /// # Errors
     /// The worst error of [`Lease::release`] and its part: a loss before all others. The other leases are released all

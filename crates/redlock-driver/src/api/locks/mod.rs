@@ -163,7 +163,8 @@ impl<R: Runtime> Locks<R> {
     /// In a spawned task, write the work as an `async` closure (`async |leases| ..`).
     ///
     /// # Cancel safety
-    /// Dropping the future drops the work, and releases the leases in the background.
+    /// Dropping the future drops the work, and releases the leases in the background. Threads and
+    /// tasks that the work has spawned go on, so they must own the leases: see [`Lock::run`].
     ///
     /// # Errors
     /// - [`LocksRunError::Lease`], as for [`acquire`](Self::acquire), or with [`Error::LockLost`] if a lease was lost
@@ -298,7 +299,8 @@ impl From<PartError> for Error {
 #[derive(Clone, PartialEq, ThisError)]
 #[non_exhaustive]
 pub enum LocksRunError<T> {
-    /// The leases were not acquired, so the work did not run; or one was lost, so the work did not finish.
+    /// The leases were not acquired, so the work did not run; or one was lost before the work had
+    /// ended, as for [`RunError::Lease`](crate::RunError::Lease).
     #[error(transparent)]
     Lease(#[from] PartError),
     /// The work has finished, but the release found that a lease was lost before. Another client may have held it
