@@ -57,9 +57,10 @@
 //!
 //! # After a fork
 //!
-//! Threads and connections do not survive a `fork`. If a process has used this crate, every call in its child fails
-//! with [`Error::NoRuntime`], and dropping a lease or a manager does nothing there. So the parent's leases are safe. A
-//! process may fork first and use this crate afterwards.
+//! Threads and connections do not survive a `fork`. If a process has used this crate, every call in
+//! its child that needs a server fails with [`Error::NoRuntime`], and dropping a lease or a manager
+//! does nothing there. So the parent's leases are safe. A process may fork first and use this crate
+//! afterwards.
 
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]

@@ -9,7 +9,8 @@ use crate::background::{BackgroundThread, wait};
 use crate::close_on_drop::CloseOnDrop;
 use crate::lease::Lease;
 
-/// Acquires leases on one resource, any number of times and from any thread. Cheap to clone.
+/// Acquires leases on a resource, or on several at once, any number of times and from any thread.
+/// Cheap to clone.
 ///
 /// The settings start as those of the manager. Invalid settings are reported by the acquire, before anything is sent.
 #[derive(Clone, Debug)]
@@ -95,13 +96,14 @@ impl Lock {
 
 /// Acquiring leases.
 impl Lock {
-    /// Acquires a lease, with the configured number of attempts. Callers of one manager queue for a resource, first in,
-    /// first out.
+    /// Acquires a lease, with the configured number of attempts. Callers of one manager queue for a
+    /// resource, first in, first out. [`redlock_driver::Lock::acquire`] says how long it takes.
     ///
     /// # Errors
     /// - [`Error::NotAcquired`], with the reason and the outcome on each node.
     /// - [`Error::Config`] and [`Error::FencingUnsupported`] for settings that cannot work.
-    /// - [`Error::Closed`] if the manager is closed, or another thread closes it meanwhile.
+    /// - [`Error::Closed`] if the manager is closed. If another thread closes it after this call
+    ///   has begun to ask the nodes, the error is `NotAcquired` with the reason `Cancelled`.
     /// - [`Error::NoRuntime`] in a forked child, or if the background thread cannot be started.
     pub fn acquire(&self) -> Result<Lease, Error> {
         wait(|| self.lock.acquire()).map(|lease| self.lease(lease))

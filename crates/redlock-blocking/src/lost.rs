@@ -22,7 +22,7 @@ pub struct Lost {
 pub enum LeaseEnd {
     /// It was lost for this reason. Work under it must stop.
     Lost(LossReason),
-    /// It was released while it was held.
+    /// It was released or handed over before a loss was known.
     Released,
 }
 

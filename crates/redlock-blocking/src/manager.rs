@@ -16,8 +16,8 @@ use crate::lock::Lock;
 /// A set of nodes and the settings for their leases. Cheap to clone; all clones share the connections.
 ///
 /// Making one does no I/O. The manager is closed when its last handle is dropped, those of its locks and leases
-/// included. That waits until all keys are deleted, for one operation timeout at most, so a program leaves no locks
-/// when it ends. A manager in a `static` is never dropped: call [`close`](Self::close).
+/// included. That drop waits as [`close`](Self::close) does, so a program leaves no locks on nodes
+/// that reply. A manager in a `static` is never dropped: call [`close`](Self::close).
 #[derive(Clone, Debug)]
 pub struct Manager {
     pub(crate) shared: Arc<CloseOnDrop>,
@@ -145,7 +145,11 @@ impl Manager {
     }
 
     /// Calls `listener` with each event of this manager's leases: see [`redlock_driver::Manager::set_listener`]. It must not
-    /// call a method that waits. Returns false, and does nothing, if the manager has a listener already.
+    /// call a method that waits. Returns false, and does nothing, if the manager has a listener
+    /// already.
+    ///
+    /// Dropping the last handle of a manager waits for the listener. So keep the `Manager` while
+    /// you drop leases under a mutex that the listener needs.
     pub fn set_listener(&self, listener: impl Fn(&str, &Event) + Send + Sync + 'static) -> bool {
         self.shared.manager.set_listener(listener)
     }
@@ -168,8 +172,9 @@ impl Manager {
         wait(|| self.shared.manager.verify_with(limit, trial))
     }
 
-    /// Ends every lease, waits until the keys are deleted, and closes the connections. Takes at most one operation
-    /// timeout. Keys that are not deleted by then expire with their ttl.
+    /// Ends every lease, waits until the keys are deleted, and closes the connections.
+    /// [`redlock_driver::Manager::close`] says how long it waits. Keys that are not deleted by then
+    /// expire with their ttl.
     ///
     /// All clones are closed too. Callers on other threads who wait for a lease get an error at once.
     pub fn close(&self) {

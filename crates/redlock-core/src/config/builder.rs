@@ -92,8 +92,9 @@ impl ConfigBuilder {
     /// default. The interval is at least 1 ms, and less than the ttl minus its drift. To leave time for a second try, keep
     /// it three operation timeouts below that.
     ///
-    /// The runtime that runs your work also sends the renewals. Work that computes for long without an `.await` needs a
-    /// thread of its own, or the lease is lost.
+    /// The runtime that runs your work also sends the renewals. Work that computes for long without
+    /// an `.await` needs a thread of its own, or the lease is lost. Move the lease to that thread,
+    /// so that it lives as long as the work.
     pub fn auto_renew(mut self, renewal: impl Into<Renewal>) -> Self {
         self.renewal = renewal.into();
         self

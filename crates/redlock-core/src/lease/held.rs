@@ -19,8 +19,8 @@ impl LeaseMachine {
     ///
     /// Later automatic renewals use the same ttl. An extension never creates a key and takes no new fencing token.
     ///
-    /// The ttl may be shorter than before. Then the lease ends that early from this call on, whatever the nodes reply,
-    /// because any of them may have set the shorter ttl.
+    /// The ttl may be shorter than before. Then the lease ends that early as soon as the extension
+    /// is sent, whatever the nodes reply, because any of them may have set the shorter ttl.
     ///
     /// The lease may be extended by less than `ttl`, if a shorter extension or renewal has no reply yet: a node may
     /// execute that one after this one.

@@ -30,7 +30,8 @@ use crate::token::{FencingToken, Token};
 /// There are four classes of methods.
 ///
 /// - Requests ([`acquire`](Self::acquire), [`extend`](Self::extend), [`release`](Self::release),
-///   [`abandon`](Self::abandon)) fail only if the state does not allow them. Then they change nothing.
+///   [`abandon`](Self::abandon)) fail only if the state does not allow them, or a ttl is out of
+///   bounds. Then they change nothing.
 /// - Inputs ([`handle_reply`](Self::handle_reply), [`handle_timeout`](Self::handle_timeout), and the optional
 ///   [`handle_hint`](Self::handle_hint) and [`set_wall_clock`](Self::set_wall_clock)) never fail.
 /// - Outputs come from [`poll_output`](Self::poll_output). Call it after requests and inputs until it returns
@@ -67,7 +68,8 @@ use crate::token::{FencingToken, Token};
 ///   input that sent the commands, so a delay can only shorten it.
 /// - After `handle_timeout(t)` and a drain, the next timeout lies after `t`.
 /// - `valid_until` grows only by an extension that a quorum granted.
-/// - Every request ends with exactly one terminal [`Event`](crate::Event), by its deadline, whatever the nodes do.
+/// - Each acquire, extension and release ends with exactly one terminal [`Event`](crate::Event), by
+///   its deadline, whatever the nodes do.
 /// - One request or input adds at most [`max_outputs`](Self::max_outputs) outputs to the queue.
 /// - Hints only make it ask sooner. They grant nothing, and no deadline moves.
 /// - The same inputs give the same outputs, byte for byte.

@@ -84,8 +84,9 @@ impl Node {
         }
     }
 
-    /// Makes a node that calls `connect` for each connection: at first use, when one breaks or falls silent, and every
-    /// 30 seconds while it is used. `name` is shown in reports and must differ between the nodes of a lease.
+    /// Makes a node that calls `connect` for each connection: at first use, when one breaks or
+    /// falls silent, and [regularly](Address::set_credentials_provider) while it is used. `name` is
+    /// shown in reports and must differ between the nodes of a lease.
     ///
     /// Each connection leads to one server, and must not repeat a command by itself. Take it out of its pool, or the
     /// pool may return a silent one again. The text of an error is shown in reports, so it must have no secret.

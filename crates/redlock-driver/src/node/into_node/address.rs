@@ -62,12 +62,13 @@ impl Address {
     /// passwords that change while the program runs, and for tokens that expire after minutes.
     ///
     /// The provider must return within the time for connecting, which is at least one second. If it needs longer, it
-    /// must prepare the credentials in advance. If it fails, connecting fails. Error messages show only those parts of
-    /// its error that cannot contain a secret: a fixed text, the kind of an I/O error, or the error code of a server.
+    /// must prepare the credentials in advance. If it fails before it has ever returned
+    /// credentials, connecting fails. Error messages show only those parts of its error that cannot
+    /// contain a secret: a fixed text, the kind of an I/O error, or the error code of a server.
     ///
-    /// A connection keeps the credentials that it was opened with. While it is in use, it is replaced every 30 seconds,
-    /// and at once if the server replies `NOAUTH`. If the provider fails or panics, its previous credentials are used, and a
-    /// warning is logged.
+    /// A connection keeps the credentials that it was opened with. While it is in use, it is
+    /// replaced about every 30 seconds, and at once if the server replies `NOAUTH`. If the provider
+    /// fails or panics, its previous credentials are used, and a warning is logged.
     ///
     /// Any provider of the `redis` crate will do, such as that for Entra ID. The first credentials that it yields are used.
     /// They are for sentinels too: if those need others, use [`Node::sentinel`](crate::Node::sentinel).
@@ -101,10 +102,11 @@ impl Address {
     }
 
     /// Calls `provide` for the [certificates](Self::set_certificates) of each new connection. Use it for certificates
-    /// that are replaced while the program runs. A connection in use is replaced every 30 seconds.
+    /// that are replaced while the program runs. A connection in use is replaced
+    /// [regularly](Self::set_credentials_provider).
     ///
     /// The previous certificates are used, and a warning is logged, if the function:
-    /// - fails, panics, or takes more than half of the time for connecting
+    /// - fails, panics, or takes more than half a second
     /// - returns a text that is empty or damaged, or a key that does not belong to the certificate
     ///
     /// So it may read files that are being replaced. At first, the previous ones are those of

@@ -11,8 +11,9 @@ use crate::redis::Sentinels;
 /// [`Node::sentinel`](crate::Node::sentinel).
 ///
 /// All sentinels are asked for the address of the primary, and the latest configuration wins. The server at that address is
-/// used only if it reports that it is a primary (`ROLE`). Its replies count only while all sentinels say that no
-/// failover has begun, and during one, requests wait for the new primary. One address is enough, because a sentinel names the
+/// used only if it reports that it is a primary (`ROLE`). Its replies count only with evidence that
+/// no failover has begun, from the sentinels or, while one is missing, from the replicas. During a
+/// failover, requests wait for the new primary. One address is enough, because a sentinel names the
 /// others. With several, a program also starts while one of them is down.
 ///
 /// Replication is asynchronous, so a replica may be promoted before it has received the key of a lease. The holder
