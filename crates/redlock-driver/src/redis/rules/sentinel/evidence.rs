@@ -29,7 +29,7 @@ pub(super) struct Evidence<S> {
     asked_at: Option<Instant>,
     /// The result of the last check, if it was not enough.
     failed_check: Option<Checked>,
-    /// When that was.
+    /// When a check was last not enough, or a call has failed for lack of evidence.
     pub(super) failed_at: Option<Instant>,
     /// The connection on which the server has last refused `WAIT`.
     refused_on: Option<u64>,
@@ -185,6 +185,9 @@ impl<S> NodeMachine<S> {
                     && deadline <= now.saturating_add(2 * REVIEW)
             },
         );
+        if !ended.is_empty() {
+            evidence.failed_at = Some(now);
+        }
         let ended: Vec<_> = ended
             .into_iter()
             .map(|held| (held.explain(view), held.answer))

@@ -5,11 +5,12 @@ mod evidence;
 use std::mem;
 use std::time::Duration;
 
-use redlock_core::{CauseKind, Instant, Problem};
+use redlock_core::{CauseKind, Instant};
 
 use self::evidence::Evidence;
 use super::machine::{Dial, NodeMachine, Output, Phase};
 use crate::redis::sentinel::{Primary, Verdict, View, failover_cause};
+use crate::request::NodeState;
 
 /// What the machine of a node with sentinels knows beyond that of another server.
 pub(super) struct FailoverState<S> {
@@ -78,11 +79,7 @@ impl<S> NodeMachine<S> {
         };
         let view = &state.view;
 
-        // In Valkey's coordinated failover, the primary steps down before any sentinel but the
-        // leader knows of it.
-        let has_stepped_down =
-            matches!(&self.phase, Phase::Down(cause) if cause.problem() == Problem::NotPrimary);
-        if is_unfinished(view) || (has_stepped_down && !view.is_complete) {
+        if is_unfinished(view) || may_have_stepped_down(view, &self.health.state(now)) {
             return true;
         }
 
@@ -143,4 +140,62 @@ impl<S> NodeMachine<S> {
 /// Whether a failover is under way, or the replicas do not follow the new primary yet.
 fn is_unfinished(view: &View) -> bool {
     view.verdict == Verdict::Failover || view.is_reconfiguring
+}
+
+/// Returns whether the primary has just failed while a sentinel cannot be asked.
+///
+/// In Valkey's coordinated failover, the primary closes its connections and becomes a replica before
+/// any sentinel but the leader knows of it.
+fn may_have_stepped_down(view: &View, primary: &NodeState) -> bool {
+    let NodeState::Down { duration, cause } = primary else {
+        return false;
+    };
+
+    let is_connection_lost = matches!(
+        cause.kind(),
+        CauseKind::Unreachable | CauseKind::Disconnected
+    );
+    let has_some_reports = view.sentinels.iter().any(|(_, until)| until.is_some());
+    let has_all_reports = view.is_complete && view.vouched_until.is_some();
+
+    is_connection_lost && has_some_reports && !has_all_reports && *duration < ANNOUNCEMENT_TIME
+}
+
+/// How long a leader may take to notice a promotion and to tell the other sentinels.
+const ANNOUNCEMENT_TIME: Duration = Duration::from_secs(3);
+
+#[cfg(test)]
+mod tests {
+    use redlock_core::Cause;
+
+    use super::*;
+
+    #[test]
+    fn primary_that_has_just_failed_beside_a_missing_sentinel_may_have_stepped_down() {
+        let replies = Some(Instant::EPOCH);
+        for (kind, seconds, is_complete, reported, expected) in [
+            (CauseKind::Unreachable, 2, false, replies, true),
+            (CauseKind::Disconnected, 0, false, replies, true),
+            (CauseKind::Unreachable, 3, false, replies, false),
+            (CauseKind::Rejected, 0, false, replies, false),
+            (CauseKind::Unreachable, 0, true, replies, false),
+            (CauseKind::Unreachable, 0, false, None, false),
+        ] {
+            let view = View {
+                is_complete,
+                vouched_until: replies,
+                sentinels: vec![("a:1".into(), reported)],
+                ..View::default()
+            };
+            let primary = NodeState::Down {
+                duration: Duration::from_secs(seconds),
+                cause: Cause::new(kind),
+            };
+            assert_eq!(
+                may_have_stepped_down(&view, &primary),
+                expected,
+                "{primary:?}, {view:?}"
+            );
+        }
+    }
 }
