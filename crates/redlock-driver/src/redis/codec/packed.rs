@@ -5,6 +5,8 @@
 
 use std::fmt;
 
+use redis::RedisWrite as _;
+
 /// Writes the line before an array or a string: its type and its length.
 #[inline]
 fn head(bytes: &mut Vec<u8>, what: u8, number: usize) {
@@ -87,18 +89,20 @@ impl PackedPipeline {
     pub fn to_pipeline(&self) -> redis::Pipeline {
         let mut pipeline = redis::Pipeline::with_capacity(self.count);
         let mut rest = &self.bytes[..];
-        while let Some(count) = number(&mut rest) {
-            // Growing word by word would allocate several times for each command.
-            let mut command = redis::Cmd::with_capacity(count, 48 * count);
-            for _ in 0..count {
-                let length = number(&mut rest).unwrap_or_default();
-                let (word, behind) = rest.split_at(length.min(rest.len()));
-                command.arg(word);
-                rest = behind.get(END.len()..).unwrap_or_default();
-            }
+        while let Some(command) = take_command(&mut rest) {
             pipeline.add_command(command);
         }
         pipeline
+    }
+
+    /// Returns the only command, for a connection of the `redis` crate. `None` unless there is
+    /// exactly one.
+    #[cfg(feature = "aio")]
+    pub(crate) fn to_single_command(&self) -> Option<redis::Cmd> {
+        match self.count {
+            1 => take_command(&mut self.as_bytes()),
+            _ => None,
+        }
     }
 }
 
@@ -111,12 +115,33 @@ impl fmt::Debug for PackedPipeline {
     }
 }
 
-/// Reads the next line, which is one letter and a number.
-fn number(rest: &mut &[u8]) -> Option<usize> {
-    let end = rest.iter().position(|&byte| byte == b'\r')?;
-    let (line, behind) = rest.split_at(end);
-    *rest = behind.get(END.len()..)?;
-    std::str::from_utf8(line.get(1..)?).ok()?.parse().ok()
+/// Decodes the first command of `rest`, and removes its bytes.
+fn take_command(rest: &mut &[u8]) -> Option<redis::Cmd> {
+    let words = take_head(rest)?;
+
+    // Growing word by word would allocate several times for each command.
+    let mut command = redis::Cmd::with_capacity(words, 48 * words);
+    for _ in 0..words {
+        let length = take_head(rest)?;
+        command.write_arg(rest.get(..length)?);
+        *rest = rest.get(length + END.len()..)?;
+    }
+
+    Some(command)
+}
+
+/// Removes a line that [`head`] has written, and returns its number.
+fn take_head(rest: &mut &[u8]) -> Option<usize> {
+    let (_type, mut line) = rest.split_first()?;
+
+    let mut number = 0;
+    while let [digit @ b'0'..=b'9', behind @ ..] = line {
+        number = 10 * number + usize::from(digit - b'0');
+        line = behind;
+    }
+
+    *rest = line.strip_prefix(END)?;
+    Some(number)
 }
 
 /// A number in decimal digits.

@@ -247,21 +247,17 @@ where
         commands: PackedPipeline,
     ) -> impl Future<Output = redis::RedisResult<Vec<redis::Value>>> + Send + 'static {
         let mut connection = self.0.clone();
-        let commands = commands.to_pipeline();
         async move {
-            // A single command does not need a pipeline.
-            match commands.cmd_iter().next() {
-                Some(command) if commands.len() == 1 => connection
-                    .req_packed_command(command)
-                    .await
-                    .or_else(server_error)
-                    .map(|value| vec![value]),
-                _ => {
-                    connection
-                        .req_packed_commands(&commands, 0, commands.len())
-                        .await
-                }
+            // A pipeline costs allocations that a single command does not need.
+            if let Some(command) = commands.to_single_command() {
+                let reply = connection.req_packed_command(&command).await;
+                return Ok(vec![reply.or_else(server_error)?]);
             }
+
+            let pipeline = commands.to_pipeline();
+            connection
+                .req_packed_commands(&pipeline, 0, pipeline.len())
+                .await
         }
     }
 }
