@@ -86,7 +86,7 @@ impl QueueCalls {
         let remove = OnDrop::new(move || {
             lock(&calls.0)
                 .list
-                .retain(|other| !Arc::ptr_eq(other, &own))
+                .retain(|other| !Arc::ptr_eq(other, &own));
         });
         let (calls, clock, node) = (Arc::clone(self), runtime.clone(), node.clone());
         let _ = fork::spawn(runtime, async move {

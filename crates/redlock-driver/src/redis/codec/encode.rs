@@ -13,7 +13,7 @@ pub(crate) fn encode(request: &Request, syntax: Syntax, out: &mut PackedPipeline
     let replacement = replacement.as_ref().map(|token| token.as_bytes());
     match (syntax, token, ttl.as_deref()) {
         (Syntax::SetNx, Some(token), Some(ttl)) => {
-            out.push([b"SET", key, token, b"NX", b"PX", ttl], 0)
+            out.push([b"SET", key, token, b"NX", b"PX", ttl], 0);
         }
         (Syntax::SetIfEq, Some(token), Some(ttl)) => {
             out.push(
