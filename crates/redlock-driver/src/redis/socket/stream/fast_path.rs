@@ -1,7 +1,7 @@
 //! Decodes the replies that leases and queues usually get, without the `redis` crate's parser.
 //!
-//! With that parser for all replies, 64 callers on one node get 12 % fewer leases. To measure it,
-//! let [`decode`] return `None`.
+//! With that parser for all replies, 64 callers on one node get 12 % fewer leases, and a completed
+//! item takes the client a third more processor time. To measure it, let [`decode`] return `None`.
 
 use redis::Value;
 
