@@ -1,10 +1,13 @@
 //! The tests: many seeds, or the one in `REDLOCK_SEED` with its trace.
 
 use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::Write as _;
 
 use crate::coverage::{Coverage, Situation, methods, settings};
 use crate::run::run;
 use crate::scenario::{CommandFault, Feature, NodeFault};
+use crate::world::digest::Digest;
 use crate::world::protocol::Script;
 use crate::world::state::Report;
 
@@ -16,6 +19,7 @@ const LONG_FACTOR: u64 = 25;
 fn seeds_pass_all_checks_and_use_all_features() {
     // Queues have seeds of their own.
     run_seeds(
+        "calls",
         run,
         DEFAULT_SEEDS,
         expected().filter(|name| *name != Script::Queue.name()),
@@ -23,7 +27,10 @@ fn seeds_pass_all_checks_and_use_all_features() {
 }
 
 /// Fails if a seed has a violation, or if none uses something that is `expected`.
+///
+/// With `REDLOCK_DIGESTS`, it writes the digest of each seed to a file with the name `kind`.
 pub(crate) fn run_seeds(
+    kind: &str,
     run: fn(u64, bool) -> Report,
     default: u64,
     expected: impl Iterator<Item = &'static str>,
@@ -38,8 +45,17 @@ pub(crate) fn run_seeds(
     println!("{seeds} seeds from REDLOCK_FIRST_SEED={first} on");
     let mut coverage = Coverage::default();
     let mut violations = BTreeMap::<_, Vec<_>>::new();
+    let mut digests = Digest::folder().map(|folder| {
+        fs::create_dir_all(&folder).unwrap();
+        File::create(folder.join(kind)).unwrap()
+    });
+
     for seed in first..first + seeds {
         let report = run(seed, false);
+        if let Some(file) = &mut digests {
+            writeln!(file, "{seed} {}", report.digest.unwrap()).unwrap();
+        }
+
         coverage.add(report.coverage);
         if let Some((check, message)) = report.violation {
             violations
@@ -63,6 +79,12 @@ pub(crate) fn run_seeds(
         .0
         .iter()
         .for_each(|(name, times)| println!("{times:>10} {name}"));
+
+    // Fewer seeds than those of an ordinary run need not use everything.
+    if seeds < default {
+        return;
+    }
+
     let unused: Vec<_> = expected
         .filter(|name| !coverage.0.contains_key(name))
         .collect();
@@ -76,7 +98,11 @@ pub(crate) fn run_seeds(
 fn same_seed_gives_the_same_run() {
     let mut before = String::new();
     for seed in 0..variable("REDLOCK_SEEDS").unwrap_or(25) {
-        let [first, second] = [(); 2].map(|()| run(seed, true).trace.unwrap());
+        let reports = [(); 2].map(|()| run(seed, true));
+        let digests = reports
+            .each_ref()
+            .map(|it| it.digest.as_ref().unwrap().to_string());
+        let [first, second] = reports.map(|it| it.trace.unwrap());
         let difference = first
             .lines()
             .zip(second.lines())
@@ -85,6 +111,9 @@ fn same_seed_gives_the_same_run() {
             first == second,
             "two runs of seed {seed} differ: {difference:#?}"
         );
+
+        let [first, second] = digests;
+        assert_eq!(first, second, "the digests of seed {seed}");
         assert_ne!(first, before);
         before = first;
     }

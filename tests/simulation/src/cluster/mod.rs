@@ -33,6 +33,7 @@ fn random_calls_pass_all_checks() {
     let waking = [Situation::WokenByRelease, Situation::ServedInOrder].map(Situation::name);
     let events = ClusterEvent::ALL.iter().map(|event| event.name());
     run_seeds(
+        "cluster-calls",
         run,
         60,
         Redirect::ALL
@@ -50,7 +51,12 @@ fn steady_users_are_served() {
         let scenario = on_cluster(steady::scenario(seed, 90_000, &mut choices), &mut choices);
         simulate(scenario, choices, traces, steady::phases)
     };
-    run_seeds(run, 8, [Redirect::Moved.name()].into_iter());
+    run_seeds(
+        "cluster-steady",
+        run,
+        8,
+        [Redirect::Moved.name()].into_iter(),
+    );
 }
 
 /// `CLUSTER FAILOVER` pauses the old primary, which is not the first to hear of its successor. In half of the runs, the

@@ -25,7 +25,12 @@ fn leases_follow_failovers_and_reshardings() {
             phases,
         )
     };
-    run_seeds(run, 6, ClusterEvent::ALL.iter().map(|event| event.name()));
+    run_seeds(
+        "cluster-probes",
+        run,
+        6,
+        ClusterEvent::ALL.iter().map(|event| event.name()),
+    );
 }
 
 struct Run {

@@ -22,6 +22,7 @@ use crate::world::state::Report;
 #[test]
 fn queue_passes_all_checks_behind_sentinels() {
     run_seeds(
+        "sentinel-queue",
         |seed, traces| run(seed, traces, behind_sentinels),
         20,
         ["Complete", SentinelAccess::LoadBalancer.name()].into_iter(),
@@ -35,7 +36,12 @@ fn queue_passes_all_checks_on_a_cluster() {
             on_cluster(scenario, choices)
         })
     };
-    run_seeds(run, 20, ["Complete", Redirect::Moved.name()].into_iter());
+    run_seeds(
+        "cluster-queue",
+        run,
+        20,
+        ["Complete", Redirect::Moved.name()].into_iter(),
+    );
 }
 
 fn run(seed: u64, traces: bool, deploy: fn(u64, Scenario, &mut Choices) -> Scenario) -> Report {

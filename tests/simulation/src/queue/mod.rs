@@ -24,6 +24,7 @@ use crate::world::state::Report;
 fn queue_passes_all_checks() {
     let scripts = SCRIPTS.iter().map(|script| &*script.name).chain(JOINED);
     run_seeds(
+        "queue",
         run,
         100,
         scripts.chain(CommandFault::ALL.iter().map(|fault| fault.name())),

@@ -32,7 +32,12 @@ fn random_calls_pass_all_checks() {
     let waking = [Situation::WokenByRelease, Situation::ServedInOrder].map(Situation::name);
     let faults = CommandFault::ALL.iter().map(|fault| fault.name());
     let failovers = [Operation::Planned, Operation::PlannedWithBlockedClients].map(Operation::name);
-    run_seeds(run, 50, faults.chain(waking).chain(access).chain(failovers));
+    run_seeds(
+        "sentinel-calls",
+        run,
+        50,
+        faults.chain(waking).chain(access).chain(failovers),
+    );
 }
 
 /// Puts the clients of a scenario behind sentinels.

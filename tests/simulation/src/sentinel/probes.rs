@@ -20,6 +20,7 @@ use crate::world::state::Report;
 #[test]
 fn failovers_cost_no_exclusion_and_no_held_lease() {
     run_seeds(
+        "sentinel-probes",
         run,
         17,
         Operation::ALL.iter().map(|operation| operation.name()),

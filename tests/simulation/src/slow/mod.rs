@@ -18,6 +18,7 @@ use crate::world::state::Report;
 #[test]
 fn slow_incidents_cause_no_outage() {
     run_seeds(
+        "slow",
         run,
         8 * Incident::ALL.len() as u64,
         Incident::ALL.iter().map(|incident| incident.name()),

@@ -36,6 +36,7 @@ fn steady_users_are_served_for_minutes() {
         .filter(|it| **it != Incident::FastMove)
         .map(|it| it.name());
     run_seeds(
+        "steady-minutes",
         |seed, traces| run(seed, traces, 90_000),
         20,
         incidents.chain(used),
@@ -46,6 +47,7 @@ fn steady_users_are_served_for_minutes() {
 fn steady_users_are_served_for_hours() {
     let used = ["Manager::lock_all", "Manager::lock_any", "Locks::new"];
     run_seeds(
+        "steady-hours",
         |seed, traces| run(seed, traces, if seed % 4 == 0 { 2 * HOUR } else { HOUR }),
         3,
         used.into_iter(),

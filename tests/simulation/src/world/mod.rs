@@ -2,6 +2,7 @@
 
 mod blocking;
 pub(crate) mod cluster;
+pub(crate) mod digest;
 pub(crate) mod faults;
 pub(crate) mod handle;
 pub(crate) mod history;

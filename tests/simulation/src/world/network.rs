@@ -5,6 +5,7 @@ use std::task::Waker;
 
 use redlock_tests::harness::read_request;
 
+use super::digest::Traffic;
 use super::link::{Event, Link, LinkKind, SentCommand};
 use super::protocol::{Readable, Script};
 use super::state::State;
@@ -19,6 +20,8 @@ impl State {
         server: usize,
         kind: LinkKind,
     ) -> io::Result<usize> {
+        self.record(self.links.len(), &Traffic::Open { client, server });
+
         let node = self.node_of(server);
         if self.now
             < self.servers[server]
@@ -48,6 +51,8 @@ impl State {
 
     /// Takes bytes from the client.
     pub(super) fn write(&mut self, link: usize, bytes: &[u8]) {
+        self.record(link, &Traffic::Write(bytes));
+
         let mut written = std::mem::take(&mut self.links[link].written);
         written.extend_from_slice(bytes);
         let (mut rest, mut used) = (&written[..], 0);

@@ -7,6 +7,7 @@ use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::digest::Traffic;
 use super::handle::World;
 use super::link::LinkKind;
 
@@ -100,6 +101,7 @@ impl AsyncWrite for Socket {
 impl Drop for Open {
     fn drop(&mut self) {
         let mut state = self.world.state();
+        state.record(self.link, &Traffic::Close);
         state.note_link(self.link, format_args!("closed"));
         state.links[self.link].closed_by_client = true;
         state.links[self.link].reader = None;

@@ -8,6 +8,7 @@ use std::task::Waker;
 use redlock_core::{Instant, MemoryNode, Pttl, Token};
 
 use super::cluster::{Cluster, MEMBERS};
+use super::digest::{Digest, Traffic};
 use super::history::History;
 use super::link::{Event, Link};
 use super::protocol::{Script, parse_token};
@@ -107,6 +108,8 @@ pub(crate) struct Report {
     pub(crate) coverage: Coverage,
     /// All events up to the violation, if they were asked for.
     pub(crate) trace: Option<String>,
+    /// Set with a trace, and with `REDLOCK_DIGESTS`.
+    pub(crate) digest: Option<Digest>,
 }
 
 impl State {
@@ -127,6 +130,8 @@ impl State {
             },
             _ => Server::default(),
         };
+        let has_digest = traces || Digest::folder().is_some();
+
         Self {
             now: 0,
             servers: (0..servers).map(server).collect(),
@@ -143,6 +148,7 @@ impl State {
             history: History::default(),
             report: Report {
                 trace: traces.then(|| scenario.to_string()),
+                digest: has_digest.then(Digest::default),
                 ..Report::default()
             },
             closed_at: vec![None; scenario.clients.len()],
@@ -182,6 +188,13 @@ impl State {
         self.note(format_args!(
             "    client {client} node {server} #{link}: {line}"
         ));
+    }
+
+    /// Adds traffic to the digest.
+    pub(super) fn record(&mut self, link: usize, traffic: &Traffic<'_>) {
+        if let Some(digest) = &mut self.report.digest {
+            digest.add(self.now, link, traffic);
+        }
     }
 
     pub(crate) fn count(&mut self, name: &'static str) {
