@@ -3,7 +3,8 @@
 use std::sync::{Arc, Mutex};
 
 use futures_util::future::join_all;
-use redlock_core::{Config, Renewal};
+use redlock_core::{Config, Event, NotAcquiredReason, Renewal};
+use redlock_driver::Manager;
 
 use super::behind_sentinels;
 use super::operations::{Deployment, Operation};
@@ -13,7 +14,7 @@ use crate::run::{check_no_leak, simulate};
 use crate::scenario::Scenario;
 use crate::seeds::run_seeds;
 use crate::world::handle::{World, pause};
-use crate::world::runtime::manager;
+use crate::world::runtime::{Simulated, manager};
 use crate::world::sentinel::{SENTINELS, SentinelAccess};
 use crate::world::state::Report;
 
@@ -42,6 +43,8 @@ struct Shared {
     is_over: bool,
     /// An operation is under way in which `acquire` may fail.
     has_outage: bool,
+    /// When the last attempt of the standby failed, unless it found the resource taken.
+    standby_failed_at: Option<Millis>,
     holder: Option<usize>,
     fencing: u64,
     leases: u64,
@@ -94,6 +97,7 @@ async fn phases(world: World, mut choices: Choices, seed: u64, has_distant: bool
         .auto_renew(Renewal::ThirdOfTtl);
     let held = lock.acquire_within(duration(5_000)).await.unwrap();
     let other = manager(&world, 1);
+    observe_standby(&world, &other, Arc::clone(&shared));
     let standby = other
         .lock("held")
         .configure(|settings| settings.retry_delay(duration(STANDBY_DELAY)));
@@ -163,8 +167,16 @@ async fn phases(world: World, mut choices: Choices, seed: u64, has_distant: bool
     );
     shared.lock().unwrap().is_over = true;
     join_all(tasks).await;
-    // After an attempt that has failed in the outage, the standby watches the key only from its next attempt on.
-    pause(STANDBY_DELAY * 3 / 2).await;
+
+    // After an attempt that has failed in an outage, the standby watches the key only from its
+    // next attempt on.
+    let standby_failed_at = shared.lock().unwrap().standby_failed_at;
+    if let Some(failed_at) = standby_failed_at {
+        world.count("a pause for the standby");
+        let next_attempt_by = failed_at + STANDBY_DELAY * 3 / 2;
+        pause(next_attempt_by.saturating_sub(world.now())).await;
+    }
+
     drop((held, lock));
     let released_at = world.now();
     standby.await.unwrap();
@@ -188,6 +200,20 @@ async fn phases(world: World, mut choices: Choices, seed: u64, has_distant: bool
         );
     }
     check_no_leak(&world).await;
+}
+
+/// Keeps `standby_failed_at` up to date.
+fn observe_standby(world: &World, manager: &Manager<Simulated>, shared: Arc<Mutex<Shared>>) {
+    let world = world.clone();
+    let is_set = manager.set_listener(move |resource, event| {
+        if let ("held", Event::AttemptFailed { cause, .. }) = (resource, event) {
+            shared.lock().unwrap().standby_failed_at = match cause.reason {
+                NotAcquiredReason::Taken => None,
+                _ => Some(world.now()),
+            };
+        }
+    });
+    assert!(is_set);
 }
 
 /// Takes one resource in turns with the other clients.
