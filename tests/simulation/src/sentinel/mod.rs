@@ -2,6 +2,7 @@
 
 mod evidence;
 mod fixed;
+mod history;
 mod operations;
 mod probes;
 

@@ -36,6 +36,10 @@ pub(crate) struct Link {
     pub(super) has_written: bool,
     /// What a `WAIT` on this connection waits for.
     pub(super) last_write: Option<Arc<Snapshot>>,
+    /// The same at a pod, as a replication offset.
+    pub(super) write_offset: u64,
+    /// The channels to which it has subscribed at the sentinel of a pod.
+    pub(super) channels: Vec<String>,
     /// When the `WAIT` times out that blocks it.
     pub(super) waits_until: Option<Millis>,
     /// Bytes that have arrived at the client.

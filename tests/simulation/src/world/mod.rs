@@ -9,6 +9,7 @@ pub(crate) mod history;
 mod line;
 mod link;
 mod network;
+pub(crate) mod pods;
 pub(crate) mod protocol;
 pub(crate) mod queue;
 mod reconnects;

@@ -202,7 +202,11 @@ impl State {
             .front()
             .is_some_and(|command| command.arrives_at <= self.now)
         {
-            if self.is_blocked(link) {
+            let is_blocked = match self.pods {
+                Some(_) => self.is_blocked_at_pod(link),
+                None => self.is_blocked(link),
+            };
+            if is_blocked {
                 return;
             }
             let command = self.links[link].commands.pop_front().unwrap();
@@ -216,8 +220,12 @@ impl State {
                 _ => {}
             }
             let reply = self.execute(link, &command);
-            if std::mem::take(&mut self.links[link].has_written) && self.scenario.has_replicas {
-                self.on_write(link, &command);
+            if std::mem::take(&mut self.links[link].has_written) {
+                if self.pods.is_some() {
+                    self.replicate_at_pod(link);
+                } else if self.scenario.has_replicas {
+                    self.on_write(link, &command);
+                }
             }
             let (words, sent, text) = (
                 Readable(&command.words),

@@ -138,6 +138,12 @@ pub(super) fn encode(reply: &Reply) -> String {
     }
 }
 
+/// Encodes an array of items that are encoded already.
+pub(super) fn array_of(items: impl IntoIterator<Item = String>) -> String {
+    let items: Vec<_> = items.into_iter().collect();
+    format!("*{}\r\n{}", items.len(), items.concat())
+}
+
 /// Shows a command with the name of its script, and with short tokens.
 pub(super) struct Readable<'a>(pub(super) &'a [String]);
 

@@ -53,6 +53,11 @@ impl State {
 
     /// Checks a connection to which a client has just written a command.
     pub(super) fn check_age(&mut self, number: usize) {
+        // The faults of pods are not in `disturbed_until`, on which this check rests.
+        if self.pods.is_some() {
+            return;
+        }
+
         let link = &mut self.links[number];
         let is_sentinel = self.servers[link.server].sentinel.is_some();
         // The client counts from the end of its handshake.

@@ -207,7 +207,12 @@ impl Simulated {
             panic!("not a node")
         };
         self.world.reach(&route.addresses).await?;
-        let server = self.world.state().resolve(host, *port);
+        let has_pods = self.world.state().pods.is_some();
+        let server = if has_pods {
+            self.world.reach_pod(self.client, host, *port).await
+        } else {
+            self.world.state().resolve(host, *port)
+        };
         self.world.state().on_contact(self.client, server);
         if self.world.now() < self.world.state().servers[server].drops_connects_until {
             std::future::pending::<()>().await;

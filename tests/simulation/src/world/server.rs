@@ -35,7 +35,8 @@ impl State {
         let words: Vec<_> = command.words.iter().map(String::as_str).collect();
         self.links[link].executed += 1;
         if let Some(reply) = self
-            .execute_at_sentinel(link, &words)
+            .execute_at_pod(link, &words)
+            .or_else(|| self.execute_at_sentinel(link, &words))
             .or_else(|| self.execute_at_member(link, &words))
         {
             return reply;

@@ -11,6 +11,7 @@ use super::cluster::{Cluster, MEMBERS};
 use super::digest::{Digest, Traffic};
 use super::history::History;
 use super::link::{Event, Link};
+use super::pods::deployment::Pods;
 use super::protocol::{Script, parse_token};
 use super::queue::QueueState;
 use super::replica::Replica;
@@ -33,6 +34,8 @@ pub(crate) struct State {
     pub(crate) servers: Vec<Server>,
     /// Empty, unless the servers form clusters.
     pub(crate) clusters: Vec<Cluster>,
+    /// Set if the servers are those of pods, whose sentinels act by themselves.
+    pub(super) pods: Option<Pods>,
     /// How often sentinels have replaced the primary.
     pub(crate) failovers: usize,
     pub(crate) replicas: Replicas,
@@ -135,6 +138,7 @@ impl State {
         Self {
             now: 0,
             servers: (0..servers).map(server).collect(),
+            pods: None,
             failovers: 0,
             replicas: Replicas::default(),
             is_operating: false,
