@@ -13,7 +13,7 @@ use redlock_core::{Cause, CauseKind, Fault, Instant, Problem, Reply};
 
 use crate::redis::rules::machine::{NodeMachine, Output};
 use crate::redis::rules::pipeline::{
-    Answer, BatchId, Check, Checked, Entry, LARGEST_BATCH, Pipeline,
+    Answer, BatchId, Check, Checked, Entry, LARGEST_BATCH, Liveness, Pipeline,
 };
 use crate::redis::sentinel::{Candidates, Fallback, View, Write, WriteKind, reset_advice};
 use crate::request::{RequestId, Role};
@@ -306,6 +306,13 @@ impl<S> NodeMachine<S> {
             if connection.is_checking() || evidence.skips(view, connection.generation) {
                 continue;
             }
+
+            // An idle connection is given up if its first batch takes long, as it would with a
+            // `WAIT` for a distant replica. So the check follows the reply.
+            if connection.liveness == Liveness::Untested {
+                continue;
+            }
+
             let held = evidence
                 .held
                 .iter()
