@@ -1,6 +1,7 @@
 //! Reads what a sentinel says about its primary, replicas and peers. Does no I/O.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU16;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -89,15 +90,16 @@ impl Instance {
 
     fn link(&self, primary: &Self) -> Link {
         let info_age = self.duration("info-refresh");
+        let known_at_info = self.duration("role-reported-time").saturating_sub(info_age);
+        let is_first_info = known_at_info < INFO_INTERVAL;
 
         if self.text("master-link-status") == "ok" {
-            let Ok(port) = self.text("master-port").parse() else {
-                return Link::Unknown;
-            };
-            let known_at_info = self.duration("role-reported-time").saturating_sub(info_age);
-            return Link::Up {
-                upstream: address_name(self.text("master-host"), port),
-                is_first_info: known_at_info < INFO_INTERVAL,
+            return match self.upstream() {
+                Some(upstream) => Link::Up {
+                    upstream,
+                    is_first_info,
+                },
+                None => Link::Unknown,
             };
         }
 
@@ -109,9 +111,19 @@ impl Instance {
             Link::DownTooLong
         } else if has_never_had_link && info_age <= MAX_FIRST_SYNC_INFO_AGE {
             Link::FirstSync
+        } else if is_first_info {
+            Link::Down { upstream: None }
         } else {
-            Link::Down
+            Link::Down {
+                upstream: self.upstream(),
+            }
         }
+    }
+
+    /// Returns the address of the server that it follows. The port is 0 until it reports one.
+    fn upstream(&self) -> Option<Arc<str>> {
+        let port: NonZeroU16 = self.text("master-port").parse().ok()?;
+        Some(address_name(self.text("master-host"), port.get()))
     }
 
     fn run_id(&self) -> Option<&str> {
@@ -271,14 +283,25 @@ mod tests {
     #[test]
     fn link_that_is_down_is_judged_by_its_time() {
         for (down_time, info_age, link) in [
-            (0, 0, Link::Down),
-            (10_500, 0, Link::Down),
+            (0, 0, Link::Down { upstream: None }),
+            (10_500, 0, Link::Down { upstream: None }),
             (10_501, 0, Link::DownTooLong),
             (-1_000, 1_500, Link::FirstSync),
-            (-1_000, 1_501, Link::Down),
+            (-1_000, 1_501, Link::Down { upstream: None }),
         ] {
             let fields = format!("master-link-down-time={down_time} info-refresh={info_age}");
             assert_eq!(replica(&fields).link, link, "{fields}");
+        }
+    }
+
+    #[test]
+    fn link_that_is_down_names_its_server_after_the_first_info() {
+        for (fields, upstream) in [
+            ("role-reported-time=9999", None),
+            ("role-reported-time=10000", Some("p:1".into())),
+            ("role-reported-time=10000 master-port=0", None),
+        ] {
+            assert_eq!(replica(fields).link, Link::Down { upstream }, "{fields}");
         }
     }
 

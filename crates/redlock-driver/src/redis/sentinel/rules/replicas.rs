@@ -8,7 +8,8 @@
 //!    that is not in sync, whose promotion would lose leases in any case. See [`listed`].
 //! 3. A replica is left out while a majority of the sentinels rules it out.
 //! 4. If all sentinels that we can ask rule it out, fewer are enough: so many that the rest cannot
-//!    elect a leader (`sentinelGetLeader`). See [`election`].
+//!    elect a leader (`sentinelGetLeader`). See [`election`]. That does not hold for sentinels that
+//!    list fewer than their `quorum` and have never reached the replica.
 //! 5. In 4, the peers that one of them still hears count too, because no partition is between them.
 //! 6. When too few sentinels are left to say so, a replica stays out until a sentinel or the
 //!    primary sees it again, but only beside another replica that must confirm.
@@ -72,6 +73,8 @@ pub(crate) struct SentinelList<'a> {
 /// What one sentinel that replies says about one replica.
 struct Vote {
     opinion: Opinion,
+    /// It lists the replica, and has had no `INFO` from it.
+    has_never_reached: bool,
     asked_at: Instant,
     heard_peers: usize,
 }
@@ -146,7 +149,13 @@ impl Reports<'_> {
         ruled_out_at.sort_unstable_by_key(|at| Reverse(*at));
 
         let is_unanimous = self.has_each_list && ruled_out_at.len() == votes.len();
-        let needed = if is_unanimous {
+
+        // A sentinel that starts in a zone that is cut off gets the replicas from the primary, and
+        // meets neither them nor its peers.
+        let may_have_started_cut_off =
+            self.electorate.is_below_quorum() && votes.iter().all(|vote| vote.has_never_reached);
+
+        let needed = if is_unanimous && !may_have_started_cut_off {
             self.electorate.blocking()
         } else {
             self.electorate.majority()
@@ -173,16 +182,19 @@ impl Reports<'_> {
     /// Returns what each sentinel that replies says about the replica with these names.
     fn votes(&self, names: &[Arc<str>], kind: WriteKind) -> Vec<Vote> {
         let vote = |list: &SentinelList<'_>| {
-            let weakest = list
+            let mut entries = list
                 .replicas
                 .iter()
-                .filter(|replica| names.contains(&replica.name))
+                .filter(|replica| names.contains(&replica.name));
+            let weakest = entries
+                .clone()
                 .map(|replica| replica.opinion(kind, |address| self.is_other_server(address)))
                 .min();
 
             Vote {
                 // A sentinel cannot promote a replica that it does not list.
                 opinion: weakest.unwrap_or(Opinion::RuledOut),
+                has_never_reached: entries.any(|replica| replica.run_id.is_none()),
                 asked_at: list.asked_at,
                 heard_peers: list.heard_peers,
             }

@@ -31,6 +31,12 @@ impl Electorate {
         of_all.min(limit)
     }
 
+    /// Returns whether the sentinels list fewer than their `quorum`, so that they may have yet to
+    /// meet the others.
+    pub(super) const fn is_below_quorum(self) -> bool {
+        self.longest_list < self.max_quorum
+    }
+
     /// Returns how many sentinels leave the rest too few to elect a leader. That is at least one.
     pub(crate) fn blocking(self) -> usize {
         // The newest sentinel does not list the entries that were stale when it joined. But if it

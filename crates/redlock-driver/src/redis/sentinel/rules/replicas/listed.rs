@@ -39,7 +39,10 @@ pub(crate) enum Link {
         is_first_info: bool,
     },
     /// The link is down, or the server is a former primary that has yet to become a replica.
-    Down,
+    Down {
+        /// The address of the server that it tries to follow, unless this is the first `INFO`.
+        upstream: Option<Arc<str>>,
+    },
     /// It has never had a link. The sentinel asks such a replica every second.
     FirstSync,
     /// The link has been down for longer than the sentinel accepts.
@@ -73,7 +76,9 @@ impl ListedReplica {
                 upstream,
                 is_first_info,
             } => is_other_server(upstream) && (is_renewal || !is_first_info),
-            Link::Down => is_renewal,
+            Link::Down { upstream } => {
+                is_renewal || upstream.as_deref().is_some_and(is_other_server)
+            }
             Link::FirstSync | Link::DownTooLong => true,
         };
         if is_out_of_sync || self.has_priority_0 {

@@ -103,6 +103,12 @@ fn following(upstream: &str, is_first_info: bool) -> Link {
     }
 }
 
+fn down_to(upstream: &str) -> Link {
+    Link::Down {
+        upstream: Some(upstream.into()),
+    }
+}
+
 /// Returns the entry of `r:1` in the list of one sentinel.
 fn entry(state: &str) -> Option<ListedReplica> {
     let mut replica = in_sync("r:1");
@@ -114,7 +120,13 @@ fn entry(state: &str) -> Option<ListedReplica> {
         "silent" => replica.contact = Contact::Silent,
         "priority_0" => replica.has_priority_0 = true,
         "unannounced" => replica.link = Link::Unknown,
-        "link_down" => replica.link = Link::Down,
+        "link_down" => replica.link = Link::Down { upstream: None },
+        "lost_primary" => replica.link = down_to("primary:1"),
+        "lost_other" => replica.link = down_to("other:1"),
+        "unreached" => {
+            replica.run_id = None;
+            replica.contact = Contact::Silent;
+        }
         "first_sync" => replica.link = Link::FirstSync,
         "unlinked" => replica.link = Link::DownTooLong,
         "follows_alias" => replica.link = following("alias:1", false),
@@ -132,6 +144,8 @@ fn sentinel_rules_out_a_replica_that_it_would_not_promote_or_that_is_not_in_sync
         ("unannounced", Always),
         ("follows_alias", Always),
         ("link_down", ForGrants),
+        ("lost_primary", ForGrants),
+        ("lost_other", Never),
         ("follows_other_at_first", ForGrants),
         ("follows_other", Never),
         ("first_sync", Never),
@@ -160,6 +174,9 @@ fn replica_is_left_out_if_the_other_sentinels_cannot_elect_a_leader() {
         ("a majority against one", 3, 2, "silent ok silent", Never),
         ("a cut-off zone", 3, 0, "silent", Always),
         ("a cut-off zone of two", 5, 1, "silent silent", Always),
+        ("one below its quorum", 1, 0, "silent", Never),
+        ("one that has started in a zone", 1, 0, "unreached", Always),
+        ("one of two, after a restart", 2, 0, "unreached", Never),
         ("one of two hosts", 2, 0, "silent", Never),
         ("half, with a stale entry", 4, 1, "silent silent", Never),
         ("half against one", 4, 2, "silent silent ok", Always),
