@@ -76,7 +76,7 @@ impl Worker {
                 8 => {
                     _ = self
                         .call("revive", timeout, self.queue.revive(&recent))
-                        .await
+                        .await;
                 }
                 9 => {
                     self.ledger().removed.insert(recent.clone());
@@ -93,7 +93,7 @@ impl Worker {
                 22 => {
                     _ = self
                         .call("revive_all", 3 * timeout, self.queue.revive_all(&mut 0))
-                        .await
+                        .await;
                 }
                 23 if self.ledger().clears => {
                     self.call("clear", 5 * timeout, self.queue.clear(&mut 0))
@@ -221,7 +221,7 @@ impl Worker {
             2 | 3 => {
                 _ = claim
                     .retry_in(duration(self.choices.one_of(&[0, timeout])))
-                    .await
+                    .await;
             }
             4 => _ = claim.set_aside("refused").await,
             _ => self.complete(claim).await,

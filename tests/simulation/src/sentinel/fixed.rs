@@ -212,7 +212,7 @@ fn reply_of_a_primary_that_stalls_across_its_failover_does_not_count() {
             let mut state = world.state();
             state.replace_primary(None);
             SENTINELS.for_each(|node| {
-                (state.sentinel(node).epoch, state.sentinel(node).primary) = (1, 1)
+                (state.sentinel(node).epoch, state.sentinel(node).primary) = (1, 1);
             });
         };
         let error = join(lock.try_acquire(), fail_over)

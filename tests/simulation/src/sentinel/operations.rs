@@ -105,7 +105,7 @@ impl Deployment {
             }
             _ => {
                 self.fail_over(operation, [leader, other, third], choices)
-                    .await
+                    .await;
             }
         }
     }

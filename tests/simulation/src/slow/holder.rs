@@ -37,7 +37,7 @@ impl Holder {
             Err(error) => {
                 world
                     .state()
-                    .require("patient", false, format_args!("client {client}: {error}"))
+                    .require("patient", false, format_args!("client {client}: {error}"));
             }
         }
         Self { _alive: alive }

@@ -59,7 +59,7 @@ impl Incident {
             Self::Shortage => stage.shortage(&mut choices).await,
             Self::RestartUnderHolders => stage.restart_under_holders(&mut choices).await,
             Self::StallBeforeTakeover | Self::DeadTracking => {
-                stage.takeover(self, &mut choices).await
+                stage.takeover(self, &mut choices).await;
             }
             Self::BlockedHolder => stage.blocked_holder(&mut choices).await,
             Self::Import => stage.import().await,

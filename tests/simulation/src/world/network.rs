@@ -105,7 +105,7 @@ impl State {
                     readers.extend(self.links[link].reader.take());
                 }
                 Event::Expire(node, key) if self.lock_at(node, &key).is_none() => {
-                    self.expire(node, &key)
+                    self.expire(node, &key);
                 }
                 Event::Expire(..) => {}
             }

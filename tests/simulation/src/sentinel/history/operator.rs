@@ -245,7 +245,7 @@ impl Operator {
         self.note(format_args!("hides sentinel {pod}"));
         self.pods(|pods| {
             pods.network
-                .block(Host::Client(MAIN_CLIENT), Address::Sentinel(pod))
+                .block(Host::Client(MAIN_CLIENT), Address::Sentinel(pod));
         });
     }
 

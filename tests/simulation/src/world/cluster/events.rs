@@ -143,7 +143,7 @@ impl State {
             ClusterEvent::Planned | ClusterEvent::SlotMoves => {}
             ClusterEvent::Frozen => member.frozen_until = until,
             ClusterEvent::Gone => {
-                (member.frozen_until, member.drops_connects_until) = (until, until)
+                (member.frozen_until, member.drops_connects_until) = (until, until);
             }
             ClusterEvent::Killed => {
                 (member.down_until, member.started_at) = (until, Some(until));
