@@ -137,7 +137,7 @@ async fn dead_letters_that_are_put_back_meanwhile_stay() {
         }
     };
     tokio::join!(put_back, async {
-        deleted.set(Some(cleaner.clear_failed(ms(0)).await.unwrap()))
+        deleted.set(Some(cleaner.clear_failed(ms(0)).await.unwrap()));
     });
     let slow: u64 = cmd("SLOWLOG")
         .arg("LEN")

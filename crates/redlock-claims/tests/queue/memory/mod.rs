@@ -173,9 +173,9 @@ async fn close_gives_the_same_error_at_each_step_of_a_wait() {
         let close = async {
             sleep(ms(after)).await;
             if closes_manager {
-                manager.close().await
+                manager.close().await;
             } else {
-                queue.close().await
+                queue.close().await;
             }
         };
         let (first, second, ()) =
