@@ -22,6 +22,10 @@ listed! {
         SlowResolver,
         /// The resolver stops, and then the servers stall or restart.
         ResolverAway,
+        /// The resolver stops, and then the servers stall several times. No connection breaks.
+        StallsWithoutResolver,
+        /// The resolver gives only IPv6 addresses, which the clients cannot reach.
+        Ipv4Omitted,
         /// The resolver says that the names are gone, and then stops.
         NamesGone,
         /// The names move to addresses that a holder cannot reach, while the old servers run.
@@ -54,6 +58,8 @@ impl Incident {
         match self {
             Self::SlowResolver => stage.slow_resolver().await,
             Self::ResolverAway => stage.resolver_away(&mut choices).await,
+            Self::StallsWithoutResolver => stage.stalls_without_resolver(&mut choices).await,
+            Self::Ipv4Omitted => stage.ipv4_omitted(&mut choices).await,
             Self::NamesGone => stage.names_gone().await,
             Self::NamesMoved => stage.names_moved(&mut choices).await,
             Self::Shortage => stage.shortage(&mut choices).await,
@@ -110,6 +116,48 @@ impl Stage<'_> {
         self.expect_lease_after_outage().await;
     }
 
+    async fn stalls_without_resolver(&self, choices: &mut Choices) {
+        let _holder = self.hold(0, "a", 15_000).await;
+        pause(1_000).await;
+        if choices.one_in(2) {
+            self.world.state().backlog.are_names_gone = true;
+        } else {
+            self.world.state().backlog.resolver_away_until = Millis::MAX;
+        }
+
+        // The shortest stall only delays the test of an idle connection.
+        for span in [300, 2_000, 7_000] {
+            pause(choices.within(6_000..=40_000)).await;
+            self.disturb(NodeFault::Freeze, span);
+            self.expect_lease_after(span).await;
+        }
+        self.expect_lease_after_outage().await;
+    }
+
+    async fn ipv4_omitted(&self, choices: &mut Choices) {
+        let ipv6 = choices.one_of(&[REFUSING, SILENT]).to_ipv6_mapped();
+        self.world.state().backlog.ipv6 = Some(ipv6);
+        let _holder = self.hold(0, "a", 15_000).await;
+        pause(1_000).await;
+
+        self.world.state().backlog.omits_ipv4 = true;
+        pause(choices.within(60_000..=100_000)).await;
+        self.expect_lease_after(0).await;
+
+        // After a break, the omitted address renews the held lease, and grants none.
+        self.disturb(NodeFault::KillClients, 0);
+        let lock = self.managers[0].lock("c");
+        let lease = lock.acquire_within(duration(40_000)).await;
+        self.world.state().require(
+            "gone",
+            lease.is_err(),
+            format_args!("an omitted address grants a lease"),
+        );
+
+        self.world.state().backlog.omits_ipv4 = false;
+        self.expect_lease_after(1_000).await;
+    }
+
     async fn names_gone(&self) {
         let _holder = self.hold(0, "a", 15_000).await;
         pause(1_000).await;
@@ -133,6 +181,8 @@ impl Stage<'_> {
     async fn names_moved(&self, choices: &mut Choices) {
         let (world, ttl) = (self.world, choices.one_of(&[1_500, 10_000, 30_000]));
         world.state().backlog.rotates_addresses = choices.one_in(2);
+        // An IPv6 address that stays does not hide the move.
+        world.state().backlog.ipv6 = choices.one_of(&[None, Some(REFUSING.to_ipv6_mapped())]);
         let lock = self.managers[0]
             .lock("a")
             .ttl(duration(ttl))

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use super::handle::{World, pause};
@@ -34,6 +34,10 @@ pub(crate) struct Backlog {
     pub(super) unanswered_until: Millis,
     /// The names have other addresses, which refuse connections or drop their packets.
     pub(crate) moved_to: Option<Ipv4Addr>,
+    /// The names have an IPv6 address too, which refuses connections or drops their packets.
+    pub(crate) ipv6: Option<Ipv6Addr>,
+    /// The queries for IPv4 fail, which `getaddrinfo` does not report beside an IPv6 address.
+    pub(crate) omits_ipv4: bool,
     /// Each answer has another address of the same server, as for a load balancer.
     pub(crate) rotates_addresses: bool,
     /// Before this time, no client gets a thread for a look-up or a local port.
@@ -100,12 +104,20 @@ impl World {
         } else {
             0
         });
-        Ok(vec![(backlog.moved_to.unwrap_or(usual), 0).into()])
+
+        let mut addresses = Vec::new();
+        if backlog.omits_ipv4 {
+            backlog.unanswered_until = *now;
+        } else {
+            addresses.push((backlog.moved_to.unwrap_or(usual), 0).into());
+        }
+        addresses.extend(backlog.ipv6.map(|ip| SocketAddr::from((ip, 0))));
+        Ok(addresses)
     }
 
     /// Fails or hangs if no packet gets to these addresses. Any others lead to the server that has the name.
     pub(super) async fn reach(&self, addresses: &[SocketAddr]) -> io::Result<()> {
-        match addresses.first().map(SocketAddr::ip) {
+        match addresses.first().map(|address| address.ip().to_canonical()) {
             _ if self.now() < self.state().backlog.shortage_until => {
                 Err(io::ErrorKind::AddrNotAvailable.into())
             }
@@ -163,7 +175,8 @@ impl State {
     fn queue_handshake(&mut self, client: usize, server: usize, cost: Millis) -> Millis {
         let free_at = self.backlog.busy_until.get(&server).copied().unwrap_or(0);
         let begin = free_at.max(self.servers[server].frozen_until);
-        if begin <= self.now {
+        // The handshakes of an earlier stall are done, even if the server is frozen again.
+        if free_at <= self.now {
             self.backlog
                 .handshakes
                 .retain(|(_, other), _| *other != server);

@@ -16,7 +16,6 @@ use super::tls::{OtherNames, is_for_another_name};
 use super::url::{client_at, is_tls, node_name};
 use crate::redis::codec;
 use crate::redis::socket::{Connect, PushSender, Route};
-use crate::runtime::lock;
 
 /// One server: its address, and perhaps providers of credentials and certificates. Clones share their state.
 #[derive(Clone)]
@@ -105,6 +104,27 @@ impl Server {
         attempt: &Attempt,
         pushes: Option<&PushSender>,
     ) -> Result<R::Connection, Cause> {
+        let mut result = self.connect_once(runtime, attempt, pushes).await;
+
+        if let Err(cause) = &result
+            && cause.kind() == CauseKind::Unreachable
+            && let Some(retry) = attempt.retry_with_omitted()
+        {
+            result = self.connect_once(runtime, &retry, pushes).await;
+        }
+
+        if result.is_ok() {
+            attempt.resolved().on_connected();
+        }
+        result
+    }
+
+    async fn connect_once<R: Connect>(
+        &self,
+        runtime: &R,
+        attempt: &Attempt,
+        pushes: Option<&PushSender>,
+    ) -> Result<R::Connection, Cause> {
         let path = attempt.begin(runtime, node_name(&self.client), is_tls(&self.client));
         let steps = async {
             let addresses = self.look_up(runtime, attempt, &path).await?;
@@ -149,8 +169,7 @@ impl Server {
             .resolver
             .resolve(runtime, address, look_up, attempt.may_fall_back)
             .await?;
-        lock(&attempt.resolved).clone_from(&resolved);
-        Ok(Some(resolved.addresses))
+        Ok(Some(attempt.on_resolved(resolved, address)))
     }
 
     /// Returns the client with the current credentials and certificates. If it has the previous credentials, returns why.

@@ -10,12 +10,13 @@ use foldhash::quality::FixedState;
 use redlock_core::{Cause, ErrorClass, Instant, Quarantine};
 
 use super::cluster_redirects::ShardState;
+use super::host_name::HostTrust;
 use super::idle_connection::Patience;
 use super::pipeline::{Delivery, Entry, Liveness, Mode, Pipeline};
 use super::repeated_releases::PendingReleases;
 use super::sentinel::FailoverState;
 use crate::redis::codec::Capabilities;
-use crate::redis::connect::{CONNECT_TIMEOUT, Progress, Resolved, backoff};
+use crate::redis::connect::{CONNECT_TIMEOUT, Progress, backoff};
 use crate::request::{HealthEvent, HealthTracker, OpenReleases, RequestId};
 
 /// Owns all that a node knows of its connections and requests. `S` receives the reply to a request.
@@ -58,10 +59,7 @@ pub(crate) struct NodeMachine<S> {
     pub(crate) connect_timeout: Duration,
     /// How far the last dial has come.
     pub(crate) progress: Progress,
-    /// The look-up with which the last connection was opened.
-    pub(super) resolved: Resolved,
-    /// That connection was closed because its host name has moved.
-    pub(super) has_moved: bool,
+    pub(super) host: HostTrust,
     /// Set if connections have TLS.
     pub(crate) patience: Option<Patience>,
     /// When the last dial began, or since when requests wait for it.
@@ -82,7 +80,10 @@ pub(crate) struct NodeMachine<S> {
     pub(super) reply_due: Option<Instant>,
     /// Nothing is due before this.
     pub(super) timer: Option<Instant>,
+    /// The generation of the connection that was in use last.
     pub(super) last_generation: u64,
+    /// How many connections have been opened. Each has its number as its generation.
+    pub(super) opened: u64,
     pub(super) last_id: RequestId,
     pub(super) replies: VecDeque<Delivery<S>>,
     pub(super) outputs: VecDeque<Output>,
@@ -181,8 +182,7 @@ impl<S> NodeMachine<S> {
             replicas: 0,
             connect_timeout: CONNECT_TIMEOUT,
             progress: Progress::default(),
-            resolved: Resolved::default(),
-            has_moved: false,
+            host: HostTrust::default(),
             patience: None,
             dialled_at: Instant::EPOCH,
             is_used: false,
@@ -194,6 +194,7 @@ impl<S> NodeMachine<S> {
             reply_due: None,
             timer: None,
             last_generation: 0,
+            opened: 0,
             last_id: RequestId::default(),
             replies: VecDeque::new(),
             outputs: VecDeque::new(),

@@ -7,6 +7,7 @@
 //! ```
 
 mod cluster_redirects;
+mod dns_changes;
 mod host_name;
 mod idle_connection;
 mod machine;

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use redlock_core::{Cause, CauseKind, ErrorClass, Fault, Instant, Problem, Reply};
 
-use super::host_name::needs_token;
 use super::machine::{Dial, NodeMachine, Output, Phase, Reason};
 use super::pipeline::{Liveness, Mode, Pipeline};
 use crate::redis::connect::{Progress, Resolved, Uptime, backoff};
@@ -32,10 +31,14 @@ impl<S> NodeMachine<S> {
             }
             self.report_down(now, cause.clone());
         }
-        (self.dial, self.resolved, self.has_moved) = (Dial::None, resolved, false);
+
+        self.dial = Dial::None;
+        self.host.on_opened(resolved, self.late_connection());
         self.leave(now, Reason::Replaced);
-        self.last_generation += 1;
+        self.opened += 1;
+        self.last_generation = self.opened;
         self.close_finished();
+
         if let Some(patience) = &mut self.patience {
             patience.note(now, now.saturating_since(self.dialled_at));
         }
@@ -73,7 +76,7 @@ impl<S> NodeMachine<S> {
         }
         self.leave_if_moved(now);
         match self.phase {
-            Phase::Up if self.is_fallback() => self.redial_fallback(now, cause),
+            Phase::Up if self.host.is_fallback() => self.redial_fallback(now, cause),
             Phase::Up if is_old => self.outputs.push_back(Output::NotReplaced(cause)),
             Phase::Up => {}
             Phase::Testing {
@@ -86,12 +89,17 @@ impl<S> NodeMachine<S> {
                 };
                 self.wake_at(until);
             }
-            _ => self.go_down(now, self.explain_move(cause), Duration::ZERO),
+            _ => self.go_down(now, self.host.explain(cause), Duration::ZERO),
         }
     }
 
     /// Takes what the server of a connection says about its last restart.
     pub(crate) fn on_uptime(&mut self, now: Instant, generation: u64, uptime: Uptime) {
+        // A fallback may lead to another server, whose uptime says nothing about the kept one.
+        if self.kept().is_some() {
+            return;
+        }
+
         match (self.is_current(generation), &mut self.quarantine, uptime) {
             (true, Some(quarantine), Uptime::Known(run_id, uptime)) => {
                 quarantine.observe(now, &run_id, uptime);
@@ -147,7 +155,7 @@ impl<S> NodeMachine<S> {
     #[inline]
     pub(super) fn on_use(&mut self, now: Instant, request: &Request, urgent: bool) {
         self.is_used = true;
-        let is_refused = self.is_fallback() && !needs_token(request);
+        let is_refused = self.host.refusal(request).is_some();
         match (&self.phase, &mut self.current) {
             _ if self.is_unmanaged => {}
             (Phase::Up, _) if is_refused => {}
@@ -175,7 +183,7 @@ impl<S> NodeMachine<S> {
     /// together after a restart do not repeat their handshakes together.
     fn plan_replacement(&mut self, now: Instant) {
         let lifetime = LIFETIME.saturating_sub(self.pause(u32::MAX, JITTER));
-        self.replace_at = if self.is_fallback() {
+        self.replace_at = if self.host.is_fallback() {
             now
         } else {
             now.saturating_add(lifetime)
@@ -215,7 +223,7 @@ impl<S> NodeMachine<S> {
     pub(super) fn on_server_reply(&mut self, now: Instant, reply: &Reply) {
         (self.failures, self.reply_due) = (0, None);
         // A fallback grants no leases, so its node stays down.
-        if !self.is_fallback() {
+        if !self.host.is_fallback() {
             self.report(self.health.on_reply(now, reply));
         }
         match reply {
@@ -351,7 +359,7 @@ impl<S> NodeMachine<S> {
     }
 
     /// Closes the current connection if it is broken, and otherwise keeps it for the replies that are missing.
-    fn leave(&mut self, now: Instant, reason: Reason) {
+    pub(super) fn leave(&mut self, now: Instant, reason: Reason) {
         let Some(mut connection) = self.current.take() else {
             return;
         };
@@ -377,22 +385,28 @@ impl<S> NodeMachine<S> {
         self.retired.push(connection);
         self.close_finished();
         if self.retired.len() > MOST_RETIRED {
-            // A connection that was just retired as `Replaced` still works and is about to reply, so it is no candidate.
-            let candidates = self.retired.len() - usize::from(reason == Reason::Replaced);
-            let without_acquires = self
-                .retired
-                .iter()
-                .take(candidates)
-                .position(|it| it.acquiring().is_empty());
-            let stale = self
-                .retired
-                .iter()
-                .position(|connection| connection.liveness == Liveness::Stale);
-            let given_up = self.retired.remove(stale.or(without_acquires).unwrap_or(0));
+            let given_up = self.retired.remove(self.least_needed(&reason));
             let cause =
                 Cause::described(CauseKind::Disconnected, "closed before its reply arrived");
             self.close_connection(now, given_up, &cause);
         }
+    }
+
+    /// Returns the place of the retired connection to give up, after one was left for this reason.
+    fn least_needed(&self, reason: &Reason) -> usize {
+        // A connection that was just retired as `Replaced` still works, and is about to reply.
+        let count = self.retired.len() - usize::from(*reason == Reason::Replaced);
+        let mut candidates = (0..count).filter(|at| Some(*at) != self.kept());
+
+        let stale = candidates
+            .clone()
+            .find(|at| self.retired[*at].liveness == Liveness::Stale);
+        let without_acquires = candidates
+            .clone()
+            .find(|at| self.retired[*at].acquiring().is_empty());
+        let oldest = candidates.next();
+
+        stale.or(without_acquires).or(oldest).unwrap_or(0)
     }
 
     /// Closes all connections, because their server has been replaced. Requests in flight have an unknown result.
@@ -403,13 +417,15 @@ impl<S> NodeMachine<S> {
         self.leave(now, Reason::Broken(cause.clone()));
     }
 
-    /// Closes the retired connections on which no reply or confirmation is missing, except one that may be used again.
+    /// Closes the retired connections on which no reply or confirmation is missing, except those that may be used again.
     pub(super) fn close_finished(&mut self) {
         let generations = self.retired.iter().map(|it| it.generation);
         let held: Vec<_> = generations
             .filter(|it| self.held().any(|(generation, _)| generation == *it))
             .collect();
-        let is_finished = |it: &mut Pipeline<S>| it.is_idle() && !held.contains(&it.generation);
+        let is_finished = |it: &mut Pipeline<S>| {
+            it.is_idle() && !held.contains(&it.generation) && !self.host.keeps(it.generation)
+        };
         for connection in self
             .retired
             .extract_if(..self.stalled().unwrap_or(self.retired.len()), is_finished)

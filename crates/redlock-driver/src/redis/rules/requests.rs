@@ -213,6 +213,7 @@ impl<S> NodeMachine<S> {
         }
         match replies.broken {
             Some(cause) if !self.is_unmanaged => self.on_broken(now, generation, cause),
+            None if self.host.keeps(generation) => self.restore_kept(now),
             None if is_stalled => self.revive(now),
             _ => self.close_finished(),
         }

@@ -183,11 +183,11 @@ impl World {
         let Some(batch) = self.machine.poll_write(self.now()) else {
             // A fallback may have refused all that waited.
             return assert!(
-                !can_write || (self.machine.is_fallback() && !self.machine.can_write())
+                !can_write || (self.machine.host.is_fallback() && !self.machine.can_write())
             );
         };
         let is_fallback =
-            self.machine.is_fallback() && self.machine.is_current(batch.id.generation);
+            self.machine.host.is_fallback() && self.machine.is_current(batch.id.generation);
         let commands: Vec<_> = batch
             .commands
             .to_pipeline()

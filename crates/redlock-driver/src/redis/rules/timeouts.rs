@@ -38,7 +38,7 @@ impl<S> NodeMachine<S> {
         }
         // A dial that has begun no attempt is waiting for the sentinels. It has a timeout of its own.
         if self.dial_late_at().is_some_and(|late_at| now >= late_at) && self.progress.has_begun() {
-            let cause = self.explain_move(self.progress.no_connection());
+            let cause = self.host.explain(self.progress.no_connection());
             if self.is_down() {
                 // The failure of the previous dial, such as a refused connection, does not explain a slow one.
                 self.phase = Phase::Down(cause.clone());
@@ -251,9 +251,9 @@ impl<S> NodeMachine<S> {
         }
     }
 
-    /// Notes that the server has replied while it was dialled.
+    /// Notes that the server has replied on a connection that was not in use yet.
     pub(crate) fn report_connected(&mut self, now: Instant) {
-        if !self.is_fallback() {
+        if !self.host.is_fallback() {
             self.report(self.health.on_connected(now));
         }
     }

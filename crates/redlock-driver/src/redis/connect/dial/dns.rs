@@ -13,6 +13,7 @@ use futures_util::future::{BoxFuture, Shared};
 use redlock_core::{Cause, CauseKind, ConnectStep, Instant};
 use tracing::warn;
 
+use super::address_rules::KnownAddresses;
 use super::{CONNECT_TIMEOUT, backoff, no_connection, without_panic};
 use crate::io_cause::io_cause;
 use crate::log_target;
@@ -39,7 +40,7 @@ pub struct Resolved {
 #[derive(Default)]
 struct Host {
     running: Option<(Instant, SharedLookUp)>,
-    last_answer: Option<Vec<SocketAddr>>,
+    addresses: KnownAddresses,
     /// Until when DNS counts as slow. Otherwise each dial to a server that is restarting would first wait for it.
     slow_until: Instant,
     /// Until when an answer that was slow is used without another look-up.
@@ -69,26 +70,19 @@ impl Resolver {
                 ..Resolved::default()
             });
         }
+
         let host = self.host(name);
-        let (mut addresses, failure) = match ask(runtime, &host, look_up, may_fall_back).await {
-            Ok(addresses) => (addresses, None),
-            Err(cause) => {
-                let last = lock(&host).last_answer.clone().filter(|_| may_fall_back);
-                let Some(last) = last else { return Err(cause) };
-                if !mem::replace(&mut lock(&host).has_warned, true) {
-                    warn!(target: log_target::DNS, host = %name, %cause, "the DNS look-up has no answer: using the last addresses");
-                }
-                (last, Some(cause))
+        match ask(runtime, &host, look_up, may_fall_back).await {
+            Ok(addresses) => Ok(Resolved {
+                addresses: with_port(addresses, port),
+                failure: None,
+                host,
+            }),
+            Err(cause) if may_fall_back && lock(&host).has_answer() => {
+                Ok(Resolved::fallback(host, (name, port), cause))
             }
-        };
-        addresses
-            .iter_mut()
-            .for_each(|address| address.set_port(port));
-        Ok(Resolved {
-            addresses,
-            failure,
-            host,
-        })
+            Err(cause) => Err(cause),
+        }
     }
 
     fn host(&self, name: &str) -> Arc<Mutex<Host>> {
@@ -102,16 +96,76 @@ impl Resolver {
 }
 
 impl Resolved {
-    /// Whether the last answer lacks one of the addresses. An adapter does not say to which of them it has connected.
+    /// Returns whether the host has lost one of the addresses. An adapter does not say to which of
+    /// them it has connected.
     pub(crate) fn has_moved(&self) -> bool {
         let host = lock(&self.host);
-        let Some(answer) = &host.last_answer else {
-            return false;
-        };
-        self.addresses
-            .iter()
-            .any(|old| answer.iter().all(|new| new.ip() != old.ip()))
+        let is_lost = |address| !host.addresses.contains(address);
+
+        host.has_answer() && self.addresses.iter().any(is_lost)
     }
+
+    /// Notes that a connection was opened to one of the addresses.
+    pub(in crate::redis) fn on_connected(&self) {
+        if self.failure.is_none() {
+            lock(&self.host).addresses.on_connected(&self.addresses);
+        }
+    }
+
+    /// Returns whether this answer lacks a family that the last connection may have used.
+    pub(super) fn is_partial(&self) -> bool {
+        self.failure.is_none() && lock(&self.host).is_partial()
+    }
+
+    /// Turns a partial answer into a fallback that has the omitted addresses too.
+    pub(super) fn with_omitted(self, name_and_port: (&str, u16)) -> Self {
+        let family = if self.addresses.iter().any(SocketAddr::is_ipv4) {
+            "IPv6"
+        } else {
+            "IPv4"
+        };
+        let detail = format!("the DNS look-up gives no {family} address");
+        let cause =
+            Cause::described(CauseKind::Unreachable, detail).with_step(Some(ConnectStep::LookUp));
+
+        Self::fallback(self.host, name_and_port, cause)
+    }
+
+    fn fallback(host: Arc<Mutex<Host>>, (name, port): (&str, u16), cause: Cause) -> Self {
+        if !mem::replace(&mut lock(&host).has_warned, true) {
+            warn!(
+                target: log_target::DNS, host = %name, %cause,
+                "the DNS look-up has no answer: using the last addresses"
+            );
+        }
+
+        let addresses = lock(&host).addresses.for_fallback();
+        Self {
+            addresses: with_port(addresses, port),
+            failure: Some(cause),
+            host,
+        }
+    }
+
+    /// Gives the host a new answer, and returns the result of that look-up.
+    #[cfg(test)]
+    pub(crate) fn after_answer(&self, ip: [u8; 4]) -> Self {
+        let addresses = vec![(ip, 0).into()];
+        lock(&self.host).addresses.on_answer(&addresses);
+
+        Self {
+            addresses,
+            failure: None,
+            host: Arc::clone(&self.host),
+        }
+    }
+}
+
+fn with_port(mut addresses: Vec<SocketAddr>, port: u16) -> Vec<SocketAddr> {
+    for address in &mut addresses {
+        address.set_port(port);
+    }
+    addresses
 }
 
 /// Waits for the look-up that is running, or else for `look_up`.
@@ -131,13 +185,10 @@ async fn ask(
     let now = runtime.now();
     let (look_up, late_at, give_up_at) = {
         let mut host = lock(host);
-        if let Some(cached) = host
-            .last_answer
-            .as_ref()
-            .filter(|_| now < host.cached_until)
-        {
-            return Ok(cached.clone());
+        if now < host.cached_until && host.has_answer() {
+            return Ok(host.addresses.last_answer().to_vec());
         }
+
         // A shared future that has panicked would panic for each later caller.
         let new = || (now, without_panic(look_up.map(to_answer)).boxed().shared());
         let (begun, look_up) = host.running.get_or_insert_with(new).clone();
@@ -146,7 +197,7 @@ async fn ask(
         (
             look_up,
             late_at,
-            (may_fall_back && host.last_answer.is_some()).then_some(give_up_at),
+            (may_fall_back && host.has_answer()).then_some(give_up_at),
         )
     };
     let answer = match give_up_at {
@@ -175,20 +226,33 @@ fn to_answer(result: io::Result<Vec<SocketAddr>>) -> Answer {
 }
 
 impl Host {
+    fn has_answer(&self) -> bool {
+        !self.addresses.last_answer().is_empty()
+    }
+
+    fn is_partial(&self) -> bool {
+        self.addresses.for_fallback() != self.addresses.last_answer()
+    }
+
     fn on_end(&mut self, look_up: &SharedLookUp, answer: &Answer) {
-        // Of the callers that share a look-up, a slow one must not undo the answer of a later look-up.
-        if let (Some(_), Ok(addresses)) = (
-            self.running.take_if(|(_, running)| running.ptr_eq(look_up)),
-            answer,
-        ) {
-            (self.last_answer, self.has_warned) = (Some(addresses.clone()), false);
+        // Of the callers that share a look-up, a slow one must not undo the answer of a later one.
+        let ended = self.running.take_if(|(_, running)| running.ptr_eq(look_up));
+        if ended.is_none() {
+            return;
+        }
+
+        if let Ok(addresses) = answer {
+            self.addresses.on_answer(addresses);
+            if !self.is_partial() {
+                self.has_warned = false;
+            }
         }
     }
 }
 
 impl fmt::Debug for Host {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.last_answer.fmt(f)
+        self.addresses.fmt(f)
     }
 }
 

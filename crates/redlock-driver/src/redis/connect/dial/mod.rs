@@ -2,6 +2,7 @@
 //!
 //! A *dial* is all that is done to get one connection. It has one attempt, and further ones beside it while that hangs.
 
+mod address_rules;
 mod attempt_rules;
 pub(crate) mod backoff;
 mod dns;
@@ -29,7 +30,9 @@ pub(crate) struct Attempt {
     number: u32,
     progress: Progress,
     pub(super) may_fall_back: bool,
-    pub(super) resolved: Arc<Mutex<Resolved>>,
+    /// The dial has tried to connect before, and that has failed or is late.
+    is_retry: bool,
+    resolved: Arc<Mutex<Resolved>>,
 }
 
 impl Attempt {
@@ -40,6 +43,7 @@ impl Attempt {
             number: 0,
             progress: Progress::default(),
             may_fall_back: false,
+            is_retry: false,
             resolved: Arc::default(),
         }
     }
@@ -57,6 +61,31 @@ impl Attempt {
     /// Returns the result of its last look-up. Without one, there are no addresses and no failure.
     pub(in crate::redis) fn resolved(&self) -> Resolved {
         lock(&self.resolved).clone()
+    }
+
+    /// Takes the result of its look-up, and returns the addresses to connect to.
+    pub(super) fn on_resolved(
+        &self,
+        mut resolved: Resolved,
+        name_and_port: (&str, u16),
+    ) -> Vec<SocketAddr> {
+        // A partial answer gets the first try, because a fallback grants no leases.
+        if self.is_retry && self.may_fall_back && resolved.is_partial() {
+            resolved = resolved.with_omitted(name_and_port);
+        }
+
+        lock(&self.resolved).clone_from(&resolved);
+        resolved.addresses
+    }
+
+    /// Returns a retry of this failed attempt, if that would have further addresses.
+    pub(super) fn retry_with_omitted(&self) -> Option<Self> {
+        let has_further_addresses = self.may_fall_back && self.resolved().is_partial();
+
+        has_further_addresses.then(|| Self {
+            is_retry: true,
+            ..self.clone()
+        })
     }
 
     pub(in crate::redis) const fn is_first(&self) -> bool {
@@ -134,6 +163,7 @@ pub(crate) async fn within<T, F: Future<Output = Result<T, Cause>>>(
             number,
             Box::pin(connect(Attempt {
                 number,
+                is_retry: number > 0,
                 progress: progress.clone(),
                 ..Attempt::until(deadline)
             })),
@@ -145,7 +175,7 @@ pub(crate) async fn within<T, F: Future<Output = Result<T, Cause>>>(
                 match attempt.as_mut().poll(cx) {
                     Poll::Pending => at += 1,
                     Poll::Ready(Err(_)) if progress.has_other_connected(*number) => {
-                        drop(running.remove(at))
+                        drop(running.remove(at));
                     }
                     Poll::Ready(result) => return Poll::Ready(result),
                 }
