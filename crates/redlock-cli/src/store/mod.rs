@@ -7,6 +7,7 @@ mod node;
 mod redis;
 mod replies;
 mod status;
+mod writes;
 
 use std::time::Duration;
 

@@ -11,6 +11,7 @@ use redlock_tokio::{Address, Cause, CauseKind, IntoNode as _, Node, Tokio};
 use tokio::time::{sleep, timeout};
 
 use super::key::{Expiry, Key, Value};
+use super::writes;
 use crate::exit::Failure;
 
 #[derive(Clone)]
@@ -121,12 +122,30 @@ impl RedisStore {
         Ok(keys)
     }
 
+    /// Raises a fencing counter that is smaller than `number` or missing, and returns its value.
+    pub(crate) async fn raise_counter(
+        &self,
+        key: &str,
+        number: u64,
+        limit: Duration,
+    ) -> Result<Vec<u8>, Cause> {
+        writes::raise_counter(&self.node, key, number, limit).await
+    }
+
     pub(super) async fn delete(
         &self,
         resource: &str,
         value: &[u8],
         limit: Duration,
     ) -> Result<bool, Cause> {
+        if self.node.has_sentinels() {
+            match writes::delete(&self.node, resource, value, limit).await {
+                // If the server refuses scripts, it may have a command for this.
+                Err(cause) if is_not_executed(&cause) => {}
+                result => return result,
+            }
+        }
+
         let delete = async |connection| compare_and_delete(&connection, resource, value).await;
         self.on_connection(resource, limit, None, delete).await
     }
@@ -226,10 +245,6 @@ async fn compare_and_delete(
         Err(cause) if cause.kind() == CauseKind::Server => cause,
         reply => return reply,
     };
-    let is_not_executed = |cause: &Cause| {
-        cause.code() == Some("NOPERM")
-            || matches!(cause.problem(), Problem::NoEval | Problem::UnknownCommand)
-    };
     for command in [
         cmd("DELIFEQ").arg(key).arg(value),
         cmd("DELEX").arg(key).arg("IFEQ").arg(value),
@@ -242,6 +257,12 @@ async fn compare_and_delete(
         }
     }
     Err(refusal)
+}
+
+/// Returns whether the server lacks the command, or the user lacks the permission for it.
+fn is_not_executed(cause: &Cause) -> bool {
+    cause.code() == Some("NOPERM")
+        || matches!(cause.problem(), Problem::NoEval | Problem::UnknownCommand)
 }
 
 async fn read_keys(connection: &AnyConnection, names: &[&str]) -> RedisResult<Vec<Option<Key>>> {

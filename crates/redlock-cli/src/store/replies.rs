@@ -24,7 +24,8 @@ pub(super) fn key(
     Ok(expiry.map(|expiry| Key { value, expiry }))
 }
 
-fn cause(reply: Reply) -> Cause {
+/// Returns the cause for a reply that is an error, or of the wrong type.
+pub(super) fn cause(reply: Reply) -> Cause {
     match reply {
         Reply::Error(error) => error.to_cause(),
         _ => Cause::new(CauseKind::UnexpectedReply),

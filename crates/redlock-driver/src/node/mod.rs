@@ -2,6 +2,7 @@
 
 mod abilities;
 mod backend;
+mod cli_writes;
 mod diagnosis;
 mod into_node;
 mod memory;

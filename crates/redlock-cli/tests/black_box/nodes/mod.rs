@@ -3,6 +3,7 @@
 mod check;
 #[cfg(feature = "etcd")]
 mod etcd;
+mod failover;
 mod fence;
 mod rights;
 mod services;
