@@ -1,5 +1,7 @@
 //! A primary with replicas, and sentinels that promote one of them.
 
+mod pods;
+
 use std::collections::BTreeMap;
 use std::thread;
 use std::time::Duration;
@@ -20,6 +22,8 @@ pub struct SentinelDeployment {
     servers: Vec<Server>,
     sentinels: Vec<Server>,
     options: SentinelBuilder,
+    /// The sentinels may list servers and sentinels that are gone.
+    has_stale_entries: bool,
 }
 
 /// Options for a [`SentinelDeployment`].
@@ -92,6 +96,7 @@ impl SentinelBuilder {
             servers,
             sentinels,
             options: self,
+            has_stale_entries: false,
         };
         deployment.wait_until_ready();
         deployment
@@ -265,7 +270,8 @@ impl SentinelDeployment {
         // query comes while that server is promoted again, it undoes the promotion (`+convert-to-slave`).
         let is_outdated = |replica: &BTreeMap<String, String>| {
             let age = Duration::from_millis(replica["role-reported-time"].parse().unwrap_or(0));
-            replica["role-reported"] == "master" && age + delay > Duration::from_secs(4)
+            let is_down = replica["flags"].contains("s_down");
+            !is_down && replica["role-reported"] == "master" && age + delay > Duration::from_secs(4)
         };
         poll("no sentinel is about to demote a replica", || {
             self.sentinels.iter().all(|sentinel| {
@@ -376,7 +382,9 @@ impl SentinelDeployment {
     }
 
     /// Resets one sentinel after the other, so that the others can still replace a primary.
-    fn reset_sentinels(&self) {
+    pub fn reset_sentinels(&mut self) {
+        self.has_stale_entries = false;
+
         for sentinel in &self.sentinels {
             sentinel.ask::<()>(cmd("SENTINEL").arg("RESET").arg(Self::SERVICE));
             poll("the sentinel has found all again", || {
@@ -386,6 +394,10 @@ impl SentinelDeployment {
     }
 
     fn knows_all(&self, sentinel: &Server) -> bool {
+        if self.has_stale_entries {
+            return self.lists_all_pods(sentinel);
+        }
+
         let [replicas, others] =
             [&self.servers, &self.sentinels].map(|all| (all.len() - 1).to_string());
         let state = state_at(sentinel);

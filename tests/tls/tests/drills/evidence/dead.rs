@@ -17,7 +17,7 @@ fn sentinel_and_replica_are_killed() {
     survives(|servers| {
         [servers.sentinel(), &servers.all_servers()[1]]
             .into_iter()
-            .for_each(Server::kill)
+            .for_each(Server::kill);
     });
 }
 
@@ -26,7 +26,7 @@ fn sentinel_and_replica_are_frozen() {
     survives(|servers| {
         [servers.sentinel(), &servers.all_servers()[1]]
             .into_iter()
-            .for_each(Server::freeze)
+            .for_each(Server::freeze);
     });
 }
 
@@ -80,7 +80,7 @@ fn survives(event: impl Fn(&SentinelDeployment)) {
                     .acquire_within(HANG_LIMIT)
                     .await
                     .unwrap(),
-            )
+            );
         };
         runtime.block_on(join_all((0..64).map(acquire)));
         println!(

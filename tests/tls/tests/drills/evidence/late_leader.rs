@@ -5,13 +5,13 @@ use std::thread;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use redlock_tests::harness::{HANG_LIMIT, unique};
+use redlock_tests::harness::{HANG_LIMIT, Stopwatch, unique};
 use redlock_tokio::claims::Claims;
-use redlock_tokio::{Config, Lease, Manager};
+use redlock_tokio::{Error, Lease, Manager};
 use tokio::time::sleep;
 
 use super::{deployment, runtime};
-use crate::form::{is_long, patient};
+use crate::form::{config, is_long, patient};
 use crate::repeated::side_by_side;
 use crate::rounds;
 
@@ -26,6 +26,15 @@ enum Leader {
     SlowDisk,
     /// The connections of clients to it drop all bytes.
     CutOff,
+}
+
+/// What the calls around the failovers have got, and how much of that was wrong.
+#[derive(Debug, Default)]
+struct Tally {
+    leases: usize,
+    second_holders: usize,
+    repeated_tokens: usize,
+    lost_items: usize,
 }
 
 #[test]
@@ -46,15 +55,16 @@ fn new_primary_has_each_lease_token_and_item() {
     }
     let rounds = rounds(30);
     rows.retain(|_| rounds > 0);
-    let losses = side_by_side(&rows, |&(leader, replicas)| play(leader, replicas, rounds));
-    assert!(
-        losses.iter().all(|it| *it == [0; 3]),
-        "{rows:?}: {losses:?}"
-    );
+
+    let tallies = side_by_side(&rows, |&(leader, replicas)| play(leader, replicas, rounds));
+    for (row, tally) in rows.iter().zip(tallies) {
+        assert_eq!(tally.second_holders, 0, "{row:?}: {tally:?}");
+        assert_eq!(tally.repeated_tokens, 0, "{row:?}: {tally:?}");
+        assert_eq!(tally.lost_items, 0, "{row:?}: {tally:?}");
+    }
 }
 
-/// Returns the numbers of second holders, repeated tokens and lost items.
-fn play(leader: Leader, replicas: u32, rounds: usize) -> [usize; 3] {
+fn play(leader: Leader, replicas: u32, rounds: usize) -> Tally {
     let (servers, login) = match leader {
         Leader::AwayWithPassword(_) => (deployment().passwords("secret", "secret"), "://:secret@"),
         Leader::SlowDisk => (deployment().sentinels(|it| it.clock()), "://"),
@@ -68,15 +78,15 @@ fn play(leader: Leader, replicas: u32, rounds: usize) -> [usize; 3] {
     };
     let (url, relays) = servers.with_one_sentinel_away(Duration::from_millis(millis));
     let url = url.replace("://", login);
-    let connect =
-        || Manager::single(&*url, Config::builder().replicas(replicas).build().unwrap()).unwrap();
+    let connect = || Manager::single(&*url, config().replicas(replicas).build().unwrap()).unwrap();
     let (long_lived, _context) = (connect(), runtime.enter());
     match leader {
         Leader::SlowDisk => servers.sentinel().write_file("slow-disk", ""),
         Leader::CutOff => relays[0].black_hole_new(true),
         _ => {}
     }
-    let (mut losses, mut leases) = ([0; 3], 0);
+
+    let mut tally = Tally::default();
     for _ in 0..rounds {
         servers.wait_until_ready();
         servers.wait_until_failover_would_last(Duration::from_secs(2));
@@ -86,7 +96,7 @@ fn play(leader: Leader, replicas: u32, rounds: usize) -> [usize; 3] {
             .ttl(3 * HANG_LIMIT)
             .fencing("counter");
         let first = runtime.block_on(first.acquire_within(HANG_LIMIT)).unwrap();
-        let job = |number: u64| {
+        let job = |number: u32| {
             let manager = if number.is_multiple_of(3) {
                 connect()
             } else {
@@ -94,7 +104,8 @@ fn play(leader: Leader, replicas: u32, rounds: usize) -> [usize; 3] {
             };
             runtime.spawn(work(manager, name.clone(), number))
         };
-        let jobs: Vec<_> = (0..60).map(job).collect();
+        let watch = Stopwatch::start();
+        let jobs: Vec<_> = (0..JOBS).map(job).collect();
         thread::sleep(Duration::from_millis(100));
         let old = servers.begin_failover(0);
         if leader == Leader::Stalls {
@@ -103,42 +114,54 @@ fn play(leader: Leader, replicas: u32, rounds: usize) -> [usize; 3] {
             thread::sleep(Duration::from_millis(400));
             servers.sentinel().thaw();
         }
-        let jobs = runtime
-            .block_on(join_all(jobs))
-            .into_iter()
-            .map(Result::unwrap);
-        let (held, added): (Vec<_>, Vec<_>) = jobs.unzip();
-        let held: Vec<_> = held.into_iter().flatten().chain([first]).collect();
+
+        // The old primary accepts writes until each job has made its first attempt.
         let new = &servers.all_servers()[servers.wait_for_another_primary(old)];
+        thread::sleep((JOBS * JOB_INTERVAL).saturating_sub(watch.elapsed()));
         servers.demote(old);
-        let found = runtime.block_on(judge(&new.url(), &name, &held, added));
-        (losses, leases) = (
-            [0, 1, 2].map(|at| losses[at] + found[at]),
-            leases + held.len(),
-        );
+
+        let jobs = runtime.block_on(join_all(jobs));
+        let held: Vec<_> = jobs.into_iter().map(Result::unwrap).collect();
+        let added = held
+            .iter()
+            .map(|lease| lease.resource().to_string())
+            .collect();
+        tally.leases += held.len();
+
+        let held: Vec<_> = held.into_iter().chain([first]).collect();
+        runtime.block_on(judge(&new.url(), &name, &held, added, &mut tally));
     }
-    println!(
-        "{rounds} failovers, {leader:?}, replicas({replicas}): {leases} leases, losses {losses:?}"
-    );
-    losses
+
+    println!("{rounds} failovers, {leader:?}, replicas({replicas}): {tally:?}");
+    tally
 }
 
-/// Takes a lease and adds an item, at a time that follows from the number. Returns what has succeeded.
-async fn work(manager: Manager, name: String, number: u64) -> (Option<Lease>, Option<String>) {
-    sleep(Duration::from_millis(30 * number)).await;
-    let (queue, id) = (
-        Claims::new(&manager, &*name).unwrap(),
-        format!("{name}:{number}"),
-    );
+/// Takes a lease and adds an item of the same name, at a time that follows from the number.
+///
+/// Attempts fail during the failover. Panics unless both succeed in the end.
+async fn work(manager: Manager, name: String, number: u32) -> Lease {
+    sleep(number * JOB_INTERVAL).await;
+
+    let queue = Claims::new(&manager, &*name).unwrap();
+    let id = format!("{name}:{number}");
     let lock = manager.lock(&*id).ttl(3 * HANG_LIMIT).fencing("counter");
-    let (lease, added) = tokio::join!(lock.try_acquire(), queue.add(&id, ""));
-    (lease.ok(), added.is_ok().then_some(id))
+
+    let (lease, ()) = tokio::join!(lock.acquire_within(HANG_LIMIT), add(&queue, &id));
+    lease.unwrap()
+}
+
+async fn add(queue: &Claims, id: &str) {
+    let watch = Stopwatch::start();
+    while let Err(error) = queue.add(id, "").await {
+        assert!(watch.elapsed() < HANG_LIMIT, "{error}");
+        sleep(Duration::from_millis(200)).await;
+    }
 }
 
 /// Tries to acquire the same resources at the new primary, and looks for the items there.
-async fn judge(url: &str, name: &str, held: &[Lease], added: Vec<Option<String>>) -> [usize; 3] {
+async fn judge(url: &str, name: &str, held: &[Lease], added: Vec<String>, tally: &mut Tally) {
     let manager = Manager::single(url, patient().build().unwrap()).unwrap();
-    let (queue, mut losses) = (Claims::new(&manager, name).unwrap(), [0; 3]);
+    let queue = Claims::new(&manager, name).unwrap();
     let next = manager
         .lock(unique("next"))
         .fencing("counter")
@@ -146,14 +169,29 @@ async fn judge(url: &str, name: &str, held: &[Lease], added: Vec<Option<String>>
         .await
         .unwrap()
         .fencing_token();
+
     let mut tokens = BTreeSet::new();
     for lease in held {
-        losses[0] += usize::from(manager.lock(lease.resource()).try_acquire().await.is_ok());
-        losses[1] +=
-            usize::from(!tokens.insert(lease.fencing_token()) || lease.fencing_token() >= next);
+        match manager.lock(lease.resource()).try_acquire().await {
+            Ok(_) => tally.second_holders += 1,
+            Err(Error::NotAcquired(refusal)) if refusal.is_taken() => {}
+            Err(error) => panic!("the holder is not known: {error}"),
+        }
+
+        let token = lease.fencing_token().unwrap();
+        let is_unique = tokens.insert(token);
+        if !is_unique || token >= next.unwrap() {
+            tally.repeated_tokens += 1;
+        }
     }
-    for id in added.into_iter().flatten() {
-        losses[2] += usize::from(!queue.remove(&id).await.unwrap());
+
+    for id in added {
+        let was_there = queue.remove(&id).await.unwrap();
+        tally.lost_items += usize::from(!was_there);
     }
-    losses
 }
+
+/// How many jobs start around each failover.
+const JOBS: u32 = 60;
+
+const JOB_INTERVAL: Duration = Duration::from_millis(30);
