@@ -254,7 +254,7 @@ async fn parse_error_closes_the_connection() {
     let other = send(&node, &set(2, 1_000)).await;
     server.reply(0, 0, Err((ErrorKind::Parse, "odd").into()));
     settle().await;
-    let fault = unknown(CauseKind::UnexpectedReply, "parse error");
+    let fault = unknown(CauseKind::UnexpectedReply, "parse error: odd");
     assert_eq!(parse.await.unwrap(), fault);
     assert_eq!(other.now_or_never().unwrap().unwrap(), fault);
     assert_eq!((server.dialled(), server.dropped()), (2, 1));

@@ -182,7 +182,7 @@ async fn errors_show_neither_password_nor_token() {
     );
     after(60).await;
     let second = node.send_and_wait(&set(1, 10_000)).await;
-    assert_eq!(second, not_executed(CauseKind::Rejected, "client error"));
+    assert_eq!(second, not_executed(CauseKind::Rejected, "client error: x"));
 
     let (server, node) = rig([]);
     prove(&server, &node, 0).await;
