@@ -1,61 +1,83 @@
-//! Repeats an `acquire` that has failed during a failover. Its few attempts end before sentinels have named the new primary.
+//! Repeats an `acquire` that has failed during a failover. Its few attempts end before sentinels
+//! have named the new primary.
 
 use std::time::Duration;
 
-use redlock_core::Error;
+use redlock_core::{Config, Error};
 
 use super::Lock;
 use crate::runtime::{Runtime, timeout};
 
-/// Calls `acquire` again for as long as it fails because sentinels are replacing the primary of one of `locks`, for
-/// [`LONGEST_COPY`] at most. `error_of` finds the error of the lock in that of the call.
+/// Calls `acquire` again for as long as it fails because sentinels are replacing the primary of one
+/// of `locks`, for [`MAX_COPY_TIME`] at most. `error_of` finds the error of the lock in that of the
+/// call.
+///
+/// Repetitions end after half of `hold_at_least`. A client that has begun a little earlier may have
+/// done the work, and its keys expire before our whole span is over.
 pub(crate) async fn across_failover<R: Runtime, T, E, F: Future<Output = Result<T, E>>>(
     locks: &[Lock<R>],
     error_of: fn(&E) -> &Error,
     acquire: impl Fn() -> F,
 ) -> Result<T, E> {
-    // When the first call has failed.
-    let mut failed_at = None;
+    let Some(runtime) = locks.first().map(Lock::runtime) else {
+        return acquire().await;
+    };
+    let deadline = shortest_hold(locks).map(|span| runtime.now().saturating_add(span / 2));
+
+    let mut result = acquire().await;
+    let mut first_failure_at = None;
     loop {
-        let result = acquire().await;
-        let (Err(Error::NotAcquired(failure)), Some(first)) =
-            (result.as_ref().map_err(error_of), locks.first())
-        else {
+        let Err(Error::NotAcquired(failure)) = result.as_ref().map_err(error_of) else {
             return result;
         };
-        let (runtime, mut nodes) = (
-            first.runtime(),
-            locks
-                .iter()
-                .flat_map(|it| it.acquirer.context().nodes.iter()),
-        );
         let now = runtime.now();
-        let waited = now.saturating_since(*failed_at.get_or_insert(now));
-        // The last attempt may have begun one timeout ago.
-        let span = match first.config() {
-            Ok(config) if config.replicas() > 0 => LONGEST_COPY.max(config.operation_timeout()),
-            config => config
-                .map(|config| config.operation_timeout())
-                .unwrap_or_default(),
-        };
-        if failure.is_taken()
-            || waited >= LONGEST_COPY
-            || !nodes.any(|node| node.had_failover(span))
-        {
+        let waited = now.saturating_since(*first_failure_at.get_or_insert(now));
+        if failure.is_taken() || waited >= MAX_COPY_TIME || !had_failover(locks) {
             return result;
         }
+
         // With `replicas`, or without a runtime, the next call may fail at once.
-        if timeout::sleep_in_task(runtime, now.saturating_add(PAUSE))
-            .await
-            .is_err()
-        {
+        let pause = timeout::sleep_in_task(runtime, now.saturating_add(PAUSE));
+        if pause.await.is_err() {
             return result;
+        }
+
+        let repeated = match deadline {
+            None => Some(acquire().await),
+            Some(deadline) if runtime.now() >= deadline => None,
+            // In a box, so that this rare case does not enlarge the future of each `acquire`.
+            Some(deadline) => timeout::timeout_at(runtime, deadline, Box::pin(acquire())).await,
+        };
+        match repeated {
+            Some(repeated) => result = repeated,
+            None => return result,
         }
     }
 }
 
-/// If replicas must confirm, there are no leases until enough replicas have copied the new primary. Sentinels make the old primary a
-/// replica after 10 to 20 s, and Redis 7 begins a copy 5 s after it is asked for.
-const LONGEST_COPY: Duration = Duration::from_secs(30);
+fn shortest_hold<R: Runtime>(locks: &[Lock<R>]) -> Option<Duration> {
+    let configs = locks.iter().filter_map(|lock| lock.config().ok());
+    configs.filter_map(Config::hold_at_least).min()
+}
+
+/// Returns whether a failover can explain the failure of the last attempt.
+fn had_failover<R: Runtime>(locks: &[Lock<R>]) -> bool {
+    // That attempt may have begun one timeout ago.
+    let span = match locks.first().map(Lock::config) {
+        Some(Ok(config)) if config.replicas() > 0 => MAX_COPY_TIME.max(config.operation_timeout()),
+        Some(Ok(config)) => config.operation_timeout(),
+        Some(Err(_)) | None => Duration::ZERO,
+    };
+
+    let mut nodes = locks
+        .iter()
+        .flat_map(|lock| lock.acquirer.context().nodes.iter());
+    nodes.any(|node| node.had_failover(span))
+}
+
+/// If replicas must confirm, there are no leases until enough replicas have copied the new primary.
+/// Sentinels make the old primary a replica after 10 to 20 s, and Redis 7 begins a copy 5 s after
+/// it is asked for.
+const MAX_COPY_TIME: Duration = Duration::from_secs(30);
 
 const PAUSE: Duration = Duration::from_millis(50);
