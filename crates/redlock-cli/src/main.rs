@@ -1,4 +1,5 @@
-//! The program `redlock`: runs a command while it holds a lease on Redis, so that one machine at a time runs it.
+//! The program `redlock`: runs a command while it holds a lease on Redis, so that one machine at a
+//! time runs it.
 //!
 //! `redlock run` does that. The other subcommands hand a lease on, end one, or inspect the nodes.
 
@@ -32,10 +33,15 @@ use exit::{Code, Failure};
 use run::guardian;
 
 fn main() -> ExitCode {
-    // `redlock run` starts this program a second time, as the guardian of its command.
-    if env::args_os().nth(1).as_deref() == Some(OsStr::new(guardian::start::SUBCOMMAND)) {
-        return guardian::start::run(env::args_os().skip(2)).into();
+    // `redlock run` starts this program again, as its guardian and as its witness.
+    match env::args_os().nth(1).as_deref().and_then(OsStr::to_str) {
+        Some(guardian::start::SUBCOMMAND) => {
+            return guardian::start::run(env::args_os().skip(2)).into();
+        }
+        Some(guardian::witness::SUBCOMMAND) => return guardian::witness::run().into(),
+        _ => {}
     }
+
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
         Err(error) => {
@@ -45,8 +51,8 @@ fn main() -> ExitCode {
             } else {
                 Code::OK
             };
-            // The message repeats arguments, and these may contain control characters. So it is made again from
-            // escaped arguments.
+            // The message repeats arguments, and these may contain control characters. So it is
+            // made again from escaped arguments.
             let args = env::args_os().map(|arg| printable(&arg.to_string_lossy()).into_owned());
             let error = Cli::try_parse_from(args).err().unwrap_or(error);
             // Fails if the stream is closed. There is no other place to report that.

@@ -7,8 +7,10 @@ use redlock_tokio::{Lease, LossReason};
 use rustix::process::{Pid, Signal as RawSignal, getpid, kill_process};
 use tokio::time::{Instant, sleep_until, timeout};
 
+use super::guardian::group_signals::GroupSignals;
 use super::guardian::handle::{Event, Guardian};
 use super::guardian::messages::{Order, Report, Status};
+use super::guardian::witness::Witness;
 use super::process::interrupt::{Interrupt, TYPED};
 use super::process::signals::{self, INTERRUPT, REPEAT_WINDOW, STOPS, Signal, Signals};
 use super::process::terminal::{self, Terminal};
@@ -43,43 +45,70 @@ pub(super) struct End {
 }
 
 /// What has happened so far, and what is planned.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Default)]
 struct Progress {
     lease_lost: bool,
     /// When the first terminating signal was forwarded, or the command has ended.
     first_termination: Option<Instant>,
-    /// When to continue a stopped command.
-    continue_at: Option<Instant>,
+    pause: Pause,
+    group_signals: GroupSignals,
     /// The exit code, when the command has ended.
     code: Option<Code>,
     is_not_executed: bool,
 }
 
+/// What continues the command if it is stopped.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Pause {
+    /// It runs, or another program has stopped it.
+    #[default]
+    None,
+    /// SIGTSTP was forwarded, so the next SIGCONT is too.
+    UntilSignal,
+    Until(Instant),
+}
+
 impl Supervisor<'_> {
-    /// Waits until the command has ended. After a signal or a lost lease, also until no process of the work is left.
+    /// Waits until the command has ended. After a signal or a lost lease, also until no process of
+    /// the work is left.
     pub(super) async fn run(mut self, signals: &mut Signals) -> Result<End, Failure> {
         let mut progress = Progress::default();
+        let mut witness = Witness::new();
+
         let status = loop {
             tokio::select! {
-                // In this order. If this program was frozen, the lease may have expired, and that matters most. A signal
-                // that went to all processes of a service may have ended the command already.
+                // In this order. If this program was frozen, the lease may have expired, and that
+                // matters most. A signal that went to all processes of a service may have ended the
+                // command already.
                 biased;
-                reason = self.lease.lost(), if !progress.lease_lost => self.on_lease_lost(reason, &mut progress),
-                () = self.events.renewed() => self.guardian.send_validity(self.lease),
-                signal = signals.recv() => self.forward(signal, signals.is_from_terminal(signal), &mut progress),
-                event = self.guardian.recv() => {
-                    match event.map_err(|error| Failure::internal("cannot wait for the command", error))? {
-                        Event::Report(report) => self.on_report(report, signals, &mut progress).await,
-                        Event::Gone(status) => break status,
-                    }
+                reason = self.lease.lost(), if !progress.lease_lost => {
+                    self.on_lease_lost(reason, &mut progress);
                 }
-                () = sleep_until_some(progress.continue_at) => self.continue_command(&mut progress),
+                () = self.events.renewed() => self.guardian.send_validity(self.lease),
+                signal = signals.recv() => {
+                    let is_from_terminal = signals.is_from_terminal(signal);
+                    for witnessed in witness.query().await {
+                        self.on_witnessed(witnessed, &mut progress);
+                    }
+                    self.forward(signal, is_from_terminal, &mut progress);
+                }
+                signal = witness.recv() => self.on_witnessed(signal, &mut progress),
+                event = self.guardian.recv() => match event.map_err(cannot_wait)? {
+                    Event::Report(report) => self.on_report(report, signals, &mut progress).await,
+                    Event::Gone(status) => break status,
+                },
+                () = end_of(progress.pause) => self.continue_command(&mut progress),
             }
         };
+
+        // If the guardian has died, the witness would be named as a process that the command has
+        // left.
+        drop(witness);
         self.take_terminal_back();
         if status != Status::Exited(0) {
             return Err(self.on_guardian_death(status).await);
         }
+
         self.check_lease(&mut progress);
         // After a loss, the guardian does not wait for a command that it cannot stop.
         let code = progress.code.unwrap_or(Code::LOST);
@@ -103,8 +132,9 @@ impl Supervisor<'_> {
             Report::Received(signal) => drop(kill_process(getpid(), signal)),
             Report::Expired if progress.lease_lost => {}
             Report::Expired => {
-                // As a rule, the lease ends at the same moment, and has the exact reason. If this program was frozen right
-                // after a renewal, it is still valid, but the work is being stopped all the same.
+                // As a rule, the lease ends at the same moment, and has the exact reason. If this
+                // program was frozen right after a renewal, it is still valid, but the work is
+                // being stopped all the same.
                 let reason = timeout(LOSS_DELAY, self.lease.lost())
                     .await
                     .unwrap_or(LossReason::Expired);
@@ -117,7 +147,8 @@ impl Supervisor<'_> {
     }
 
     fn on_ended(&mut self, status: Status, signals: &mut Signals, progress: &mut Progress) {
-        // `sudo` and `ssh` read Ctrl-C as a character, and die of its signal when their command has.
+        // `sudo` and `ssh` read Ctrl-C as a character, and die of its signal when their command
+        // has.
         if let Some(signal) = TYPED
             .into_iter()
             .find(|signal| status == Status::Killed(signal.as_raw()))
@@ -129,9 +160,12 @@ impl Supervisor<'_> {
                 has_missed_caller: false,
             });
         }
-        let code = *progress.code.insert(status.code());
+
+        let code = status.code();
+        progress.code = Some(code);
         // The first Ctrl-C may have gone to the group alone.
         progress.first_termination.get_or_insert_with(Instant::now);
+
         self.take_terminal_back();
         self.check_lease(progress);
         self.reporter
@@ -145,6 +179,7 @@ impl Supervisor<'_> {
             .guardian
             .kill_abandoned_work(self.group, self.lease)
             .await;
+
         let cause = match status {
             Status::Killed(signal) => format!("was killed by {}", signals::name(signal)),
             Status::Exited(_) => "has failed".to_owned(),
@@ -179,8 +214,10 @@ impl Supervisor<'_> {
     /// Does what `--on-lost` says.
     fn on_lease_lost(&mut self, reason: LossReason, progress: &mut Progress) {
         progress.lease_lost = true;
-        // The order first, then the message: the command must not run on while a message is written.
+        // The order first, then the message: the command must not run on while a message is
+        // written.
         self.guardian.send(Order::Lost);
+
         let action = match self.on_lost {
             OnLost::Term | OnLost::Kill => "stopping the command",
             OnLost::Warn => "the command goes on without it",
@@ -189,6 +226,7 @@ impl Supervisor<'_> {
             // From here on Ctrl-C reaches this program, which then kills the command.
             self.take_terminal_back();
         }
+
         let advice = loss_advice(reason);
         let reason = match reason {
             LossReason::MaxHold => "--max-hold is over".to_owned(),
@@ -205,8 +243,8 @@ impl Supervisor<'_> {
         ));
     }
 
-    /// Forwards a signal to the command. Kills the command instead if it is a second Ctrl-C, or a SIGINT after the
-    /// lease was lost.
+    /// Forwards a signal to the command. Kills the command instead if it is a second Ctrl-C, or a
+    /// SIGINT after the lease was lost.
     fn forward(&self, signal: Signal, is_from_terminal: bool, progress: &mut Progress) {
         let is_in_grace_time = progress.lease_lost && self.on_lost == OnLost::Term;
         if signal == INTERRUPT && (is_in_grace_time || self.is_second_ctrl_c(progress)) {
@@ -215,20 +253,38 @@ impl Supervisor<'_> {
         let Some(signal) = RawSignal::from_named_raw(signal.number) else {
             return;
         };
+
+        if signal == RawSignal::CONT {
+            if progress.pause == Pause::UntilSignal && self.may_continue() {
+                self.continue_command(progress);
+            }
+            return;
+        }
+        if signal == RawSignal::TSTP && progress.pause == Pause::None {
+            progress.pause = Pause::UntilSignal;
+        }
         if STOPS.contains(&signal) {
             progress.first_termination.get_or_insert_with(Instant::now);
         }
-        self.guardian.send(if is_from_terminal {
-            Order::Broadcast(signal)
-        } else {
-            Order::Forward(signal)
-        });
+
+        if is_from_terminal {
+            return self.guardian.send(Order::Broadcast(signal));
+        }
+        for order in progress.group_signals.on_received(signal, Instant::now()) {
+            self.guardian.send(order);
+        }
+    }
+
+    fn on_witnessed(&self, signal: RawSignal, progress: &mut Progress) {
+        if let Some(order) = progress.group_signals.on_witnessed(signal, Instant::now()) {
+            self.guardian.send(order);
+        }
     }
 
     /// Returns whether a SIGINT that arrives now is the second Ctrl-C of a person.
     ///
-    /// Supervisors also send signals more than once, but not to kill the command. Their signals do not come from a
-    /// terminal with this program in the foreground.
+    /// Supervisors also send signals more than once, but not to kill the command. Their signals do
+    /// not come from a terminal with this program in the foreground.
     fn is_second_ctrl_c(&self, progress: &Progress) -> bool {
         progress
             .first_termination
@@ -236,28 +292,32 @@ impl Supervisor<'_> {
             && self.terminal.as_ref().is_some_and(Terminal::is_ours)
     }
 
-    /// Handles a stopped command. If it needs the terminal, it gets the terminal. If Ctrl-Z has stopped it, this
-    /// program stops too, so that the shell shows its prompt.
+    /// Handles a stopped command. If it needs the terminal, it gets the terminal. If Ctrl-Z has
+    /// stopped it, this program stops too, so that the shell shows its prompt.
     ///
-    /// A command that was stopped in another way, such as by `kill -STOP`, stays stopped and keeps its lease.
+    /// A command that was stopped in another way, such as by `kill -STOP`, stays stopped and keeps
+    /// its lease.
     fn on_stopped(&mut self, signal: RawSignal, progress: &mut Progress) {
         let group = self.group;
         let Some(terminal) = &self.terminal else {
             return;
         };
+
         let job_in_foreground = terminal.is_ours() || terminal.belongs_to(group);
         // The command tried to read from the terminal or to write to it.
         let wants_terminal = [RawSignal::TTIN, RawSignal::TTOU].contains(&signal);
         let suspended = job_in_foreground && signal == RawSignal::TSTP;
         // After the end of the command, several processes can report the same stop.
-        let is_handled = progress.continue_at.is_some() || !self.may_continue();
+        let is_handled = matches!(progress.pause, Pause::Until(_)) || !self.may_continue();
         if is_handled || (!wants_terminal && !suspended) {
             return;
         }
+
         if suspended || !job_in_foreground {
             terminal.take_back_from(group);
             terminal::suspend();
         }
+
         // The job may have been stopped for a long time.
         if !self.may_continue() {
             return;
@@ -266,14 +326,15 @@ impl Supervisor<'_> {
             terminal.give_to(group);
             self.has_terminal = true;
         }
-        // A command that did not get the terminal stops again at once. Without a delay that would be a busy loop,
-        // because without a controlling shell `suspend` returns at once.
+
+        // A command that did not get the terminal stops again at once. Without a delay that would
+        // be a busy loop, because without a controlling shell `suspend` returns at once.
         let delay = if wants_terminal && !terminal.belongs_to(group) {
             CONTINUE_DELAY
         } else {
             Duration::ZERO
         };
-        progress.continue_at = Instant::now().checked_add(delay);
+        progress.pause = Pause::Until(Instant::now() + delay);
     }
 
     /// Returns whether a stopped command may be continued. If not, the loss of the lease ends it.
@@ -282,7 +343,7 @@ impl Supervisor<'_> {
     }
 
     fn continue_command(&self, progress: &mut Progress) {
-        progress.continue_at = None;
+        progress.pause = Pause::None;
         self.guardian.send(Order::Broadcast(RawSignal::CONT));
     }
 }
@@ -297,11 +358,15 @@ pub(super) const fn loss_advice(reason: LossReason) -> &'static str {
     }
 }
 
-/// Sleeps until the deadline, or forever if there is none.
-async fn sleep_until_some(deadline: Option<Instant>) {
-    match deadline {
-        Some(deadline) => sleep_until(deadline).await,
-        None => std::future::pending().await,
+pub(super) fn cannot_wait(error: std::io::Error) -> Failure {
+    Failure::internal("cannot wait for the command", error)
+}
+
+/// Sleeps until the time at which the pause ends, or for ever if it has none.
+async fn end_of(pause: Pause) {
+    match pause {
+        Pause::Until(deadline) => sleep_until(deadline).await,
+        Pause::None | Pause::UntilSignal => std::future::pending().await,
     }
 }
 

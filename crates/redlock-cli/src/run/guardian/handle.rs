@@ -1,6 +1,6 @@
 //! The guardian as `redlock run` sees it: starts it, sends it orders and receives its reports.
 
-use std::io::{self, PipeWriter, Write as _};
+use std::io::{self, IsTerminal as _, PipeWriter, Write as _};
 use std::process::Command;
 use std::time::Duration;
 
@@ -12,16 +12,16 @@ use tokio::signal::unix::{self, SignalKind};
 use tokio::time::sleep;
 
 use super::clock;
-use super::machine::events::Policy;
+use super::machine::events::{Forwarding, Policy};
 use super::messages::{Frame, Order, Report, Status};
 use super::start::{Settings, pipes};
 use crate::args::RunArgs;
 use crate::run::process::signals::InheritedMask;
 use crate::run::process::zombies::adopt_orphans;
-use crate::run::work::Work;
-use crate::run::work::delivery::{Delivery, Scope};
+use crate::run::work::delivery::Delivery;
 use crate::run::work::system::System;
 use crate::run::work::table::Detail;
+use crate::run::work::{Scope, Work};
 
 /// The running guardian. If this is dropped, the guardian stops the work.
 pub(crate) struct Guardian {
@@ -51,23 +51,22 @@ impl Guardian {
     ) -> io::Result<Self> {
         // Before the process starts, so that no SIGCHLD is missed.
         let sigchld = unix::signal(SignalKind::child())?;
-        let ((their_orders, mut orders), (reports, their_reports)) = (io::pipe()?, io::pipe()?);
+
+        let (their_orders, mut orders) = io::pipe()?;
         ioctl_fionbio(&orders, true)?;
         orders.write_all(&valid_until(lease).encode())?;
+        let (reports, their_reports) = io::pipe()?;
         let reports = Some(pipe::Receiver::from_owned_fd(reports.into())?);
-        let policy = Policy {
-            on_lost: args.on_lost,
-            grace: args.grace,
-            signal_all: args.signal_all,
-        };
-        let mut command = Settings {
+
+        let settings = Settings {
             parent: getpid(),
-            policy,
+            policy: policy(args),
             foreground,
-        }
-        .command(&args.command)?;
+        };
+        let mut command = settings.command(&args.command)?;
         command.stdin(pipes::send(their_orders, their_reports)?);
         prepare(&mut command);
+
         // For the case that the guardian is killed.
         adopt_orphans();
         Ok(Self {
@@ -100,10 +99,12 @@ impl Guardian {
                 }
                 continue;
             };
+
             tokio::select! {
                 ready = reports.readable() => ready?,
                 _ = self.sigchld.recv() => continue,
             }
+
             let mut frame = Frame::default();
             match reports.try_read(&mut frame) {
                 Ok(0) => self.reports = None,
@@ -118,7 +119,8 @@ impl Guardian {
         }
     }
 
-    /// Waits for all children that have ended. Process 1 of a container has others besides the guardian.
+    /// Waits for all children that have ended. Process 1 of a container has others besides the
+    /// guardian.
     fn wait_for_children(&mut self) {
         while let Ok(Some((child, status))) = wait(WaitOptions::NOHANG | WaitOptions::UNTRACED) {
             if child == self.pid && self.status.is_none() {
@@ -131,24 +133,24 @@ impl Guardian {
         }
     }
 
-    /// Kills the work after the guardian has died, and waits for it while the lease is valid. Returns the names of the
-    /// processes that are left.
+    /// Kills the work after the guardian has died, and waits for it while the lease is valid.
+    /// Returns the names of the processes that are left.
     ///
-    /// Only the guardian knew which orphans belong to the work, so they are left alone unless they are in `group`.
+    /// Only the guardian knew which orphans belong to the work, so they are left alone unless they
+    /// are in `group`.
     pub(crate) async fn kill_abandoned_work(&mut self, group: Pid, lease: &Lease) -> Vec<String> {
-        let (mut system, mut work) = (
-            System::new(group, adopt_orphans()),
-            Work::new(group.as_raw_pid()),
-        );
+        let mut system = System::new(group, adopt_orphans());
+        let mut work = Work::new(group.as_raw_pid());
         work.note_daemons(system.read(Detail::Complete));
+
         loop {
-            system.send(
-                Signal::KILL,
-                &Delivery::new(Signal::KILL, Scope::All).begin(&mut work),
-            );
+            let batch = Delivery::new(Signal::KILL, Scope::All).begin(&mut work);
+            system.send(Signal::KILL, &batch.targets);
+
             sleep(CHECK_INTERVAL).await;
             self.wait_for_children();
             work.note_daemons(system.read(Detail::Complete));
+
             if work.has_ended() || work.is_out_of_reach() || !lease.is_valid() {
                 return [work.names(), work.daemon_names()]
                     .into_iter()
@@ -156,6 +158,23 @@ impl Guardian {
                     .collect();
             }
         }
+    }
+}
+
+fn policy(args: &RunArgs) -> Policy {
+    let forwarding = if args.signal_main {
+        Forwarding::Main
+    } else if args.signal_all {
+        Forwarding::All
+    } else {
+        Forwarding::Default
+    };
+
+    Policy {
+        on_lost: args.on_lost,
+        grace: args.grace,
+        forwarding,
+        is_watched: args.lease.verbose || io::stderr().is_terminal(),
     }
 }
 

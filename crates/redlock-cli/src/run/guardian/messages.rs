@@ -16,13 +16,17 @@ pub(crate) enum Order {
     ValidUntil(Duration),
     /// Forward this signal.
     Forward(Signal),
+    /// The signal that was just forwarded was for the whole group of `redlock run`: send it to the
+    /// rest of the command's group.
+    Widen(Signal),
     /// Send this signal to the whole job, as a terminal does.
     Broadcast(Signal),
     /// The lease is lost: do what `--on-lost` says.
     Lost,
     /// Kill the work.
     Kill,
-    /// The reply to [`Report::Ended`]: exit, but if the work was told to stop, only when it has ended.
+    /// The reply to [`Report::Ended`]: exit, but if the work was told to stop, only when it has
+    /// ended.
     Finish,
 }
 
@@ -31,16 +35,20 @@ pub(crate) enum Order {
 pub(crate) enum Report {
     /// The command has this id, and so has its process group.
     Started(Pid),
-    /// The command could not be executed. Its exit code does not show that: a script can exit with 127 too.
+    /// The command could not be executed. Its exit code does not show that: a script can exit with
+    /// 127 too.
     NotExecuted,
-    /// A signal has stopped the command, as Ctrl-Z does. After the end of the command: another process of its group.
+    /// A signal has stopped the command, as Ctrl-Z does. After the end of the command: another
+    /// process of its group.
     Stopped(Signal),
     Ended(Status),
     /// The terminal has sent this signal to the group of the command.
     Typed(Signal),
-    /// The guardian has got this signal, which is meant for `redlock run`: the command takes its parent for that.
+    /// The guardian has got this signal, which is meant for `redlock run`: the command takes its
+    /// parent for that.
     Received(Signal),
-    /// The time of the last [`Order::ValidUntil`] has passed, and the guardian is stopping the work.
+    /// The time of the last [`Order::ValidUntil`] has passed, and the guardian is stopping the
+    /// work.
     Expired,
     /// The guardian has sent this signal, and the system has accepted it.
     Sent(Signal),
@@ -63,6 +71,7 @@ impl Order {
             Self::Kill => frame(3, 0),
             Self::Finish => frame(4, 0),
             Self::Broadcast(signal) => frame(5, signal.as_raw().into()),
+            Self::Widen(signal) => frame(6, signal.as_raw().into()),
         }
     }
 
@@ -75,6 +84,7 @@ impl Order {
             3 => Self::Kill,
             4 => Self::Finish,
             5 => Self::Broadcast(Signal::from_named_raw(number.try_into().ok()?)?),
+            6 => Self::Widen(Signal::from_named_raw(number.try_into().ok()?)?),
             _ => return None,
         })
     }
@@ -142,10 +152,12 @@ mod tests {
 
     #[test]
     fn decode_reads_what_encode_writes() {
-        let (time, signal) = (Duration::new(400_000_000, 7), Signal::TERM);
+        let time = Duration::new(400_000_000, 7);
+        let signal = Signal::TERM;
         for order in [
             Order::ValidUntil(time),
             Order::Forward(signal),
+            Order::Widen(signal),
             Order::Broadcast(signal),
             Order::Lost,
             Order::Kill,

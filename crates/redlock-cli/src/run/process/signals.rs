@@ -19,13 +19,19 @@ use super::interrupt::{Interrupt, TYPED, is_typed};
 /// Streams of the forwarded signals. Signals that the program was started to ignore are left out.
 pub(crate) struct Signals {
     streams: Vec<(Signal, unix::Signal)>,
-    /// The last terminating signal, and when it arrived.
-    last: Option<(Signal, Instant)>,
+    /// The last terminating signal.
+    last: Option<Arrival>,
     /// Receives the signals once more, with their sender. tokio does not report that.
     senders: SignalsInfo<WithRawSiginfo>,
     /// The signals that have last come from the terminal, as a bit mask.
     from_terminal: u64,
     interrupt: Option<Interrupt>,
+}
+
+#[derive(Clone, Copy)]
+struct Arrival {
+    signal: Signal,
+    at: Instant,
 }
 
 /// The signals that were blocked when this program was started.
@@ -55,7 +61,9 @@ impl Signals {
             from_terminal: 0,
             interrupt: None,
         };
-        // `nohup` ignores SIGHUP, and scripts ignore SIGINT for background jobs. That must hold for the command too.
+
+        // `nohup` ignores SIGHUP, and scripts ignore SIGINT for background jobs. That must hold for
+        // the command too.
         for signal in FORWARDED
             .into_iter()
             .filter(|signal| !ignored.contains(signal.number))
@@ -66,28 +74,37 @@ impl Signals {
         Ok(signals)
     }
 
-    /// Starts to receive SIGTSTP (Ctrl-Z), to forward it too. Called when the command starts; until then the signal
-    /// stops this program.
+    /// Starts to receive SIGTSTP (Ctrl-Z) and SIGCONT, to forward them too. Called when the command
+    /// starts; until then SIGTSTP stops this program.
     pub(crate) fn listen_for_suspend(&mut self) -> io::Result<()> {
-        if !IgnoredSignals::read().contains(SUSPEND.number) {
-            self.add(SUSPEND)?;
+        let ignored = IgnoredSignals::read();
+        for signal in [SUSPEND, CONTINUE] {
+            if !ignored.contains(signal.number) {
+                self.add(signal)?;
+            }
         }
         Ok(())
     }
 
-    /// Waits for the next signal. Skips repetitions within [`REPEAT_WINDOW`]. Dropping the future loses no signal.
+    /// Waits for the next signal. Skips a stop that is repeated within [`REPEAT_WINDOW`]. Dropping
+    /// the future loses no signal.
     pub(crate) async fn recv(&mut self) -> Signal {
         loop {
             let signal = self.recv_any().await;
             if !signal.terminates {
                 return signal;
             }
+
+            // Each SIGHUP of a process may stand for new settings. That of a terminal which hangs
+            // up repeats the one of its shell.
+            let is_reload = signal == HANGUP && !self.is_from_terminal(signal);
             let now = Instant::now();
-            if !self
-                .last
-                .is_some_and(|(last, at)| now < at + REPEAT_WINDOW && signal.is_repetition_of(last))
-            {
-                self.last = Some((signal, now));
+            let is_repeated = self.last.is_some_and(|last| {
+                now < last.at + REPEAT_WINDOW && signal.is_repetition_of(last.signal)
+            });
+
+            if is_reload || !is_repeated {
+                self.last = Some(Arrival { signal, at: now });
                 return signal;
             }
         }
@@ -106,7 +123,8 @@ impl Signals {
         self.interrupt
     }
 
-    /// Returns whether the terminal has sent the signal that was just received, and so has meant it for the whole job.
+    /// Returns whether the terminal has sent the signal that was just received, and so has meant it
+    /// for the whole job.
     pub(crate) fn is_from_terminal(&mut self, signal: Signal) -> bool {
         self.read_senders();
         self.from_terminal & (1 << signal.number) != 0
@@ -114,17 +132,17 @@ impl Signals {
 
     fn read_senders(&mut self) {
         for info in self.senders.pending() {
-            self.from_terminal &= !(1 << info.si_signo);
-            if is_typed(&info) {
-                self.from_terminal |= 1 << info.si_signo;
-                let key = TYPED
-                    .into_iter()
-                    .find(|signal| signal.as_raw() == info.si_signo);
-                self.interrupt = self.interrupt.or_else(|| {
-                    key.map(|signal| Interrupt {
-                        signal,
-                        has_missed_caller: false,
-                    })
+            let bit = 1 << info.si_signo;
+            if !is_typed(&info) {
+                self.from_terminal &= !bit;
+                continue;
+            }
+            self.from_terminal |= bit;
+
+            if let Some(signal) = TYPED.into_iter().find(|key| key.as_raw() == info.si_signo) {
+                self.interrupt.get_or_insert(Interrupt {
+                    signal,
+                    has_missed_caller: false,
                 });
             }
         }
@@ -150,11 +168,12 @@ impl Signals {
 }
 
 impl Signal {
-    /// Returns whether this signal, shortly after `last`, is the same request again. GNU `timeout` signals its child
-    /// and then the whole group. `npm` forwards signals that the terminal has sent to every process already. A second
-    /// signal would interrupt the clean-up of the command.
+    /// Returns whether this signal, shortly after `last`, is the same request again. GNU `timeout`
+    /// signals its child and then the whole group. `npm` forwards signals that the terminal has
+    /// sent to every process already. A second signal would interrupt the clean-up of the command.
     ///
-    /// After SIGHUP, which makes many services read their settings again, SIGINT is a request of its own.
+    /// After SIGHUP, which makes many services read their settings again, SIGINT is a request of
+    /// its own.
     fn is_repetition_of(self, last: Self) -> bool {
         self == last || (self == INTERRUPT && last == TERMINATE)
     }
@@ -168,10 +187,7 @@ impl InheritedMask {
 
     /// Starts a process that has this mask.
     pub(crate) fn spawn(&self, command: &mut Command) -> io::Result<Child> {
-        let own = self.0.thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
-        let child = command.spawn();
-        let _ = own.thread_set_mask();
-        child
+        spawn_with_mask(command, &self.0)
     }
 }
 
@@ -191,6 +207,22 @@ impl IgnoredSignals {
     }
 }
 
+/// Starts a process in which the signals of `mask` are blocked.
+pub(crate) fn spawn_with_mask(command: &mut Command, mask: &SigSet) -> io::Result<Child> {
+    let own = mask.thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
+    let child = command.spawn();
+    let _ = own.thread_set_mask();
+    child
+}
+
+/// Returns the numbers of the signals that the witness reports.
+pub(crate) fn witnessed_numbers() -> impl Iterator<Item = i32> {
+    FORWARDED
+        .into_iter()
+        .chain([SUSPEND])
+        .map(|signal| signal.number)
+}
+
 /// Returns the numbers of the forwarded signals, and that of SIGCHLD.
 pub(crate) fn received_numbers() -> impl Iterator<Item = i32> {
     FORWARDED
@@ -199,10 +231,15 @@ pub(crate) fn received_numbers() -> impl Iterator<Item = i32> {
         .chain([RawSignal::CHILD.as_raw()])
 }
 
-/// Unblocks these signals in the calling thread. The program that has started this one may have left them blocked.
+/// Unblocks these signals in the calling thread. The program that has started this one may have
+/// left them blocked.
 pub(crate) fn unblock_received() {
-    let signals =
-        received_numbers().filter_map(|number| nix::sys::signal::Signal::try_from(number).ok());
+    unblock(received_numbers());
+}
+
+/// Unblocks the signals with these numbers in the calling thread.
+pub(crate) fn unblock(numbers: impl Iterator<Item = i32>) {
+    let signals = numbers.filter_map(|number| nix::sys::signal::Signal::try_from(number).ok());
     let _ = signals.collect::<SigSet>().thread_unblock();
 }
 
@@ -219,7 +256,8 @@ pub(crate) fn terminates(number: i32) -> bool {
         .any(|signal| signal.number == number && signal.terminates)
 }
 
-/// Returns whether this is a forwarded signal that ends a process without a handler for it, such as a shell.
+/// Returns whether this is a forwarded signal that ends a process without a handler for it, such as
+/// a shell.
 pub(crate) fn ends_by_default(number: i32) -> bool {
     number != WINDOW_CHANGE.number && FORWARDED.iter().any(|signal| signal.number == number)
 }
@@ -227,8 +265,8 @@ pub(crate) fn ends_by_default(number: i32) -> bool {
 /// The signals that tell the work to stop. After any other one, a service may work on.
 pub(crate) const STOPS: [RawSignal; 3] = [RawSignal::TERM, RawSignal::INT, RawSignal::QUIT];
 
-/// A signal that follows another within this time is taken for a repetition. A person who presses Ctrl-C twice takes
-/// longer.
+/// A signal that follows another within this time is taken for a repetition. A person who presses
+/// Ctrl-C twice takes longer.
 pub(crate) const REPEAT_WINDOW: Duration = Duration::from_millis(500);
 
 const fn signal(kind: SignalKind, name: &'static str, terminates: bool) -> Signal {
@@ -239,12 +277,12 @@ const fn signal(kind: SignalKind, name: &'static str, terminates: bool) -> Signa
     }
 }
 
-/// The forwarded signals. If several are pending, the first in this list is handled first: SIGINT, because a person
-/// waits for its effect.
+/// The forwarded signals. If several are pending, the first in this list is handled first: SIGINT,
+/// because a person waits for its effect.
 const FORWARDED: [Signal; 7] = [
     INTERRUPT,
     TERMINATE,
-    signal(SignalKind::hangup(), "SIGHUP", true),
+    HANGUP,
     signal(SignalKind::quit(), "SIGQUIT", true),
     signal(SignalKind::user_defined1(), "SIGUSR1", false),
     signal(SignalKind::user_defined2(), "SIGUSR2", false),
@@ -255,6 +293,8 @@ pub(crate) const INTERRUPT: Signal = signal(SignalKind::interrupt(), "SIGINT", t
 
 const TERMINATE: Signal = signal(SignalKind::terminate(), "SIGTERM", true);
 
+const HANGUP: Signal = signal(SignalKind::hangup(), "SIGHUP", true);
+
 /// `docker stop` sends it to images of Apache, which end their requests then.
 const WINDOW_CHANGE: Signal = signal(SignalKind::window_change(), "SIGWINCH", false);
 
@@ -262,5 +302,11 @@ const WINDOW_CHANGE: Signal = signal(SignalKind::window_change(), "SIGWINCH", fa
 const SUSPEND: Signal = signal(
     SignalKind::from_raw(RawSignal::TSTP.as_raw()),
     "SIGTSTP",
+    false,
+);
+
+const CONTINUE: Signal = signal(
+    SignalKind::from_raw(RawSignal::CONT.as_raw()),
+    "SIGCONT",
     false,
 );

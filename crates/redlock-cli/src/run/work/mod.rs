@@ -1,29 +1,55 @@
 //! The work: the processes that must end before the lease does. Only [`system`] makes system calls.
 //!
-//! The work is the command, its process group, and all that descends from them, in any group or session. An orphan is a
-//! *daemon*, and no part of the work, if it had lost its parent and left the groups of the work before the work was told
-//! to stop. The system does not record when that happened, so [`Work::note_daemons`] has to see it in time.
+//! The work is the command, its process group, and all that descends from them, in any group or
+//! session. An orphan is a *daemon*, and no part of the work, if it had lost its parent and left
+//! the groups of the work before the work was told to stop. The system does not record when that
+//! happened, so [`Work::note_daemons`] has to see it in time. A daemon that the clean-up of a stop
+//! starts leaves the work by [`Work::detach`].
 
 pub(super) mod delivery;
-mod scripts;
+#[cfg(test)]
+pub(super) mod fixtures;
 pub(super) mod system;
 pub(super) mod table;
 mod wrappers;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::iter;
+use std::mem;
 
-use table::{GroupState, Identity, Process, State, Table};
+use table::{GroupState, Identity, Process, State, Table, list};
 
-use crate::output::names;
-
-/// The name of a guardian in the process list. It lacks the word "redlock", so that `pkill -KILL redlock` spares it.
+/// The name of a guardian in the process list. It lacks the word "redlock", so that `pkill -KILL
+/// redlock` spares it.
 pub(super) const GUARDIAN_NAME: &str = "lease-guardian";
+
+/// The processes for which a signal is meant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// The command alone. When it has ended, all that it has left.
+    Main,
+    /// The command, which decides about its own workers. A shell forwards nothing, so its commands
+    /// get the signal too.
+    Program,
+    /// The process group of the command.
+    Group,
+    All,
+}
+
+/// The receiver of one system call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Target {
+    /// The process group of the command.
+    CommandGroup,
+    /// Another group that the work has made, given by its known processes.
+    Group(Vec<Process>),
+    Process(Process),
+}
 
 /// The work of one command, as the last table has shown it.
 pub(super) struct Work {
-    /// The id of the command. `None` when it has been waited for, because another process may then get that id.
-    pub(super) command: Option<i32>,
+    /// The id of the command. `None` when it has been waited for, because another process may then
+    /// get that id.
+    command: Option<i32>,
     /// The process group in which the command was started.
     group: i32,
     group_state: GroupState,
@@ -31,12 +57,17 @@ pub(super) struct Work {
     root: i32,
     /// The processes of the work, each after its parent.
     members: Vec<Process>,
+    /// The position of each member, by its id.
+    positions: BTreeMap<i32, usize>,
     daemons: Vec<Process>,
-    /// The groups and sessions that the work has used. An orphan in any other one of a daemon comes from that daemon.
+    /// The groups and sessions that the work has used. An orphan in any other one of a daemon comes
+    /// from that daemon.
     own_ids: BTreeSet<i32>,
-    /// Whether a member was hidden when the daemons were noted. Its children may have used further groups and sessions.
+    /// Whether a member was hidden when the daemons were noted. Its children may have used further
+    /// groups and sessions.
     has_unknown_ids: bool,
-    /// Members that have got a signal. If it has killed their parents, they have not detached themselves.
+    /// Members that have got a signal. If it has killed their parents, they have not detached
+    /// themselves.
     signalled: BTreeSet<Identity>,
 }
 
@@ -48,6 +79,7 @@ impl Work {
             group_state: GroupState::Exists,
             root: 0,
             members: Vec::new(),
+            positions: BTreeMap::new(),
             daemons: Vec::new(),
             own_ids: BTreeSet::new(),
             has_unknown_ids: false,
@@ -55,7 +87,13 @@ impl Work {
         }
     }
 
-    /// Takes a table in which the orphans are daemons. It must have been read before the work was told to stop.
+    /// Notes that the command goes on as another process, or with `None` that it has ended.
+    pub(super) const fn set_command(&mut self, command: Option<i32>) {
+        self.command = command;
+    }
+
+    /// Takes a table in which the orphans are daemons. It must have been read before the work was
+    /// told to stop.
     pub(super) fn note_daemons(&mut self, table: Table) {
         self.own_ids.clear();
         self.members.clear();
@@ -63,71 +101,57 @@ impl Work {
         self.has_unknown_ids = self.members.iter().any(Process::is_hidden);
     }
 
-    /// Takes a table in which an orphan belongs to the work, unless it is known as a daemon or comes from one. A member stays one.
+    /// Takes a table in which an orphan belongs to the work, unless it is known as a daemon or
+    /// comes from one. A member stays one.
     pub(super) fn refresh(&mut self, table: Table) {
-        let ids = self.daemons.iter().flat_map(|daemon| {
-            [daemon.group, daemon.session]
-                .into_iter()
-                .filter(|&id| !self.has_unknown_ids || id == daemon.pid)
-        });
-        let ids: BTreeSet<_> = ids.filter(|id| !self.own_ids.contains(id)).collect();
+        let mut daemon_ids = BTreeSet::new();
+        for daemon in &self.daemons {
+            for id in [daemon.group, daemon.session] {
+                let may_be_own = self.has_unknown_ids && id != daemon.pid;
+                if !may_be_own && !self.own_ids.contains(&id) {
+                    daemon_ids.insert(id);
+                }
+            }
+        }
+
         self.sort(table, |orphan| {
-            ids.contains(&orphan.group) || ids.contains(&orphan.session)
+            daemon_ids.contains(&orphan.group) || daemon_ids.contains(&orphan.session)
         });
     }
 
-    /// Divides the processes into the work and the daemons.
-    fn sort(
-        &mut self,
-        Table {
-            root,
-            processes: all,
-            group,
-        }: Table,
-        is_daemon: impl Fn(&Process) -> bool,
-    ) {
-        (self.root, self.group_state) = (root.pid, group);
-        let listed: BTreeSet<_> = all.iter().map(|process| process.pid).collect();
-        self.signalled.retain(|(pid, _)| listed.contains(pid));
+    /// Makes daemons of the members with these ids.
+    pub(super) fn detach(&mut self, ids: &BTreeSet<i32>) {
+        let mut members = Vec::new();
+        for process in mem::take(&mut self.members) {
+            if ids.contains(&process.pid) {
+                self.own_ids.remove(&process.group);
+                self.own_ids.remove(&process.session);
+                self.daemons.push(process);
+            } else {
+                members.push(process);
+            }
+        }
+        self.set_members(members);
+    }
+
+    /// Divides the processes into the work and the daemons. `is_daemon` decides about new orphans.
+    fn sort(&mut self, table: Table, is_daemon: impl Fn(&Process) -> bool) {
+        self.root = table.root.pid;
+        self.group_state = table.group;
+        self.own_ids.extend([table.root.group, table.root.session]);
+
+        let listed: BTreeSet<_> = table.processes.iter().map(|process| process.pid).collect();
+        self.signalled.retain(|it| listed.contains(&it.pid));
+        let detached = self.detached_ids(&table.processes, &listed, is_daemon);
+
         // The ids of the members, which are also those of the groups that they lead.
-        let mut ids: BTreeSet<_> = self
-            .has_group()
-            .then_some(self.group)
-            .into_iter()
-            .chain(self.command)
-            .collect();
-        let before: BTreeSet<_> = self.members.iter().map(Process::identity).collect();
-        ids.extend(
-            all.iter()
-                .filter(|process| before.contains(&process.identity()))
-                .map(|process| process.pid),
-        );
-        // A `redlock run` within the command has a guardian too. Its first child is its command, and the others are orphans.
-        let inner_commands: BTreeMap<_, _> =
-            (all.iter().filter(|process| process.name == GUARDIAN_NAME))
-                .filter_map(|guardian| {
-                    all.iter()
-                        .filter(|child| child.parent == guardian.pid)
-                        .min_by_key(|child| child.started)
-                })
-                .map(|command| (command.parent, command.pid))
-                .collect();
-        // A daemon stays one if a process of the work adopts it, as that `redlock run` does when its guardian exits.
-        let known: BTreeSet<_> = self.daemons.iter().map(Process::identity).collect();
+        let mut ids = self.known_ids(&table.processes);
         loop {
             let count = ids.len();
-            for process in &all {
-                let has_parent = listed.contains(&process.parent);
-                let is_below = !has_parent || ids.contains(&process.parent);
-                let is_orphan = !has_parent
-                    || inner_commands
-                        .get(&process.parent)
-                        .is_some_and(|&command| command != process.pid);
-                let is_detached = known.contains(&process.identity())
-                    || (is_orphan
-                        && is_daemon(process)
-                        && !self.signalled.contains(&process.identity()));
-                if ids.contains(&process.group) || (is_below && !is_detached) {
+            for process in &table.processes {
+                let is_below = !listed.contains(&process.parent) || ids.contains(&process.parent);
+                let is_attached = is_below && !detached.contains(&process.pid);
+                if is_attached || ids.contains(&process.group) {
                     ids.insert(process.pid);
                 }
             }
@@ -135,21 +159,69 @@ impl Work {
                 break;
             }
         }
-        (self.members, self.daemons) = all
-            .into_iter()
-            .partition(|process| ids.contains(&process.pid));
-        self.own_ids.extend(
-            self.members
-                .iter()
-                .chain([&root])
-                .flat_map(|member| [member.group, member.session]),
-        );
+
+        let processes = table.processes.into_iter();
+        let (members, daemons) = processes.partition(|process| ids.contains(&process.pid));
+        self.daemons = daemons;
+        self.set_members(members);
+    }
+
+    /// Returns the ids of the command, of its group, and of the earlier members that still exist.
+    fn known_ids(&self, all: &[Process]) -> BTreeSet<i32> {
+        let earlier: BTreeSet<_> = self.members.iter().map(Process::identity).collect();
+        let remaining = all.iter().filter(|it| earlier.contains(&it.identity()));
+
+        let mut ids: BTreeSet<_> = remaining.map(|process| process.pid).collect();
+        ids.extend(self.command);
+        if self.has_group() {
+            ids.insert(self.group);
+        }
+        ids
+    }
+
+    /// Returns the ids of the processes that are daemons unless they are in a group of the work.
+    fn detached_ids(
+        &self,
+        all: &[Process],
+        listed: &BTreeSet<i32>,
+        is_daemon: impl Fn(&Process) -> bool,
+    ) -> BTreeSet<i32> {
+        let inner_orphans = inner_orphans(all);
+        // A daemon stays one if the work adopts it, as an inner `redlock run` does when its
+        // guardian exits.
+        let known: BTreeSet<_> = self.daemons.iter().map(Process::identity).collect();
+
+        let mut ids = BTreeSet::new();
+        for process in all {
+            let is_orphan =
+                !listed.contains(&process.parent) || inner_orphans.contains(&process.pid);
+            let has_left = is_orphan && !self.signalled.contains(&process.identity());
+            if known.contains(&process.identity()) || (has_left && is_daemon(process)) {
+                ids.insert(process.pid);
+            }
+        }
+        ids
+    }
+
+    fn set_members(&mut self, members: Vec<Process>) {
+        self.positions.clear();
+        for (position, member) in members.iter().enumerate() {
+            self.positions.insert(member.pid, position);
+            self.own_ids.extend([member.group, member.session]);
+        }
+        self.members = members;
+    }
+
+    fn note_signalled(&mut self, ids: &BTreeSet<i32>) {
+        let receivers = self.members.iter().filter(|it| ids.contains(&it.pid));
+        self.signalled.extend(receivers.map(Process::identity));
     }
 
     /// Returns whether no process of the work is left.
     ///
-    /// A zombie that is a child of this process counts, because it may have started a process that the table lacks. The
-    /// zombie of another parent does not, although it keeps its group in existence: it may stay for ever.
+    /// A zombie that is a child of this process counts, because it may have started a process that
+    /// the table lacks. The zombie of another parent does not, although it keeps its group in
+    /// existence: it may stay for ever.
     pub(super) fn has_ended(&self) -> bool {
         !self.has_unseen_group()
             && self
@@ -203,27 +275,91 @@ impl Work {
         list(self.daemons.iter().filter(|process| process.is_alive()))
     }
 
+    /// Names all processes that are left: those of the work, and the daemons.
+    pub(super) fn names_with_daemons(&self) -> Option<String> {
+        let all = self.members.iter().chain(&self.daemons);
+        list(all.filter(|process| process.is_alive()))
+    }
+
+    pub(super) fn has_daemons(&self) -> bool {
+        self.daemons.iter().any(Process::is_alive)
+    }
+
     /// Returns a shell command that kills the work.
     pub(super) fn kill_command(&self) -> String {
-        let leaders: BTreeSet<_> = self
-            .living()
-            .map(|process| process.pid)
-            .chain([self.group])
-            .collect();
-        let targets = self.living().map(|process| {
-            if leaders.contains(&process.group) {
-                -process.group
+        // `kill` takes a negative number for a group.
+        let mut targets = BTreeSet::new();
+        if self.has_group() {
+            targets.insert(-self.group);
+        }
+        for process in self.living() {
+            let is_own_group = process.group == self.group || self.find(process.group).is_some();
+            if is_own_group {
+                targets.insert(-process.group);
             } else {
-                process.pid
+                targets.insert(process.pid);
             }
-        });
-        let targets: BTreeSet<_> = targets
-            .chain(self.has_group().then_some(-self.group))
-            .collect();
-        iter::once("kill -s KILL --".to_owned())
-            .chain(targets.iter().map(i32::to_string))
-            .collect::<Vec<_>>()
-            .join(" ")
+        }
+
+        let targets: Vec<_> = targets.iter().map(i32::to_string).collect();
+        format!("kill -s KILL -- {}", targets.join(" "))
+    }
+
+    const fn group(&self) -> i32 {
+        self.group
+    }
+
+    /// Returns whether the command has not been waited for yet.
+    pub(super) const fn has_command(&self) -> bool {
+        self.command.is_some()
+    }
+
+    fn is_command(&self, process: &Process) -> bool {
+        self.command == Some(process.pid)
+    }
+
+    /// Returns the command, if it lives.
+    fn command(&self) -> Option<&Process> {
+        self.find(self.command?)
+    }
+
+    /// Returns the living member with this id.
+    fn find(&self, pid: i32) -> Option<&Process> {
+        let position = *self.positions.get(&pid)?;
+        self.members.get(position).filter(|it| it.is_alive())
+    }
+
+    /// Returns the living member with this id and start time.
+    fn find_same(&self, identity: Identity) -> Option<&Process> {
+        self.find(identity.pid)
+            .filter(|it| it.started == identity.started)
+    }
+
+    fn parent_of(&self, process: &Process) -> Option<&Process> {
+        self.find(process.parent)
+    }
+
+    /// Returns whether a process has no living parent in the work.
+    fn is_orphan(&self, process: &Process) -> bool {
+        self.parent_of(process).is_none()
+    }
+
+    /// Returns whether a process other than the command has neither its parent nor the leader of
+    /// its group among the other members.
+    fn is_unattached(&self, process: &Process) -> bool {
+        let has_other_leader = process.group != process.pid && self.find(process.group).is_some();
+        self.is_orphan(process) && !has_other_leader && !self.is_command(process)
+    }
+
+    /// Returns the ids of the living members that meet a condition.
+    fn ids_of(&self, condition: impl Fn(&Process) -> bool) -> BTreeSet<i32> {
+        let chosen = self.living().filter(|process| condition(process));
+        chosen.map(|process| process.pid).collect()
+    }
+
+    /// Names the group of the command, if this program may signal none of its processes.
+    fn protected_group_name(&self) -> Option<String> {
+        (self.group_state == GroupState::Protected).then(|| self.group_name())
     }
 
     fn living(&self) -> impl Iterator<Item = &Process> {
@@ -248,25 +384,14 @@ impl Work {
     }
 }
 
-/// Names the processes as they stand in a sentence, if there are any.
-fn list<'a>(mut processes: impl Iterator<Item = &'a Process>) -> Option<String> {
-    let mut named: Vec<_> = processes
-        .by_ref()
-        .take(MAX_NAMES)
-        .map(Process::to_string)
-        .collect();
-    let word = if named.len() > 1 {
-        "processes"
-    } else {
-        "process"
-    };
-    named.extend(
-        Some(processes.count())
-            .filter(|&rest| rest > 0)
-            .map(|rest| format!("{rest} more")),
-    );
-    (!named.is_empty()).then(|| format!("{word} {}", names::join(&named)))
+/// Returns the ids of the orphans that the guardian of an inner `redlock run` has adopted. Its
+/// oldest child is its command.
+fn inner_orphans(all: &[Process]) -> BTreeSet<i32> {
+    let mut ids = BTreeSet::new();
+    for guardian in all.iter().filter(|it| it.name == GUARDIAN_NAME) {
+        let mut children: Vec<_> = all.iter().filter(|it| it.parent == guardian.pid).collect();
+        children.sort_by_key(|child| child.started);
+        ids.extend(children.iter().skip(1).map(|child| child.pid));
+    }
+    ids
 }
-
-/// How many processes a message names.
-const MAX_NAMES: usize = 20;

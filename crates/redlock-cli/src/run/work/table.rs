@@ -1,16 +1,19 @@
 //! The processes as they were at one reading.
 
 use std::fmt;
+use std::time::Duration;
 
 use rustix::process::Signal;
+
+use crate::output::names;
 
 /// What the system shows of the descendants of the reading process.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Table {
     /// The reading process.
     pub(crate) root: Process,
-    /// Its descendants, zombies included, each after its parent. The command is among them until it has been waited for.
-    /// Any other one may be missing.
+    /// Its descendants, zombies included, each after its parent. The command is among them until it
+    /// has been waited for. Any other one may be missing.
     pub(crate) processes: Vec<Process>,
     pub(crate) group: GroupState,
 }
@@ -62,6 +65,8 @@ pub(crate) struct Process {
     /// Whether this program lacks the permission to send it a signal.
     pub(crate) is_protected: bool,
     pub(crate) is_shell: bool,
+    /// Whether its standard input is a pipe that is the standard output or error of its parent.
+    pub(crate) reads_parent_output: bool,
     /// Its command line, split at white space too. Empty if it was not read.
     pub(crate) words: Vec<String>,
 }
@@ -77,11 +82,18 @@ pub(crate) enum State {
 }
 
 /// Tells a process from a later one with the same id.
-pub(crate) type Identity = (i32, u64);
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Identity {
+    pub(super) pid: i32,
+    pub(super) started: u64,
+}
 
 impl Process {
     pub(super) const fn identity(&self) -> Identity {
-        (self.pid, self.started)
+        Identity {
+            pid: self.pid,
+            started: self.started,
+        }
     }
 
     pub(super) fn is_alive(&self) -> bool {
@@ -114,3 +126,31 @@ impl fmt::Display for Process {
         }
     }
 }
+
+/// Returns the start time of a process that starts this long after the boot.
+pub(crate) fn clock_tick(since_boot: Duration) -> u64 {
+    u64::try_from(since_boot.as_millis() / CLOCK_TICK.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Names the processes as they stand in a sentence, if there are any.
+pub(super) fn list<'a>(mut processes: impl Iterator<Item = &'a Process>) -> Option<String> {
+    let first = processes.by_ref().take(MAX_NAMES);
+    let mut named: Vec<_> = first.map(Process::to_string).collect();
+    let word = match named.len() {
+        0 => return None,
+        1 => "process",
+        _ => "processes",
+    };
+
+    let rest = processes.count();
+    if rest > 0 {
+        named.push(format!("{rest} more"));
+    }
+    Some(format!("{word} {}", names::join(&named)))
+}
+
+/// How many processes a message names.
+const MAX_NAMES: usize = 20;
+
+/// The unit of the times in `/proc`. Linux has a `USER_HZ` of 100 on all targets of Rust.
+const CLOCK_TICK: Duration = Duration::from_millis(10);

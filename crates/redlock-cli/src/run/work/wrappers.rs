@@ -14,8 +14,9 @@ pub(super) enum Reach {
     Group,
 }
 
-/// The wrappers that can signal a whole group, and then exit before that group has ended. The system does not show that,
-/// so what they leave would get the signal twice. Many programs skip their clean-up at a second signal.
+/// The wrappers that can signal a whole group, and then exit before that group has ended. The
+/// system does not show that, so what they leave would get the signal twice. Many programs skip
+/// their clean-up at a second signal.
 pub(super) const GROUP_WRAPPERS: [&str; 3] = [TIMEOUT, TINI, DUMB_INIT];
 
 const TIMEOUT: &str = "timeout";
@@ -27,6 +28,7 @@ pub(super) fn reach(parent: &Process, child: &Process, signal: Signal) -> Option
     if [Signal::KILL, Signal::CONT].contains(&signal) {
         return None;
     }
+
     let arguments = parent.words.iter().skip(1);
     let signals_group = match parent.name.as_str() {
         TIMEOUT if parent.handles(signal) => {
@@ -39,6 +41,7 @@ pub(super) fn reach(parent: &Process, child: &Process, signal: Signal) -> Option
         DUMB_INIT => child.session == child.pid,
         _ => return None,
     };
+
     Some(if signals_group {
         Reach::Group
     } else {
@@ -46,7 +49,8 @@ pub(super) fn reach(parent: &Process, child: &Process, signal: Signal) -> Option
     })
 }
 
-/// Returns whether the arguments of `parent` name what `child` runs, as those of `sudo job` name `/bin/sh -e /bin/job`.
+/// Returns whether the arguments of `parent` name what `child` runs, as those of `sudo job` name
+/// `/bin/sh -e /bin/job`.
 pub(super) fn wraps(parent: &Process, child: &Process) -> bool {
     let interpreter = usize::from(child.words.len() > 1);
     let mut words = child
@@ -61,7 +65,14 @@ pub(super) fn wraps(parent: &Process, child: &Process) -> bool {
         .skip(1)
         .map(|word| file_name(word))
         .collect();
+
     words.peek().is_some() && words.all(|word| arguments.contains(file_name(word)))
+}
+
+/// Returns whether `parent` is a wrapper, and `child` no copy of it. A worker has the command line
+/// of its service.
+pub(super) fn runs_other_program(parent: &Process, child: &Process) -> bool {
+    parent.words != child.words && wraps(parent, child)
 }
 
 /// Returns whether a path, or the first word of a command line, is that of a shell.
@@ -74,7 +85,8 @@ pub(super) fn is_shell(program: &str) -> bool {
     SHELLS.contains(&name.trim_end_matches(|letter| matches!(letter, '0'..='9' | '.' | '-')))
 }
 
-/// `make` counts as one, because after SIGINT or SIGHUP it waits for its recipes without signalling them.
+/// `make` counts as one, because after SIGINT or SIGHUP it waits for its recipes without signalling
+/// them.
 const SHELLS: [&str; 18] = [
     "sh", "ash", "bash", "dash", "hush", "ksh", "lksh", "mksh", "oksh", "posh", "yash", "zsh",
     "bsd-csh", "csh", "tcsh", "fish", "make", "gmake",

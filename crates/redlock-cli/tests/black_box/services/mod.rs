@@ -3,5 +3,6 @@
 mod cost;
 mod inheritance;
 mod real_programs;
+mod scripts;
 mod shortage;
 mod stand_ins;

@@ -1,4 +1,5 @@
-//! Tests with Celery, gunicorn, nginx, tini and dumb-init. `cargo xtask test --long program` fetches them.
+//! Tests with Celery, gunicorn, nginx, PostgreSQL, tini and dumb-init. `cargo xtask test --long
+//! program` fetches them.
 
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
@@ -51,7 +52,14 @@ const REQUEST: &str = "GET / HTTP/1.0\r\n\r\n";
 #[test]
 #[ignore = "part of the long job `program`"]
 fn celery_finishes_its_tasks_before_the_standby_begins() {
-    for form in ["exec WORKER", "WORKER; exit 3"] {
+    for (options, form) in [
+        (&[][..], "exec WORKER"),
+        (&[], "WORKER; exit 3"),
+        (
+            &["--signal-main"],
+            "trap 'kill $!' TERM; WORKER & wait; wait",
+        ),
+    ] {
         let Some(broker) = own_servers(1) else { return };
         let (job, celery) = (
             busy_job(),
@@ -61,7 +69,7 @@ fn celery_finishes_its_tasks_before_the_standby_begins() {
             "WORKER",
             &format!("{celery} worker -c 3 --without-mingle >&2"),
         );
-        let mut leader = job.start(&mut job.command(&[], &script));
+        let mut leader = job.start(&mut job.command(options, &script));
         let calls = format!("for n in 1 2 3; do {celery} call work >/dev/null; done");
         Finished::of(
             Command::new("sh")
@@ -112,31 +120,110 @@ fn gunicorn_reloads_without_dropping_a_request() {
     assert_eq!((leader.finish().code, job.is_locked()), (0, false));
 }
 
+/// Writes the settings of an nginx that replies with `text`.
+fn configure_nginx(job: &Job, text: &str) {
+    let folders = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
+        .map(|name| format!("{name}_temp_path temp;"));
+    let server = format!(
+        "server {{ listen unix:{}; return 200 {text}; }}",
+        job.files.text("socket")
+    );
+    let http = format!("http {{ access_log off; {} {server} }}", folders.concat());
+    let settings = format!("daemon off; pid pid; error_log stderr notice; events {{}} {http}");
+    fs::write(job.files.path("conf"), settings).unwrap();
+}
+
+#[test]
+#[ignore = "part of the long job `program`"]
+fn entrypoint_stops_nginx_without_dropping_a_request() {
+    let job = Job::new();
+    configure_nginx(&job, "served");
+    let script = format!(
+        "trap 'kill -QUIT $!' TERM; {} -p $PWD -c conf & wait; wait",
+        path("nginx")
+    );
+    let mut leader = job.start(&mut job.command(&["--signal-main"], &script));
+    let mut request = send(&job, "GET / HTTP/1.0\r\n");
+    // The one worker has taken that connection before this one.
+    assert_eq!(body(send(&job, REQUEST)), "served");
+
+    leader.signal(Signal::TERM);
+    job.await_message("gracefully shutting down");
+    assert!(job.is_locked());
+    request.write_all(b"\r\n").unwrap();
+    assert_eq!(body(request), "served");
+    assert_eq!(leader.finish().code, 0);
+    assert!(!job.messages().contains("(SIGTERM) received"));
+}
+
+/// Runs `PG_CTL` on the database in the current folder. PostgreSQL refuses to run as root.
+const CONTROL: &str = r#"
+[ "$(id -u)" != 0 ] || { chown 65534 .; as='setpriv --reuid 65534 --regid 65534 --clear-groups'; }
+exec $as PG_CTL --pgdata data "$@""#;
+
+const COLD_BACKUP: &str = r#"
+restart() { sh control start -l server.log -o "-F -h '' -k '$PWD'"; }
+trap restart EXIT
+sh worker"#;
+
+#[test]
+#[ignore = "part of the long job `program`"]
+fn postgresql_that_a_stopped_backup_restarts_stays_up() {
+    let job = Job::new();
+    fs::write(
+        job.files.path("control"),
+        CONTROL.replace("PG_CTL", &path("pg_ctl")),
+    )
+    .unwrap();
+    fs::write(job.files.path("backup"), COLD_BACKUP).unwrap();
+    let control = |words: &[&str]| {
+        Finished::of(
+            Command::new("sh")
+                .arg("control")
+                .args(words)
+                .current_dir(&job.files),
+        )
+    };
+    control(&[
+        "initdb",
+        "--silent",
+        "-o",
+        "--no-sync --no-locale --auth trust",
+    ])
+    .succeeded();
+
+    for (option, code) in [
+        ("--verbose", 143),
+        ("--signal-main", 143),
+        ("--max-hold=4s", 76),
+    ] {
+        fs::write(job.files.path("pids"), "").unwrap();
+        let mut leader = job.start(&mut job.command(&[option, "--grace=1m"], "exec bash backup"));
+        job.await_workers(1);
+        if code == 143 {
+            leader.signal(Signal::TERM);
+        }
+        let finished = leader.finish();
+
+        // This fails if the server does not run.
+        control(&["stop", "--silent", "--mode", "fast"]).succeeded();
+        assert!(!job.files.read("server.log").contains("smart shutdown"));
+        assert_eq!(finished.code, code, "{}", job.messages());
+        assert!(!job.is_locked());
+    }
+}
+
 #[test]
 #[ignore = "part of the long job `program`"]
 fn nginx_reloads_without_dropping_a_request() {
     let job = Job::new();
-    let configure = |text: &str| {
-        let folders = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
-            .map(|name| format!("{name}_temp_path temp;"));
-        let server = format!(
-            "server {{ listen unix:{}; return 200 {text}; }}",
-            job.files.text("socket")
-        );
-        let http = format!("http {{ access_log off; {} {server} }}", folders.concat());
-        fs::write(
-            job.files.path("conf"),
-            format!("daemon off; pid pid; error_log stderr notice; events {{}} {http}"),
-        )
-        .unwrap();
-    };
-    configure("old");
+    configure_nginx(&job, "old");
     let mut leader =
         job.start(&mut job.command(&[], &format!("exec {} -p $PWD -c conf", path("nginx"))));
     let mut requests = [(); 3].map(|()| send(&job, "GET / HTTP/1.0\r\n"));
     // The one worker has taken the three connections before this one.
     assert_eq!(body(send(&job, REQUEST)), "old");
-    configure("new");
+    configure_nginx(&job, "new");
     leader.signal(Signal::HUP);
     job.await_message("gracefully shutting down");
     wait_until("a new worker replies", HANG_LIMIT, || {

@@ -1,16 +1,18 @@
 //! Tests of who gets a signal, with small programs in Perl in place of services and wrappers.
 
 use std::fmt::Display;
+use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 use std::{fs, thread};
 
 use redlock_tests::harness::{HANG_LIMIT, wait_until};
 use rustix::process::Signal;
 
-use crate::support::{Pty, Running, can_run, ms};
+use crate::support::{Pty, Running, await_helper, can_run, ms, only_child, send};
 use crate::work::job::Job;
 
-/// Has a worker, or the script of its arguments, and notes each signal. Exits when there is a file `exit`, and leaves the worker.
+/// Has a worker, or the script of its arguments, and notes each signal. Exits when there is a file
+/// `exit`, and leaves the worker.
 const SERVICE: &str = r#"
 $SIG{$_} = sub { open my $log, '>>', 'got'; print $log "$_[0]\n" } for qw(TERM INT HUP USR1 TSTP);
 fork or exec 'sh', @ARGV ? @ARGV : 'worker';
@@ -49,7 +51,8 @@ fn status(pid: impl Display, field: &str) -> String {
         .to_owned()
 }
 
-/// Checks that the service has got these signals, and that its worker has got none and still writes.
+/// Checks that the service has got these signals, and that its worker has got none and still
+/// writes.
 #[track_caller]
 fn assert_only_the_service_got(job: &Job, signals: &str) {
     wait_until(signals, HANG_LIMIT, || {
@@ -81,7 +84,8 @@ fn worker_gets_sigterm_only_when_its_service_leaves_it() {
                 let Some((job, mut leader)) = start(&[], script) else {
                     return;
                 };
-                // A shell that has just started its command goes to sleep, which looks as if a signal had woken it.
+                // A shell that has just started its command goes to sleep, which looks as if a
+                // signal had woken it.
                 let parent = status(job.await_workers(1)[0], "PPid:");
                 wait_until("its parent waits", HANG_LIMIT, || {
                     status(&parent, "State:").starts_with('S')
@@ -244,4 +248,82 @@ fn script_can_signal_its_group_by_its_own_id() {
         (leader.finish().code, job.files.read("signals").as_str()),
         (0, "worker\n")
     );
+}
+
+#[test]
+fn signal_of_timeout_reaches_the_whole_group_once() {
+    for (name, option) in [
+        ("TERM", "--verbose"),
+        ("USR1", "--verbose"),
+        ("TERM", "--signal-main"),
+    ] {
+        let Some(job) = job() else { return };
+        let redlock = job.command(&[option], "exec perl service");
+        let mut command = Command::new("timeout");
+        let mut timeout = job.start(
+            command
+                .args(["-s", name, "1h", "env"])
+                .args(redlock.get_args()),
+        );
+        job.await_workers(1);
+        let witness = await_helper(only_child(timeout.pid()), "lease-witness");
+        wait_until("the witness listens", HANG_LIMIT, || {
+            status(witness, "State:").starts_with('S')
+        });
+
+        // This is the end of the hour.
+        timeout.signal(Signal::ALARM);
+        job.await_end_of_workers();
+        fs::write(job.files.path("exit"), "").unwrap();
+        assert_eq!(timeout.finish().code, 124);
+        assert_eq!(job.files.read("signals"), "worker\n");
+        assert_eq!(job.files.read("got").trim(), name);
+    }
+}
+
+#[test]
+fn signal_for_each_process_of_redlock_is_none_for_the_group() {
+    let Some((job, leader)) = start(&[], "exec perl service") else {
+        return;
+    };
+    let helpers = ["lease-witness", "lease-guardian"].map(|name| await_helper(leader.pid(), name));
+    for helper in helpers {
+        send(helper, Signal::TERM);
+    }
+    leader.signal(Signal::TERM);
+    assert_only_the_service_got(&job, "TERM\n");
+}
+
+#[test]
+fn each_reload_is_forwarded_also_without_the_witness() {
+    let Some((job, leader)) = start(&[], "exec perl service") else {
+        return;
+    };
+    let witness = await_helper(leader.pid(), "lease-witness");
+    for count in 1..=4 {
+        if count == 3 {
+            send(witness, Signal::KILL);
+        }
+        leader.signal(Signal::HUP);
+        wait_until("the reload", HANG_LIMIT, || {
+            job.files.read("got") == "HUP\n".repeat(count)
+        });
+    }
+}
+
+#[test]
+fn sigcont_continues_what_sigtstp_has_stopped() {
+    let job = Job::new();
+    let mut redlock = job.command(&[], "echo $$ >pids; exec sleep 600");
+    // In the foreground of a terminal, `redlock` would stop its group, and with it the tests.
+    let mut leader = job.start(redlock.process_group(0));
+    let command = job.await_workers(1)[0];
+    for (signal, state) in [(Signal::TSTP, 'T'), (Signal::CONT, 'S')] {
+        leader.signal(signal);
+        wait_until("the state changes", HANG_LIMIT, || {
+            status(command, "State:").starts_with(state)
+        });
+    }
+    leader.signal(Signal::TERM);
+    assert_eq!(leader.finish().code, 143);
 }

@@ -1,4 +1,5 @@
-//! Tests in a PID namespace, as in a container: its process 1 becomes the parent of processes that have lost theirs.
+//! Tests in a PID namespace, as in a container: its process 1 becomes the parent of processes that
+//! have lost theirs.
 
 use std::process::Command;
 
@@ -7,7 +8,8 @@ use rustix::process::Signal;
 
 use super::worker::Worker;
 use crate::support::{
-    Files, Running, children, is_anywhere, ms, only_child, run, run_script, send, shared,
+    Files, Running, await_helper, children, is_anywhere, ms, only_child, run, run_script, send,
+    shared,
 };
 
 #[test]
@@ -76,9 +78,12 @@ fn process_1_leaves_no_zombies_while_it_waits_and_while_its_command_runs() {
 
     nodes[0].del(&resource);
     worker.0.await_pid("pid");
-    wait_until("only the command is left", HANG_LIMIT, || {
-        children(first).len() == 1
-    });
+    await_helper(first, "lease-witness");
+    wait_until(
+        "only the guardian and the witness are left",
+        HANG_LIMIT,
+        || children(first).len() == 2,
+    );
     worker.end();
     assert_eq!(container.finish().code, 3);
 }
@@ -105,7 +110,8 @@ fn the_lease_is_released_also_if_process_1_leaves_zombies() {
 struct Namespace(Vec<&'static str>);
 
 impl Namespace {
-    /// Returns `None` if the user may not make one. The test is then reported as not run, as by `may_own_servers`.
+    /// Returns `None` if the user may not make one. The test is then reported as not run, as by
+    /// `may_own_servers`.
     fn new() -> Option<Self> {
         let candidates =
             [&[][..], &["--map-root-user"]].map(|user| [user, &["--pid", "--kill-child"]].concat());

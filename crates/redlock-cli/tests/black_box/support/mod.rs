@@ -13,7 +13,7 @@ mod servers;
 pub(crate) use command::{call, node_options, redlock, run, run_script, subcommand, unhurried};
 pub(crate) use files::Files;
 #[cfg(target_os = "linux")]
-pub(crate) use machine::{can_run, children, only_child};
+pub(crate) use machine::{await_helper, can_run, children, only_child};
 pub(crate) use operator::find_and_end_a_stuck_job;
 #[cfg(target_os = "linux")]
 pub(crate) use pty::Pty;

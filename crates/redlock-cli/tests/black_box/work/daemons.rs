@@ -64,7 +64,8 @@ fn zombie_that_a_daemon_leaves_in_the_group_of_the_command_is_not_waited_for() {
     assert_eq!((leader.finish().code, job.is_locked()), (143, false));
 }
 
-/// These signals make orphans before `redlock` learns of them, so it must have seen the daemon before.
+/// These signals make orphans before `redlock` learns of them, so it must have seen the daemon
+/// before.
 #[test]
 fn daemon_outlives_ctrl_c_and_a_signal_for_the_script_itself() {
     for keys in ["\x03", "\n"] {
@@ -89,10 +90,11 @@ fn what_a_daemon_starts_later_is_no_work_but_what_the_work_starts_is() {
         until [ -e signals ]; do [ -e starter ] || exit; sleep 0.02; done; (sh daemon &); sh daemon";
     fs::write(job.files.path("starter"), starter).unwrap();
     let script =
-        "(setsid sh starter &); trap '(setsid sh stubborn &)' TERM; sh worker; sh stubborn";
+        "(setsid sh starter &); trap '(timeout 1h sh stubborn &)' TERM; sh worker; sh stubborn";
     let mut leader = job.start(&mut job.command(&["--renew", "100ms", "--grace", "100ms"], script));
     job.await_workers(1);
-    // Until it has called `setsid`, the starter is in the group of the command, and so a part of the work.
+    // Until it has called `setsid`, the starter is in the group of the command, and so a part of
+    // the work.
     job.files.await_line("detached");
     leader.signal(Signal::TERM);
     job.await_workers(3);
@@ -151,4 +153,29 @@ fn sigusr1_reaches_other_groups_only_if_it_ends_the_command() {
     leader.signal(Signal::USR1);
     assert_eq!(leader.finish().code, 138);
     assert!(!job.has_workers());
+}
+
+#[test]
+fn daemon_is_named_after_a_loss_and_with_verbose() {
+    for (option, end, code) in [
+        ("--verbose", "exit 5", 5),
+        ("--renew=100ms", "sh worker", 76),
+    ] {
+        let job = Job::new();
+        let script =
+            format!("(setsid sh daemon &); until [ -s daemons ]; do sleep 0.02; done; {end}");
+        let mut leader = job.start(&mut job.command(&[option], &script));
+        if code == 76 {
+            job.await_workers(1);
+            job.delete_key();
+        }
+        assert_eq!(leader.finish().code, code);
+
+        let messages = job.messages();
+        let line = messages
+            .lines()
+            .find(|line| line.ends_with("running without the lease"));
+        let name = format!(" {} (sh)", job.files.await_pid("daemons"));
+        assert!(line.is_some_and(|line| line.contains(&name)), "{messages}");
+    }
 }

@@ -6,7 +6,7 @@ use redlock_tests::harness::{HANG_LIMIT, wait_until};
 use rustix::process::Signal;
 
 use super::job::Job;
-use crate::support::{is_alive, ms, only_child, send};
+use crate::support::{await_helper, is_alive, ms, send};
 
 #[test]
 fn grace_time_ends_with_the_lease_of_a_killed_redlock() {
@@ -16,7 +16,7 @@ fn grace_time_ends_with_the_lease_of_a_killed_redlock() {
         "setsid sh stubborn; exit 3",
     ));
     job.await_workers(1);
-    let guardian = only_child(leader.pid());
+    let guardian = await_helper(leader.pid(), "lease-guardian");
     leader.signal(Signal::KILL);
     job.await_end_of_workers();
     assert_eq!(job.files.read("signals"), "stubborn\n");
@@ -83,7 +83,7 @@ fn work_of_a_killed_guardian_is_killed_or_named() {
     let mut leader = job.start(&mut job.command(&[], script));
     job.await_workers(1);
     let daemon = job.files.await_pid("daemons");
-    send(only_child(leader.pid()), Signal::KILL);
+    send(await_helper(leader.pid(), "lease-guardian"), Signal::KILL);
     assert_eq!(leader.finish().code, 70);
     assert!(!job.has_workers() && !job.is_locked() && is_alive(daemon));
     let messages = job.messages();

@@ -7,10 +7,11 @@ use redlock_tests::harness::{HANG_LIMIT, wait_until};
 use rustix::process::Signal;
 
 use super::job::Job;
-use crate::support::{Finished, can_run, children, only_child};
+use crate::support::{Finished, await_helper, can_run, children, only_child};
 
-/// Runs `script` in a PID namespace whose process 1 waits for no orphan, and sends `signal` to `redlock` when the file
-/// `ready` exists. Nothing may be left then but `redlock`, and the guardian if it has outlived it.
+/// Runs `script` in a PID namespace whose process 1 waits for no orphan, and sends `signal` to
+/// `redlock` when the file `ready` exists. Nothing may be left then but `redlock`, and its helpers
+/// if they have outlived it.
 fn assert_nothing_is_left(script: &str, signal: Signal, options: &[&str]) {
     const UNSHARE: &str = "unshare --map-root-user --pid --kill-child --mount-proc";
     if !can_run(&format!("{UNSHARE} true")) {
@@ -30,7 +31,8 @@ fn assert_nothing_is_left(script: &str, signal: Signal, options: &[&str]) {
     let first = only_child(container.pid());
     let mut ours = vec![only_child(first)];
     if signal == Signal::KILL {
-        ours.push(only_child(ours[0]));
+        ours.push(await_helper(ours[0], "lease-guardian"));
+        ours.push(await_helper(ours[0], "lease-witness"));
     }
     crate::support::send(ours[0], signal);
     wait_until("redlock has ended", HANG_LIMIT, || {
@@ -64,7 +66,8 @@ fn tree_that_keeps_forking_is_stopped() {
     assert_nothing_is_left(&script, Signal::KILL, &["--grace", "100ms"]);
 }
 
-/// Each process starts the next one in a new session, and ends. A list of processes is out of date at once.
+/// Each process starts the next one in a new session, and ends. A list of processes is out of date
+/// at once.
 #[test]
 fn chain_of_short_lived_processes_is_killed() {
     let link = "[ $1 = 0 ] && exec sleep 600; setsid sh link $(($1 - 1)) &";

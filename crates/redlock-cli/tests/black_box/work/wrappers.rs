@@ -1,4 +1,5 @@
-//! The table of wrappers and events: however the work was started and is ended, it does not run beside a standby.
+//! The table of wrappers and events: however the work was started and is ended, it does not run
+//! beside a standby.
 
 use std::os::unix::process::CommandExt as _;
 use std::{env, thread};
@@ -10,10 +11,12 @@ use super::host::Host;
 use super::job::Job;
 use crate::support::{Pty, Running, can_run, ms, run, send};
 
-/// A command that shows whether the machine has the wrapper, a script that runs `WORK` with it, and the number of workers.
+/// A command that shows whether the machine has the wrapper, a script that runs `WORK` with it, and
+/// the number of workers.
 type Wrapper = (&'static str, &'static str, usize);
 
-/// With `exec`, the wrapper is the command itself. Otherwise a signal ends the script first, and leaves orphans.
+/// With `exec`, the wrapper is the command itself. Otherwise a signal ends the script first, and
+/// leaves orphans.
 const WRAPPERS: [Wrapper; 14] = [
     ("true", "exec WORK", 1),
     ("true", "sh -c 'WORK; exit 3'; exit 3", 1),
@@ -66,7 +69,8 @@ fn ctrl_c_at_a_terminal() {
         if cell.job.host == Host::NoSubreaper
             && (cell.script.contains("setsid") || cell.script.contains("su "))
         {
-            // The key makes an orphan in another session, which only an earlier reading of the processes leads to.
+            // The key makes an orphan in another session, which only an earlier reading of the
+            // processes leads to.
             thread::sleep(ms(1_500));
         }
         terminal.type_in("\x03");
@@ -75,7 +79,8 @@ fn ctrl_c_at_a_terminal() {
                 .iter()
                 .any(|name| cell.script.starts_with(name))
         {
-            // As without `redlock`, the key does not reach another group, and the script waits for that.
+            // As without `redlock`, the key does not reach another group, and the script waits for
+            // that.
             thread::sleep(ms(500));
             assert!(cell.job.has_workers() && cell.job.is_locked());
             send(terminal.pid(), Signal::TERM);
@@ -202,8 +207,10 @@ fn worker_behind_setsid_keeps_the_lease_and_gives_its_exit_code() {
         .filter(|(host, _)| host.is_available())
     {
         let job = Job::new();
+        // On a busy machine, the signal could kill the first process of `setsid` before its exit.
+        let wait = "while grep -qsx setsid /proc/$PPID/comm; do sleep 0.02; done";
         let script = format!(
-            "trap : TERM; {} {}; exit 7",
+            "{wait}; trap : TERM; {} {}; exit 7",
             host.prepare(&job.files),
             job.files.text("worker")
         );
@@ -244,7 +251,8 @@ struct Cell {
     workers: usize,
 }
 
-/// Runs the test for all wrappers, and on each limited host for the first two. The long form has all on each host.
+/// Runs the test for all wrappers, and on each limited host for the first two. The long form has
+/// all on each host.
 fn for_each_wrapper(worker: &str, test: impl Fn(&Cell) + Sync) {
     let on = |host| WRAPPERS.into_iter().map(move |wrapper| (host, wrapper));
     let limited = Host::LIMITED.into_iter().filter(|host| host.is_available());
@@ -304,8 +312,8 @@ impl Cell {
         )
     }
 
-    /// Counts lines instead of time, because a busy machine slows the workers down too. A worker writes up to 6 lines in
-    /// the grace time.
+    /// Counts lines instead of time, because a busy machine slows the workers down too. A worker
+    /// writes up to 6 lines in the grace time.
     fn assert_short_overlap(&self, mut standby: Running) {
         standby.finish().succeeded();
         self.job.await_end_of_workers();

@@ -118,7 +118,8 @@ pub(super) const POSTGRES: SystemProgram = SystemProgram {
 };
 
 /// The programs that the long job `program` runs under `redlock run`.
-pub(super) const SERVICES: [SystemProgram; 5] = [
+pub(super) const SERVICES: [SystemProgram; 6] = [
+    POSTGRES,
     SystemProgram {
         name: "celery",
         packages: &["python3-celery", "python3-redis"],

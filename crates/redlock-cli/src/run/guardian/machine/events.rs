@@ -6,14 +6,27 @@ use rustix::process::Signal;
 
 use crate::args::OnLost;
 use crate::run::guardian::messages::{Order, Report, Status};
-use crate::run::work::delivery::Target;
+use crate::run::work::Target;
 
 /// The options of `redlock run` that say how the work is stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Policy {
     pub(crate) on_lost: OnLost,
     pub(crate) grace: Duration,
-    pub(crate) signal_all: bool,
+    pub(crate) forwarding: Forwarding,
+    /// Whether a person reads standard error: it is a terminal, or `--verbose` is given.
+    pub(crate) is_watched: bool,
+}
+
+/// Where a forwarded signal goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Forwarding {
+    /// `--signal-main`: to the command alone.
+    Main,
+    /// To the command, and to the commands of each shell that gets it.
+    Default,
+    /// `--signal-all`: to all of the work.
+    All,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +36,8 @@ pub(crate) enum Input {
     ParentDied,
     /// The terminal has sent this signal to the group of the command.
     Typed(Signal),
+    /// The guardian itself has got this signal.
+    Received(Signal),
     CommandEnded(Status),
     /// The command has exited only to go on as this process.
     CommandReplaced(i32),
@@ -58,6 +73,13 @@ pub(crate) enum Notice {
         names: String,
         kill_command: String,
     },
+    /// The stop has outlasted the grace time, and its signal has not gone to these processes.
+    NotSignalled {
+        signal: Signal,
+        names: String,
+    },
+    /// These processes are not waited for, and run on without the lease.
+    LeftRunning(String),
     NoPermission(String),
     NotStopped(Option<String>),
 }

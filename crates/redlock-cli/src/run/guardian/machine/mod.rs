@@ -1,11 +1,13 @@
 //! The rules of the guardian, as a machine without I/O. All times are those of the shared clock.
 //!
-//! In each round the caller passes the inputs to [`Machine::handle`], and calls [`Machine::tick`]. If that asks for a
-//! table, the caller reads one, passes the keys and the children that have ended meanwhile, and calls
-//! [`Machine::on_table`]. In that order the machine knows of each signal that has made an orphan in the table.
+//! In each round the caller passes the inputs to [`Machine::handle`], and calls [`Machine::tick`].
+//! If that asks for a table, the caller reads one, passes the keys and the children that have ended
+//! meanwhile, and calls [`Machine::on_table`]. In that order the machine knows of each signal that
+//! has made an orphan in the table.
 
 pub(super) mod events;
 mod schedule;
+mod sender;
 #[cfg(test)]
 mod tests;
 
@@ -14,41 +16,39 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use events::{Input, Notice, Output, Policy};
+use events::{Forwarding, Input, Notice, Output, Policy};
 use schedule::Schedule;
+use sender::Sender;
 
 use super::messages::{Order, Report, Status};
 use crate::args::OnLost;
-use crate::exit::Code;
-use crate::run::process::signals::{STOPS, ends_by_default, terminates};
-use crate::run::work::Work;
-use crate::run::work::delivery::{Delivery, Scope, Target};
+use crate::run::process::signals::{ends_by_default, terminates};
+use crate::run::work::delivery::Delivery;
 use crate::run::work::table::{Detail, Table};
+use crate::run::work::{Scope, Work};
 
 pub(super) struct Machine {
     policy: Policy,
     work: Work,
-    looks: Schedule,
+    sender: Sender,
+    schedule: Schedule,
     lease: LeaseState,
     parent: Parent,
-    /// How and when the command has ended.
-    end: Option<(Status, Duration)>,
+    /// `None` while the command runs.
+    end: Option<CommandEnd>,
     /// What waits for the next table.
     steps: Vec<Step>,
-    /// The last signal that has told the work to stop. From then on the work is waited for, and no process becomes a daemon.
-    stop: Option<Sent>,
-    /// The last signal after which a service may work on, such as SIGHUP.
-    reload: Option<Sent>,
     /// The signals that the command has got from this program or from the terminal.
     signals: Vec<Signal>,
     kill: Kill,
+    log_readers: LogReaders,
     outputs: Vec<Output>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum LeaseState {
     ValidUntil(Duration),
-    /// That time has passed without a word from `redlock run`, which may be frozen or suspended.
+    /// That time has passed without an order from `redlock run`, which may be frozen or suspended.
     Overdue,
     /// It is lost, or `redlock run` has died.
     Lost,
@@ -63,6 +63,14 @@ enum Parent {
     Dead,
 }
 
+#[derive(Clone, Copy)]
+struct CommandEnd {
+    status: Status,
+    at: Duration,
+    /// Whether the last table was begun after the end, and so shows all of the command's orphans.
+    is_in_table: bool,
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kill {
     NotPlanned,
@@ -72,19 +80,29 @@ enum Kill {
     GivenUp,
 }
 
+/// The wait for the readers of a stopped script's output. If a daemon has inherited that output,
+/// they never exit.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LogReaders {
+    Awaited,
+    /// Since this time, only they and daemons are left.
+    AloneSince(Duration),
+    /// That has lasted for the grace time, so they stay with the daemons.
+    LeftRunning,
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Step {
     Send(Signal, Scope),
     /// Send the signal of a key to the groups that the terminal does not reach.
     SendTyped(Signal),
+    /// Send a forwarded signal to the rest of the command's group.
+    Widen(Signal),
     /// Begin the grace time again if Ctrl-Z has stopped the work.
     RenewGrace,
     ReportDeath(i32),
-}
-
-struct Sent {
-    delivery: Delivery,
-    at: Duration,
+    /// Only read the table, for [`Machine::last_notice`].
+    FindLeftovers,
 }
 
 impl Machine {
@@ -92,84 +110,95 @@ impl Machine {
         Self {
             policy,
             work: Work::new(command),
-            looks: Schedule::new(now, has_terminal),
+            sender: Sender::new(policy.grace),
+            schedule: Schedule::new(now, has_terminal),
             lease: LeaseState::ValidUntil(Duration::MAX),
             parent: Parent::Supervising,
             end: None,
             steps: Vec::new(),
-            stop: None,
-            reload: None,
             signals: Vec::new(),
             kill: Kill::NotPlanned,
+            log_readers: LogReaders::Awaited,
             outputs: Vec::new(),
         }
     }
 
     pub(super) fn handle(&mut self, input: Input, now: Duration) {
         match input {
-            Input::Order(order) => return self.follow(order, now),
+            Input::Order(order) => return self.on_order(order, now),
             Input::ParentDied => self.on_parent_death(now),
             Input::Typed(signal) => {
-                self.note_stop_from_elsewhere(signal, Scope::All, now);
+                self.sender
+                    .note_stop_from_elsewhere(signal, Scope::All, &self.work, now);
                 self.plan(Step::SendTyped(signal));
-                self.outputs.push(Output::Report(Report::Typed(signal)));
+                self.report(Report::Typed(signal));
+            }
+            Input::Received(signal) => {
+                self.sender.note_received(signal, now);
+                self.report(Report::Received(signal));
             }
             Input::CommandEnded(status) => self.on_command_end(status, now),
-            Input::CommandReplaced(pid) => self.work.command = Some(pid),
+            Input::CommandReplaced(pid) => self.work.set_command(Some(pid)),
             Input::ChildChanged => {}
         }
-        if self.stop.is_some() || !self.steps.is_empty() {
-            self.looks.look_soon();
+
+        if self.sender.is_stopping() || !self.steps.is_empty() {
+            self.schedule.read_soon();
         }
     }
 
-    /// Checks the end of the lease, and returns the table that is needed now, if any. `now` must be from before the orders
-    /// were read, so that a pause of this process does not make a renewed lease look expired.
+    /// Checks the end of the lease, and returns the table that is needed now, if any.
+    ///
+    /// `now` must be from before the orders were read, so that a pause of this process does not
+    /// make a renewed lease look expired.
     pub(super) fn tick(&mut self, now: Duration) -> Option<Detail> {
         if self.expiry().is_some_and(|expiry| now >= expiry) {
             self.lease = LeaseState::Overdue;
-            self.outputs.push(Output::Report(Report::Expired));
+            self.report(Report::Expired);
             self.stop_after_loss(now);
         }
-        if self.steps.is_empty() && now < self.looks.next() {
+
+        if self.steps.is_empty() && now < self.schedule.next() {
             return None;
         }
-        self.looks.begin_look(now);
-        let is_routine = self.steps.is_empty() && self.stop.is_none() && !self.is_reloading(now);
+        self.schedule.begin_reading(now);
+        if let Some(end) = &mut self.end {
+            end.is_in_table = true;
+        }
+
+        let is_routine = self.steps.is_empty() && !self.sender.may_be_stopping(now);
         Some(match self.kill {
             Kill::NotPlanned if is_routine => Detail::Tree,
             Kill::NotPlanned => Detail::Programs,
-            _ => Detail::Complete,
+            Kill::At(_) | Kill::Since(_) | Kill::GivenUp => Detail::Complete,
         })
     }
 
     /// Takes the table that [`tick`](Self::tick) has asked for, and does what is due.
     pub(super) fn on_table(&mut self, table: Table, now: Duration) {
-        if self.stop.is_none() && self.end.is_none() && !self.is_reloading(now) {
-            self.work.note_daemons(table);
-        } else {
+        if self.end.is_some() || self.sender.may_be_stopping(now) {
             self.work.refresh(table);
+            self.sender.detach_new_daemons(&mut self.work);
+        } else {
+            self.work.note_daemons(table);
         }
+
         for step in mem::take(&mut self.steps) {
             self.take(step, now);
         }
-        self.follow_up(now);
-        self.kill_if_due(now);
-        if self.has_lease()
-            && self.stop.is_some()
-            && self.end.is_some_and(|(_, time)| now >= time + REPORT_DELAY)
-            && let Some(names) = self.work.names()
-        {
-            self.outputs.push(Output::Notice(Notice::Waiting {
-                names,
-                kill_command: self.work.kill_command(),
-            }));
+
+        // All stages of a pipeline that the command has left must get the signal in one round.
+        if self.end.is_none_or(|end| end.is_in_table) {
+            let outputs = self.sender.follow_up(&mut self.work, now);
+            self.outputs.extend(outputs);
         }
-        self.looks.end_look(
-            now,
-            self.work.size(),
-            self.end.is_some() || self.kill != Kill::NotPlanned,
-        );
+
+        self.kill_if_due(now);
+        self.log_readers = self.next_log_readers(now);
+        self.explain_wait(now);
+
+        let is_ending = self.end.is_some() || self.kill != Kill::NotPlanned;
+        self.schedule.end_reading(now, self.work.size(), is_ending);
     }
 
     pub(super) fn take_outputs(&mut self) -> Vec<Output> {
@@ -178,58 +207,83 @@ impl Machine {
 
     /// Returns when the next round is due if no input comes.
     pub(super) fn deadline(&self) -> Duration {
-        self.expiry()
-            .map_or_else(|| self.looks.next(), |expiry| expiry.min(self.looks.next()))
+        let expiry = self.expiry().unwrap_or(Duration::MAX);
+        expiry.min(self.schedule.next())
     }
 
-    /// Returns whether the lease may be released, or nothing more can be done. Call it at the end of a round.
+    /// Returns whether the lease may be released, or nothing more can be done. Call it at the end
+    /// of a round.
     pub(super) fn is_finished(&self) -> bool {
-        let is_over = self.end.is_some() && (!self.has_work() || self.work.has_ended());
-        let is_let_go = self.parent == Parent::Dead && self.policy.on_lost == OnLost::Warn;
-        (is_over && self.parent != Parent::Supervising) || is_let_go || self.kill == Kill::GivenUp
+        if self.kill == Kill::GivenUp {
+            return true;
+        }
+
+        match self.parent {
+            Parent::Supervising => false,
+            Parent::Dead if self.policy.on_lost == OnLost::Warn => true,
+            Parent::Finishing | Parent::Dead => self.end.is_some() && !self.awaits_processes(),
+        }
     }
 
-    fn follow(&mut self, order: Order, now: Duration) {
+    /// Names the processes that run on. Call it when the machine is finished.
+    pub(super) fn last_notice(&self) -> Option<Notice> {
+        if !self.names_leftovers() {
+            return None;
+        }
+
+        let is_work_named = self.kill == Kill::GivenUp || self.unexplained_death().is_some();
+        let names = if is_work_named || self.end.is_none() {
+            self.work.daemon_names()
+        } else {
+            self.work.names_with_daemons()
+        };
+        names.map(Notice::LeftRunning)
+    }
+
+    fn on_order(&mut self, order: Order, now: Duration) {
         match order {
             Order::ValidUntil(time) if self.has_lease() => {
                 self.lease = LeaseState::ValidUntil(time)
             }
             Order::ValidUntil(_) => {}
-            Order::Forward(signal) if !self.policy.signal_all => {
-                self.plan(Step::Send(signal, Scope::Program));
-            }
-            Order::Forward(signal) | Order::Broadcast(signal) => {
-                // Any other signal has a meaning that only the command knows. It could kill the programs that the command runs.
-                let scope = if terminates(signal.as_raw()) {
-                    Scope::All
-                } else {
-                    Scope::Group
+            Order::Forward(signal) => {
+                let scope = match self.scope_of_stop() {
+                    Scope::All => scope_of_broadcast(signal),
+                    scope => scope,
                 };
                 self.plan(Step::Send(signal, scope));
             }
+            Order::Widen(signal) => self.plan(Step::Widen(signal)),
+            Order::Broadcast(signal) => self.plan(Step::Send(signal, scope_of_broadcast(signal))),
             Order::Lost => self.on_lost(now),
             Order::Kill => self.kill_by(now),
-            Order::Finish => {
-                self.parent = Parent::Finishing;
-                if let Some((Status::Killed(number), _)) = self.end
-                    && !self.signals.iter().any(|signal| signal.as_raw() == number)
-                {
-                    self.plan(Step::ReportDeath(number));
-                }
-            }
+            Order::Finish => self.on_finish(),
+        }
+    }
+
+    fn on_finish(&mut self) {
+        self.parent = Parent::Finishing;
+
+        if let Some(signal) = self.unexplained_death() {
+            self.plan(Step::ReportDeath(signal));
+        }
+        if self.names_leftovers() {
+            self.plan(Step::FindLeftovers);
         }
     }
 
     fn on_lost(&mut self, now: Duration) {
         let before = mem::replace(&mut self.lease, LeaseState::Lost);
-        if before == LeaseState::Lost || self.policy.on_lost == OnLost::Warn {
+        if self.policy.on_lost == OnLost::Warn {
             return;
         }
-        if before == LeaseState::Overdue {
-            self.plan(Step::RenewGrace);
-        } else {
-            self.stop_after_loss(now);
+
+        match before {
+            LeaseState::ValidUntil(_) => self.stop_after_loss(now),
+            LeaseState::Overdue => self.plan(Step::RenewGrace),
+            LeaseState::Lost => return,
         }
+
         if self.policy.on_lost == OnLost::Term {
             // A stopped process handles no SIGTERM before it continues.
             self.plan(Step::Send(Signal::CONT, Scope::All));
@@ -238,10 +292,11 @@ impl Machine {
 
     fn on_parent_death(&mut self, now: Duration) {
         self.parent = Parent::Dead;
+
         if let Some(expiry) = self.expiry() {
             // Nothing renews the lease, so the grace time must end before it does.
             self.kill_by(expiry.saturating_sub(KILL_MARGIN));
-            self.outputs.push(Output::Notice(Notice::HolderDied));
+            self.notify(Notice::HolderDied);
         }
         if self.has_work() {
             self.on_lost(now);
@@ -250,52 +305,43 @@ impl Machine {
 
     fn stop_after_loss(&mut self, now: Duration) {
         self.outputs.push(Output::EndListener);
+
         if self.policy.on_lost == OnLost::Kill {
-            return self.kill_by(now);
+            self.kill_by(now);
+        } else {
+            self.plan(Step::Send(Signal::TERM, Scope::All));
+            self.kill_by(now.saturating_add(self.policy.grace));
         }
-        self.plan(Step::Send(Signal::TERM, Scope::All));
-        self.kill_by(now.saturating_add(self.policy.grace));
     }
 
     fn on_command_end(&mut self, status: Status, now: Duration) {
-        // A command that another signal has killed, such as SIGSEGV, has crashed and not stopped.
-        let is_soon = self.is_reloading(now) && matches!(status, Status::Exited(_));
-        (self.end, self.work.command) = (Some((status, now)), None);
-        // A script whose step has died of a signal exits with the code for that signal.
-        let is_cause = |reload: &Sent| {
-            is_soon || status.code() == Code::from_signal(reload.delivery.signal.as_raw())
-        };
-        let reload = self.reload.take().filter(is_cause);
-        self.stop = self.stop.take().or(reload);
-        if let Status::Killed(number) = status
-            && let Some(signal) = Signal::from_named_raw(number).filter(|_| ends_by_default(number))
-        {
-            self.note_stop_from_elsewhere(
-                signal,
-                if self.policy.signal_all {
-                    Scope::All
-                } else {
-                    Scope::Program
-                },
-                now,
-            );
-        }
-        self.outputs.push(Output::Report(Report::Ended(status)));
-    }
-
-    /// Notes a signal that has not come through this program. Its sender has decided about the group of the command.
-    fn note_stop_from_elsewhere(&mut self, signal: Signal, scope: Scope, now: Duration) {
-        self.stop.get_or_insert_with(|| Sent {
-            delivery: Delivery::new(signal, scope).without_group(&self.work),
+        self.end = Some(CommandEnd {
+            status,
             at: now,
+            is_in_table: false,
         });
+        self.work.set_command(None);
+        self.sender.on_command_end(status, now);
+
+        if let Status::Killed(number) = status
+            && ends_by_default(number)
+            && let Some(signal) = Signal::from_named_raw(number)
+        {
+            let scope = self.scope_of_stop();
+            self.sender
+                .note_stop_from_elsewhere(signal, scope, &self.work, now);
+        }
+
+        self.report(Report::Ended(status));
     }
 
     fn plan(&mut self, step: Step) {
         if let Step::Send(signal, _) | Step::SendTyped(signal) = step {
             self.note_signal(signal);
         }
-        // The system merges pending signals too. The later place counts, as for SIGCONT after SIGTSTP.
+
+        // The system merges pending signals too. The later place counts, as for SIGCONT after
+        // SIGTSTP.
         self.steps.retain(|planned| *planned != step);
         self.steps.push(step);
     }
@@ -309,162 +355,219 @@ impl Machine {
     fn take(&mut self, step: Step, now: Duration) {
         match step {
             Step::Send(signal, scope) => {
-                self.send(Delivery::new(signal, scope), signal != Signal::CONT, now)
+                let is_reported = signal != Signal::CONT;
+                self.send(Delivery::new(signal, scope), is_reported, now);
             }
             Step::SendTyped(signal) => {
-                self.send(
-                    Delivery::new(signal, Scope::All).without_group(&self.work),
-                    false,
-                    now,
-                );
+                let delivery = Delivery::new(signal, Scope::All).without_group(&self.work);
+                self.send(delivery, false, now);
             }
-            Step::RenewGrace if matches!(self.kill, Kill::At(_)) && self.work.is_suspended() => {
-                self.kill = Kill::At(now.saturating_add(self.policy.grace));
+            Step::Widen(signal) => {
+                let outputs = self.sender.widen(signal, &mut self.work, now);
+                self.outputs.extend(outputs);
             }
-            Step::RenewGrace => {}
+            Step::RenewGrace => {
+                if matches!(self.kill, Kill::At(_)) && self.work.is_suspended() {
+                    self.kill = Kill::At(now.saturating_add(self.policy.grace));
+                }
+            }
             Step::ReportDeath(signal) => {
-                let left = self.work.names().filter(|_| !self.has_work());
-                self.outputs
-                    .push(Output::Notice(Notice::CommandKilled { signal, left }));
+                let left = if self.has_work() {
+                    None
+                } else {
+                    self.work.names()
+                };
+                self.notify(Notice::CommandKilled { signal, left });
             }
+            Step::FindLeftovers => {}
         }
     }
 
     fn send(&mut self, mut delivery: Delivery, is_reported: bool, now: Duration) {
-        let (signal, targets) = (delivery.signal, delivery.begin(&mut self.work));
-        let is_reported = is_reported && !self.work.is_out_of_reach();
-        self.outputs
-            .extend(signal_outputs(&mut delivery, targets, is_reported));
-        let (may_end, sent) = (
-            ends_by_default(signal.as_raw()),
-            Some(Sent { delivery, at: now }),
-        );
-        if signal == Signal::KILL
-            || STOPS.contains(&signal)
-            || (may_end && self.end.is_some() && self.stop.is_none())
-        {
-            self.stop = sent;
-        } else if may_end {
-            self.reload = sent;
+        if ends_by_default(delivery.signal().as_raw()) {
+            self.schedule.restart(now);
+            if self.spares_clean_up() {
+                delivery = delivery.without_clean_up(&self.work, now);
+            }
         }
-        if may_end {
-            self.looks.restart(now);
-        }
-    }
 
-    /// Sends the last signals to what their receivers have left.
-    fn follow_up(&mut self, now: Duration) {
-        let is_reloading = self.is_reloading(now);
-        for Sent { delivery, at } in self
-            .stop
-            .iter_mut()
-            .chain(self.reload.as_mut().filter(|_| is_reloading))
-        {
-            let targets = delivery.follow_up(&mut self.work, now >= *at + WRAPPER_DELAY);
-            self.outputs
-                .extend(signal_outputs(delivery, targets, false));
-        }
+        let outputs = self.sender.send(delivery, &mut self.work, is_reported, now);
+        self.outputs.extend(outputs);
     }
 
     /// Plans SIGKILL, unless it is planned for an earlier time.
     fn kill_by(&mut self, time: Duration) {
-        self.kill = match self.kill {
-            Kill::NotPlanned => Kill::At(time),
-            Kill::At(planned) => Kill::At(planned.min(time)),
-            begun => begun,
-        };
-        self.looks.look_by(time);
+        match self.kill {
+            Kill::NotPlanned => self.kill = Kill::At(time),
+            Kill::At(planned) => self.kill = Kill::At(planned.min(time)),
+            Kill::Since(_) | Kill::GivenUp => {}
+        }
+        self.schedule.read_by(time);
     }
 
     fn kill_if_due(&mut self, now: Duration) {
-        // A job that Ctrl-Z has stopped does no harm, and gets its grace time when it continues.
-        let is_spared = self.lease == LeaseState::Overdue
-            && self.policy.on_lost == OnLost::Term
-            && self.work.is_suspended();
-        let (since, is_first) = match self.kill {
-            Kill::At(time) if now < time => return self.looks.look_by(time),
-            Kill::At(_) if !is_spared => (now, true),
-            Kill::Since(time) => (time, false),
-            _ => return,
-        };
-        self.kill = Kill::Since(since);
-        self.note_signal(Signal::KILL);
-        self.send(Delivery::new(Signal::KILL, Scope::All), is_first, now);
+        match self.kill {
+            Kill::NotPlanned | Kill::GivenUp => {}
+            Kill::At(time) if now < time => self.schedule.read_by(time),
+            Kill::At(_) if self.is_grace_paused() => {}
+            Kill::At(_) => {
+                self.kill = Kill::Since(now);
+                self.note_signal(Signal::KILL);
+                self.send(Delivery::new(Signal::KILL, Scope::All), true, now);
+            }
+            Kill::Since(since) => {
+                self.send(Delivery::new(Signal::KILL, Scope::All), false, now);
+                self.give_up_if_due(now.saturating_sub(since));
+            }
+        }
+    }
+
+    fn give_up_if_due(&mut self, since_kill: Duration) {
         // While the lease is valid, it is kept for processes that survive SIGKILL.
+        if self.has_lease() || self.work.has_ended() {
+            return;
+        }
+
         let limit = if self.work.is_out_of_reach() {
             PROTECTED_TIMEOUT
         } else {
             KILL_TIMEOUT
         };
-        if !self.has_lease() && now >= since + limit && !self.work.has_ended() {
+        if since_kill >= limit {
             self.kill = Kill::GivenUp;
-            self.outputs.push(Output::Notice(Notice::NotStopped(
-                self.work.names_with_group(),
-            )));
+            self.notify(Notice::NotStopped(self.work.names_with_group()));
         }
+    }
+
+    fn next_log_readers(&self, now: Duration) -> LogReaders {
+        if !self.work.has_daemons() || !self.sender.awaits_only_log_readers(&self.work) {
+            return LogReaders::Awaited;
+        }
+
+        match self.log_readers {
+            LogReaders::Awaited => LogReaders::AloneSince(now),
+            LogReaders::AloneSince(time) if now < time.saturating_add(self.policy.grace) => {
+                self.log_readers
+            }
+            LogReaders::AloneSince(_) | LogReaders::LeftRunning => LogReaders::LeftRunning,
+        }
+    }
+
+    /// Says why a stop keeps the resource locked. After a loss, SIGKILL ends the wait.
+    fn explain_wait(&mut self, now: Duration) {
+        if !self.has_lease() || !self.sender.is_stopping() {
+            return;
+        }
+
+        if let Some(notice) = self.sender.not_signalled(&self.work, now) {
+            self.notify(notice);
+        }
+
+        let outlives_command = self.end.is_some_and(|end| now >= end.at + REPORT_DELAY);
+        let has_no_limit = self.log_readers == LogReaders::Awaited;
+        if outlives_command
+            && has_no_limit
+            && let Some(names) = self.work.names()
+        {
+            let kill_command = self.work.kill_command();
+            self.notify(Notice::Waiting {
+                names,
+                kill_command,
+            });
+        }
+    }
+
+    fn report(&mut self, report: Report) {
+        self.outputs.push(Output::Report(report));
+    }
+
+    fn notify(&mut self, notice: Notice) {
+        self.outputs.push(Output::Notice(notice));
+    }
+
+    const fn scope_of_stop(&self) -> Scope {
+        match self.policy.forwarding {
+            Forwarding::Main => Scope::Main,
+            Forwarding::Default => Scope::Program,
+            Forwarding::All => Scope::All,
+        }
+    }
+
+    /// Returns whether what a handler starts gets no signal, and may leave daemons.
+    fn spares_clean_up(&self) -> bool {
+        match self.policy.forwarding {
+            // SIGKILL for `redlock run` is the last resort against a job, so nothing new may
+            // escape.
+            Forwarding::Main | Forwarding::Default => self.parent != Parent::Dead,
+            Forwarding::All => false,
+        }
+    }
+
+    /// Returns whether processes that run on are named. cron would mail that after each run.
+    const fn names_leftovers(&self) -> bool {
+        self.policy.is_watched || !self.has_lease()
+    }
+
+    /// Returns the signal that has killed the command, unless this program or a key has sent it.
+    fn unexplained_death(&self) -> Option<i32> {
+        let Status::Killed(number) = self.end?.status else {
+            return None;
+        };
+
+        let is_explained = self.signals.iter().any(|signal| signal.as_raw() == number);
+        (!is_explained).then_some(number)
+    }
+
+    /// Returns whether Ctrl-Z has stopped the job. It does no harm then, and gets its grace time
+    /// when it continues.
+    fn is_grace_paused(&self) -> bool {
+        self.lease == LeaseState::Overdue
+            && self.policy.on_lost == OnLost::Term
+            && self.work.is_suspended()
     }
 
     /// Returns when the work is to be stopped unless the lease is renewed.
     fn expiry(&self) -> Option<Duration> {
-        match self.lease {
-            LeaseState::ValidUntil(time)
-                if self.policy.on_lost != OnLost::Warn && self.has_work() =>
-            {
-                Some(time)
-            }
-            _ => None,
-        }
+        let LeaseState::ValidUntil(time) = self.lease else {
+            return None;
+        };
+
+        let needs_lease = self.policy.on_lost != OnLost::Warn && self.has_work();
+        needs_lease.then_some(time)
+    }
+
+    fn awaits_processes(&self) -> bool {
+        let is_over = self.work.has_ended() || self.log_readers == LogReaders::LeftRunning;
+        self.has_work() && !is_over
     }
 
     /// Returns false if the command has ended by itself. What it has left then is no work.
     fn has_work(&self) -> bool {
-        let may_stop =
-            |step: &Step| matches!(step, Step::Send(signal, _) if ends_by_default(signal.as_raw()));
-        self.end.is_none()
-            || self.stop.is_some()
-            || self.kill != Kill::NotPlanned
-            || self.steps.iter().any(may_stop)
+        let is_stop_planned =
+            self.kill != Kill::NotPlanned || self.steps.iter().any(Step::may_stop);
+        self.end.is_none() || self.sender.is_stopping() || is_stop_planned
     }
 
     const fn has_lease(&self) -> bool {
         matches!(self.lease, LeaseState::ValidUntil(_))
     }
+}
 
-    /// Returns whether the work may still be stopping after a signal such as SIGHUP. If it outlives the grace time, it has
-    /// taken the signal for a reload.
-    fn is_reloading(&self, now: Duration) -> bool {
-        let span = self.policy.grace.max(MIN_RELOAD_TIME);
-        self.reload
-            .as_ref()
-            .is_some_and(|reload| now < reload.at.saturating_add(span))
+impl Step {
+    fn may_stop(&self) -> bool {
+        matches!(self, Self::Send(signal, _) if ends_by_default(signal.as_raw()))
     }
 }
 
-fn signal_outputs(
-    delivery: &mut Delivery,
-    targets: Vec<Target>,
-    is_reported: bool,
-) -> impl Iterator<Item = Output> {
-    let signal = (!targets.is_empty()).then_some(Output::Signal {
-        signal: delivery.signal,
-        targets,
-        is_reported,
-    });
-    // A shell continues and resizes a job without a word about processes of other users.
-    let protected = delivery
-        .protected
-        .take()
-        .filter(|_| ![Signal::CONT, Signal::WINCH].contains(&delivery.signal));
-    signal
-        .into_iter()
-        .chain(protected.map(|names| Output::Notice(Notice::NoPermission(names))))
+/// Returns where a signal for the whole job goes. One such as SIGUSR1 has a meaning that only the
+/// command knows, and could kill the programs in other groups.
+fn scope_of_broadcast(signal: Signal) -> Scope {
+    if terminates(signal.as_raw()) {
+        Scope::All
+    } else {
+        Scope::Group
+    }
 }
-
-/// How long a wrapper has to forward a signal to its script, before the commands of the script get it.
-const WRAPPER_DELAY: Duration = Duration::from_millis(200);
-
-/// How long a command must outlive SIGHUP to count as reloaded, however short the grace time is.
-const MIN_RELOAD_TIME: Duration = Duration::from_secs(1);
 
 /// How long the work may outlive the command before a message says why this program still runs.
 const REPORT_DELAY: Duration = Duration::from_secs(1);
@@ -475,5 +578,6 @@ const KILL_MARGIN: Duration = Duration::from_millis(200);
 /// How long to wait after SIGKILL for a process that did not get it. It may end with its wrapper.
 const PROTECTED_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// How long to wait for any other process after SIGKILL. One that waits for a disk or a file server ends only after that.
+/// How long to wait for any other process after SIGKILL. One that waits for a disk or a file server
+/// ends only after that.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// The times of the last look and of the next one, on the shared clock.
+/// The times of the last reading and of the next one, on the shared clock.
 pub(super) struct Schedule {
     started: Duration,
     has_terminal: bool,
@@ -16,7 +16,7 @@ impl Schedule {
             started: now,
             has_terminal,
             last: now,
-            next: now + FIRST_LOOK,
+            next: now + FIRST_INTERVAL,
         }
     }
 
@@ -29,50 +29,54 @@ impl Schedule {
         self.started = now;
     }
 
-    pub(super) fn look_soon(&mut self) {
-        self.look_by(self.last + MIN_INTERVAL);
+    pub(super) fn read_soon(&mut self) {
+        self.read_by(self.last + MIN_INTERVAL);
     }
 
-    pub(super) fn look_by(&mut self, time: Duration) {
+    pub(super) fn read_by(&mut self, time: Duration) {
         self.next = self.next.min(time);
     }
 
     /// Notes that a table is being read. It may not show what happens from here on.
-    pub(super) const fn begin_look(&mut self, now: Duration) {
-        (self.last, self.next) = (now, Duration::MAX);
+    pub(super) const fn begin_reading(&mut self, now: Duration) {
+        self.last = now;
+        self.next = Duration::MAX;
     }
 
-    /// Notes a look at this number of threads, and plans the next one.
+    /// Notes a reading of this number of threads, and plans the next one.
     ///
-    /// A signal that does not come through `redlock run` also stops a daemon that has detached itself since the last look.
-    pub(super) fn end_look(&mut self, now: Duration, threads: u32, is_ending: bool) {
+    /// A signal that does not come through `redlock run` also stops a daemon that has detached
+    /// itself since the last reading.
+    pub(super) fn end_reading(&mut self, now: Duration, threads: u32, is_ending: bool) {
         let longest = if is_ending || self.has_terminal {
             SHORT_INTERVAL
         } else {
             LONG_INTERVAL
         };
+
         // Most scripts start their daemons at the beginning.
-        let interval = (now.saturating_sub(self.started) / 10).clamp(FIRST_LOOK, longest);
+        let interval = (now.saturating_sub(self.started) / 10).clamp(FIRST_INTERVAL, longest);
+        let interval = interval
+            .max(INTERVAL_PER_THREAD * threads)
+            .min(LONG_INTERVAL);
+
         self.last = now;
-        self.look_by(
-            now + interval
-                .max(INTERVAL_PER_THREAD * threads)
-                .min(LONG_INTERVAL),
-        );
+        self.read_by(now + interval);
     }
 }
 
 /// When the processes are first read. A command that ends sooner does not pay for that.
-const FIRST_LOOK: Duration = Duration::from_millis(20);
+const FIRST_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The shortest time between two looks while processes end.
+/// The shortest time between two readings while processes end.
 const MIN_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The time between two looks on a terminal, and while the work ends.
+/// The time between two readings on a terminal, and while the work ends.
 const SHORT_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The time between two looks otherwise. It also limits how late a suspension of the machine is noticed.
+/// The time between two readings otherwise. It also limits how late a suspension of the machine is
+/// noticed.
 const LONG_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Limits the share of a processor that the looks at a large tree take.
+/// Limits the share of a processor that the readings of a large tree take.
 const INTERVAL_PER_THREAD: Duration = Duration::from_millis(1);

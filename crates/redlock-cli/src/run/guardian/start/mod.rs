@@ -1,7 +1,8 @@
 //! Starts the guardian and the command.
 //!
-//! `redlock run` has several threads, so it cannot fork. It starts this program a second time, with the hidden subcommand
-//! [`SUBCOMMAND`]. That process forks: the parent is the guardian, and the child prepares itself and calls exec.
+//! `redlock run` has several threads, so it cannot fork. It starts this program a second time, with
+//! the hidden subcommand [`SUBCOMMAND`]. That process forks: the parent is the guardian, and the
+//! child prepares itself and calls exec.
 
 mod exec;
 mod not_started;
@@ -24,7 +25,7 @@ use rustix::process::{Pid, getppid, setpgid};
 
 use setsid::Setsid;
 
-use super::machine::events::Policy;
+use super::machine::events::{Forwarding, Policy};
 use super::messages::Report;
 use super::watch::Watch;
 use crate::args::OnLost;
@@ -48,24 +49,21 @@ pub(super) struct Settings {
 impl Settings {
     /// Returns the command that starts the guardian, with `command` as its last arguments.
     pub(super) fn command(self, command: &[OsString]) -> io::Result<Command> {
-        let on_lost = self
-            .policy
-            .on_lost
-            .to_possible_value()
-            .ok_or(Errno::INVAL)?;
+        let policy = self.policy;
+        let on_lost = policy.on_lost.to_possible_value().ok_or(Errno::INVAL)?;
+        let forwarding = policy.forwarding.to_possible_value().ok_or(Errno::INVAL)?;
+        let grace = u64::try_from(policy.grace.as_nanos()).unwrap_or(u64::MAX);
+
         let mut guardian = this_program();
         guardian
             .arg0(GUARDIAN_NAME)
-            .args([SUBCOMMAND, &self.parent.to_string(), on_lost.get_name()])
-            .arg(
-                u64::try_from(self.policy.grace.as_nanos())
-                    .unwrap_or(u64::MAX)
-                    .to_string(),
-            )
-            .args([
-                self.policy.signal_all.to_string(),
-                self.foreground.to_string(),
-            ])
+            .arg(SUBCOMMAND)
+            .arg(self.parent.to_string())
+            .arg(on_lost.get_name())
+            .arg(grace.to_string())
+            .arg(forwarding.get_name())
+            .arg(policy.is_watched.to_string())
+            .arg(self.foreground.to_string())
             .args(command)
             .process_group(0);
         Ok(guardian)
@@ -79,7 +77,8 @@ impl Settings {
             policy: Policy {
                 on_lost: OnLost::from_str(&next()?, false).ok()?,
                 grace: Duration::from_nanos(next()?.parse().ok()?),
-                signal_all: next()?.parse().ok()?,
+                forwarding: Forwarding::from_str(&next()?, false).ok()?,
+                is_watched: next()?.parse().ok()?,
             },
             foreground: next()?.parse().ok()?,
         })
@@ -91,6 +90,7 @@ pub(crate) fn run(mut args: impl Iterator<Item = OsString>) -> Code {
     let Some(settings) = Settings::parse(args.by_ref()) else {
         return Code::USAGE;
     };
+
     let result = match start(settings, &args.collect::<Vec<_>>()) {
         Ok(watch) => watch
             .run()
@@ -109,10 +109,7 @@ fn start(settings: Settings, words: &[OsString]) -> io::Result<Watch> {
         return Err(io::Error::other("redlock was killed"));
     }
     let (orders, mut reports) = pipes::receive()?;
-    #[cfg(target_os = "linux")]
-    if let Ok(name) = std::ffi::CString::new(GUARDIAN_NAME) {
-        let _ = nix::sys::prctl::set_name(&name);
-    }
+    set_process_name(GUARDIAN_NAME);
 
     let (gate, mut gate_opener) = io::pipe()?;
     let Fork::Parent(command) = fork::fork()? else {
@@ -122,12 +119,16 @@ fn start(settings: Settings, words: &[OsString]) -> io::Result<Watch> {
         process::exit(code.get().into());
     };
     let command = Pid::from_raw(command).ok_or(Errno::SRCH)?;
+
     let setsid = Setsid::of(words);
-    if setsid != Setsid::First {
+    let terminal = if setsid == Setsid::First {
+        // The command makes its own group, in a new session, which has no terminal.
+        None
+    } else {
         setpgid(Some(command), Some(command))?;
-    }
-    // A new session has no terminal.
-    let terminal = Terminal::open().filter(|_| setsid != Setsid::First);
+        Terminal::open()
+    };
+
     let watch = Watch::new(
         settings.policy,
         command,
@@ -135,16 +136,31 @@ fn start(settings: Settings, words: &[OsString]) -> io::Result<Watch> {
         terminal.as_ref(),
         (orders, reports),
     )?;
-    if let Some(terminal) = terminal.filter(|_| settings.foreground) {
+    if settings.foreground
+        && let Some(terminal) = terminal
+    {
         terminal.give_to(command);
     }
+
     // Fails if a signal has killed the child. The guardian reports that as the end of the command.
     let _ = gate_opener.write_all(&[1]);
     Ok(watch)
 }
 
+/// Sets the name of this process in the process list, which would be `exe` otherwise.
+#[cfg(target_os = "linux")]
+pub(super) fn set_process_name(name: &str) {
+    if let Ok(name) = std::ffi::CString::new(name) {
+        let _ = nix::sys::prctl::set_name(&name);
+    }
+}
+
+/// Does nothing, because only Linux lets a process set its name.
+#[cfg(not(target_os = "linux"))]
+pub(super) const fn set_process_name(_: &str) {}
+
 /// Returns a command that starts this program again.
-fn this_program() -> Command {
+pub(super) fn this_program() -> Command {
     // This link works even if an update has replaced the file.
     let link = Path::new("/proc/self/exe");
     if !link.exists() {
@@ -153,13 +169,16 @@ fn this_program() -> Command {
                 .map_or_else(|_| env::args_os().next().unwrap_or_default(), Into::into),
         );
     }
-    // After `ld.so OPTIONS redlock`, the link leads to the loader. That hides its own arguments from the program.
+
+    // After `ld.so OPTIONS redlock`, the link leads to the loader. That hides its own arguments
+    // from the program.
     let line = fs::read("/proc/self/cmdline").unwrap_or_default();
     let hidden = line
         .iter()
         .filter(|&&byte| byte == 0)
         .count()
         .saturating_sub(env::args_os().len());
+
     let mut command = Command::new(link);
     command.args(
         line.split(|&byte| byte == 0)
@@ -176,18 +195,20 @@ mod tests {
 
     #[test]
     fn parse_reads_what_command_writes() {
-        for (on_lost, foreground) in [
-            (OnLost::Term, true),
-            (OnLost::Kill, false),
-            (OnLost::Warn, false),
+        for (on_lost, forwarding, foreground) in [
+            (OnLost::Term, Forwarding::Main, true),
+            (OnLost::Kill, Forwarding::Default, false),
+            (OnLost::Warn, Forwarding::All, false),
         ] {
-            let (parent, grace) = (Pid::from_raw(42).unwrap(), Duration::from_millis(1_500));
+            let parent = Pid::from_raw(42).unwrap();
+            let grace = Duration::from_millis(1_500);
             let settings = Settings {
                 parent,
                 policy: Policy {
                     on_lost,
                     grace,
-                    signal_all: !foreground,
+                    forwarding,
+                    is_watched: !foreground,
                 },
                 foreground,
             };
@@ -201,10 +222,10 @@ mod tests {
     #[test]
     fn malformed_arguments_are_rejected() {
         for line in [
-            "x term 1 true true",
-            "-1 term 1 true true",
-            "1 stop 1 true true",
-            "1 term 1 true",
+            "x term 1 all true true",
+            "-1 term 1 all true true",
+            "1 stop 1 all true true",
+            "1 term 1 all true",
             "",
         ] {
             assert_eq!(

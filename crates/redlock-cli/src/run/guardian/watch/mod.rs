@@ -1,4 +1,5 @@
-//! The loop of the guardian: collects the inputs of its [machine](super::machine), and carries out the outputs.
+//! The loop of the guardian: collects the inputs of its [machine](super::machine), and carries out
+//! the outputs.
 
 mod key_listener;
 mod notices;
@@ -10,7 +11,8 @@ use std::os::unix::net::UnixStream;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::process::{
-    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, getpgid, kill_process, wait, waitid,
+    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, WaitStatus, getpgid, kill_process, wait,
+    waitid,
 };
 use signal_hook::iterator::backend::SignalDelivery;
 use signal_hook::iterator::exfiltrator::SignalOnly;
@@ -47,7 +49,8 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    /// Starts to receive signals and orphans, and reports that the command has started. This process must have only one thread.
+    /// Starts to receive signals and orphans, and reports that the command has started. This
+    /// process must have only one thread.
     pub(super) fn new(
         policy: Policy,
         command: Pid,
@@ -76,6 +79,7 @@ impl Watch {
             )?,
             notices: Notices::default(),
         };
+
         signals::unblock_received();
         watch.report(Report::Started(command));
         Ok(watch)
@@ -86,31 +90,35 @@ impl Watch {
         let mut has_keys = false;
         loop {
             let time = now();
-            for signal in self.signals.pending().filter_map(Signal::from_named_raw) {
-                if signal != Signal::CHILD {
-                    self.report(Report::Received(signal));
-                }
-            }
             if has_keys {
                 self.read_keys();
             }
             self.wait_for_children();
             self.read_orders();
+            self.read_signals();
+
             if let Some(detail) = self.machine.tick(time) {
                 let table = self.read_table(detail);
+                self.read_signals();
                 self.read_keys();
                 self.wait_for_children();
                 self.machine.on_table(table, now());
             }
+
             for output in self.machine.take_outputs() {
                 self.carry_out(output);
             }
+
             if self.machine.is_finished() {
                 break;
             }
             has_keys = self.sleep()?;
         }
+
         self.end_listener();
+        if let Some(notice) = self.machine.last_notice() {
+            self.notices.print(notice);
+        }
         self.notices.flush();
         Ok(())
     }
@@ -122,9 +130,11 @@ impl Watch {
                 targets,
                 is_reported,
             } => {
-                if self.system.send(signal, &targets) && is_reported {
+                let is_accepted = self.system.send(signal, &targets);
+                if is_accepted && is_reported {
                     self.report(Report::Sent(signal));
                 }
+
                 if TYPED.contains(&signal) {
                     // The listener may have got it too, and takes it for a key.
                     self.listener.as_mut().and_then(KeyListener::query);
@@ -136,7 +146,8 @@ impl Watch {
         }
     }
 
-    /// Waits for an event or for the deadline of the machine. Returns whether the key listener has something.
+    /// Waits for an event or for the deadline of the machine. Returns whether the key listener has
+    /// something.
     fn sleep(&self) -> io::Result<bool> {
         let timeout = Timespec::try_from(self.machine.deadline().saturating_sub(now()))
             .map_err(io::Error::other)?;
@@ -150,6 +161,7 @@ impl Watch {
             .flatten()
             .map(|source| PollFd::from_borrowed_fd(source, PollFlags::IN))
             .collect();
+
         match poll(&mut sources, Some(&timeout)) {
             Ok(_) | Err(Errno::INTR) => {
                 Ok(self.listener.is_some() && !sources[0].revents().is_empty())
@@ -168,6 +180,14 @@ impl Watch {
             .processes
             .retain(|process| Some(process.pid) != listener);
         table
+    }
+
+    fn read_signals(&mut self) {
+        for signal in self.signals.pending().filter_map(Signal::from_named_raw) {
+            if signal != Signal::CHILD {
+                self.machine.handle(Input::Received(signal), now());
+            }
+        }
     }
 
     fn read_orders(&mut self) {
@@ -208,17 +228,20 @@ impl Watch {
             | WaitIdOptions::STOPPED
             | WaitIdOptions::NOHANG
             | WaitIdOptions::NOWAIT;
+
         // The limit leaves time for orders and the deadline beside work that keeps forking.
         for _ in 0..MAX_WAITS {
             if matches!(waitid(WaitId::All, peek), Ok(None)) {
                 return;
             }
+
             // The name is gone with the zombie.
             let name = self.command.and_then(|command| self.system.name(command));
             let Ok(Some((child, status))) = wait(WaitOptions::NOHANG | WaitOptions::UNTRACED)
             else {
                 return;
             };
+
             let is_command = Some(child) == self.command;
             let is_listener = self
                 .listener
@@ -229,31 +252,39 @@ impl Watch {
                 Some(_) if is_listener => self.listener = None,
                 Some(_) => {}
                 None if is_listener => drop(kill_process(child, Signal::CONT)),
-                None if is_command
-                    || (self.command.is_none() && getpgid(Some(child)) == Ok(self.group)) =>
-                {
-                    let signal = status.stopping_signal().and_then(Signal::from_named_raw);
-                    signal
-                        .into_iter()
-                        .for_each(|signal| self.report(Report::Stopped(signal)));
-                }
-                None => {}
+                None => self.on_child_stopped(child, status),
             }
+
             self.system.check_group();
             self.machine.handle(Input::ChildChanged, now());
         }
     }
 
-    fn on_command_end(&mut self, status: Status, name: Option<&str>) {
-        let has_forked = self.setsid.has_forked(name, status);
-        self.command = has_forked
-            .then(|| setsid::child(&self.read_table(Detail::Tree)))
-            .flatten();
-        if let Some(child) = self.command {
-            return self
-                .machine
-                .handle(Input::CommandReplaced(child.as_raw_pid()), now());
+    /// Reports that the command is stopped, or after its end another process of its group.
+    fn on_child_stopped(&self, child: Pid, status: WaitStatus) {
+        let is_reported = match self.command {
+            Some(command) => child == command,
+            None => getpgid(Some(child)) == Ok(self.group),
+        };
+
+        if is_reported
+            && let Some(signal) = status.stopping_signal().and_then(Signal::from_named_raw)
+        {
+            self.report(Report::Stopped(signal));
         }
+    }
+
+    fn on_command_end(&mut self, status: Status, name: Option<&str>) {
+        if self.setsid.has_forked(name, status)
+            && let Some(child) = setsid::child(&self.read_table(Detail::Tree))
+        {
+            self.command = Some(child);
+            self.machine
+                .handle(Input::CommandReplaced(child.as_raw_pid()), now());
+            return;
+        }
+
+        self.command = None;
         self.read_keys();
         self.end_listener();
         self.machine.handle(Input::CommandEnded(status), now());

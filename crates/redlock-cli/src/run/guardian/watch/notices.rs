@@ -1,7 +1,9 @@
-//! The lines that the guardian prints. It prints them itself, because `redlock run` may be dead or frozen.
+//! The lines that the guardian prints. It prints them itself, because `redlock run` may be dead or
+//! frozen.
 
 use std::cell::OnceCell;
-use std::{env, mem};
+use std::env;
+use std::mem::{Discriminant, discriminant};
 
 use crate::output::names;
 use crate::output::stderr::Reporter;
@@ -12,13 +14,18 @@ use crate::run::process::signals;
 pub(super) struct Notices {
     /// Started for the first line. Most runs have none.
     reporter: OnceCell<Reporter>,
-    has_explained_wait: bool,
-    has_named_protected: bool,
+    printed: Vec<Discriminant<Notice>>,
 }
 
 impl Notices {
-    /// Prints the line. The machine repeats some notices at each look, and these are printed once.
+    /// Prints the first notice of each kind. The machine repeats some with each table.
     pub(super) fn print(&mut self, notice: Notice) {
+        let kind = discriminant(&notice);
+        if self.printed.contains(&kind) {
+            return;
+        }
+        self.printed.push(kind);
+
         let resources = resources();
         let line = match notice {
             Notice::HolderDied => {
@@ -33,15 +40,21 @@ impl Notices {
                     signals::name(signal)
                 )
             }
-            Notice::Waiting { .. } if mem::replace(&mut self.has_explained_wait, true) => return,
             Notice::Waiting {
                 names,
                 kill_command,
             } => format!(
-                "the command has ended, but its work still has processes; {resources} stays locked until the end of \
-                 {names}. To kill them: {kill_command}"
+                "the command has ended, but its work still has processes; {resources} stays \
+                 locked until the end of {names}. To kill them: {kill_command}"
             ),
-            Notice::NoPermission(_) if mem::replace(&mut self.has_named_protected, true) => return,
+            Notice::NotSignalled { signal, names } => format!(
+                "{resources}: the stop takes longer than --grace; redlock has not sent {} to \
+                 {names}. If the command does not stop its own processes, use --signal-all",
+                signals::name(signal.as_raw())
+            ),
+            Notice::LeftRunning(names) => {
+                format!("{resources}: the command leaves {names} running without the lease")
+            }
             Notice::NoPermission(names) => {
                 format!("{resources}: no permission to send a signal to {names}")
             }
@@ -50,6 +63,7 @@ impl Notices {
                 format!("could not stop {names}; the work goes on without the lease on {resources}")
             }
         };
+
         self.reporter
             .get_or_init(|| Reporter::new(false))
             .print(line);

@@ -12,14 +12,14 @@ use rustix::process::{
 
 use search::{Search, hidden, is_child};
 
-use super::GUARDIAN_NAME;
-use super::delivery::Target;
 use super::table::{Detail, GroupState, Process, Table};
 use super::wrappers::GROUP_WRAPPERS;
+use super::{GUARDIAN_NAME, Target};
 
 /// The access to the processes of one command.
 pub(crate) struct System {
-    /// The process group of the command. `None` from when it is gone, because its id may be given to another process.
+    /// The process group of the command. `None` from when it is gone, because its id may be given
+    /// to another process.
     group: Option<Pid>,
     search: Search,
 }
@@ -41,6 +41,7 @@ impl System {
         if detail > Detail::Tree {
             describe(&mut processes, detail);
         }
+
         Table {
             root: self.search.root.clone(),
             processes,
@@ -55,7 +56,8 @@ impl System {
             .map(|process| process.name)
     }
 
-    /// Returns the state of the command's group, and notes if it is gone. Call it after waiting for a child.
+    /// Returns the state of the command's group, and notes if it is gone. Call it after waiting for
+    /// a child.
     pub(crate) fn check_group(&mut self) -> GroupState {
         match self.group.map_or(Err(Errno::SRCH), test_kill_process_group) {
             Err(Errno::SRCH) => {
@@ -68,30 +70,37 @@ impl System {
         }
     }
 
-    /// Sends a signal to the targets, and to no later process with one of their ids. Returns whether any has got it.
+    /// Sends a signal to the targets, and to no later process with one of their ids. Returns
+    /// whether any has got it.
     pub(crate) fn send(&self, signal: Signal, targets: &[Target]) -> bool {
-        let to_group = |group: Option<Pid>| {
-            group.is_some_and(|group| kill_process_group(group, signal).is_ok())
-        };
-        let send = |target: &&Target| match target {
-            Target::CommandGroup => to_group(self.group),
-            // While one of them is in the group, its id cannot be given to another process.
-            Target::Group(members) => (members.iter())
-                .find(|member| {
-                    self.read_again(member)
-                        .is_some_and(|now| now.group == member.group)
-                })
-                .is_some_and(|member| to_group(Pid::from_raw(member.group))),
-            Target::Process(process) => self.send_to_process(signal, process),
-        };
-        targets.iter().filter(send).count() > 0
+        let mut is_accepted = false;
+        for target in targets {
+            is_accepted |= match target {
+                Target::CommandGroup => send_to_group(signal, self.group),
+                Target::Group(members) => send_to_group(signal, self.group_of(members)),
+                Target::Process(process) => self.send_to_process(signal, process),
+            };
+        }
+        is_accepted
+    }
+
+    /// Returns the group of these processes if one is still in it. Otherwise its id may belong to
+    /// another process.
+    fn group_of(&self, members: &[Process]) -> Option<Pid> {
+        let member = members.iter().find(|member| {
+            self.read_again(member)
+                .is_some_and(|now| now.group == member.group)
+        })?;
+        Pid::from_raw(member.group)
     }
 
     fn send_to_process(&self, signal: Signal, process: &Process) -> bool {
         let Some(pid) = Pid::from_raw(process.pid) else {
             return false;
         };
-        // The descriptor stays with one process. So if the check after it succeeds, it belongs to the right one.
+
+        // The descriptor stays with one process. So if the check after it succeeds, it belongs to
+        // the right one.
         #[cfg(target_os = "linux")]
         if let Ok(descriptor) =
             rustix::process::pidfd_open(pid, rustix::process::PidfdFlags::empty())
@@ -100,27 +109,33 @@ impl System {
         {
             return true;
         }
+
         // Linux before 5.3 and some sandboxes have no such descriptors.
         self.read_again(process).is_some() && kill_process(pid, signal).is_ok()
     }
 
-    /// Returns the present state of a process, or `None` if it is gone. A hidden one is recognized by its session.
+    /// Returns the present state of a process, or `None` if it is gone. A hidden one is recognized
+    /// by its session.
     fn read_again(&self, process: &Process) -> Option<Process> {
-        match self
-            .search
-            .read(process.pid)
-            .filter(|_| !process.is_hidden())
+        if !process.is_hidden()
+            && let Some(now) = self.search.read(process.pid)
         {
-            Some(now) => (now.started == process.started).then_some(now),
-            None => hidden(process.pid, process.parent)
-                .filter(|now| now.session == process.session || is_child(now.pid)),
+            return (now.started == process.started).then_some(now);
         }
+
+        hidden(process.pid, process.parent)
+            .filter(|now| now.session == process.session || is_child(now.pid))
     }
+}
+
+fn send_to_group(signal: Signal, group: Option<Pid>) -> bool {
+    group.is_some_and(|group| kill_process_group(group, signal).is_ok())
 }
 
 /// Adds what the choice of a signal's receivers depends on.
 ///
-/// Reading a command line blocks while the memory of its process is locked, so only the necessary ones are read.
+/// Reading a command line blocks while the memory of its process is locked, so only the necessary
+/// ones are read.
 fn describe(processes: &mut [Process], detail: Detail) {
     let mut children: BTreeMap<_, _> = processes
         .iter()
@@ -131,18 +146,24 @@ fn describe(processes: &mut [Process], detail: Detail) {
             .entry(process.parent)
             .and_modify(|ids| ids.extend([process.pid]));
     }
+
     let count = |pid| children.get(&pid).map_or(0, BTreeSet::len);
     let has_inner_guardian = processes
         .iter()
         .any(|process| process.name == GUARDIAN_NAME && count(process.pid) > 0);
+
     for process in processes.iter_mut().filter(|process| process.is_alive()) {
         process.is_protected =
             Pid::from_raw(process.pid).map(test_kill_process) == Some(Err(Errno::PERM));
         if process.is_hidden() {
             continue;
         }
+
         process.is_shell =
             (detail == Detail::Programs || has_inner_guardian) && procfs::is_shell(process.pid);
+        process.reads_parent_output =
+            detail == Detail::Programs && procfs::reads_parent_output(process);
+
         // A wrapper has one child.
         let is_in_chain = count(process.pid) == 1 || count(process.parent) == 1;
         if (detail == Detail::Programs && is_in_chain)
@@ -150,13 +171,16 @@ fn describe(processes: &mut [Process], detail: Detail) {
         {
             process.words = procfs::words(process.pid);
         }
+
         if detail == Detail::Programs && count(process.pid) > 0 {
-            // In this order, a child that ends meanwhile shows in the second list, and is not taken for a signal.
+            // In this order, a child that ends meanwhile shows in the second list, and is not taken
+            // for a signal.
             let is_waiting = process.is_shell && procfs::is_waiting(process.pid);
             procfs::add_status(process);
-            process.is_waiting = is_waiting
-                && procfs::children(process).map(BTreeSet::from_iter).as_ref()
-                    == children.get(&process.pid);
+            if is_waiting {
+                let children_now = procfs::children(process).map(BTreeSet::from_iter);
+                process.is_waiting = children_now.as_ref() == children.get(&process.pid);
+            }
         }
     }
 }

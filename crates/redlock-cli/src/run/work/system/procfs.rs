@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Read as _;
-use std::os::unix::fs::DirEntryExt as _;
+use std::os::unix::fs::{DirEntryExt as _, FileTypeExt as _};
 
 use crate::run::work::table::{Process, State};
 use crate::run::work::wrappers;
 
-/// Returns false if `/proc` is missing, or belongs to another PID namespace. There its ids name other processes.
+/// Returns false if `/proc` is missing, or belongs to another PID namespace. There its ids name
+/// other processes.
 pub(super) fn is_usable(own_pid: i32) -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let field = |name| status.lines().find_map(|line| line.strip_prefix(name));
@@ -28,8 +29,8 @@ pub(super) fn read(pid: i32) -> Option<Process> {
     parse(&String::from_utf8_lossy(&line[..length]))
 }
 
-/// Returns the ids of the children, hidden ones included. `None` if the process is gone or hidden, or the kernel lacks
-/// `CONFIG_PROC_CHILDREN`.
+/// Returns the ids of the children, hidden ones included. `None` if the process is gone or hidden,
+/// or the kernel lacks `CONFIG_PROC_CHILDREN`.
 pub(super) fn children(Process { pid, threads, .. }: &Process) -> Option<Vec<i32>> {
     let of_thread =
         |thread: i32| fs::read_to_string(format!("/proc/{pid}/task/{thread}/children")).ok();
@@ -42,6 +43,7 @@ pub(super) fn children(Process { pid, threads, .. }: &Process) -> Option<Vec<i32
                 .filter_map(of_thread),
         );
     }
+
     Some(
         ids.split_whitespace()
             .filter_map(|id| id.parse().ok())
@@ -49,7 +51,8 @@ pub(super) fn children(Process { pid, threads, .. }: &Process) -> Option<Vec<i32
     )
 }
 
-/// Returns the ids in a folder, each with its inode. That differs for a later process with the same id.
+/// Returns the ids in a folder, each with its inode. That differs for a later process with the same
+/// id.
 pub(super) fn list(folder: &str) -> BTreeMap<i32, u64> {
     (fs::read_dir(folder).into_iter().flatten().flatten())
         .filter_map(|entry| Some((entry.file_name().to_str()?.parse().ok()?, entry.ino())))
@@ -66,7 +69,8 @@ pub(super) fn words(pid: i32) -> Vec<String> {
         .collect()
 }
 
-/// Returns whether the process is a shell. Its name does not show that, because it may be that of a script.
+/// Returns whether the process is a shell. Its name does not show that, because it may be that of a
+/// script.
 pub(super) fn is_shell(pid: i32) -> bool {
     match fs::read_link(format!("/proc/{pid}/exe")) {
         Ok(program) if !is_many_programs(&program.to_string_lossy()) => {
@@ -88,6 +92,23 @@ pub(super) fn is_waiting(pid: i32) -> bool {
         .any(|name| function.contains(name))
 }
 
+/// Returns whether the standard input of a process is a pipe that is the standard output or error
+/// of its parent.
+pub(super) fn reads_parent_output(process: &Process) -> bool {
+    let input_link = format!("/proc/{}/fd/0", process.pid);
+    let Ok(input) = fs::read_link(&input_link) else {
+        return false;
+    };
+
+    let is_shared = [1, 2].iter().any(|descriptor| {
+        let output = fs::read_link(format!("/proc/{}/fd/{descriptor}", process.parent));
+        output.is_ok_and(|output| output == input)
+    });
+
+    // The names are compared first, because `stat` blocks while a file server does not reply.
+    is_shared && fs::metadata(input_link).is_ok_and(|file| file.file_type().is_fifo())
+}
+
 /// Adds what only `/proc/PID/status` has.
 pub(super) fn add_status(process: &mut Process) {
     let status = fs::read(format!("/proc/{}/status", process.pid)).unwrap_or_default();
@@ -98,6 +119,7 @@ pub(super) fn add_status(process: &mut Process) {
             .find_map(|line| u64::from_str_radix(line.strip_prefix(name)?.trim(), radix).ok());
         number.unwrap_or_default()
     };
+
     process.held = field("ShdPnd:", 16) & field("SigBlk:", 16);
     process.wakeups = field("voluntary_ctxt_switches:", 10);
 }
@@ -116,6 +138,7 @@ fn parse(line: &str) -> Option<Process> {
     let (pid, rest) = line.split_once(" (")?;
     let (name, rest) = rest.rsplit_once(") ")?;
     let fields: Vec<_> = rest.split(' ').take(32).collect();
+
     // The manual page counts from 1, and the state is field 3.
     let field = |number: usize| fields.get(number - 3);
     let threads = field(20)?.parse().ok()?;
@@ -150,18 +173,11 @@ mod tests {
         let line = "5 (a) Z 1 (\n) S 7 8 9 0 -1 4194304 100 0 0 0 0 0 0 0 20 0 1 0 23 3133440 412 \
                     18446744073709551615 1 2 3 0 0 0 0 2 16384 0 0 0 17 1 0 0 0 0 0 4 5 6 7 8 9 10 0\n";
         let process = parse(line).unwrap();
-        assert_eq!(
-            (
-                process.identity(),
-                process.parent,
-                process.group,
-                process.session
-            ),
-            ((5, 23), 7, 8, 9)
-        );
-        assert!(
-            process.is_alive() && process.handles(Signal::TERM) && !process.handles(Signal::INT)
-        );
+        assert_eq!((process.pid, process.started), (5, 23));
+        assert_eq!((process.parent, process.group, process.session), (7, 8, 9));
+        assert!(process.is_alive());
+        assert!(process.handles(Signal::TERM));
+        assert!(!process.handles(Signal::INT));
         assert!(process.ignores(Signal::INT));
         assert_eq!(parse("5 (cut) S 7"), None);
     }

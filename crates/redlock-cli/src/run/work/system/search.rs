@@ -13,9 +13,11 @@ pub(super) struct Search {
     pub(super) root: Process,
     has_proc: bool,
     adopts_orphans: bool,
-    /// The start times of the processes of the last reading. Without a subreaper, nothing else leads to an orphan.
+    /// The start times of the processes of the last reading. Without a subreaper, nothing else
+    /// leads to an orphan.
     known: BTreeMap<i32, u64>,
-    /// The inodes in `/proc` of processes that are no descendants, and so never will be. They are not read again.
+    /// The inodes in `/proc` of processes that are no descendants, and so never will be. They are
+    /// not read again.
     others: BTreeMap<i32, u64>,
 }
 
@@ -25,10 +27,9 @@ impl Search {
     pub(super) fn new(command: i32, adopts_orphans: bool) -> Self {
         let pid = getpid().as_raw_pid();
         let shown = procfs::is_usable(pid).then(|| procfs::read(pid)).flatten();
-        let (has_proc, root) = (
-            shown.is_some(),
-            shown.unwrap_or_else(|| hidden(pid, 0).unwrap_or_default()),
-        );
+        let has_proc = shown.is_some();
+        let root = shown.or_else(|| hidden(pid, 0)).unwrap_or_default();
+
         Self {
             root,
             has_proc,
@@ -38,7 +39,8 @@ impl Search {
         }
     }
 
-    /// Returns the descendants, zombies included, each after its parent. `group` is that of the command, while it exists.
+    /// Returns the descendants, zombies included, each after its parent. `group` is that of the
+    /// command, while it exists.
     ///
     /// The system offers no snapshot, so a process that starts meanwhile may be missing.
     pub(super) fn descendants(&mut self, group: Option<i32>, detail: Detail) -> Vec<Process> {
@@ -50,26 +52,22 @@ impl Search {
                 self.add(&mut found, same.or_else(|| self.own_child(pid)));
             }
         }
+
         // A process that has ended meanwhile has left its children to this one.
         self.add_own_children(&mut found);
+
         let has_gaps = !self.adopts_orphans || found.values().any(Process::is_hidden);
         if self.has_proc && (!has_lists || (has_gaps && detail > Detail::Tree)) {
             self.add_from_all_processes(&mut found, group);
         }
-        if !has_lists
-            && self.adopts_orphans
-            && !found
-                .values()
-                .any(|process| process.parent == self.root.pid)
-        {
-            self.add(
-                &mut found,
-                probe_children(self.root.pid)
-                    .into_iter()
-                    .filter_map(|pid| self.own_child(pid)),
-            );
+
+        let has_child = found.values().any(|it| it.parent == self.root.pid);
+        if !has_lists && self.adopts_orphans && !has_child {
+            let ids = probe_children(self.root.pid).into_iter();
+            self.add(&mut found, ids.filter_map(|pid| self.own_child(pid)));
         }
-        self.known = found.values().map(Process::identity).collect();
+
+        self.known = found.values().map(|it| (it.pid, it.started)).collect();
         parents_first(found)
     }
 
@@ -87,6 +85,7 @@ impl Search {
         else {
             return false;
         };
+
         ids.retain(|pid| !found.contains_key(pid));
         self.add(
             found,
@@ -132,30 +131,32 @@ impl Search {
         is_child(pid).then(|| self.child(pid, self.root.pid).unwrap_or_else(bare))
     }
 
-    /// Adds what the lists of children do not lead to. The cost of this depends on the number of processes of the host.
+    /// Adds what the lists of children do not lead to. The cost of this depends on the number of
+    /// processes of the host.
     fn add_from_all_processes(&mut self, found: &mut Found, group: Option<i32>) {
         let listed = procfs::list("/proc");
         self.others
             .retain(|pid, inode| listed.get(pid) == Some(inode));
+
         let mut rest = Vec::new();
-        for (&pid, &inode) in listed
-            .iter()
-            .filter(|(pid, _)| !found.contains_key(pid) && **pid != self.root.pid)
-        {
-            let Some(process) = (!self.others.contains_key(&pid))
-                .then(|| procfs::read(pid))
-                .flatten()
-            else {
+        for (&pid, &inode) in &listed {
+            let is_known = found.contains_key(&pid) || self.others.contains_key(&pid);
+            if is_known || pid == self.root.pid {
+                continue;
+            }
+            let Some(process) = procfs::read(pid) else {
                 continue;
             };
-            if process.started < self.root.started
-                || (self.adopts_orphans && self.others.contains_key(&process.parent))
-            {
+
+            // Without a subreaper, an orphan of the work has a parent among the others too.
+            let is_below_other = self.adopts_orphans && self.others.contains_key(&process.parent);
+            if process.started < self.root.started || is_below_other {
                 self.others.insert(pid, inode);
             } else {
                 rest.push(process);
             }
         }
+
         loop {
             let is_linked = |process: &mut Process| {
                 let parent = found
@@ -181,26 +182,32 @@ pub(super) fn is_child(pid: i32) -> bool {
 
 /// Returns what the system tells about any process without `/proc`, or `None` if it is gone.
 pub(super) fn hidden(pid: i32, parent: i32) -> Option<Process> {
-    // A group or session from outside of the PID namespace has the id 0, which `rustix` cannot return.
+    // A group or session from outside of the PID namespace has the id 0, which `rustix` cannot
+    // return.
     let id = Some(nix::unistd::Pid::from_raw(pid));
-    let (group, session) = (getpgid(id), getsid(id));
-    let [group_id, session] = [group, session].map(|id| id.map_or(0, i32::from));
-    (group != Err(nix::Error::ESRCH)).then(|| Process {
+    let group = getpgid(id);
+    if group == Err(nix::Error::ESRCH) {
+        return None;
+    }
+
+    Some(Process {
         pid,
         parent,
-        group: group_id,
-        session,
+        group: group.map_or(0, i32::from),
+        session: getsid(id).map_or(0, i32::from),
         ..Process::default()
     })
 }
 
-/// Returns at least one child of this process, if it has any, by asking `waitid` for each id in the order in which Linux
-/// gives them out. Children that were started much later than the first are found when that has ended.
+/// Returns at least one child of this process, if it has any, by asking `waitid` for each id in the
+/// order in which Linux gives them out. Children that were started much later than the first are
+/// found when that has ended.
 fn probe_children(own_pid: i32) -> Vec<i32> {
     if waitid(WaitId::All, PEEK).is_err() {
         return Vec::new();
     }
-    // Ids begin again at a limit that is not known without `/proc`, so the low ones are asked in turn with the high ones.
+    // Ids begin again at a limit that is not known without `/proc`, so the low ones are asked in
+    // turn with the high ones.
     let ids = (0..MAX_PID)
         .flat_map(|step| [own_pid + step, step])
         .skip_while(|&pid| !is_child(pid));
@@ -221,7 +228,9 @@ fn parents_first(found: Found) -> Vec<Process> {
             .or_default()
             .push(process);
     }
-    let (mut sorted, mut next) = (children.remove(&None).unwrap_or_default(), 0);
+
+    let mut sorted = children.remove(&None).unwrap_or_default();
+    let mut next = 0;
     while let Some(parent) = sorted.get(next) {
         sorted.extend(children.remove(&Some(parent.pid)).unwrap_or_default());
         next += 1;
@@ -252,7 +261,8 @@ mod tests {
         let mut child = Command::new("sleep").arg("600").spawn().unwrap();
         let pid = child.id().try_into().unwrap();
         let results = [0, 1_000_000].map(|later| {
-            let (mut search, mut found) = (Search::new(pid, true), Found::new());
+            let mut search = Search::new(pid, true);
+            let mut found = Found::new();
             search.root.started += later;
             search.add_from_all_processes(&mut found, None);
             (

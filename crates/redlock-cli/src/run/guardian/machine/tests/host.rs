@@ -1,4 +1,5 @@
-//! A model of a host: processes that fork, detach themselves and exit, and what a reading shows of them.
+//! A model of a host: processes that fork, detach themselves and exit, and what a reading shows of
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +7,7 @@ use redlock_tests::harness::Random;
 use rustix::process::Signal;
 
 use crate::run::guardian::messages::Status;
-use crate::run::work::delivery::Target;
+use crate::run::work::Target;
 use crate::run::work::table::{GroupState, Process, State, Table};
 
 const INIT: i32 = 1;
@@ -28,6 +29,16 @@ pub(super) struct Host {
     /// The children of the guardian that have ended. Other parents wait for theirs at once.
     pub(super) zombies: Vec<(Process, Status)>,
     last_pid: i32,
+    /// The start time of the next process.
+    pub(super) tick: u64,
+    first_signal: Option<FirstSignal>,
+}
+
+/// The host when the work was first told to stop or to reload.
+#[derive(Debug)]
+struct FirstSignal {
+    last_pid: i32,
+    sessions: BTreeSet<i32>,
 }
 
 /// A process that has not ended.
@@ -45,7 +56,8 @@ pub(super) struct Task {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mark {
     Work,
-    /// In the group of the command, but below a daemon. If it leaves the group unseen, it is a part of that daemon.
+    /// In the group of the command, but below a daemon. If it leaves the group unseen, it is a part
+    /// of that daemon.
     GroupMember,
     Other,
 }
@@ -64,6 +76,8 @@ impl Host {
             tasks: BTreeMap::new(),
             zombies: Vec::new(),
             last_pid: COMMAND - 1,
+            tick: 0,
+            first_signal: None,
         };
         host.fork(
             &Process {
@@ -89,13 +103,14 @@ impl Host {
         if running.is_empty() {
             return;
         }
+
         let Task { process, mark, .. } = random.one_of(&running);
         match random.below(10) {
             0..6 if self.tasks.len() < 12 => self.fork(process, *mark, random),
             6 | 7 if process.group != process.pid => {
                 let process = &mut self.tasks.get_mut(&process.pid).unwrap().process;
-                (process.group, process.session) =
-                    (process.pid, *random.one_of(&[process.pid, process.session]));
+                process.group = process.pid;
+                process.session = *random.one_of(&[process.pid, process.session]);
             }
             8 | 9 if process.pid != COMMAND => self.end(process.pid, Status::Exited(0)),
             _ => {}
@@ -106,6 +121,7 @@ impl Host {
         self.last_pid += 1;
         let process = Process {
             pid: self.last_pid,
+            started: self.tick,
             parent: parent.pid,
             state: State::Running,
             handled: random.number(),
@@ -143,6 +159,7 @@ impl Host {
                 GUARDIAN
             };
         }
+
         if process.parent == GUARDIAN {
             self.zombies.push((
                 Process {
@@ -171,6 +188,7 @@ impl Host {
             .filter(is_hit)
             .filter(|process| is_terminal || !process.is_protected);
         let hit: Vec<_> = hit.map(|process| process.pid).collect();
+
         for pid in &hit {
             let task = self.tasks.get_mut(pid).unwrap();
             task.signals.push(signal);
@@ -186,9 +204,11 @@ impl Host {
         hit
     }
 
-    /// Returns the least that a reading shows: nothing below a hidden process, and no orphan of process 1.
+    /// Returns the least that a reading shows: nothing below a hidden process, and no orphan of
+    /// process 1.
     pub(super) fn table(&self) -> Table {
-        let (mut processes, mut parents) = (Vec::new(), BTreeSet::from([GUARDIAN]));
+        let mut processes = Vec::new();
+        let mut parents = BTreeSet::from([GUARDIAN]);
         for Task {
             process, is_hidden, ..
         } in self.tasks.values()
@@ -198,6 +218,7 @@ impl Host {
                     state: State::Hidden,
                     is_shell: false,
                     handled: 0,
+                    started: 0,
                     ..process.clone()
                 });
             } else if parents.contains(&process.parent) {
@@ -205,8 +226,10 @@ impl Host {
                 processes.push(process.clone());
             }
         }
+
         let zombies = || self.zombies.iter().map(|(process, _)| process);
         processes.extend(zombies().cloned());
+
         let members = self
             .processes()
             .chain(zombies())
@@ -230,6 +253,12 @@ impl Host {
 
     /// Marks the group of the command, and all that descends from it.
     pub(super) fn mark_work(&mut self) {
+        let sessions = self.processes().map(|process| process.session).collect();
+        self.first_signal.get_or_insert(FirstSignal {
+            last_pid: self.last_pid,
+            sessions,
+        });
+
         let mut marks = BTreeMap::new();
         for Task { process, mark, .. } in self.tasks.values_mut() {
             *mark = match (marks.get(&process.parent), process.group == COMMAND) {
@@ -239,6 +268,19 @@ impl Host {
             };
             marks.insert(process.pid, *mark);
         }
+    }
+
+    /// Returns whether a process has started after a signal, and is in a session that looks new.
+    pub(super) fn may_be_daemon_of_clean_up(&self, process: &Process) -> bool {
+        let Some(first) = &self.first_signal else {
+            return false;
+        };
+
+        let is_known_session = match self.sight {
+            Sight::Full | Sight::NoProc => first.sessions.contains(&process.session),
+            Sight::SomeHidden | Sight::NoSubreaper => process.session == INIT,
+        };
+        process.pid > first.last_pid && !is_known_session
     }
 
     fn processes(&self) -> impl Iterator<Item = &Process> {

@@ -1,0 +1,214 @@
+//! Sends signals to the work, and remembers whether they have told it to stop.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use rustix::process::Signal;
+
+use super::events::{Notice, Output};
+use crate::exit::Code;
+use crate::run::guardian::messages::Status;
+use crate::run::process::signals::{REPEAT_WINDOW, STOPS, ends_by_default};
+use crate::run::work::delivery::{Batch, Delivery};
+use crate::run::work::{Scope, Work};
+
+/// The last signal of each kind. Once there is a stop, there always is one.
+pub(super) struct Sender {
+    grace: Duration,
+    /// The last signal that has told the work to stop. From then on the work is waited for.
+    stop: Option<Sent>,
+    /// The last signal after which a service may work on, such as SIGHUP.
+    reload: Option<Sent>,
+    /// The last signal that ends no process, such as SIGTSTP.
+    other: Option<Sent>,
+    /// When the guardian itself has last got each signal, by its number.
+    received_at: BTreeMap<i32, Duration>,
+}
+
+struct Sent {
+    delivery: Delivery,
+    at: Duration,
+}
+
+impl Sender {
+    pub(super) const fn new(grace: Duration) -> Self {
+        Self {
+            grace,
+            stop: None,
+            reload: None,
+            other: None,
+            received_at: BTreeMap::new(),
+        }
+    }
+
+    /// Sends a signal to its first receivers.
+    pub(super) fn send(
+        &mut self,
+        mut delivery: Delivery,
+        work: &mut Work,
+        is_reported: bool,
+        now: Duration,
+    ) -> Vec<Output> {
+        let signal = delivery.signal();
+        let batch = delivery.begin(work);
+
+        let sent = Some(Sent { delivery, at: now });
+        if signal == Signal::KILL || STOPS.contains(&signal) {
+            self.stop = sent;
+        } else if !ends_by_default(signal.as_raw()) {
+            self.other = sent;
+        } else if work.has_command() || self.is_stopping() {
+            self.reload = sent;
+        } else {
+            // The command has ended while the signal was on its way, so nothing is left to reload.
+            self.stop = sent;
+        }
+
+        outputs(signal, batch, is_reported && !work.is_out_of_reach())
+    }
+
+    /// Sends a signal that was just forwarded to the rest of the command's group.
+    pub(super) fn widen(&mut self, signal: Signal, work: &mut Work, now: Duration) -> Vec<Output> {
+        // The guardian is not in the group of `redlock run`. If it has got the signal too, the
+        // sender has chosen processes one by one, as systemd and `kill $(pidof redlock)` do.
+        let received_at = self.received_at.get(&signal.as_raw());
+        if received_at.is_some_and(|&time| now < time + REPEAT_WINDOW) {
+            return Vec::new();
+        }
+
+        for sent in [&mut self.other, &mut self.reload, &mut self.stop]
+            .into_iter()
+            .flatten()
+        {
+            if sent.delivery.signal() == signal {
+                return outputs(signal, sent.delivery.widen(work), false);
+            }
+        }
+        Vec::new()
+    }
+
+    /// Sends the last signals to what their receivers have left.
+    pub(super) fn follow_up(&mut self, work: &mut Work, now: Duration) -> Vec<Output> {
+        let mut outputs = Vec::new();
+        if let Some(stop) = &mut self.stop {
+            outputs.extend(stop.follow_up(work, now));
+        }
+        if self.is_reloading(now)
+            && let Some(reload) = &mut self.reload
+        {
+            outputs.extend(reload.follow_up(work, now));
+        }
+        outputs
+    }
+
+    /// Takes the daemons that the clean-up of a stop has started out of the work.
+    pub(super) fn detach_new_daemons(&self, work: &mut Work) {
+        if let Some(stop) = &self.stop {
+            let daemons = stop.delivery.new_daemons(work);
+            work.detach(&daemons);
+        }
+    }
+
+    /// Turns the last reload into the stop, if it has ended the command.
+    pub(super) fn on_command_end(&mut self, status: Status, now: Duration) {
+        // A command that another signal has killed, such as SIGSEGV, has crashed and not stopped.
+        let has_exited_soon = self.is_reloading(now) && matches!(status, Status::Exited(_));
+        let Some(reload) = self.reload.take() else {
+            return;
+        };
+
+        // A script whose step has died of a signal exits with the code for that signal.
+        let has_its_code = status.code() == Code::from_signal(reload.delivery.signal().as_raw());
+        if has_exited_soon || has_its_code {
+            self.stop.get_or_insert(reload);
+        }
+    }
+
+    /// Notes a signal that has not come through this program. Its sender has decided about the
+    /// group of the command.
+    pub(super) fn note_stop_from_elsewhere(
+        &mut self,
+        signal: Signal,
+        scope: Scope,
+        work: &Work,
+        now: Duration,
+    ) {
+        if self.stop.is_none() {
+            let delivery = Delivery::new(signal, scope).without_group(work);
+            self.stop = Some(Sent { delivery, at: now });
+        }
+    }
+
+    /// Notes a signal that the guardian itself has got.
+    pub(super) fn note_received(&mut self, signal: Signal, now: Duration) {
+        self.received_at.insert(signal.as_raw(), now);
+    }
+
+    /// Names the processes that lack the signal of a stop which has outlasted the grace time.
+    pub(super) fn not_signalled(&self, work: &Work, now: Duration) -> Option<Notice> {
+        let stop = self.stop.as_ref()?;
+        if now < stop.at.saturating_add(self.grace) {
+            return None;
+        }
+
+        Some(Notice::NotSignalled {
+            signal: stop.delivery.signal(),
+            names: stop.delivery.names_without_signal(work)?,
+        })
+    }
+
+    pub(super) fn awaits_only_log_readers(&self, work: &Work) -> bool {
+        let stop = self.stop.as_ref();
+        stop.is_some_and(|stop| stop.delivery.leaves_only_log_readers(work))
+    }
+
+    pub(super) const fn is_stopping(&self) -> bool {
+        self.stop.is_some()
+    }
+
+    /// Returns whether there is a stop, or a reload that may still turn out to be one.
+    pub(super) fn may_be_stopping(&self, now: Duration) -> bool {
+        self.is_stopping() || self.is_reloading(now)
+    }
+
+    /// Returns whether the work may still be stopping after a signal such as SIGHUP. If it outlives
+    /// the grace time, it has taken the signal for a reload.
+    fn is_reloading(&self, now: Duration) -> bool {
+        let span = self.grace.max(MIN_RELOAD_TIME);
+        let reload = self.reload.as_ref();
+        reload.is_some_and(|reload| now < reload.at.saturating_add(span))
+    }
+}
+
+impl Sent {
+    fn follow_up(&mut self, work: &mut Work, now: Duration) -> Vec<Output> {
+        let is_late = now >= self.at + WRAPPER_DELAY;
+        let batch = self.delivery.follow_up(work, is_late);
+        outputs(self.delivery.signal(), batch, false)
+    }
+}
+
+fn outputs(signal: Signal, batch: Batch, is_reported: bool) -> Vec<Output> {
+    let mut outputs = Vec::new();
+    if !batch.targets.is_empty() {
+        outputs.push(Output::Signal {
+            signal,
+            targets: batch.targets,
+            is_reported,
+        });
+    }
+
+    // A shell continues and resizes a job without a message about processes of other users.
+    let is_silent = [Signal::CONT, Signal::WINCH].contains(&signal);
+    if !is_silent && let Some(names) = batch.protected {
+        outputs.push(Output::Notice(Notice::NoPermission(names)));
+    }
+    outputs
+}
+
+/// How long a wrapper has to forward a signal to its script, before the commands of the script get
+/// it.
+const WRAPPER_DELAY: Duration = Duration::from_millis(200);
+
+/// How long a command must outlive SIGHUP to count as reloaded, however short the grace time is.
+const MIN_RELOAD_TIME: Duration = Duration::from_secs(1);

@@ -1,0 +1,252 @@
+//! Decides which processes of the work get a signal, and remembers which have got it.
+//!
+//! Each round has three steps. This file chooses the processes that are *due*. [`routes`] follows
+//! the signal from these down the tree. [`receipts`] turns the result into system calls.
+
+mod clean_up;
+mod receipts;
+mod routes;
+mod scripts;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use rustix::process::Signal;
+
+use clean_up::CleanUp;
+use receipts::Receipts;
+use routes::Router;
+
+use super::table::{Identity, Process, list};
+use super::wrappers::runs_other_program;
+use super::{Scope, Target, Work};
+
+/// A signal, and what has got it.
+pub(crate) struct Delivery {
+    signal: Signal,
+    scope: Scope,
+    router: Router,
+    receipts: Receipts,
+    /// `None` if what starts after the signal is treated as all other work.
+    clean_up: Option<CleanUp>,
+    /// The members of the command's group when the signal was first sent.
+    first_group: BTreeSet<Identity>,
+}
+
+/// The system calls of one round.
+#[derive(Debug, Default)]
+pub(crate) struct Batch {
+    pub(crate) targets: Vec<Target>,
+    /// Names the receivers that this program has no permission to signal.
+    pub(crate) protected: Option<String>,
+}
+
+impl Delivery {
+    pub(crate) fn new(signal: Signal, scope: Scope) -> Self {
+        Self {
+            signal,
+            scope,
+            router: Router::new(signal, scope),
+            receipts: Receipts::default(),
+            clean_up: None,
+            first_group: BTreeSet::new(),
+        }
+    }
+
+    /// Leaves out the group of the command, which has got the signal from elsewhere.
+    pub(crate) fn without_group(mut self, work: &Work) -> Self {
+        self.receipts.add_group(work.group());
+        self
+    }
+
+    /// Leaves out what the handlers of the signal start from `now` on.
+    pub(crate) fn without_clean_up(mut self, work: &Work, now: Duration) -> Self {
+        self.clean_up = CleanUp::expect(self.signal, work, now);
+        self
+    }
+
+    pub(crate) const fn signal(&self) -> Signal {
+        self.signal
+    }
+
+    /// Returns the first receivers.
+    pub(crate) fn begin(&mut self, work: &mut Work) -> Batch {
+        let in_group = work
+            .living()
+            .filter(|process| process.group == work.group());
+        self.first_group = in_group.map(Process::identity).collect();
+        self.router.note_log_readers(work);
+
+        let due = work.ids_of(|process| self.is_due_at_first(process, work));
+        self.send(work, &due)
+    }
+
+    /// Returns the receivers among the processes that others have left since then.
+    ///
+    /// With `is_late`, wrappers have had the time to forward the signal. A script that sees its
+    /// step end before its own signal goes on to the next step.
+    pub(crate) fn follow_up(&mut self, work: &mut Work, is_late: bool) -> Batch {
+        self.router.note_log_readers(work);
+        let behind_wrappers = if is_late {
+            self.behind_wrappers(work)
+        } else {
+            BTreeSet::new()
+        };
+
+        let due = work.ids_of(|process| {
+            // After `exec setsid`, the command is another process than at first.
+            let is_due = work.is_command(process)
+                || self.is_left_behind(process, work)
+                || behind_wrappers.contains(&process.pid);
+            is_due && !self.receipts.contains(process)
+        });
+        self.send(work, &due)
+    }
+
+    /// Returns the further receivers of a signal that has turned out to be for the whole group.
+    pub(crate) fn widen(&mut self, work: &mut Work) -> Batch {
+        let rest = work.ids_of(|process| {
+            self.first_group.contains(&process.identity()) && self.lacks_signal(process)
+        });
+        self.send_directly(work, &rest)
+    }
+
+    /// Names the processes that `--signal-all` would have reached, and this signal has not.
+    pub(crate) fn names_without_signal(&self, work: &Work) -> Option<String> {
+        if self.scope == Scope::All {
+            return None;
+        }
+        list(work.living().filter(|process| self.lacks_signal(process)))
+    }
+
+    /// Returns the ids of the daemons that the clean-up has started, with their descendants.
+    pub(crate) fn new_daemons(&self, work: &Work) -> BTreeSet<i32> {
+        let Some(clean_up) = &self.clean_up else {
+            return BTreeSet::new();
+        };
+
+        let mut daemons = BTreeSet::new();
+        for process in work.living() {
+            let may_be_daemon = self.is_clean_up(process) && clean_up.is_in_new_session(process);
+            let has_left = work.is_unattached(process) || daemons.contains(&process.parent);
+            if may_be_daemon && has_left {
+                daemons.insert(process.pid);
+            }
+        }
+        daemons
+    }
+
+    /// Returns whether all that is left of the work reads the output of a script.
+    pub(crate) fn leaves_only_log_readers(&self, work: &Work) -> bool {
+        !work.has_unseen_group()
+            && work
+                .living()
+                .all(|process| self.router.is_log_reader(process))
+    }
+
+    fn is_due_at_first(&self, process: &Process, work: &Work) -> bool {
+        if work.is_command(process) {
+            return true;
+        }
+
+        match self.scope {
+            Scope::Main => !work.has_command(),
+            // An orphan of a script, as from `(worker &)`, is one of its commands.
+            Scope::Program => {
+                work.is_orphan(process) && work.command().is_none_or(|command| command.is_shell)
+            }
+            Scope::Group => process.group == work.group(),
+            Scope::All => true,
+        }
+    }
+
+    /// Returns whether a process is due because no parent is left to decide about it.
+    fn is_left_behind(&self, process: &Process, work: &Work) -> bool {
+        if !work.is_orphan(process) {
+            return false;
+        }
+        if !work.has_command() {
+            return !self.is_clean_up(process);
+        }
+
+        match self.scope {
+            Scope::Main => false,
+            Scope::Program | Scope::Group | Scope::All => self.router.was_below_receiver(process),
+        }
+    }
+
+    /// Returns the ids of the processes that a wrapper or its script keeps from the signal.
+    fn behind_wrappers(&self, work: &Work) -> BTreeSet<i32> {
+        if self.scope == Scope::Main {
+            return BTreeSet::new();
+        }
+
+        let interrupted = self.router.interrupted_commands(work);
+        work.ids_of(|process| {
+            // `unshare --fork` blocks the signal for ever.
+            let is_blocked = work.parent_of(process).is_some_and(|parent| {
+                parent.holds(self.signal) && runs_other_program(parent, process)
+            });
+            is_blocked || interrupted.contains(&process.identity())
+        })
+    }
+
+    fn is_clean_up(&self, process: &Process) -> bool {
+        let Some(clean_up) = &self.clean_up else {
+            return false;
+        };
+        // A process that gets the signal late has started its children as ordinary work.
+        clean_up.is_new(process) && !self.router.was_below_receiver(process)
+    }
+
+    fn lacks_signal(&self, process: &Process) -> bool {
+        !self.receipts.contains(process) && !self.router.is_log_reader(process)
+    }
+
+    /// Returns the calls by which the signal comes once to each process that is due, and to those
+    /// below it that the scope includes.
+    fn send(&mut self, work: &mut Work, due: &BTreeSet<i32>) -> Batch {
+        let routes = self.router.route(work, due, &mut self.receipts);
+        let batch = self.send_directly(work, &routes.direct);
+
+        // Only now, because the wrapper that signals such a group may be in it.
+        for group in routes.forwarded_groups {
+            self.receipts.add_group(group);
+        }
+        batch
+    }
+
+    fn send_directly(&mut self, work: &mut Work, receivers: &BTreeSet<i32>) -> Batch {
+        let protected = work
+            .living()
+            .filter(|process| process.is_protected && receivers.contains(&process.pid));
+        let mut batch = Batch {
+            targets: Vec::new(),
+            protected: list(protected),
+        };
+
+        if self.is_for_unseen_processes(work) && !self.receipts.contains_group(work.group()) {
+            self.receipts.add_group(work.group());
+            batch.targets.push(Target::CommandGroup);
+            batch.protected = batch.protected.or_else(|| work.protected_group_name());
+        }
+
+        let targets = self.receipts.add_receivers(work, receivers, self.scope);
+        batch.targets.extend(targets);
+        work.note_signalled(receivers);
+        batch
+    }
+
+    /// Returns whether the command's group gets the signal for members that the table lacks.
+    fn is_for_unseen_processes(&self, work: &Work) -> bool {
+        let is_group_due = match self.scope {
+            Scope::Main | Scope::Program => !work.has_command(),
+            Scope::Group | Scope::All => true,
+        };
+
+        // SIGKILL does no harm twice, so it goes to the group whatever the table shows.
+        is_group_due && (work.has_unseen_group() || self.signal == Signal::KILL)
+    }
+}

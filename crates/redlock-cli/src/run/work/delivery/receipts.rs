@@ -1,0 +1,151 @@
+//! Chooses the system calls that bring a signal to its receivers, and remembers these.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::run::work::table::{Identity, Process};
+use crate::run::work::{Scope, Target, Work};
+
+/// The processes and groups that have got one signal.
+#[derive(Default)]
+pub(super) struct Receipts {
+    /// A process that starts in one of these later may be a part of the clean-up, so it counts too.
+    groups: BTreeSet<i32>,
+    processes: BTreeSet<Identity>,
+}
+
+/// A process group, and its living members in the order in which they get a signal.
+struct Group<'a> {
+    id: i32,
+    members: Vec<&'a Process>,
+}
+
+impl Receipts {
+    pub(super) fn contains(&self, process: &Process) -> bool {
+        self.contains_group(process.group) || self.processes.contains(&process.identity())
+    }
+
+    pub(super) fn contains_group(&self, group: i32) -> bool {
+        self.groups.contains(&group)
+    }
+
+    pub(super) fn add(&mut self, process: &Process) {
+        self.processes.insert(process.identity());
+    }
+
+    pub(super) fn add_group(&mut self, group: i32) {
+        self.groups.insert(group);
+    }
+
+    /// Adds the processes with these ids, and returns the targets that reach each of them once.
+    pub(super) fn add_receivers(
+        &mut self,
+        work: &Work,
+        receivers: &BTreeSet<i32>,
+        scope: Scope,
+    ) -> Vec<Target> {
+        let mut targets = Vec::new();
+        for group in groups_in_order(work) {
+            if self.contains_group(group.id) {
+                continue;
+            }
+
+            if self.is_for_whole_group(&group, work, receivers, scope) {
+                self.add_group(group.id);
+                targets.push(group.into_target(work));
+                continue;
+            }
+
+            for process in group.members {
+                if receivers.contains(&process.pid) {
+                    self.add(process);
+                    targets.push(Target::Process(process.clone()));
+                }
+            }
+        }
+        targets
+    }
+
+    /// Returns whether a group gets one signal as a whole. That also reaches the command that a
+    /// shell is just starting, and the children of a hidden process, which may be a shell.
+    fn is_for_whole_group(
+        &self,
+        group: &Group<'_>,
+        work: &Work,
+        receivers: &BTreeSet<i32>,
+        scope: Scope,
+    ) -> bool {
+        let members = || group.members.iter().copied();
+        let is_receiver = |process: &Process| receivers.contains(&process.pid);
+
+        // A process can join a group that has other processes, such as that of the calling script.
+        let is_own = group.id == work.group() || members().any(|process| process.pid == group.id);
+        let is_for_command_alone = scope == Scope::Main && work.has_command();
+        if !is_own || is_for_command_alone {
+            return false;
+        }
+
+        if members().any(|process| process.is_hidden() && is_receiver(process)) {
+            return !members().any(|process| self.contains(process));
+        }
+
+        let includes_new_children = match scope {
+            Scope::Program => members().any(|process| process.is_shell),
+            Scope::Main | Scope::Group | Scope::All => true,
+        };
+        includes_new_children && members().all(is_receiver)
+    }
+}
+
+impl Group<'_> {
+    fn into_target(self, work: &Work) -> Target {
+        if self.id == work.group() {
+            Target::CommandGroup
+        } else {
+            Target::Group(self.members.into_iter().cloned().collect())
+        }
+    }
+}
+
+/// Returns the group of the command, and then the others in the order of their processes.
+fn groups_in_order(work: &Work) -> Vec<Group<'_>> {
+    let mut order = vec![work.group()];
+    let mut by_group: BTreeMap<i32, Vec<&Process>> = BTreeMap::new();
+    for process in processes_in_order(work) {
+        order.push(process.group);
+        by_group.entry(process.group).or_default().push(process);
+    }
+
+    let mut groups = Vec::new();
+    for id in order {
+        if let Some(members) = by_group.remove(&id) {
+            groups.push(Group { id, members });
+        }
+    }
+    groups
+}
+
+/// Returns each parent before its children, and the youngest child first.
+///
+/// A script must not see its step end, and go on to the next one. The last stage of a pipeline
+/// must not see the end of its input, and take that for success.
+fn processes_in_order(work: &Work) -> Vec<&Process> {
+    let mut oldest_first: Vec<_> = work.living().collect();
+    oldest_first.sort_by_key(|process| (process.started, process.pid));
+
+    let mut stack = Vec::new();
+    let mut children: BTreeMap<i32, Vec<&Process>> = BTreeMap::new();
+    for process in oldest_first {
+        if work.is_orphan(process) {
+            stack.push(process);
+        } else {
+            children.entry(process.parent).or_default().push(process);
+        }
+    }
+
+    let mut ordered = Vec::new();
+    while let Some(process) = stack.pop() {
+        ordered.push(process);
+        stack.extend(children.remove(&process.pid).unwrap_or_default());
+    }
+    ordered
+}

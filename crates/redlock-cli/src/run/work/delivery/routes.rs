@@ -1,0 +1,235 @@
+//! Follows a signal down the tree: where this program must send it, and where others bring it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rustix::process::Signal;
+
+use super::receipts::Receipts;
+use super::scripts::{Forwarder, Scripts};
+use crate::run::process::signals::{STOPS, terminates};
+use crate::run::work::table::{Identity, Process};
+use crate::run::work::wrappers::{Reach, reach, runs_other_program, wraps};
+use crate::run::work::{GUARDIAN_NAME, Scope, Work};
+
+/// Finds the routes of one signal, and remembers the processes that it has passed over.
+pub(super) struct Router {
+    signal: Signal,
+    scope: Scope,
+    /// The processes that existed when the signal came to a process above them.
+    below_receivers: BTreeSet<Identity>,
+    /// The readers of a script's own output, with their descendants. Without them, the script's
+    /// handler would die of SIGPIPE.
+    log_readers: BTreeSet<Identity>,
+    scripts: Scripts,
+}
+
+/// The result of one round.
+#[derive(Default)]
+pub(super) struct Routes {
+    /// The ids of the processes to which this program must send the signal.
+    pub(super) direct: BTreeSet<i32>,
+    /// The groups to which wrappers send it.
+    pub(super) forwarded_groups: BTreeSet<i32>,
+}
+
+/// How the signal comes to a process.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Route {
+    /// This program sends it.
+    Direct,
+    /// The terminal sends it, or a wrapper that is known by its name.
+    Forwarded,
+    /// The guardian of a `redlock run` within the command sends it.
+    InnerGuardian,
+    /// Its parent is another wrapper, which may or may not forward it.
+    Presumed,
+    /// It is below a program that has been told to stop, and decides about it.
+    Unknown,
+}
+
+/// A process to which the signal comes, or may come.
+#[derive(Clone, Copy)]
+struct Reached<'a> {
+    process: &'a Process,
+    route: Route,
+}
+
+impl Router {
+    pub(super) fn new(signal: Signal, scope: Scope) -> Self {
+        Self {
+            signal,
+            scope,
+            below_receivers: BTreeSet::new(),
+            log_readers: BTreeSet::new(),
+            scripts: Scripts::default(),
+        }
+    }
+
+    /// Notes the log readers. When their script has exited, nothing shows what they read.
+    pub(super) fn note_log_readers(&mut self, work: &Work) {
+        for process in work.living() {
+            let Some(parent) = work.parent_of(process) else {
+                continue;
+            };
+
+            // In `pg_dump > >(upload)`, the reader is a child of `pg_dump`, and must be stopped.
+            let keeps_its_reader = match self.scope {
+                Scope::Main => work.is_command(parent),
+                Scope::Program => parent.is_shell,
+                Scope::Group | Scope::All => false,
+            };
+            let reads_log = keeps_its_reader && process.reads_parent_output;
+            if reads_log || self.is_log_reader(parent) {
+                self.log_readers.insert(process.identity());
+            }
+        }
+    }
+
+    pub(super) fn is_log_reader(&self, process: &Process) -> bool {
+        self.log_readers.contains(&process.identity())
+    }
+
+    pub(super) fn was_below_receiver(&self, process: &Process) -> bool {
+        self.below_receivers.contains(&process.identity())
+    }
+
+    /// Returns the commands of the scripts to which a wrapper has forwarded the signal.
+    pub(super) fn interrupted_commands(&self, work: &Work) -> BTreeSet<Identity> {
+        self.scripts.interrupted_commands(work)
+    }
+
+    /// Follows the signal from the processes that are `due`. Adds those to which others bring it to
+    /// `receipts`.
+    pub(super) fn route(
+        &mut self,
+        work: &Work,
+        due: &BTreeSet<i32>,
+        receipts: &mut Receipts,
+    ) -> Routes {
+        let mut routes = Routes::default();
+        let mut reached: BTreeMap<i32, Reached<'_>> = BTreeMap::new();
+
+        for process in work.living() {
+            if self.is_log_reader(process) {
+                continue;
+            }
+
+            let mut inherited = None;
+            if let Some(&parent) = reached.get(&process.parent) {
+                self.below_receivers.insert(process.identity());
+                inherited = self.follow_to_child(parent, process, work);
+                match self.known_reach(parent, process) {
+                    Some(Reach::Child) => inherited = Some(Route::Forwarded),
+                    Some(Reach::Group) => _ = routes.forwarded_groups.insert(process.group),
+                    None => {}
+                }
+            }
+            if routes.forwarded_groups.contains(&process.group) {
+                inherited = Some(Route::Forwarded);
+            }
+
+            let is_due = due.contains(&process.pid);
+            let has_signal = receipts.contains(process);
+            let route = match inherited {
+                Some(route @ (Route::Forwarded | Route::InnerGuardian)) => route,
+                _ if is_due && has_signal => Route::Forwarded,
+                _ if is_due => Route::Direct,
+                Some(route) if !has_signal => route,
+                _ => continue,
+            };
+
+            match route {
+                Route::Direct => _ = routes.direct.insert(process.pid),
+                Route::Forwarded | Route::InnerGuardian => receipts.add(process),
+                Route::Presumed | Route::Unknown => {}
+            }
+            reached.insert(process.pid, Reached { process, route });
+        }
+        routes
+    }
+
+    /// Returns where `parent` forwards the signal, if it gets it and is known by its name.
+    fn known_reach(&self, parent: Reached<'_>, child: &Process) -> Option<Reach> {
+        let gets_signal = match parent.route {
+            Route::Forwarded => true,
+            Route::Direct | Route::InnerGuardian => !parent.process.is_protected,
+            Route::Presumed | Route::Unknown => false,
+        };
+        if self.scope == Scope::Main || !gets_signal {
+            return None;
+        }
+
+        reach(parent.process, child, self.signal)
+    }
+
+    /// Returns how the signal comes to `child`, if at all.
+    fn follow_to_child(
+        &mut self,
+        parent: Reached<'_>,
+        child: &Process,
+        work: &Work,
+    ) -> Option<Route> {
+        match self.scope {
+            Scope::Main if work.has_command() => None,
+            Scope::Main => Some(Route::Direct),
+
+            Scope::Program if parent.process.is_shell => self.follow_below_shell(parent, child),
+            Scope::Program => self.route_below_program(parent, child),
+
+            Scope::Group if child.group != parent.process.group => None,
+            Scope::Group | Scope::All => Some(self.route_for_all(parent)),
+        }
+    }
+
+    fn follow_below_shell(&mut self, parent: Reached<'_>, child: &Process) -> Option<Route> {
+        let shell = parent.process;
+
+        // Only the script knows what SIGUSR1 means. It would kill a program in a group of its own.
+        if !terminates(self.signal.as_raw()) && child.group != shell.group {
+            return None;
+        }
+
+        let forwarder = match parent.route {
+            Route::Direct => return Some(Route::Direct),
+            Route::Forwarded | Route::InnerGuardian => Forwarder::Known,
+            Route::Presumed => Forwarder::Wrapper,
+            Route::Unknown => Forwarder::Unknown,
+        };
+        if shell.handles(self.signal) || shell.ignores(self.signal) {
+            self.scripts.add(shell, forwarder, child);
+        }
+        self.route_of_worker()
+    }
+
+    fn route_below_program(&self, parent: Reached<'_>, child: &Process) -> Option<Route> {
+        let program = parent.process;
+        if program.name == GUARDIAN_NAME {
+            return None;
+        }
+
+        // `time` ignores SIGINT, and relies on the terminal.
+        let drops_signal = program.ignores(self.signal) && runs_other_program(program, child);
+        match parent.route {
+            Route::Direct if drops_signal => Some(Route::Direct),
+            Route::Unknown => self.route_of_worker(),
+            _ if wraps(program, child) => Some(Route::Presumed),
+            _ => self.route_of_worker(),
+        }
+    }
+
+    /// Returns the route of a process whose parent decides about it. A reload is not followed.
+    fn route_of_worker(&self) -> Option<Route> {
+        STOPS.contains(&self.signal).then_some(Route::Unknown)
+    }
+
+    fn route_for_all(&self, parent: Reached<'_>) -> Route {
+        let is_inner_guardian = parent.process.name == GUARDIAN_NAME;
+        let is_inner_script = parent.route == Route::InnerGuardian && parent.process.is_shell;
+
+        if (is_inner_guardian || is_inner_script) && terminates(self.signal.as_raw()) {
+            Route::InnerGuardian
+        } else {
+            Route::Direct
+        }
+    }
+}
