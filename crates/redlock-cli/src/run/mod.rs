@@ -43,7 +43,8 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
     let store = Store::new(&target, manager.config().operation_timeout())?;
 
     let mask = InheritedMask::read();
-    // `Terminal::open` blocks a signal in this thread. Threads that start later inherit that, so it comes first.
+    // `Terminal::open` blocks a signal in this thread. Threads that start later inherit that, so it
+    // comes first.
     let terminal = Terminal::open();
     let reporter = Reporter::new(args.lease.verbose);
     let events = EventPrinter::install(&manager, &reporter);
@@ -67,29 +68,42 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
         events: &events,
         unconfirmed: &unconfirmed,
     };
+
     let work = async |signals: &mut Signals| {
         let acquired = tokio::select! {
             acquired = acquisition.run(signals) => acquired?,
             never = remove_zombies() => match never {},
         };
-        match acquired {
-            ControlFlow::Continue(lease) => session.run(lease, terminal, signals).await,
+        let lease = match acquired {
+            ControlFlow::Continue(lease) => lease,
             ControlFlow::Break(Code::TAKEN) => {
-                Ok(Code::from_status(args.conflict_exit_code.into()))
+                return Ok(Code::from_status(args.conflict_exit_code.into()));
             }
-            ControlFlow::Break(code) => Ok(code),
+            ControlFlow::Break(code) => return Ok(code),
+        };
+
+        let result = session.run(lease, terminal, signals).await;
+        tokio::select! {
+            () = unconfirmed.wait(store.clone(), &manager, &reporter) => {}
+            _ = wait::next_termination(signals) => {}
         }
+        result
     };
+
     let mut interrupt = None;
-    let closed = unconfirmed.check(store, manager.config());
+    let closed = unconfirmed.check(store.clone(), manager.config());
     let result = block_on(wait::close_after(&manager, work, closed, &mut interrupt));
+
     unconfirmed.report(&reporter);
     let code = result.unwrap_or_else(|failure| {
         reporter.print(format!("{}: {}", wanted.names(), failure.message));
         failure.code
     });
     reporter.flush();
-    interrupt.inspect(|interrupt| interrupt.pass_on(code));
+
+    if let Some(interrupt) = interrupt {
+        interrupt.pass_on(code);
+    }
     Ok(code)
 }
 
@@ -103,7 +117,9 @@ fn config(args: &RunArgs, target: &Target) -> Result<Config, Failure> {
         .lease
         .configure(builder)
         .fencing_by_clock(args.fence_by_clock);
-    // Without repairs, a node that has lost the key never gets it again, and maintenance of the next node ends the lease.
+
+    // Without repairs, a node that has lost the key never gets it again, and maintenance of the
+    // next node ends the lease.
     builder = builder.repair(target.has_several_nodes());
     if let Some(span) = args.at_least {
         builder = builder.hold_at_least(span);

@@ -1,4 +1,5 @@
-//! The time for which `redlock run` has its lease: starts the command, supervises it, and releases the lease.
+//! The time for which `redlock run` has its lease: starts the command, supervises it, and releases
+//! the lease.
 
 use std::process::Command;
 
@@ -10,7 +11,7 @@ use super::guardian::messages::Report;
 use super::parent_leases;
 use super::process::signals::{InheritedMask, Signals};
 use super::process::terminal::{self, Terminal};
-use super::supervise::{End, Supervisor, loss_advice};
+use super::supervise::{End, Supervisor, cannot_wait, loss_advice};
 use super::unconfirmed::{Release, UnconfirmedRelease};
 use crate::args::{OnLost, RunArgs};
 use crate::exit::{Code, Failure};
@@ -39,7 +40,9 @@ impl Session<'_> {
     ) -> Result<Code, Failure> {
         let started = Instant::now();
         let result = self.supervise(&lease, terminal, signals).await;
-        // If nothing has run, the lease is discarded, so that `--at-least` does not keep other machines from the job.
+
+        // If nothing has run, the lease is discarded, so that `--at-least` does not keep other
+        // machines from the job.
         if let Ok(End {
             code,
             has_run: false,
@@ -49,13 +52,15 @@ impl Session<'_> {
             lease.discard();
             return Ok(code);
         }
+
         let released_in_time = self.release(lease, started).await;
-        result.map(
-            |end| match (end.lease_lost || !released_in_time, self.args.on_lost) {
-                (true, OnLost::Term | OnLost::Kill) => Code::LOST,
-                _ => end.code,
-            },
-        )
+        let end = result?;
+
+        let is_lost = end.lease_lost || !released_in_time;
+        if is_lost && self.args.on_lost != OnLost::Warn {
+            return Ok(Code::LOST);
+        }
+        Ok(end.code)
     }
 
     /// Starts the command, and supervises it until the work has ended.
@@ -74,6 +79,7 @@ impl Session<'_> {
                 has_run: false,
             })
         };
+
         let mut guardian = match self.start(lease, has_terminal, signals) {
             Ok(guardian) => guardian,
             Err(failure) => {
@@ -85,7 +91,7 @@ impl Session<'_> {
                 return not_started(failure.code);
             }
         };
-        let cannot_wait = |error| Failure::internal("cannot wait for the command", error);
+
         let group = loop {
             match guardian.recv().await.map_err(cannot_wait)? {
                 Event::Report(Report::Started(group)) => break group,
@@ -96,6 +102,7 @@ impl Session<'_> {
         };
         self.reporter
             .print_verbose(|| format!("running the command as process {group}"));
+
         let supervisor = Supervisor {
             guardian,
             group,
@@ -131,10 +138,14 @@ impl Session<'_> {
 
     /// Releases the lease. Returns false if only the release shows that the lease was lost before.
     async fn release(self, lease: Lease, started: Instant) -> bool {
-        let (resource, reporter) = (names::join(lease.resources()), self.reporter);
-        let (was_invalid, held_for) = (!lease.is_valid(), started.elapsed());
+        let reporter = self.reporter;
+        let resource = names::join(lease.resources());
+        let was_invalid = !lease.is_valid();
+        let held_for = started.elapsed();
+        let valid_for = held_for.saturating_add(lease.valid_for());
         let resources = lease.resources().iter().map(ToString::to_string).collect();
         let token = lease.token().to_hex().as_str().to_owned();
+
         match lease.release().await {
             Ok(()) => reporter.print_verbose(|| {
                 match self
@@ -154,7 +165,8 @@ impl Session<'_> {
             // The supervisor has reported this loss.
             Err(Error::LockLost(_)) if was_invalid => {}
             Err(Error::LockLost(lost)) => {
-                let (reason, advice) = (lost.reason, loss_advice(lost.reason));
+                let reason = lost.reason;
+                let advice = loss_advice(reason);
                 reporter.print(format!(
                     "{resource} was lost before the command had ended: {reason}{advice}"
                 ));
@@ -171,6 +183,7 @@ impl Session<'_> {
                     resources,
                     token,
                     started,
+                    valid_for,
                     failure,
                 });
             }

@@ -1,51 +1,99 @@
-//! Repeats the one attempt of `run` and `acquire` while the nodes are only slow.
+//! Repeats the one attempt of `run` and `acquire` while the nodes are only slow, or after a
+//! connection has broken.
 //!
-//! A scheduled job starts on all machines at once. If a stall of half a second ended the attempts of all, it would run on none.
+//! A scheduled job starts on all machines at once. If a stall of half a second ended the attempts
+//! of all, it would run on none.
 
 use std::time::Duration;
 
 use redlock_tokio::{CauseKind, Error, Lease, NotAcquired, Outcome};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::wanted::Wanted;
 
-/// Makes one attempt, and further ones that end within `patience` if that has failed because of slow nodes.
-pub(super) async fn acquire(wanted: &Wanted, patience: Duration) -> Result<Lease, Error> {
-    let (started, config) = (Instant::now(), wanted.config()?);
-    let mut was_slow = false;
-    loop {
-        let result = wanted.acquire_once().await;
-        let Err(Error::NotAcquired(failure)) = &result else {
-            return result;
-        };
-        // After a stall, the nodes execute the late attempts of all machines, and then their deletes. So the first refusal may
-        // come from a key that has no holder.
-        let may_be_stale = std::mem::replace(&mut was_slow, is_slow(failure)) && failure.is_taken();
+/// Why an attempt is repeated.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Retry {
+    /// Nodes were slow, or their connections broke.
+    Interrupted,
+    /// The first refusal after that. The nodes execute the late attempts of all machines, and then
+    /// their deletes, so it may come from a key that has no holder.
+    MayBeStale,
+}
+
+/// Makes one attempt. If that is interrupted, makes further ones that end within `limit`.
+pub(super) async fn acquire(wanted: &Wanted, limit: Duration) -> Result<Lease, Error> {
+    let started = Instant::now();
+    let config = wanted.config()?;
+    let mut result = wanted.acquire_once().await;
+    let mut retry = None;
+
+    while let Err(Error::NotAcquired(failure)) = &result {
+        retry = next_retry(retry, failure);
         let next_ends = started.elapsed() + config.retry_delay() + config.operation_timeout();
-        if !(was_slow || may_be_stale) || next_ends > patience {
-            return result;
+        if retry.is_none() || next_ends > limit {
+            break;
         }
         sleep(config.retry_delay()).await;
+
+        // During a failover the library repeats the call, and counts `--at-least` from its start.
+        let attempt = wanted.acquire_once();
+        result = match config
+            .hold_at_least()
+            .and_then(|span| started.checked_add(span))
+        {
+            Some(deadline) => timeout_at(deadline, attempt).await.unwrap_or(result),
+            None => attempt.await,
+        };
+    }
+    result
+}
+
+/// Returns why a failed attempt is repeated, if it is. `previous` is the reason for that attempt.
+fn next_retry(previous: Option<Retry>, failure: &NotAcquired) -> Option<Retry> {
+    if has_failed_only_by(failure, is_interrupted) {
+        return Some(Retry::Interrupted);
+    }
+    if previous != Some(Retry::Interrupted) {
+        return None;
+    }
+
+    if failure.is_taken() {
+        return Some(Retry::MayBeStale);
+    }
+    // The key of the interrupted attempt may have turned the other machines away already.
+    has_failed_only_by(failure, is_restarting).then_some(Retry::Interrupted)
+}
+
+/// Returns whether the attempt would have succeeded with a yes in place of each such outcome.
+fn has_failed_only_by(failure: &NotAcquired, is_transient: fn(&Outcome) -> bool) -> bool {
+    let outcomes = || failure.quorum.nodes.iter().map(|report| &report.outcome);
+    let transient = outcomes().filter(|it| is_transient(it)).count();
+    let willing = outcomes()
+        .filter(|it| matches!(it, Outcome::Yes | Outcome::NotAwaited))
+        .count();
+
+    transient > 0 && transient + willing >= failure.quorum.required
+}
+
+fn is_interrupted(outcome: &Outcome) -> bool {
+    match outcome {
+        Outcome::Silent { .. } => true,
+        Outcome::Fault(fault) => {
+            let cause = fault.cause();
+            cause.is_timeout() || matches!(cause.kind(), CauseKind::Stale | CauseKind::Disconnected)
+        }
+        Outcome::Yes | Outcome::No | Outcome::NotAwaited => false,
     }
 }
 
-/// Whether the attempt would have succeeded with a yes from each node that was late.
-fn is_slow(failure: &NotAcquired) -> bool {
-    let is_late = |outcome: &&Outcome| match outcome {
-        Outcome::Silent { .. } => true,
-        Outcome::Fault(fault) => {
-            fault.cause().is_timeout() || fault.cause().kind() == CauseKind::Stale
-        }
-        Outcome::Yes | Outcome::No | Outcome::NotAwaited => false,
-    };
-    let outcomes = || failure.quorum.nodes.iter().map(|report| &report.outcome);
-    let (late, others) = (
-        outcomes().filter(is_late).count(),
-        outcomes()
-            .filter(|it| matches!(it, Outcome::Yes | Outcome::NotAwaited))
-            .count(),
-    );
-    late > 0 && late + others >= failure.quorum.required
+/// Returns whether the outcome is one of those that a restart of the server causes.
+fn is_restarting(outcome: &Outcome) -> bool {
+    match outcome {
+        Outcome::Fault(fault) if fault.cause().kind() == CauseKind::Unreachable => true,
+        Outcome::Fault(fault) if fault.cause().code() == Some("LOADING") => true,
+        other => is_interrupted(other),
+    }
 }
 
 /// For how long the program goes on without `--wait` and `--timeout` while the nodes are slow.

@@ -1,75 +1,102 @@
-//! Reports a release that too few nodes have confirmed, unless it has succeeded since.
+//! Waits for a release that too few nodes have confirmed, and reports it unless it succeeds.
 //!
-//! The manager sends the delete again until it is closed: on a new connection, or after a failover to the new primary.
+//! The manager sends the delete again until it is closed: on a new connection, or after a failover
+//! to the new primary.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
+use std::time::Duration;
 
-use redlock_tokio::Config;
-use tokio::time::Instant;
+use redlock_tokio::{Config, Manager};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::output::names;
 use crate::output::stderr::Reporter;
-use crate::store::{Key, Store};
+use crate::store::{Key, Status, Store};
 
 #[derive(Default)]
 pub(super) struct UnconfirmedRelease {
-    release: Cell<Option<Release>>,
+    release: OnceCell<Release>,
     has_succeeded: Cell<bool>,
 }
 
-#[derive(Clone)]
 pub(super) struct Release {
     pub(super) resources: Vec<String>,
     pub(super) token: String,
     /// When the lease was acquired.
     pub(super) started: Instant,
+    /// For how long after `started` the keys exist without the release.
+    pub(super) valid_for: Duration,
     /// The message for the case that the release has failed.
     pub(super) failure: String,
 }
 
+/// What a node that has replied stores for a resource.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum KeyState {
+    NotReleased,
+    /// The key that `--at-least` leaves.
+    Kept,
+    /// No key, or that of another client.
+    Gone,
+}
+
 impl UnconfirmedRelease {
     pub(super) fn set(&self, release: Release) {
-        self.release.set(Some(release));
+        let result = self.release.set(release);
+        debug_assert!(result.is_ok(), "a run has one lease");
     }
 
-    /// Reads the keys, to find out whether the release has succeeded. Call it when the manager is closed.
-    pub(super) async fn check(&self, mut store: Store, config: &Config) {
-        let Some(release) = self.release.take() else {
+    /// Waits while the manager repeats a release that is to keep the resource locked for
+    /// `--at-least`. Without it the keys expire with their ttl, and another machine runs the job
+    /// again.
+    pub(super) async fn wait(&self, mut store: Store, manager: &Manager, reporter: &Reporter) {
+        let Some(release) = self.release.get() else {
             return;
         };
-        // This future may be dropped, and then the failure is reported.
-        self.set(release.clone());
-        let Release {
-            resources,
-            token,
-            started,
-            ..
-        } = release;
-        let must_stay_locked = config
-            .hold_at_least()
-            .is_some_and(|span| started.elapsed() < span);
+        let Some(at_least) = manager.config().hold_at_least() else {
+            return;
+        };
+        let end = at_least.min(release.valid_for);
+        let Some(limit) = end.checked_sub(release.started.elapsed()) else {
+            return;
+        };
+
+        reporter.print_interactive(format!(
+            "{}: --at-least is not confirmed yet; retrying for up to {limit:.1?}",
+            names::join(&release.resources)
+        ));
+        let result = timeout(limit, release.wait_until_kept(&mut store, manager)).await;
+
+        // The key at the primary does not show that the replicas have it.
+        if result == Ok(true) && manager.config().replicas() == 0 {
+            self.has_succeeded.set(true);
+        }
+    }
+
+    /// Reads the keys, to find out whether the release has succeeded. Call it when the manager is
+    /// closed.
+    pub(super) async fn check(&self, mut store: Store, config: &Config) {
+        let Some(release) = self.release.get() else {
+            return;
+        };
+        if self.has_succeeded.get() {
+            return;
+        }
+
+        let at_least = config.hold_at_least().unwrap_or_default();
+        let must_stay_locked = release.started.elapsed() < at_least;
         if must_stay_locked && config.replicas() > 0 {
             // The key at the primary does not show that the replicas have it.
             return;
         }
-        let is_done = |key: &Option<Key>| match key.as_ref().and_then(|key| key.value.token()) {
-            Some(found) if found == token => false,
-            // The token that `--at-least` leaves begins as that of the lease does.
-            found => {
-                !must_stay_locked
-                    || found
-                        .is_some_and(|found| found.get(..SAME_DIGITS) == token.get(..SAME_DIGITS))
+
+        for resource in &release.resources {
+            let status = store.status(resource).await;
+            let mut done = release.count(&status, KeyState::Kept);
+            if !must_stay_locked {
+                done += release.count(&status, KeyState::Gone);
             }
-        };
-        for resource in resources {
-            let status = store.status(&resource).await;
-            if status
-                .nodes
-                .iter()
-                .filter(|node| node.reply.as_ref().is_ok_and(is_done))
-                .count()
-                < store.majority()
-            {
+            if done < store.majority() {
                 return;
             }
         }
@@ -77,20 +104,63 @@ impl UnconfirmedRelease {
     }
 
     pub(super) fn report(self, reporter: &Reporter) {
-        match self.release.into_inner() {
-            Some(release) if self.has_succeeded.get() => {
-                reporter.print_verbose(|| {
-                    format!(
-                        "released {} at a further attempt",
-                        names::join(&release.resources)
-                    )
-                });
-            }
-            Some(release) => reporter.print(release.failure),
-            None => {}
+        let Some(release) = self.release.into_inner() else {
+            return;
+        };
+
+        if self.has_succeeded.get() {
+            let resources = names::join(&release.resources);
+            reporter.print_verbose(|| format!("released {resources} at a further attempt"));
+        } else {
+            reporter.print(release.failure);
         }
     }
 }
+
+impl Release {
+    /// Waits until a majority keeps each resource locked. Returns false if too few nodes still can.
+    async fn wait_until_kept(&self, store: &mut Store, manager: &Manager) -> bool {
+        for resource in &self.resources {
+            loop {
+                // A read through the manager also makes it connect again soon.
+                let status = store.status_through(manager, resource).await;
+                if self.count(&status, KeyState::Kept) >= store.majority() {
+                    break;
+                }
+
+                let possible = status.nodes.len() - self.count(&status, KeyState::Gone);
+                if possible < store.majority() {
+                    return false;
+                }
+                sleep(CHECK_INTERVAL).await;
+            }
+        }
+        true
+    }
+
+    fn count(&self, status: &Status, state: KeyState) -> usize {
+        let keys = status
+            .nodes
+            .iter()
+            .filter_map(|node| node.reply.as_ref().ok());
+        keys.filter(|key| self.state_of(key.as_ref()) == state)
+            .count()
+    }
+
+    fn state_of(&self, key: Option<&Key>) -> KeyState {
+        match key.and_then(|key| key.value.token()) {
+            Some(found) if found == self.token => KeyState::NotReleased,
+            // The token that `--at-least` leaves begins as that of the lease does.
+            Some(found) if found.get(..SAME_DIGITS) == self.token.get(..SAME_DIGITS) => {
+                KeyState::Kept
+            }
+            _ => KeyState::Gone,
+        }
+    }
+}
+
+/// The time between two reads while the release is repeated.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The first digits of a token name its manager.
 const SAME_DIGITS: usize = 16;

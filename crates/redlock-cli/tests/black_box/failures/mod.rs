@@ -7,4 +7,5 @@ mod killed;
 mod limits;
 mod lost_lease;
 mod maintenance;
+mod scheduled_job;
 mod slow;

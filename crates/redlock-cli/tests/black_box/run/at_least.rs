@@ -5,6 +5,7 @@ use std::process::Command;
 use std::time::UNIX_EPOCH;
 
 use redlock_tests::harness::{HANG_LIMIT, Relay, unique, wait_until};
+use rustix::process::Signal;
 
 use crate::support::{Files, Finished, Running, is_anywhere, ms, run, run_script, shared};
 
@@ -27,8 +28,8 @@ fn resource_stays_locked_whatever_the_exit_code() {
 #[test]
 fn command_that_cannot_start_leaves_the_resource_free() {
     let ((nodes, urls), files) = (shared(3), Files::new());
-    // Another process writes the files. A child of another test could inherit them from this one, and exec refuses a
-    // file that is open for writing.
+    // Another process writes the files. A child of another test could inherit them from this one,
+    // and exec refuses a file that is open for writing.
     let script =
         "echo \"#!$PWD/missing\" | tee not-executable >no-interpreter && chmod +x no-interpreter";
     assert!(
@@ -61,7 +62,16 @@ fn command_inherits_no_further_descriptor() {
 }
 
 #[test]
-fn span_that_is_not_confirmed_is_reported() {
+fn span_that_is_not_confirmed_is_reported_when_the_lease_expires() {
+    end_job_during_an_outage("--ttl=4s", None);
+}
+
+#[test]
+fn signal_ends_the_retries_of_the_release() {
+    end_job_during_an_outage("--ttl=10m", Some(Signal::TERM));
+}
+
+fn end_job_during_an_outage(ttl: &str, signal: Option<Signal>) {
     let ((nodes, _), resource, files) = (shared(1), unique("cli:unconfirmed"), Files::new());
     let relay = Relay::start(nodes[0].address());
     let script = format!(
@@ -69,24 +79,38 @@ fn span_that_is_not_confirmed_is_reported() {
         files.text("ran"),
         files.text("go")
     );
-    let options = [SPAN, &["--timeout", "1s", "--wait", "1m"]].concat();
-    let mut running = Running::start(&mut run_script(
-        &[relay.url()],
-        &resource,
-        &options,
-        &script,
-    ));
+    let options = [
+        SPAN,
+        &[
+            "--timeout",
+            "1s",
+            "--wait",
+            "1m",
+            "--renew=100ms",
+            "-v",
+            ttl,
+        ],
+    ]
+    .concat();
+    let mut command = run_script(&[relay.url()], &resource, &options, &script);
+    let mut running = Running::start(command.stderr(fs::File::create(files.path("log")).unwrap()));
     files.await_line("ran");
     relay.refuse(true);
     relay.reset_all();
     fs::write(files.path("go"), "").unwrap();
-    let finished = running.finish();
-    assert_eq!(finished.code, 0, "{finished:?}");
+    if let Some(signal) = signal {
+        wait_until("it retries", HANG_LIMIT, || {
+            files.read("log").contains("not confirmed yet")
+        });
+        running.signal(signal);
+    }
+
+    let code = running.finish().code;
+    let log = files.read("log");
+    assert_eq!(code, 0, "{log}");
     assert!(
-        finished
-            .stderr
-            .contains("may be free before --at-least is over"),
-        "{finished:?}"
+        log.contains("may be free before --at-least is over"),
+        "{log}"
     );
     nodes[0].del(&resource);
 }

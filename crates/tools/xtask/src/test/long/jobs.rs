@@ -140,7 +140,7 @@ const QUEUE: Selection = tests(
 const PROGRAM: Selection = tests(
     "crates/redlock-cli/tests/black_box/main.rs",
     &[
-        "job_runs_once_although_the_server_stalls",
+        "job_runs_once_although",
         "many_keys_and_large_values",
         "little_memory_and_small_steps",
         "a_cron_job_at_three_sites",
