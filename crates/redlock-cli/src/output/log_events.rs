@@ -110,7 +110,7 @@ impl EventPrinter {
                 Some(text) => {
                     _ = warned
                         .insert((index, warning))
-                        .then(|| reporter.print(text))
+                        .then(|| reporter.print(text));
                 }
                 None => _ = warned.remove(&(index, warning)),
             };

@@ -121,7 +121,7 @@ pub(super) async fn preview_clear(queue: &Queue<'_>, summary: &Summary) -> Failu
                 what = format!(
                     "it stores {}, although its lists have {what}",
                     items(stored)
-                )
+                );
             }
             Err(error) if is_forbidden(&error) => what += ", and any that are in no list",
             Err(error) => return queue.read_failure(error),

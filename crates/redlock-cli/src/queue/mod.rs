@@ -42,7 +42,7 @@ pub(crate) fn run(args: &QueueArgs) -> Result<Code, Failure> {
             }
             QueueArgs { failed: true, .. } => list::print(&queue, List::Failed, args.json).await?,
             QueueArgs { claimed: true, .. } => {
-                list::print(&queue, List::Claimed, args.json).await?
+                list::print(&queue, List::Claimed, args.json).await?;
             }
             QueueArgs {
                 revive: Some(id), ..

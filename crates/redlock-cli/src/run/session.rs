@@ -126,7 +126,7 @@ impl Session<'_> {
             .listen_for_suspend()
             .map_err(|error| Failure::internal("cannot listen for signals", error))?;
         Guardian::start(self.args, lease, foreground, self.mask, |command| {
-            set_environment(lease, command)
+            set_environment(lease, command);
         })
         .map_err(|error| {
             Failure::new(

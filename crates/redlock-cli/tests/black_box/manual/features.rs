@@ -67,7 +67,7 @@ fn probe(server: &Server, feature: &str, cell: &str) {
             run(&[cell, "1m"], "echo ran").assert(0, "ran");
         }
         "woken by a release" => {
-            wait_for_release(&|| server.info("tracking_clients").unwrap() != "0")
+            wait_for_release(&|| server.info("tracking_clients").unwrap() != "0");
         }
         "waiting line" => {
             wait_for_release(&|| {

@@ -136,7 +136,7 @@ impl Trouble {
             }
             Self::NoPassword => {
                 Self::Command("ACL SETUSER default >sesame", "ACL SETUSER default nopass")
-                    .during(server, check)
+                    .during(server, check);
             }
             Self::Busy => {
                 send(&mut admin, "CONFIG SET lua-time-limit 1");

@@ -294,7 +294,7 @@ fn run_cells(
                         job,
                         script,
                         workers,
-                    })
+                    });
                 })
                 .unwrap();
         }

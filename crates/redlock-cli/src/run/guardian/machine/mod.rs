@@ -243,7 +243,7 @@ impl Machine {
     fn on_order(&mut self, order: Order, now: Duration) {
         match order {
             Order::ValidUntil(time) if self.has_lease() => {
-                self.lease = LeaseState::ValidUntil(time)
+                self.lease = LeaseState::ValidUntil(time);
             }
             Order::ValidUntil(_) => {}
             Order::Forward(signal) => {

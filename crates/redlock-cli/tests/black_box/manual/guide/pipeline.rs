@@ -18,7 +18,7 @@ fn site() -> Option<Site> {
     Site::start().inspect(|site| {
         ["upload", "switch"]
             .into_iter()
-            .for_each(|step| site.install_step(step))
+            .for_each(|step| site.install_step(step));
     })
 }
 
