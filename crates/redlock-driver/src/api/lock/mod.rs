@@ -229,7 +229,8 @@ impl<R: Runtime> Lock<R> {
     /// If several nodes refuse the last attempt although no client has a majority, it is repeated after random pauses.
     /// That takes up to six operation timeouts more. While sentinels replace the primary, and with
     /// `replicas` until those have copied the new one, the attempts begin again. They do so for up
-    /// to 30 seconds after the first of these series has failed.
+    /// to 30 seconds after the first of these series has failed, and for half of `hold_at_least` at
+    /// most.
     ///
     /// # Cancel safety
     /// The future may be dropped at any point. Keys that it has set are deleted in the background.
