@@ -238,6 +238,27 @@ fn close_repeats_the_release_of_a_lock_with_a_long_timeout_after_an_unnoticed_fa
     });
 }
 
+#[test]
+fn caller_that_waits_for_a_replica_sends_few_queries() {
+    play(SentinelAccess::AllSentinels, 1, async |world| {
+        world.state().partition(0, vec![LEADER], FOR_EVER);
+        world.state().replace_primary(None);
+        for node in SENTINELS {
+            let mut state = world.state();
+            state.sentinel(node).epoch = 1;
+            state.sentinel(node).primary = 1;
+        }
+        let lock = manager(&world, 0).lock("a");
+
+        let commands = || world.state().sentinel(SENTINELS.start).commands;
+        let before = commands();
+        assert!(lock.acquire_within(duration(10_000)).await.is_err());
+
+        let sent = commands() - before;
+        assert!(sent <= 150, "{sent} commands");
+    });
+}
+
 /// Lets the leader promote the replica. The other sentinels do not hear of it.
 fn promote_unnoticed(world: &World) {
     let mut state = world.state();

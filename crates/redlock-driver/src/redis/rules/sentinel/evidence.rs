@@ -274,7 +274,7 @@ impl<S> NodeMachine<S> {
             evidence.review_at = None;
         } else {
             let late_at = evidence.late_at(view).filter(|at| now < *at);
-            let at = late_at.unwrap_or_else(|| now.saturating_add(REVIEW));
+            let at = late_at.unwrap_or_else(|| now.saturating_add(evidence.review_interval(now)));
             let at = *evidence
                 .review_at
                 .insert(evidence.review_at.map_or(at, |planned| planned.min(at)));
@@ -403,6 +403,26 @@ impl<S> Evidence<S> {
         }
     }
 
+    /// Returns how long after `now` the held replies need their next review.
+    fn review_interval(&self, now: Instant) -> Duration {
+        if self.failed_check.is_none() {
+            return REVIEW;
+        }
+
+        // A missing replica takes seconds to come. Meanwhile callers pile up, and at the usual
+        // interval their checks and queries would overload the sentinels.
+        let entries = self.held.iter().map(|it| it.answer.entry());
+        let awaited = entries.filter(|entry| entry.sink.is_some());
+        let Some(deadline) = awaited.map(|entry| entry.request.deadline).min() else {
+            return FAILED_CHECK_INTERVAL;
+        };
+
+        let time_left = deadline.saturating_since(now);
+        time_left
+            .saturating_sub(2 * REVIEW)
+            .clamp(REVIEW, FAILED_CHECK_INTERVAL)
+    }
+
     /// Returns for how many replicas the next `WAIT` waits. A wait for a replica that is not online would hold up the renewals
     /// behind it. And a replica that is left out must not end the wait for a slower one.
     fn awaited(&self, candidates: &Candidates) -> usize {
@@ -501,6 +521,9 @@ const SERVER_TIMER_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The time between two reviews of the replies that are held.
 const REVIEW: Duration = Duration::from_millis(20);
+
+/// The time between two reviews after a check that was not enough.
+const FAILED_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long a `WAIT` blocks its connection at most, and how long the reply to a repeated release is held.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);

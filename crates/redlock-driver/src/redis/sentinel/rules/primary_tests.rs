@@ -278,7 +278,7 @@ impl Knows {
 
         let replica = |host| ListedReplica {
             name: format!("{host}:1").into(),
-            run_id: None,
+            run_id: Some(format!("id of {host}").into()),
             has_priority_0: false,
             contact: Contact::Silent,
             link: Link::Unknown,

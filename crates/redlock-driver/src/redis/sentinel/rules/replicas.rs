@@ -129,10 +129,12 @@ impl ReplicaRule {
             return;
         }
 
-        for candidate in candidates {
-            if candidate.grants == LeftOut::No && is_unseen(candidate) {
+        for candidate in candidates.iter_mut().filter(|it| is_unseen(it)) {
+            // Sentinels that are slow must not cost a held lease, if dead ones do not.
+            candidate.renewals = LeftOut::UntilSeen;
+
+            if candidate.grants == LeftOut::No {
                 candidate.grants = LeftOut::UntilSeen;
-                candidate.renewals = LeftOut::UntilSeen;
             }
         }
     }

@@ -257,6 +257,18 @@ fn replica_stays_out_until_the_primary_sees_it_again() {
 }
 
 #[test]
+fn renewal_needs_no_further_report_of_an_unseen_replica() {
+    let candidates = Deployment::new().update("silent silent");
+    let needed = [WriteKind::Renewal, WriteKind::Grant].map(|kind| {
+        candidates.needed(Write {
+            kind,
+            reply_read_at: at(9_000),
+        })
+    });
+    assert_eq!(needed, [1, 2]);
+}
+
+#[test]
 fn only_replica_does_not_stay_out_without_enough_sentinels() {
     let mut deployment = Deployment::new();
     deployment.other = None;
