@@ -228,7 +228,7 @@ impl<R: Runtime> LeaseInner<R> {
                     .as_mut()
                     .filter(|_| failure.reason != NotAcquiredReason::Cancelled)
                 {
-                    attempt.failure = Some(failure.clone());
+                    attempt.set_failure(failure.clone());
                 }
             }
             _ => {}

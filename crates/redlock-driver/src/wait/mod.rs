@@ -1,12 +1,13 @@
 //! Decides which caller asks the nodes next when several want one resource.
 //!
-//! - [`in_process`]: callers of one manager take turns ([`PermitGate`]). Only the first of them asks the nodes.
-//!   Those that want any one of many resources search for it together ([`Pools`]).
-//! - [`between_processes`]: managers wait in a line at one node ([`Lines`]). The first of them is woken when the key is
-//!   released ([`Waiter`]).
-//!   A manager that asks again right after its own lease lets the others go first ([`RecentLeases`]).
+//! - [`in_process`]: callers of one manager take turns ([`PermitGate`]). Only the first of them
+//!   asks the nodes. Those that want any one of many resources search for it together ([`Pools`]).
+//! - [`between_processes`]: managers wait in a line at one node ([`Lines`]). The first of them is
+//!   woken when the key is released ([`Waiter`]). A manager that asks again right after its own
+//!   lease lets the others go first ([`RecentLeases`]).
 //!
-//! `between_processes/attempt_rules.rs` says why a caller does not ask now, and `times.rs` for how long.
+//! `between_processes/attempt_rules.rs` says why a caller does not ask now, and `times.rs` for how
+//! long.
 //!
 //! None of this decides who holds a lease. If it fails, that costs time and nothing else.
 

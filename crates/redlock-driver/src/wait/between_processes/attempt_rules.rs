@@ -1,6 +1,10 @@
 //! Decides why a caller that waits does not ask now, and what it watches meanwhile. No I/O.
 //!
-//! Without a reason, a caller asks after each `retry_delay`. [`WaitMachine::skip_until`] has all reasons:
+//! To *ask* is to make an attempt to acquire. Managers that want one key each have a *place* in a
+//! *line*, which one node keeps. Without a line, a release wakes them all, and they *race*.
+//!
+//! Without a reason, a caller asks after each `retry_delay`. [`WaitMachine::skip_until`] has all
+//! reasons:
 //!
 //! | the caller | asks |
 //! | --- | --- |
@@ -9,10 +13,9 @@
 //! | has just become the first | when the key is released, or after half a `retry_delay` |
 //! | is told of a release by the nodes | when the key is released or expires |
 //! | lets others go first, or has lost a race outside of a line | after its backoff |
-//! | has had late replies among other waiters | when a read shows that replies are back, or after its backoff |
+//! | has had late replies among other waiters | when a read is fast again, or after its backoff |
 //! | is one of thousands in its manager | after its share of a second, or when it is woken |
 
-use std::mem;
 use std::time::Duration;
 
 use redlock_core::{CauseKind, Config, Instant, NodeId, Outcome, QuorumError};
@@ -20,8 +23,8 @@ use redlock_core::{CauseKind, Config, Instant, NodeId, Outcome, QuorumError};
 use super::fairness_rules::Start;
 use super::line::Position;
 use crate::wait::times::{
-    LONGEST_BACKOFF, MOMENT, OVERLOAD_BACKOFF, QUIET_BEHIND, SHORTEST_REPLY, quiet, random_pause,
-    retry_delay,
+    BEHIND_POLL_INTERVAL, MAX_BACKOFF, MAX_OVERLOAD_BACKOFF, MIN_REPLY_TIMEOUT, MOMENT,
+    fallback_poll_interval, random_pause, retry_delay,
 };
 
 /// Follows one caller from its first pause until it has the lease or gives up.
@@ -33,25 +36,28 @@ pub(super) struct WaitMachine {
     may_join: bool,
     /// The caller has let others go first, and asks as soon as it may.
     owes_attempt: bool,
-    backoff_until: Instant,
-    /// The end of the last backoff after late replies.
-    overloaded_until: Instant,
-    paced_until: Instant,
+    /// The end of the last backoff.
+    backoff_until: Option<Instant>,
+    /// The end of the last backoff after late replies. Until then, a fast reply ends any backoff.
+    overloaded_until: Option<Instant>,
+    /// The end of the pause that limits the attempts of a manager with many waiters.
+    paced_until: Option<Instant>,
     watches: Watches,
     /// The last attempt was caused by a release.
     was_woken: bool,
-    /// The last set of nodes that granted a failed attempt.
+    /// The last set of nodes that granted a failed attempt, with a bit for each.
     granted: u64,
     /// How often the caller has lost a race outside of a line.
     lost_races: u32,
     /// Failed attempts in a row that no other client has caused.
-    troubles: u32,
+    faults_in_a_row: u32,
     /// A node has refused the caller, or it was behind others in a line.
     has_met_others: bool,
     retry_delay: Duration,
     seed: u64,
 }
 
+/// Where a caller is in the line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum WaitStage {
     /// The caller has no place in a line.
@@ -71,7 +77,8 @@ pub(super) enum WaitStage {
 pub(super) enum Watches {
     /// The key may be free at a majority.
     Open,
-    /// The key is taken at so many nodes that no attempt can succeed, and these nodes report a change.
+    /// The key is taken at so many nodes that no attempt can succeed, and these nodes report a
+    /// change.
     Taken,
     /// So many nodes report nothing that no release can wake the caller.
     Unavailable,
@@ -97,20 +104,21 @@ pub(super) enum WaitStep {
 }
 
 impl WaitMachine {
+    /// Creates the machine of a caller outside of the line. It stays there unless it `may_join`.
     pub(super) fn new(may_join: bool, config: &Config, seed: u64) -> Self {
         Self {
             stage: WaitStage::Outside,
             since: Instant::EPOCH,
             may_join,
             owes_attempt: false,
-            backoff_until: Instant::EPOCH,
-            overloaded_until: Instant::EPOCH,
-            paced_until: Instant::EPOCH,
+            backoff_until: None,
+            overloaded_until: None,
+            paced_until: None,
             watches: Watches::Open,
             was_woken: false,
             granted: 0,
             lost_races: 0,
-            troubles: 0,
+            faults_in_a_row: 0,
             has_met_others: false,
             retry_delay: retry_delay(config),
             seed,
@@ -127,17 +135,25 @@ impl WaitMachine {
 
     /// Returns the instant before which the attempts after each `retry_delay` are left out.
     pub(super) fn skip_until(&self) -> Instant {
-        let pause = match self.stage {
-            WaitStage::Joining => LONGEST_BACKOFF,
-            WaitStage::Behind(_) => QUIET_BEHIND,
-            // The manager before this one has just acquired the lease, so an attempt that is due now would fail.
-            WaitStage::Next(_) => self.retry_delay / 2,
-            WaitStage::Outside | WaitStage::First if self.watches == Watches::Taken => {
-                quiet(self.retry_delay)
-            }
-            _ => return self.backoff_until.max(self.paced_until),
+        let after = |pause| Some(self.since.saturating_add(pause));
+        let paused_until = match self.stage {
+            WaitStage::Joining => after(MAX_BACKOFF),
+            WaitStage::Behind(_) => after(BEHIND_POLL_INTERVAL),
+            // The manager before this one has just acquired the lease, so an attempt that is due
+            // now would fail.
+            WaitStage::Next(_) => after(self.retry_delay / 2),
+            WaitStage::Outside | WaitStage::First => match self.watches {
+                Watches::Taken => after(fallback_poll_interval(self.retry_delay)),
+                Watches::Open | Watches::Unavailable => self.backoff_until,
+            },
         };
-        self.since.saturating_add(pause).max(self.paced_until)
+
+        match (paused_until, self.paced_until) {
+            (Some(paused), Some(paced)) => paused.max(paced),
+            (Some(end), None) | (None, Some(end)) => end,
+            // No attempt is before the epoch, so none is left out.
+            (None, None) => Instant::EPOCH,
+        }
     }
 
     /// Returns whether the key is known to be taken. `None` if the watches have no result yet.
@@ -149,54 +165,69 @@ impl WaitMachine {
         }
     }
 
+    /// Returns what the caller does until its next attempt.
     pub(super) fn step(&self, now: Instant) -> WaitStep {
+        let is_overloaded = self.overloaded_until.is_some_and(|end| now < end);
+        let running_backoff = self.backoff_until.filter(|end| now < *end);
+
         match self.stage {
             WaitStage::Joining => WaitStep::Wait,
             WaitStage::Behind(node) => WaitStep::Remember(node),
             WaitStage::Next(node) => WaitStep::WatchLine(node),
-            _ if now < self.backoff_until && now < self.overloaded_until => {
-                WaitStep::Probe(self.backoff_until)
-            }
-            _ if now < self.backoff_until => WaitStep::Sleep(self.backoff_until),
-            _ if self.owes_attempt => WaitStep::Ask,
-            WaitStage::Outside | WaitStage::First => WaitStep::WatchRefusals,
+            WaitStage::Outside | WaitStage::First => match running_backoff {
+                Some(end) if is_overloaded => WaitStep::Probe(end),
+                Some(end) => WaitStep::Sleep(end),
+                None if self.owes_attempt => WaitStep::Ask,
+                None => WaitStep::WatchRefusals,
+            },
         }
     }
 
     /// Lets others go first, before the first attempt.
     pub(super) fn start(&mut self, now: Instant, start: &Start) {
-        (self.since, self.owes_attempt) = (now, *start != Start::AfterPause);
+        self.since = now;
+        // After a whole pause, the lease makes its scheduled attempt by itself.
+        self.owes_attempt = *start != Start::AfterPause;
+
         match start {
             Start::InLine(_) => self.join(),
-            Start::AfterMoment => self.backoff_until = now.saturating_add(MOMENT),
+            Start::AfterMoment => self.backoff_until = Some(now.saturating_add(MOMENT)),
             Start::AfterPause => {}
         }
     }
 
-    /// Notes that the key may have been released, so that the caller asks.
+    /// Notes that the key may have been released, so that the caller asks. If `is_race` is true, a
+    /// refusal of that attempt counts as a lost race.
     pub(super) const fn on_woken(&mut self, is_race: bool) {
-        (self.was_woken, self.owes_attempt) = (is_race, false);
-        (self.watches, self.paced_until) = (Watches::Open, Instant::EPOCH);
+        self.was_woken = is_race;
+        self.owes_attempt = false;
+        self.watches = Watches::Open;
+        self.paced_until = None;
+
         if let WaitStage::Next(_) = self.stage {
             self.stage = WaitStage::First;
         }
     }
 
-    /// Notes that the permit has come from another caller of the same manager. The callers behind this one wait, so it
-    /// asks at once, unless a line tells it when.
+    /// Notes that the permit has come from another caller of the same manager. The callers behind
+    /// this one wait, so it asks at once, unless a line tells it when.
     pub(super) fn on_turn(&mut self) {
-        self.owes_attempt |= self.stage == WaitStage::Outside;
+        if self.stage == WaitStage::Outside {
+            self.owes_attempt = true;
+        }
     }
 
     /// Ends a backoff after late replies.
     pub(super) const fn on_replies_back(&mut self) {
-        (self.backoff_until, self.overloaded_until, self.owes_attempt) =
-            (Instant::EPOCH, Instant::EPOCH, true);
+        self.backoff_until = None;
+        self.overloaded_until = None;
+        self.owes_attempt = true;
     }
 
     pub(super) fn on_watches(&mut self, watches: Watches) {
         self.watches = watches;
-        // A first in line that no release wakes would leave a free resource unused for all behind it.
+        // A first in line that no release wakes would leave a free resource unused for all behind
+        // it.
         if watches == Watches::Unavailable && self.stage == WaitStage::First {
             self.stage = WaitStage::Outside;
         }
@@ -204,71 +235,118 @@ impl WaitMachine {
 
     /// Takes the position of the caller's place, or `None` if the place has ended.
     pub(super) fn on_position(&mut self, now: Instant, position: Option<Position>) {
-        let waited = now.saturating_since(mem::replace(&mut self.since, now));
-        self.has_met_others |= position.is_some_and(|position| !position.is_first);
-        let backoff = match (position, self.stage) {
-            // A node that has no line says so at once. If the join has taken long, the nodes may be overloaded.
-            (None, WaitStage::Joining) if waited >= SHORTEST_REPLY && !self.owes_attempt => {
-                self.after_late_reply(now)
+        match position {
+            Some(position) => self.on_place_moved(position),
+            None => self.on_place_ended(now),
+        }
+
+        self.since = now;
+        self.watches = Watches::Open;
+    }
+
+    /// Follows the caller's place. The line tells the caller when to ask, so its backoff ends.
+    const fn on_place_moved(&mut self, position: Position) {
+        self.backoff_until = None;
+
+        if !position.is_first {
+            self.has_met_others = true;
+            self.stage = WaitStage::Behind(position.node);
+        } else if let WaitStage::Behind(_) = self.stage {
+            self.stage = WaitStage::Next(position.node);
+        } else {
+            self.stage = WaitStage::First;
+        }
+    }
+
+    /// Goes on without a line, because no node keeps it.
+    fn on_place_ended(&mut self, now: Instant) {
+        match self.stage {
+            WaitStage::Joining => {
+                // A node that has no line says so at once. If the join has taken long, the nodes
+                // may be overloaded.
+                let was_slow = now.saturating_since(self.since) >= MIN_REPLY_TIMEOUT;
+                if was_slow && !self.owes_attempt {
+                    self.back_off_after_late_reply(now);
+                }
             }
-            (None, WaitStage::Joining) => self.backoff_until,
             // When a line ends, all its waiters come here at the same time.
-            (None, WaitStage::Behind(_)) => self.after_random_pause(now, self.longest_backoff()),
-            _ => Instant::EPOCH,
-        };
-        (self.backoff_until, self.watches) = (backoff, Watches::Open);
-        self.stage = match (position, self.stage) {
-            (None, _) => WaitStage::Outside,
-            (
-                Some(Position {
-                    node,
-                    is_first: false,
-                }),
-                _,
-            ) => WaitStage::Behind(node),
-            (Some(Position { node, .. }), WaitStage::Behind(_)) => WaitStage::Next(node),
-            (Some(_), _) => WaitStage::First,
+            WaitStage::Behind(_) => self.back_off(now, self.max_backoff()),
+            WaitStage::Outside | WaitStage::Next(_) | WaitStage::First => self.backoff_until = None,
+        }
+
+        self.stage = WaitStage::Outside;
+    }
+
+    /// Takes a failed attempt. `waiters` is the number of the manager's callers that wait at the
+    /// nodes.
+    pub(super) fn on_attempt_failed(&mut self, now: Instant, votes: Votes, waiters: u32) {
+        // If thousands of callers asked in each `retry_delay`, they would take the processor from
+        // renewals.
+        let excess_waiters = waiters.saturating_sub(MAX_UNPACED_WAITERS);
+        self.paced_until = Some(now.saturating_add(MOMENT * excess_waiters / 2));
+
+        if votes.is_refused {
+            self.faults_in_a_row = 0;
+            self.has_met_others = true;
+        } else {
+            self.faults_in_a_row = self.faults_in_a_row.saturating_add(1);
+        }
+
+        // A caller whose place is overdue asks after each `retry_delay`, so these attempts begin no
+        // new pause.
+        let polls_while_joining = self.stage == WaitStage::Joining && !self.owes_attempt;
+        if !polls_while_joining {
+            self.since = now;
+        }
+
+        match self.stage {
+            WaitStage::Behind(_) => {}
+            WaitStage::Next(_) | WaitStage::First => self.on_failed_as_first(),
+            WaitStage::Outside | WaitStage::Joining if votes.is_refused => {
+                self.on_refused_without_place(now, votes.granted);
+            }
+            WaitStage::Joining => {}
+            WaitStage::Outside => {
+                let waiters_may_overload = votes.is_late && self.has_met_others;
+                if waiters_may_overload && !self.was_woken {
+                    self.back_off_after_late_reply(now);
+                }
+            }
+        }
+
+        // These described the pause before the attempt.
+        self.owes_attempt = false;
+        self.was_woken = false;
+        self.watches = Watches::Open;
+    }
+
+    /// Leaves the line if its first caller cannot reach a majority: the next may have better
+    /// connections.
+    const fn on_failed_as_first(&mut self) {
+        // One failure is not enough, because the next scheduled attempt may have cut that attempt
+        // short.
+        self.stage = if self.faults_in_a_row > 1 {
+            WaitStage::Outside
+        } else {
+            WaitStage::First
         };
     }
 
-    /// Takes a failed attempt. `waiters` is the number of the manager's callers that wait at the nodes.
-    pub(super) fn on_attempt_failed(&mut self, now: Instant, votes: Votes, waiters: u32) {
-        let was_woken = mem::take(&mut self.was_woken);
-        let can_be_woken = mem::replace(&mut self.watches, Watches::Open) != Watches::Unavailable;
-        // If thousands of callers asked in each `retry_delay`, they would take the processor from renewals.
-        self.paced_until = now.saturating_add(MOMENT * waiters.saturating_sub(UNPACED_WAITERS) / 2);
-        self.troubles = if votes.is_refused {
-            0
-        } else {
-            self.troubles.saturating_add(1)
-        };
-        self.has_met_others |= votes.is_refused;
-        if self.stage != WaitStage::Joining || self.owes_attempt {
-            (self.since, self.owes_attempt) = (now, false);
+    /// Backs off if the refusal shows a lost race, and joins the line if a release can wake the
+    /// caller. `granted` has a bit for each node that said yes.
+    fn on_refused_without_place(&mut self, now: Instant, granted: u64) {
+        // The same votes each time come from a holder that lacks these nodes, and not from a race.
+        let is_split_vote = granted != 0 && granted != self.granted;
+        if is_split_vote {
+            self.granted = granted;
         }
-        match self.stage {
-            WaitStage::Behind(_) => {}
-            // The first in line cannot reach a majority, and the next may have better connections. One failure is not
-            // enough to leave, because the next scheduled attempt may have cut that attempt short.
-            WaitStage::Next(_) | WaitStage::First if self.troubles > 1 => {
-                self.stage = WaitStage::Outside
-            }
-            WaitStage::Next(_) | WaitStage::First => self.stage = WaitStage::First,
-            WaitStage::Outside | WaitStage::Joining if votes.is_refused => {
-                // The same votes each time come from a holder that lacks these nodes, and not from a race.
-                let is_split = votes.granted != 0
-                    && mem::replace(&mut self.granted, votes.granted) != votes.granted;
-                if was_woken || is_split {
-                    self.back_off(now);
-                }
-                if can_be_woken {
-                    self.join();
-                }
-            }
-            WaitStage::Outside if votes.is_late && self.has_met_others && !was_woken => {
-                self.backoff_until = self.after_late_reply(now);
-            }
-            WaitStage::Outside | WaitStage::Joining => {}
+
+        if self.was_woken || is_split_vote {
+            self.back_off_after_lost_race(now);
+        }
+
+        if self.watches != Watches::Unavailable {
+            self.join();
         }
     }
 
@@ -278,32 +356,37 @@ impl WaitMachine {
         }
     }
 
-    /// Pauses after a lost race. Without a line, each release wakes all waiters, whose attempts split the vote, whose
-    /// deletes wake all again.
-    fn back_off(&mut self, now: Instant) {
-        // After the first lost race there is no pause, because a renewal may have looked like a release.
-        let longest = (8 * MOMENT).saturating_mul(4_u32.saturating_pow(self.lost_races) - 1);
+    /// Pauses after a lost race. Without a line, each release wakes all waiters, whose attempts
+    /// split the vote, whose deletes wake all again.
+    fn back_off_after_lost_race(&mut self, now: Instant) {
+        // After the first lost race there is no pause, because a renewal may have looked like a
+        // release.
+        let factor = 4_u32.saturating_pow(self.lost_races) - 1;
+        let max_pause = (8 * MOMENT).saturating_mul(factor).min(self.max_backoff());
+
         self.lost_races = self.lost_races.saturating_add(1);
-        self.backoff_until = self.after_random_pause(now, longest.min(self.longest_backoff()));
+        self.back_off(now, max_pause);
     }
 
-    /// Returns the end of a backoff that lasts only while replies are late.
-    fn after_late_reply(&mut self, now: Instant) -> Instant {
-        self.overloaded_until = self.after_random_pause(now, OVERLOAD_BACKOFF);
-        self.overloaded_until
+    /// Begins a backoff that lasts only while replies are late.
+    fn back_off_after_late_reply(&mut self, now: Instant) {
+        self.back_off(now, MAX_OVERLOAD_BACKOFF);
+        self.overloaded_until = self.backoff_until;
     }
 
-    fn longest_backoff(&self) -> Duration {
-        self.retry_delay.saturating_mul(8).min(LONGEST_BACKOFF)
+    fn max_backoff(&self) -> Duration {
+        self.retry_delay.saturating_mul(8).min(MAX_BACKOFF)
     }
 
-    fn after_random_pause(&self, now: Instant, longest: Duration) -> Instant {
-        now.saturating_add(random_pause(self.seed, now, longest))
+    /// Begins a backoff of a random length.
+    fn back_off(&mut self, now: Instant, max_pause: Duration) {
+        let pause = random_pause(self.seed, now, max_pause);
+        self.backoff_until = Some(now.saturating_add(pause));
     }
 }
 
 /// So many callers of a manager make all their attempts, however short their `retry_delay` is.
-const UNPACED_WAITERS: u32 = 256;
+const MAX_UNPACED_WAITERS: u32 = 256;
 
 /// What a failed attempt has shown.
 #[derive(Clone, Copy, Debug)]
@@ -317,20 +400,31 @@ pub(crate) struct Votes {
 }
 
 impl Votes {
+    /// Sums up the outcomes at all nodes.
     pub(crate) fn of(attempt: &QuorumError) -> Self {
         let outcomes = || attempt.nodes.iter().map(|node| &node.outcome);
-        let usable = outcomes()
-            .filter(|it| !matches!(it, Outcome::Fault(_) | Outcome::Silent { .. }))
-            .count();
+
+        let has_failed =
+            |outcome: &Outcome| matches!(outcome, Outcome::Fault(_) | Outcome::Silent { .. });
+        let usable = outcomes().filter(|outcome| !has_failed(outcome)).count();
+        let has_refusal = outcomes().any(|outcome| *outcome == Outcome::No);
+
+        let is_late = outcomes().any(|outcome| match outcome {
+            Outcome::Fault(fault) => fault.cause().kind() == CauseKind::Timeout,
+            Outcome::Silent { .. } => true,
+            _ => false,
+        });
+
+        // With more than 64 nodes, several share a bit.
+        let mut granted = 0_u64;
+        for outcome in outcomes() {
+            granted = granted.rotate_left(1) | u64::from(*outcome == Outcome::Yes);
+        }
+
         Self {
-            is_refused: usable >= attempt.required && outcomes().any(|it| *it == Outcome::No),
-            is_late: outcomes().any(|it| match it {
-                Outcome::Fault(fault) => fault.cause().kind() == CauseKind::Timeout,
-                other => matches!(other, Outcome::Silent { .. }),
-            }),
-            granted: outcomes().fold(0, |bits, it| {
-                bits.rotate_left(1) | u64::from(*it == Outcome::Yes)
-            }),
+            is_refused: has_refusal && usable >= attempt.required,
+            is_late,
+            granted,
         }
     }
 }

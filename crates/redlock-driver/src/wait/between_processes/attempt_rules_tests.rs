@@ -39,7 +39,7 @@ fn first() -> WaitMachine {
 #[test]
 fn caller_leaves_out_attempts_until_it_is_the_first() {
     let mut machine = refused(true);
-    for (is_first, quiet) in [(false, LONGEST_BACKOFF), (true, QUIET_BEHIND)] {
+    for (is_first, quiet) in [(false, MAX_BACKOFF), (true, BEHIND_POLL_INTERVAL)] {
         assert_eq!(machine.skip_until().saturating_since(NOW), quiet);
         machine.on_position(
             NOW,
@@ -72,7 +72,7 @@ fn late_replies_cause_a_backoff_only_among_others() {
         (0..8).any(|seed| {
             let mut machine = WaitMachine::new(may_join, &Config::default(), seed);
             events(&mut machine);
-            machine.skip_until().saturating_since(NOW) > SHORTEST_REPLY
+            machine.skip_until().saturating_since(NOW) > MIN_REPLY_TIMEOUT
         })
     };
     assert!(!backs_off(true, |it| it.on_attempt_failed(NOW, TROUBLE, 0)));
@@ -84,7 +84,7 @@ fn late_replies_cause_a_backoff_only_among_others() {
     }));
     assert!(backs_off(true, |it| {
         it.on_attempt_failed(NOW, TAKEN, 0);
-        it.on_position(NOW.saturating_add(SHORTEST_REPLY), None);
+        it.on_position(NOW.saturating_add(MIN_REPLY_TIMEOUT), None);
     }));
 }
 
@@ -140,27 +140,24 @@ fn only_votes_that_change_cause_a_backoff() {
         (0..100).map(backoff).max().unwrap()
     };
     assert_eq!(longest(|attempt| attempt % 2), Duration::ZERO);
-    assert!(
-        (LONGEST_BACKOFF / 2..LONGEST_BACKOFF).contains(&longest(|attempt| 1 << (attempt % 3)))
-    );
+    assert!((MAX_BACKOFF / 2..MAX_BACKOFF).contains(&longest(|attempt| 1 << (attempt % 3))));
 }
 
 /// Gives the machine random inputs that a `Waiter` could give it.
 #[test]
 fn each_silence_has_a_bound_and_an_event_that_ends_it() {
     for seed in 0..500 {
-        let (mut machine, mut now) = (
-            WaitMachine::new(seed % 4 > 0, &Config::default(), seed),
-            NOW,
-        );
+        let mut machine = WaitMachine::new(seed % 4 > 0, &Config::default(), seed);
+        let mut now = NOW;
         let starts = [
             Start::InLine("a".into()),
             Start::AfterPause,
             Start::AfterMoment,
         ];
-        starts
-            .get(seed as usize % 5)
-            .inspect(|start| machine.start(now, start));
+        if let Some(start) = starts.get(seed as usize % 5) {
+            machine.start(now, start);
+        }
+
         for number in 0..200 {
             let [time, input, a, b, c, ..] =
                 FixedState::with_seed(seed).hash_one(number).to_le_bytes();
@@ -196,10 +193,11 @@ fn each_silence_has_a_bound_and_an_event_that_ends_it() {
                     machine.on_attempt_failed(now, votes, 0);
                 }
             }
+
             let longest = match machine.step(now) {
-                WaitStep::Wait => LONGEST_BACKOFF,
-                WaitStep::Remember(_) => QUIET_BEHIND,
-                WaitStep::Sleep(_) | WaitStep::Probe(_) => OVERLOAD_BACKOFF,
+                WaitStep::Wait => MAX_BACKOFF,
+                WaitStep::Remember(_) => BEHIND_POLL_INTERVAL,
+                WaitStep::Sleep(_) | WaitStep::Probe(_) => MAX_OVERLOAD_BACKOFF,
                 WaitStep::WatchRefusals if machine.watches == Watches::Taken => QUIET,
                 WaitStep::WatchLine(_) => machine.retry_delay / 2,
                 WaitStep::WatchRefusals | WaitStep::Ask => Duration::ZERO,

@@ -19,15 +19,17 @@ use crate::runtime::lock;
 
 /// Remembers whether the last lease on a resource had to wait.
 ///
-/// A caller that asks right after its own release would nearly always win, because the waiting managers must first be
-/// notified. So if it had to wait the last time, it joins the line before it asks. A manager that never had to wait knows
-/// of no others. It pauses from time to time so that others can acquire the resource, and more rarely while none does.
+/// A caller that asks right after its own release would nearly always win, because the waiting
+/// managers must first be notified. So if it had to wait the last time, it joins the line before it
+/// asks. A manager that never had to wait knows of no others. It pauses from time to time so that
+/// others can acquire the resource, and more rarely while none does.
 ///
 /// Each resource has a series of its own, which stays:
 ///
 /// - while a lease is being acquired or held;
-/// - for [`LINE_MEMORY`] after that if others are known to wait, for at least [`MAX_PLACES`] resources;
-/// - otherwise until its shard has got [`SWEEP_INTERVAL`] new resources.
+/// - for [`LINE_MEMORY`] after that if others are known to wait, for at least [`MAX_PLACES`]
+///   resources;
+/// - otherwise until its shard has got [`MIN_ADDED_PER_SWEEP`] new resources.
 #[derive(Debug, Default)]
 pub(crate) struct RecentLeases {
     /// Each has a lock of its own, because every lease comes here.
@@ -40,7 +42,7 @@ struct SeriesShard {
     /// How many series were added since the last sweep.
     added: usize,
     /// How many series the last sweep had to keep.
-    needed: usize,
+    kept: usize,
 }
 
 /// Identifies the series of a resource by a hash of 64 bits, so that long names take no memory.
@@ -59,7 +61,7 @@ struct Series {
     /// When the last lease ended, until the next caller comes.
     ended: Option<Instant>,
     /// How long the series had lasted when others last got a chance.
-    yielded: Duration,
+    yielded_after: Duration,
     contention: Option<Contention>,
 }
 
@@ -79,63 +81,73 @@ pub(crate) enum Start {
     InLine(Arc<str>),
     /// It pauses as between two attempts, so that clients that poll can acquire the resource.
     AfterPause,
-    /// It pauses for a moment, so that clients nearby that are woken can acquire the resource. It also looks whether
-    /// distant ones wait in the line, for the next caller.
+    /// It pauses for a moment, so that clients nearby that are woken can acquire the resource. It
+    /// also checks whether distant ones wait in the line, for the next caller.
     AfterMoment,
 }
 
 impl RecentLeases {
-    /// Adds a lease to the series of a resource, until [`leave`](Self::leave). Also returns how its caller lets others go
-    /// first, if it does. `retry_delay` is `None` if the caller has no time for that.
+    /// Adds a lease to the series of a resource, until [`leave`](Self::leave). Also returns how its
+    /// caller lets others go first, if it does. `retry_delay` is `None` if the caller has no time
+    /// for that.
     ///
-    /// `came` is when the caller began to wait. A caller that has waited for its permit continues the series, however
-    /// late a busy runtime polls it.
+    /// `called_at` is when the caller began to wait. A caller that has waited for its permit
+    /// continues the series, however late a busy runtime polls it.
     pub(crate) fn enter(
         &self,
         resource: &str,
-        came: Instant,
+        called_at: Instant,
         now: Instant,
         retry_delay: Option<Duration>,
     ) -> (SeriesId, Option<Start>) {
         let id = SeriesId::of(resource);
         let shard = &mut *self.shard(id);
-        if shard.added >= shard.needed.max(SWEEP_INTERVAL) {
+        if shard.added >= shard.kept.max(MIN_ADDED_PER_SWEEP) {
             shard.sweep(now);
         }
+
         let series = shard.series.entry(id).or_insert_with(|| {
             shard.added += 1;
             Series::default()
         });
         series.leases += 1;
-        (
-            id,
-            retry_delay.and_then(|retry_delay| series.start(id, came, now, retry_delay)),
-        )
+
+        let Some(retry_delay) = retry_delay else {
+            return (id, None);
+        };
+        (id, series.on_caller(id, called_at, now, retry_delay))
     }
 
     /// Removes a lease from its series. `ended` is `None` if it was never held.
     pub(crate) fn leave(&self, id: SeriesId, ended: Option<Instant>) {
         if let Some(series) = self.shard(id).series.get_mut(&id) {
             series.leases = series.leases.saturating_sub(1);
-            (series.ended, series.is_fresh) = (ended.or(series.ended), true);
+            series.is_fresh = true;
+            if ended.is_some() {
+                series.ended = ended;
+            }
         }
     }
 
-    /// Whether [`enter`](Self::enter) would let others go first. If not, the caller makes an attempt that does not wait,
-    /// which continues the series.
+    /// Continues the series for a caller that makes one attempt without a wait. Returns true
+    /// instead, and changes nothing, if [`enter`](Self::enter) would let others go first.
     pub(crate) fn would_wait(&self, resource: &str, now: Instant, retry_delay: Duration) -> bool {
         let id = SeriesId::of(resource);
-        self.shard(id).series.get_mut(&id).is_some_and(|series| {
-            let mut next = series.clone();
-            let would_wait = next.start(id, now, now, retry_delay).is_some();
-            if !would_wait {
-                *series = Series {
-                    ended: series.ended,
-                    ..next
-                };
-            }
-            would_wait
-        })
+        let mut shard = self.shard(id);
+        let Some(series) = shard.series.get_mut(&id) else {
+            return false;
+        };
+
+        let mut continued = series.clone();
+        let start = continued.on_caller(id, now, now, retry_delay);
+        if start.is_some() {
+            return true;
+        }
+
+        // The attempt may fail, and the next caller then needs the end of the last lease.
+        continued.ended = series.ended;
+        *series = continued;
+        false
     }
 
     pub(crate) fn on_contention(&self, id: SeriesId, contention: Contention) {
@@ -145,7 +157,8 @@ impl RecentLeases {
     }
 
     fn shard(&self, id: SeriesId) -> MutexGuard<'_, SeriesShard> {
-        lock(&self.shards[(id.0 >> (u64::BITS - SHARDS.ilog2())) as usize])
+        let top_bits = id.0 >> (u64::BITS - SHARDS.ilog2());
+        lock(&self.shards[top_bits as usize])
     }
 }
 
@@ -156,89 +169,117 @@ impl SeriesId {
 }
 
 impl SeriesShard {
-    /// Removes the series that need not stay. The next sweep comes after as many new series as this one had to keep, so
-    /// the cost for each lease is constant.
+    /// Removes the series that need not stay. The next sweep comes after as many new series as this
+    /// one had to keep, so the cost for each lease is constant.
     #[cold]
     fn sweep(&mut self, now: Instant) {
-        let (mut in_use, mut contended) = (0, 0);
+        let mut in_use = 0;
+        let mut contended = 0;
         self.series.retain(|_, series| {
             let is_fresh = mem::take(&mut series.is_fresh);
+            if series.leases > 0 {
+                in_use += 1;
+                return true;
+            }
+
             let is_recent = series
                 .ended
                 .is_some_and(|ended| now.saturating_since(ended) <= LINE_MEMORY);
-            if series.leases > 0 {
-                in_use += 1;
-            } else if is_recent && series.contention.is_some() && contended < MAX_PLACES {
+            let others_wait = is_recent && series.contention.is_some();
+            if others_wait && contended < MAX_PLACES {
                 contended += 1;
-            } else {
-                return is_recent && is_fresh;
+                return true;
             }
-            true
+
+            // A series that is between two leases stays until the next sweep.
+            is_recent && is_fresh
         });
-        (self.added, self.needed) = (0, in_use + contended);
+
+        self.added = 0;
+        self.kept = in_use + contended;
+
         // This frees memory only after a burst, so that steady use allocates nothing.
         self.series
-            .shrink_to(4 * self.series.len().max(SWEEP_INTERVAL));
+            .shrink_to(4 * self.series.len().max(MIN_ADDED_PER_SWEEP));
     }
 }
 
 impl Series {
-    fn start(
+    /// Takes the next caller, and returns how it lets others go first, if it does.
+    fn on_caller(
         &mut self,
         id: SeriesId,
-        came: Instant,
+        called_at: Instant,
         now: Instant,
         retry_delay: Duration,
     ) -> Option<Start> {
-        let idle = self
-            .ended
-            .take()
-            .map_or(Duration::MAX, |ended| came.saturating_since(ended));
-        let lasted = now.saturating_since(*self.since.get_or_insert(now));
-        let start = match &self.contention {
-            Some(Contention::Line(key)) if idle <= LINE_MEMORY => {
-                Some(Start::InLine(Arc::clone(key)))
-            }
-            _ if idle > RECENT => None,
-            Some(Contention::NoLine) if lasted / 2 > retry_delay => Some(Start::AfterPause),
-            _ => return self.give_chance(id, lasted),
-        };
-        self.restart(None);
-        start
+        let last_end = self.ended.take();
+        let follows_within =
+            |gap| last_end.is_some_and(|end| called_at.saturating_since(end) <= gap);
+
+        // Others have just waited in a line, so the caller goes behind them.
+        if let Some(Contention::Line(key)) = &self.contention
+            && follows_within(LINE_MEMORY)
+        {
+            let start = Start::InLine(Arc::clone(key));
+            self.restart(None);
+            return Some(start);
+        }
+
+        // After a gap, others have had their chance.
+        if !follows_within(MAX_SERIES_GAP) {
+            self.restart(None);
+            return None;
+        }
+
+        // Others without a line ask only after each `retry_delay`, so they need a whole pause.
+        let since = *self.since.get_or_insert(now);
+        let lasted = now.saturating_since(since);
+        let others_poll = matches!(self.contention, Some(Contention::NoLine));
+        if others_poll && lasted / 2 > retry_delay {
+            self.restart(None);
+            return Some(Start::AfterPause);
+        }
+
+        // There may be others that this manager does not know of.
+        if lasted.saturating_sub(self.yielded_after) >= self.yield_interval(id) {
+            self.yielded_after = lasted;
+            return Some(Start::AfterMoment);
+        }
+        None
     }
 
-    fn give_chance(&mut self, id: SeriesId, lasted: Duration) -> Option<Start> {
-        // The first interval differs between resources, because the server would be idle if callers that began together
-        // paused together. A pause takes up to 2 ms, so a shorter interval would cost a lone caller over 2 % of its leases.
-        let shortest = Duration::from_micros(100_000 + id.0 % 100_000);
-        let interval = self
-            .yielded
+    /// Returns the time between two chances for others. It grows with the series.
+    fn yield_interval(&self, id: SeriesId) -> Duration {
+        // The first interval differs between resources, because the server would be idle if callers
+        // that began together paused together. A pause takes up to 2 ms, so a shorter interval
+        // would cost a lone caller over 2 % of its leases.
+        let min_interval = Duration::from_micros(100_000 + id.0 % 100_000);
+        self.yielded_after
             .saturating_mul(3)
-            .clamp(shortest, LONGEST_INTERVAL);
-        (lasted.saturating_sub(self.yielded) >= interval).then(|| {
-            self.yielded = lasted;
-            Start::AfterMoment
-        })
+            .clamp(min_interval, MAX_YIELD_INTERVAL)
     }
 
     fn restart(&mut self, contention: Option<Contention>) {
-        (self.since, self.yielded, self.contention) = (None, Duration::ZERO, contention);
+        self.since = None;
+        self.yielded_after = Duration::ZERO;
+        self.contention = contention;
     }
 }
 
 const SHARDS: usize = 16;
 
 /// The fewest new series between two sweeps of a shard.
-const SWEEP_INTERVAL: usize = 128;
+const MIN_ADDED_PER_SWEEP: usize = 128;
 
 /// A caller that asks this soon after a release continues the series.
-const RECENT: Duration = Duration::from_millis(100);
+const MAX_SERIES_GAP: Duration = Duration::from_millis(100);
 
 /// For how long after a release the line is expected to be still there.
 const LINE_MEMORY: Duration = Duration::from_secs(1);
 
 /// The longest time for which a series goes on without a chance for others.
-const LONGEST_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_YIELD_INTERVAL: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
@@ -250,7 +291,8 @@ mod tests {
         Instant::EPOCH.saturating_add(Duration::from_millis(millis))
     }
 
-    /// Ends a lease at each of these milliseconds, and returns the starts of callers that come `idle` later.
+    /// Ends a lease at each of these milliseconds, and returns the starts of callers that come
+    /// `idle` later.
     fn starts(
         contention: Option<Contention>,
         ends: std::ops::Range<u64>,
@@ -299,7 +341,8 @@ mod tests {
 
     #[test]
     fn million_other_names_erase_no_line_and_take_bounded_memory() {
-        let (recent, line) = (RecentLeases::default(), Contention::Line("b".into()));
+        let recent = RecentLeases::default();
+        let line = Contention::Line("b".into());
         use_names(&recent, "released", MAX_PLACES, Some(&line));
         let (held, _) = recent.enter("held", at(0), at(0), RETRY_DELAY);
         recent.on_contention(held, line);
@@ -346,10 +389,8 @@ mod tests {
     #[test]
     fn lone_manager_gives_a_chance_each_second() {
         let all = starts(None, 0..10_000, 0);
-        assert!(
-            (11..=12).contains(&all.len()) && (100..=200).contains(&all[0].0),
-            "{all:?}"
-        );
+        assert!((11..=12).contains(&all.len()), "{all:?}");
+        assert!((100..=200).contains(&all[0].0), "{all:?}");
         assert!(all.iter().all(|(_, start)| *start == Start::AfterMoment));
         assert_eq!(starts(None, 0..10_000, 101), []);
     }

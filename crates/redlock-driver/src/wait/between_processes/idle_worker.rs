@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use redlock_core::{Config, Instant, NodeId};
 
-use super::attempt_rules::WaitStage;
-use super::{Votes, Waiter};
+use super::attempt_rules::Votes;
+use super::waiter::Waiter;
 use crate::runtime::{Runtime, timeout};
 use crate::wait::times::retry_delay;
 
-/// Waits as the caller of a lock does, with an empty queue in the place of a taken key. Dropping it leaves the line.
+/// Waits as the caller of a lock does, with an empty queue in the place of a taken key. Dropping it
+/// leaves the line.
 pub struct IdleWaiter<R> {
     waiter: Waiter<R>,
     retry_delay: Duration,
@@ -25,37 +26,50 @@ impl<R: Runtime> IdleWaiter<R> {
         }
     }
 
-    /// Waits until the worker is to look again, and until `end` at most. Must be polled within a task of the runtime.
+    /// Waits until the worker is to claim again, and until `end` at most. Must be polled within a
+    /// task of the runtime.
     ///
-    /// `is_empty` is false if the last look has failed. `due` is when the next item can be claimed.
+    /// `is_empty` is false if the last claim has failed. `due` is when the next item can be
+    /// claimed.
     pub async fn wait(&mut self, is_empty: bool, due: Option<Instant>, end: Instant) {
-        let (waiter, node) = (&mut self.waiter, [NodeId::new(0)]);
-        waiter.on_attempt_failed(Votes {
+        self.waiter.on_attempt_failed(Votes {
             is_refused: is_empty,
             is_late: false,
             granted: 0,
         });
+
         // A claim that has failed may give an item back, and so report a change to its own worker.
-        let refused = if is_empty { &node[..] } else { &[] };
-        let runtime = waiter.runtime.clone();
-        let (retry_at, mut until) = (runtime.now().saturating_add(self.retry_delay), end);
-        while let Some(advice) =
-            timeout::timeout_at(&runtime, until, poll_fn(|cx| waiter.poll(refused, cx))).await
-            && advice.hints.is_empty()
-        {
-            let due = due.filter(|_| !matches!(waiter.machine.stage(), WaitStage::Behind(_)));
-            until = advice
-                .skip_until
-                .max(retry_at)
-                .min(due.unwrap_or(end))
-                .min(end);
+        // So the node is watched only if the queue is empty.
+        let only_node = [NodeId::new(0)];
+        let watched = if is_empty { &only_node[..] } else { &[] };
+
+        let runtime = self.waiter.runtime().clone();
+        let retry_at = runtime.now().saturating_add(self.retry_delay);
+        let mut wake_at = end;
+        loop {
+            let next_advice = poll_fn(|cx| self.waiter.poll(watched, cx));
+            let Some(advice) = timeout::timeout_at(&runtime, wake_at, next_advice).await else {
+                return;
+            };
+            let queue_has_changed = !advice.hints.is_empty();
+            if queue_has_changed {
+                return;
+            }
+
+            wake_at = advice.skip_until.max(retry_at).min(end);
+            // An item that becomes due is for the first worker in the line.
+            if let Some(due) = due
+                && !self.waiter.is_behind_others()
+            {
+                wake_at = wake_at.min(due);
+            }
         }
     }
 
     /// Whether the worker has a place in a line, behind which others may wait.
     #[must_use]
     pub const fn is_in_line(&self) -> bool {
-        self.waiter.place.is_some()
+        self.waiter.has_place()
     }
 }
 

@@ -1,4 +1,8 @@
-//! Waiting within a process: the callers of one manager take turns for a resource, first in, first out.
+//! Waiting within a process: the callers of one manager take turns for a resource, first in, first
+//! out.
+//!
+//! Each caller has a number. A caller of several resources may *reserve* some while it waits for
+//! another: later callers then wait for those too.
 
 mod last_attempts;
 mod permit_rules;
@@ -6,7 +10,6 @@ pub(super) mod pool;
 mod reservation_rules;
 
 use std::future::{pending, poll_fn};
-use std::mem;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
@@ -15,15 +18,17 @@ use std::time::Duration;
 use futures_util::future::{Either, select};
 use redlock_core::{Config, Error, Instant, LeaseSpec, Patience};
 
-use self::last_attempts::{LastAttempt, LastAttempts};
+pub(crate) use self::last_attempts::LastAttempt;
+use self::last_attempts::{LastAttempts, Wanted};
 use self::permit_rules::{Caller, Permits};
 use crate::runtime::{Runtime, WakeOnDrop, lock, timeout};
 use crate::wait::times::retry_delay;
 
-/// Gives a [`Permit`] to one caller for each resource. Only that caller asks the nodes; the others wait without asking.
+/// Gives a [`Permit`] to one caller for each resource. Only that caller asks the nodes; the others
+/// wait without asking.
 ///
-/// This saves the commands and pauses of callers that could not get the lease anyway. Safety does not depend on it:
-/// only the nodes decide who holds a lease.
+/// This saves the commands and pauses of callers that could not get the lease anyway. Safety does
+/// not depend on it: only the nodes decide who holds a lease.
 #[derive(Debug, Default)]
 pub(crate) struct PermitGate {
     permits: Mutex<Permits>,
@@ -42,20 +47,21 @@ pub(crate) enum AcquireMode {
 }
 
 impl AcquireMode {
-    /// How long to wait for a permit. After that, the caller asks the nodes without one. The caller ahead may have lost
-    /// the lease, or be about to release it, so only the nodes can refuse.
+    /// How long to wait for a permit. After that, the caller asks the nodes without one. The caller
+    /// ahead may have lost the lease, or be about to release it, so only the nodes can refuse.
     pub(crate) fn max_permit_wait(self, config: &Config) -> Duration {
         match self {
             Self::Once => Duration::ZERO,
             Self::Attempts => retry_delay(config).saturating_mul(config.attempts().get() - 1),
-            Self::Within(patience) => {
-                patience.saturating_sub(config.operation_timeout().min(patience / 4))
+            Self::Within(limit) => {
+                let for_last_attempt = config.operation_timeout().min(limit / 4);
+                limit.saturating_sub(for_last_attempt)
             }
         }
     }
 
-    /// The attempts or the time that are left after the wait for a permit. Each `retry_delay` of that wait uses up one
-    /// attempt, but the last attempt is always made.
+    /// The attempts or the time that are left after the wait for a permit. Each `retry_delay` of
+    /// that wait uses up one attempt, but the last attempt is always made.
     pub(crate) fn remaining_patience(
         self,
         config: &Config,
@@ -69,12 +75,13 @@ impl AcquireMode {
                 let spent = u32::try_from(spent).unwrap_or(u32::MAX);
                 Patience::Attempts(config.attempts().get().saturating_sub(spent).max(1))
             }
-            Self::Within(patience) => Patience::Until(begun.saturating_add(patience)),
+            Self::Within(limit) => Patience::Until(begun.saturating_add(limit)),
         }
     }
 }
 
-/// Allows its owner to ask the nodes for its resources. When dropped, it goes to the next callers that wait.
+/// Allows its owner to ask the nodes for its resources. When dropped, it goes to the next callers
+/// that wait.
 #[derive(Debug)]
 pub(crate) struct Permit {
     gate: Arc<PermitGate>,
@@ -86,17 +93,19 @@ pub(crate) struct Permit {
 #[derive(Default)]
 pub(crate) struct Turn {
     pub(crate) permit: Option<Permit>,
-    /// Which of its resources the caller has got from another caller of the manager. The first if it has not waited.
+    /// Which of its resources the caller has got from another caller of the manager. The first if
+    /// it has not waited.
     pub(crate) passed_on: usize,
     /// Set if the caller has no permit after its wait. Other callers may wait for its result.
     pub(crate) last_attempt: Option<Box<LastAttempt>>,
 }
 
 impl PermitGate {
-    /// Waits for the permit for as long as `mode` allows. Returns the permit if it has come, and how long that took. The
-    /// time is kept by the runtime, whatever polls this future.
+    /// Waits for the permit for as long as `mode` allows. Returns the permit if it has come, and
+    /// how long that took. The time is kept by the runtime, whatever polls this future.
     ///
-    /// It fails with [`Error::NotAcquired`] if another caller has made the last attempt for this one.
+    /// It fails with [`Error::NotAcquired`] if another caller has made the last attempt for this
+    /// one.
     pub(crate) async fn acquire_permit(
         self: &Arc<Self>,
         runtime: &impl Runtime,
@@ -104,67 +113,85 @@ impl PermitGate {
         mode: AcquireMode,
     ) -> Result<(Turn, Duration), Error> {
         let (number, is_granted) = lock(&self.permits).enter(spec.resources());
-        // The permit is made before it is granted, so that dropping this future removes the caller from those that wait.
-        let (permit, config) = (
-            Permit {
-                gate: Arc::clone(self),
-                number,
-                spec: spec.clone(),
-            },
-            spec.config(),
-        );
+        // The permit is made before it is granted, so that dropping this future removes the caller
+        // from those that wait.
+        let permit = Permit {
+            gate: Arc::clone(self),
+            number,
+            spec: spec.clone(),
+        };
         if is_granted {
-            return Ok((
-                Turn {
-                    permit: Some(permit),
-                    ..Turn::default()
-                },
-                Duration::ZERO,
-            ));
+            let turn = Turn {
+                permit: Some(permit),
+                ..Turn::default()
+            };
+            return Ok((turn, Duration::ZERO));
         }
-        let max_permit_wait = mode.max_permit_wait(config);
-        if max_permit_wait.is_zero() {
+
+        if mode.max_permit_wait(spec.config()).is_zero() {
             return Ok((Turn::default(), Duration::ZERO));
         }
+
         // Boxed, so that the future of each acquire stays small.
-        Box::pin(async move {
-            let begun = runtime.now();
-            let granted = async {
-                let granted = self.wait_until(number, |caller| {
-                    caller.waits_at.is_none().then(|| caller.has_turn = false)
-                });
-                let timeout =
-                    timeout::sleep_in_task(runtime, begun.saturating_add(max_permit_wait));
-                match select(pin!(granted), pin!(timeout)).await {
-                    Either::Left((granted, _)) => granted.map(|()| true).ok_or(Error::Closed),
-                    Either::Right((slept, _)) => {
-                        slept.map(|()| false).map_err(|_| Error::NoRuntime)
-                    }
-                }
+        Box::pin(self.wait_for_turn(runtime, spec, mode, permit)).await
+    }
+
+    /// Waits until `permit` is granted, or else until the caller may make its last attempt without
+    /// it. Also returns how long that took.
+    async fn wait_for_turn(
+        &self,
+        runtime: &impl Runtime,
+        spec: &LeaseSpec,
+        mode: AcquireMode,
+        permit: Permit,
+    ) -> Result<(Turn, Duration), Error> {
+        let number = permit.number;
+        let begun = runtime.now();
+        let deadline = begun.saturating_add(mode.max_permit_wait(spec.config()));
+        let grant = self.wait_for_grant(runtime, number, deadline);
+        let granted = self
+            .limit_reservations(runtime, number, spec.config(), grant, |_| ())
+            .await?;
+
+        let turn = if let Some(passed_on) = granted {
+            Turn {
+                permit: Some(permit),
+                passed_on,
+                last_attempt: None,
+            }
+        } else {
+            drop(permit);
+            let wanted = Wanted {
+                spec: spec.clone(),
+                has_time_limit: matches!(mode, AcquireMode::Within(_)),
             };
-            let turn = if self
-                .limit_reservations(runtime, number, config, granted, |_| ())
-                .await?
-            {
-                let passed_on = lock(&self.permits)
-                    .find(number)
-                    .map_or(0, |caller| caller.waited_at);
-                Turn {
-                    permit: Some(permit),
-                    passed_on,
-                    last_attempt: None,
-                }
-            } else {
-                drop(permit);
-                let wanted = (spec.clone(), matches!(mode, AcquireMode::Within(_)));
-                Turn {
-                    last_attempt: Some(Box::new(self.last_attempts.enter(wanted).await?)),
-                    ..Turn::default()
-                }
-            };
-            Ok((turn, runtime.now().saturating_since(begun)))
-        })
-        .await
+            let last_attempt = self.last_attempts.enter(wanted).await?;
+            Turn {
+                last_attempt: Some(Box::new(last_attempt)),
+                ..Turn::default()
+            }
+        };
+
+        Ok((turn, runtime.now().saturating_since(begun)))
+    }
+
+    /// Waits until a caller has its permits, and returns the index of the resource that it has
+    /// waited for last. Returns `None` at the deadline.
+    async fn wait_for_grant(
+        &self,
+        runtime: &impl Runtime,
+        number: u64,
+        deadline: Instant,
+    ) -> Result<Option<usize>, Error> {
+        let granted = self.wait_until(number, Caller::take_grant);
+        let timeout = timeout::sleep_in_task(runtime, deadline);
+
+        match select(pin!(granted), pin!(timeout)).await {
+            Either::Left((Some(index), _)) => Ok(Some(index)),
+            Either::Left((None, _)) => Err(Error::Closed),
+            Either::Right((Ok(()), _)) => Ok(None),
+            Either::Right((Err(_), _)) => Err(Error::NoRuntime),
+        }
     }
 
     /// Whether a caller holds this resource, or waits for it.
@@ -177,13 +204,14 @@ impl PermitGate {
         let _woken = lock(&self.permits).close();
     }
 
-    /// Gives the caller with this number, which has its lease on several resources, the permits that are free.
+    /// Gives the caller with this number, which has its lease on several resources, the permits
+    /// that are free.
     pub(crate) fn on_acquired(&self, number: u64) {
         let _woken = lock(&self.permits).on_acquired(number);
     }
 
-    /// Runs `wait`, and meanwhile ends each reservation of a caller in time. `on_change` is called when its reservations
-    /// may have changed, with whether it has got a permit that it waited for.
+    /// Runs `wait`, and meanwhile ends each reservation of a caller in time. `on_change` is called
+    /// when its reservations may have changed, with whether it has got a permit that it waited for.
     pub(crate) async fn limit_reservations<T>(
         &self,
         runtime: &impl Runtime,
@@ -192,65 +220,74 @@ impl PermitGate {
         wait: impl Future<Output = T>,
         on_change: impl Fn(bool),
     ) -> T {
-        let limit = async {
-            let mut end = None;
-            loop {
-                let changed = self.wait_until(number, |caller| {
-                    let (now, ttl) = (runtime.now(), config.ttl().as_duration());
-                    mem::take(&mut caller.has_changed).then(|| {
-                        (
-                            caller.reservation.end(now, ttl),
-                            mem::take(&mut caller.has_turn),
-                        )
-                    })
-                });
-                let ended = async move {
-                    let Some(end) = end else {
-                        return pending().await;
-                    };
-                    // Without a runtime, the reservation ends at once.
-                    let _ = timeout::sleep_in_task(runtime, end).await;
-                };
-                match select(pin!(changed), pin!(ended)).await {
-                    Either::Left((Some((next, has_turn)), _)) => {
-                        end = next;
-                        on_change(has_turn);
-                    }
-                    Either::Left((None, _)) => return,
-                    Either::Right(_) => {
-                        let _woken = lock(&self.permits).end_reservation(number);
-                        end = None;
-                        on_change(false);
-                    }
-                }
-            }
-        };
+        let ttl = config.ttl().as_duration();
+        let limit = self.expire_reservations(runtime, number, ttl, on_change);
+
         match select(pin!(wait), pin!(limit)).await {
             Either::Left((output, _)) => output,
             Either::Right(((), wait)) => wait.await,
         }
     }
 
-    /// Waits until `look` returns something. Returns `None` if the gate is closed, or the caller has left it.
+    /// Ends each reservation of a caller when its time is over, until the caller has left or the
+    /// gate is closed. For `on_change`, see [`limit_reservations`](Self::limit_reservations).
+    async fn expire_reservations(
+        &self,
+        runtime: &impl Runtime,
+        number: u64,
+        ttl: Duration,
+        on_change: impl Fn(bool),
+    ) {
+        let mut reserved_until = None;
+        loop {
+            let changed = self.wait_until(number, |caller| caller.take_change(runtime.now(), ttl));
+            let expired = async move {
+                let Some(end) = reserved_until else {
+                    return pending().await;
+                };
+                // Without a runtime, the reservation ends at once.
+                let _ = timeout::sleep_in_task(runtime, end).await;
+            };
+
+            match select(pin!(changed), pin!(expired)).await {
+                Either::Left((Some(change), _)) => {
+                    reserved_until = change.reserved_until;
+                    on_change(change.has_turn);
+                }
+                Either::Left((None, _)) => return,
+                Either::Right(_) => {
+                    let _woken = lock(&self.permits).end_reservation(number);
+                    reserved_until = None;
+                    on_change(false);
+                }
+            }
+        }
+    }
+
+    /// Calls `take` at each change of a caller, until it returns something. Returns `None` if the
+    /// gate is closed, or the caller has left it.
     async fn wait_until<T>(
         &self,
         number: u64,
-        look: impl Fn(&mut Caller) -> Option<T>,
+        take: impl Fn(&mut Caller) -> Option<T>,
     ) -> Option<T> {
         poll_fn(|cx| {
             let mut permits = lock(&self.permits);
-            let is_open = !permits.is_closed;
-            let Some(caller) = permits.find(number).filter(|_| is_open) else {
+            if permits.is_closed() {
+                return Poll::Ready(None);
+            }
+            let Some(caller) = permits.find(number) else {
                 return Poll::Ready(None);
             };
-            let found = look(caller);
-            let _stale = if found.is_none() {
-                caller.waker.replace(cx.waker().clone())
-            } else {
-                None
-            };
+            if let Some(taken) = take(caller) {
+                return Poll::Ready(Some(taken));
+            }
+
+            // Dropping a waker may drop its task, so that happens outside the lock.
+            let old_waker = caller.replace_waker(cx.waker());
             drop(permits);
-            found.map_or(Poll::Pending, |found| Poll::Ready(Some(found)))
+            drop(old_waker);
+            Poll::Pending
         })
         .await
     }
@@ -265,7 +302,7 @@ impl Permit {
     pub(crate) fn reserves(&self, index: usize) -> bool {
         lock(&self.gate.permits)
             .find(self.number)
-            .is_some_and(|caller| caller.reservation.is_reserved(index))
+            .is_some_and(|caller| caller.reserves(index))
     }
 
     /// Whether another caller waits for it.
@@ -277,7 +314,8 @@ impl Permit {
             .any(|resource| permits.has_waiters(resource))
     }
 
-    /// Notes which of several resources a node has refused. The others may be free, so the next callers get them.
+    /// Notes which of several resources a node has refused. The others may be free, so the next
+    /// callers get them.
     pub(crate) fn on_refused(&self, taken: usize) -> WakeOnDrop {
         lock(&self.gate.permits).on_refused(self.number, taken)
     }

@@ -1,9 +1,11 @@
 //! Decides which caller has the permit for each resource. No clock and no I/O.
 //!
-//! Callers are numbered as they come. A caller gets all permits that it wants in one step. Until then it has none, and
-//! waits at one resource that is in use, ahead of all later callers. So it blocks no free resource.
+//! Callers are numbered as they come. A caller gets all permits that it wants in one step. Until
+//! then it has none, and waits at one resource that is in use, ahead of all later callers. So it
+//! blocks no free resource.
 //!
-//! A [`Reservation`] holds up only later callers, so the reservations of one manager never form a circle.
+//! A [`Reservation`] holds up only later callers, so the reservations of one manager never form a
+//! circle.
 
 #![expect(
     clippy::disallowed_types,
@@ -14,21 +16,30 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
 use std::task::Waker;
+use std::time::Duration;
 
 use foldhash::fast::RandomState;
+use redlock_core::Instant;
 
 use super::reservation_rules::Reservation;
 use crate::runtime::WakeOnDrop;
 
+/// The permits of one manager. Only the caller with the permit for a resource asks the nodes for
+/// it.
+///
+/// Invariants: no caller waits at a resource that is free for it, and `resources` has no unused
+/// entry.
 #[derive(Debug, Default)]
 pub(super) struct Permits {
     resources: HashMap<Arc<str>, Resource, RandomState>,
-    /// The callers that have had to wait, and those of several resources until they have their lease.
+    /// The callers that have had to wait, and those of several resources until they have their
+    /// lease.
     callers: BTreeMap<u64, Caller>,
     last_number: u64,
-    pub(super) is_closed: bool,
+    is_closed: bool,
 }
 
+/// The numbers of the callers that use one resource.
 #[derive(Debug, Default)]
 struct Resource {
     owner: Option<u64>,
@@ -36,24 +47,73 @@ struct Resource {
     reserved_by: BTreeSet<u64>,
 }
 
+/// One caller. An index is a position in its `resources`.
 #[derive(Debug, Default)]
 pub(super) struct Caller {
     resources: Arc<[Arc<str>]>,
     /// The permits that it needs: all, or that of the resource which the nodes have refused.
     wanted: Range<usize>,
     /// `None` if it has the permits that it needs.
-    pub(super) waits_at: Option<usize>,
+    waits_at: Option<usize>,
     /// The resource at which it has waited last.
-    pub(super) waited_at: usize,
-    pub(super) reservation: Reservation,
-    /// It has moved to another resource or got its permits, and its future has not seen that yet.
-    pub(super) has_changed: bool,
-    /// It has got its permits after a wait, and its future has not seen that yet.
+    waited_at: usize,
+    reservation: Reservation,
+    /// What its future has not seen yet.
+    unseen: Option<CallerEvent>,
+    waker: Option<Waker>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum CallerEvent {
+    /// The caller has moved to another resource, which may change its reservations.
+    Moved,
+    /// It has also got its permits after a wait.
+    Granted,
+}
+
+/// What the future of a caller learns after the caller has moved.
+pub(super) struct CallerChange {
+    pub(super) reserved_until: Option<Instant>,
+    /// The caller has got its permits after a wait.
     pub(super) has_turn: bool,
-    pub(super) waker: Option<Waker>,
+}
+
+impl Caller {
+    pub(super) fn reserves(&self, index: usize) -> bool {
+        self.reservation.is_reserved(index)
+    }
+
+    /// Returns the resource at which the caller has waited last, if it has its permits.
+    /// [`take_change`](Self::take_change) does not report that grant again.
+    pub(super) fn take_grant(&mut self) -> Option<usize> {
+        if self.waits_at.is_some() {
+            return None;
+        }
+
+        if self.unseen == Some(CallerEvent::Granted) {
+            self.unseen = Some(CallerEvent::Moved);
+        }
+        Some(self.waited_at)
+    }
+
+    /// Returns what has changed since the last call. A reservation lasts `ttl` at most.
+    pub(super) fn take_change(&mut self, now: Instant, ttl: Duration) -> Option<CallerChange> {
+        let event = self.unseen.take()?;
+        let reserved_until = self.reservation.update_end(now, ttl);
+        Some(CallerChange {
+            reserved_until,
+            has_turn: event == CallerEvent::Granted,
+        })
+    }
+
+    pub(super) fn replace_waker(&mut self, waker: &Waker) -> Option<Waker> {
+        self.waker.replace(waker.clone())
+    }
 }
 
 impl Resource {
+    /// Returns whether this caller has the permit, or can get it: only the reservation of an
+    /// earlier caller holds it up.
     fn is_free_for(&self, number: u64) -> bool {
         match self.owner {
             Some(owner) => owner == number,
@@ -74,6 +134,7 @@ impl Permits {
     pub(super) fn enter(&mut self, names: &[Arc<str>]) -> (u64, bool) {
         self.last_number += 1;
         let number = self.last_number;
+
         let is_free = !names.iter().any(|name| self.resources.contains_key(name));
         if is_free {
             for name in names {
@@ -86,6 +147,8 @@ impl Permits {
                 );
             }
         }
+
+        // A caller of several resources may still have to wait, if the nodes refuse one of them.
         if !is_free || names.len() > 1 {
             let caller = Caller {
                 resources: names.into(),
@@ -94,8 +157,9 @@ impl Permits {
             };
             self.callers.insert(number, caller);
         }
+
         if !is_free {
-            self.advance(number, &mut WakeOnDrop::default());
+            self.grant_or_enqueue(number, &mut WakeOnDrop::default());
         }
         (number, is_free)
     }
@@ -108,29 +172,38 @@ impl Permits {
     /// Passes on all permits of a caller but that of the resource which the nodes have refused.
     pub(super) fn on_refused(&mut self, number: u64, taken: usize) -> WakeOnDrop {
         let mut woken = WakeOnDrop::default();
-        let Some(caller) = self
-            .find(number)
-            .filter(|caller| taken < caller.resources.len())
-        else {
+        let Some(caller) = self.find(number) else {
             return woken;
         };
-        // If the nodes refuse the same resource again, the caller has its permit already, and nothing is passed on.
-        if std::mem::replace(&mut caller.wanted, taken..taken + 1) == caller.wanted {
+        // The index comes from the reply of a server.
+        if taken >= caller.resources.len() {
             return woken;
         }
+
+        // If the nodes refuse the same resource again, the caller has its permit already, and
+        // nothing is passed on.
+        let only_taken = taken..taken + 1;
+        if caller.wanted == only_taken {
+            return woken;
+        }
+        caller.wanted = only_taken;
+
         let names = Arc::clone(&caller.resources);
-        self.wait_for(number, taken);
+        self.update_reservations(number, taken);
         self.change(&names, |index, resource| {
             resource.waiting.remove(&number);
-            resource
-                .owner
-                .take_if(|owner| *owner == number && index != taken);
+            if index != taken && resource.owner == Some(number) {
+                resource.owner = None;
+            }
         });
-        self.advance(number, &mut woken);
-        self.serve(&names, woken)
+
+        self.grant_or_enqueue(number, &mut woken);
+        self.serve(&names, &mut woken);
+        woken
     }
 
-    /// Gives a caller that has its lease the permits that are free, so that the next callers wait behind it.
+    /// Gives a caller that has its lease the permits that are free, so that the next callers wait
+    /// behind it.
     pub(super) fn on_acquired(&mut self, number: u64) -> WakeOnDrop {
         let Some(caller) = self.callers.remove(&number) else {
             return WakeOnDrop::default();
@@ -144,36 +217,42 @@ impl Permits {
         caller.waker.into_iter().collect()
     }
 
+    /// Passes on the resources that a caller has reserved.
     pub(super) fn end_reservation(&mut self, number: u64) -> WakeOnDrop {
+        let mut woken = WakeOnDrop::default();
         let Some(caller) = self.find(number) else {
-            return WakeOnDrop::default();
+            return woken;
         };
+
         caller.reservation.clear();
         let names = Arc::clone(&caller.resources);
-        self.change(&names, |_, resource| {
-            _ = resource.reserved_by.remove(&number)
-        });
-        self.serve(&names, WakeOnDrop::default())
+        self.unreserve(number, &names);
+
+        self.serve(&names, &mut woken);
+        woken
     }
 
     /// Removes a caller, and passes its permits on.
     pub(super) fn leave(&mut self, number: u64, names: &[Arc<str>]) -> WakeOnDrop {
-        let woken = self
-            .callers
-            .remove(&number)
-            .and_then(|caller| caller.waker)
-            .into_iter()
-            .collect();
+        let mut woken = WakeOnDrop::default();
+        if let Some(caller) = self.callers.remove(&number) {
+            woken.extend(caller.waker);
+        }
+
         let is_used = self.change(names, |_, resource| {
             resource.owner.take_if(|owner| *owner == number);
             resource.waiting.remove(&number);
             resource.reserved_by.remove(&number);
         });
+
         if is_used {
-            self.serve(names, woken)
-        } else {
-            woken
+            self.serve(names, &mut woken);
         }
+        woken
+    }
+
+    pub(super) const fn is_closed(&self) -> bool {
+        self.is_closed
     }
 
     pub(super) fn close(&mut self) -> WakeOnDrop {
@@ -210,94 +289,100 @@ impl Permits {
         is_used
     }
 
-    /// Lets the callers go on that wait at those of these resources which are free, the earliest first.
-    fn serve(&mut self, names: &[Arc<str>], mut woken: WakeOnDrop) -> WakeOnDrop {
-        loop {
-            let next = names.iter().filter_map(|name| {
-                let resource = self.resources.get(name)?;
-                Some((
-                    *resource
-                        .waiting
-                        .first()
-                        .filter(|first| resource.is_free_for(**first))?,
-                    name,
-                ))
-            });
-            let Some((number, name)) = next.min() else {
-                return woken;
-            };
+    /// Lets the callers go on that wait at those of these resources which are free, the earliest
+    /// first.
+    fn serve(&mut self, names: &[Arc<str>], woken: &mut WakeOnDrop) {
+        while let Some((number, name)) = self.next_to_serve(names) {
             self.change(std::slice::from_ref(name), |_, resource| {
-                _ = resource.waiting.remove(&number)
+                resource.waiting.remove(&number);
             });
-            self.advance(number, &mut woken);
+            self.grant_or_enqueue(number, woken);
         }
     }
 
-    /// Gives a caller that waits nowhere its permits, or lets it wait at the first resource that is in use.
-    fn advance(&mut self, number: u64, woken: &mut WakeOnDrop) {
+    /// Returns the earliest caller that waits at one of these resources although it is free, and
+    /// that resource.
+    fn next_to_serve<'a>(&self, names: &'a [Arc<str>]) -> Option<(u64, &'a Arc<str>)> {
+        let ready = names.iter().filter_map(|name| {
+            let resource = self.resources.get(name)?;
+            let first = *resource.waiting.first()?;
+            resource.is_free_for(first).then_some((first, name))
+        });
+        ready.min()
+    }
+
+    /// Gives a caller that waits nowhere its permits, or lets it wait at the first resource that is
+    /// in use.
+    fn grant_or_enqueue(&mut self, number: u64, woken: &mut WakeOnDrop) {
         let Some(caller) = self.callers.get_mut(&number) else {
             return;
         };
-        let (names, resources) = (&caller.resources, &mut self.resources);
-        let is_in_use = |index: &usize| {
-            resources
-                .get(&names[*index])
-                .is_some_and(|it| !it.is_free_for(number))
-        };
-        let waited = std::mem::replace(&mut caller.waits_at, caller.wanted.clone().find(is_in_use))
-            .is_some();
-        (caller.has_changed, caller.has_turn) = (true, waited && caller.waits_at.is_none());
+        let names = &caller.resources;
+        let first_in_use = caller.wanted.clone().find(|index| {
+            let resource = self.resources.get(&names[*index]);
+            resource.is_some_and(|resource| !resource.is_free_for(number))
+        });
+
+        let ends_wait = caller.waits_at.is_some() && first_in_use.is_none();
+        caller.unseen = Some(if ends_wait {
+            CallerEvent::Granted
+        } else {
+            CallerEvent::Moved
+        });
+        caller.waits_at = first_in_use;
         woken.extend(caller.waker.take());
-        let Some(index) = caller.waits_at else {
+
+        let Some(index) = first_in_use else {
             for name in &names[caller.wanted.clone()] {
-                resources.entry(Arc::clone(name)).or_default().owner = Some(number);
+                self.resources.entry(Arc::clone(name)).or_default().owner = Some(number);
             }
             return;
         };
-        resources
-            .entry(Arc::clone(&names[index]))
-            .or_default()
-            .waiting
-            .insert(number);
+
+        let resource = self.resources.entry(Arc::clone(&names[index])).or_default();
+        resource.waiting.insert(number);
         caller.waited_at = index;
+
         let names = Arc::clone(names);
-        if self.wait_for(number, index) {
-            *woken = self.serve(&names, std::mem::take(woken));
+        let has_ended_reservations = self.update_reservations(number, index);
+        if has_ended_reservations {
+            self.serve(&names, woken);
         }
     }
 
-    /// Notes that a caller has to wait for this resource, and marks those that it reserves. Returns whether a
-    /// reservation has ended.
-    fn wait_for(&mut self, number: u64, index: usize) -> bool {
-        let Some(caller) = self
-            .callers
-            .get_mut(&number)
-            .filter(|it| it.resources.len() > 1)
-        else {
+    /// Notes that a caller has to wait for the resource at `awaited`, and marks those that it
+    /// reserves meanwhile. Returns whether its reservations have ended instead.
+    fn update_reservations(&mut self, number: u64, awaited: usize) -> bool {
+        let Some(caller) = self.callers.get_mut(&number) else {
             return false;
         };
-        let (names, ends) = (
-            Arc::clone(&caller.resources),
-            caller.reservation.is_reserved(index),
-        );
-        caller.reservation.wait_for(index);
-        for (_, name) in names
-            .iter()
-            .enumerate()
-            .filter(|(index, _)| caller.reservation.is_reserved(*index))
-        {
-            self.resources
-                .entry(Arc::clone(name))
-                .or_default()
-                .reserved_by
-                .insert(number);
+        if caller.resources.len() <= 1 {
+            return false;
         }
-        if ends {
-            self.change(&names, |_, resource| {
-                _ = resource.reserved_by.remove(&number)
-            });
+
+        // If a reserved resource is taken all the same, its holder has stayed, and reserving does
+        // not help.
+        let names = Arc::clone(&caller.resources);
+        let was_reserved = caller.reserves(awaited);
+        caller.reservation.wait_for(awaited);
+        if was_reserved {
+            self.unreserve(number, &names);
+            return true;
         }
-        ends
+
+        for (index, name) in names.iter().enumerate() {
+            if caller.reserves(index) {
+                let resource = self.resources.entry(Arc::clone(name)).or_default();
+                resource.reserved_by.insert(number);
+            }
+        }
+        false
+    }
+
+    fn unreserve(&mut self, number: u64, names: &[Arc<str>]) {
+        self.change(names, |_, resource| {
+            resource.reserved_by.remove(&number);
+        });
     }
 }
 
@@ -346,7 +431,8 @@ mod tests {
     #[test]
     fn no_caller_waits_at_a_free_resource_and_nothing_is_left() {
         for seed in 0..200 {
-            let (mut permits, mut callers) = (Permits::default(), Vec::new());
+            let mut permits = Permits::default();
+            let mut callers = Vec::new();
             for step in 0..100 {
                 let random = FixedState::with_seed(seed)
                     .hash_one(step)
@@ -369,7 +455,8 @@ mod tests {
                     let resource = |index: usize| &permits.resources[&caller.resources[index]];
                     match caller.waits_at.map(resource) {
                         Some(at) => {
-                            assert!(at.waiting.contains(number) && !at.is_free_for(*number))
+                            assert!(at.waiting.contains(number));
+                            assert!(!at.is_free_for(*number));
                         }
                         None => assert!(
                             caller
@@ -383,10 +470,8 @@ mod tests {
             for (number, names) in callers {
                 drop(permits.leave(number, &names));
             }
-            assert!(
-                permits.resources.is_empty() && permits.callers.is_empty(),
-                "seed {seed}: {permits:?}"
-            );
+            assert!(permits.resources.is_empty(), "seed {seed}: {permits:?}");
+            assert!(permits.callers.is_empty(), "seed {seed}: {permits:?}");
         }
     }
 }

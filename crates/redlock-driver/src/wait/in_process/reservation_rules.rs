@@ -1,14 +1,15 @@
 //! Keeps a caller of several resources from starving. No clock and no I/O.
 //!
-//! Such a caller waits for one resource at a time, and blocks no other. If other callers use its resources in turns, it
-//! would go back and forth for ever. So when it has to go back to a resource, it *reserves* the one that it leaves: later
-//! callers of its manager wait, and it keeps its place in the line of that resource.
+//! Such a caller waits for one resource at a time, and blocks no other. If other callers use its
+//! resources in turns, it would go back and forth for ever. So when it has to go back to a
+//! resource, it *reserves* the one that it leaves: later callers of its manager wait, and it keeps
+//! its place in the line of that resource.
 //!
-//! - A reservation lasts up to four times the caller's longest wait for the reserved resource, and a ttl at most. So a
-//!   resource that is used for short times is reserved for short times, and the caller gets its turn at the resource
-//!   with the shorter waits while it reserves the other.
-//! - If a reserved resource is taken all the same, its holder has stayed. All reservations end, and the resource that the
-//!   caller leaves stays free for others.
+//! - A reservation lasts up to four times the caller's longest wait for the reserved resource, and
+//!   a ttl at most. So a resource that is used for short times is reserved for short times, and the
+//!   caller gets its turn at the resource with the shorter waits while it reserves the other.
+//! - If a reserved resource is taken all the same, its holder has stayed. All reservations end, and
+//!   the resource that the caller leaves stays free for others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,9 +24,15 @@ pub(super) struct Reservation {
     /// The longest wait for each resource that the caller has waited for.
     waits: BTreeMap<usize, Duration>,
     reserved: BTreeSet<usize>,
-    /// `awaited` at the last call of [`end`](Self::end), and since when.
-    timed: Option<(usize, Instant)>,
+    /// The wait that was under way at the last call of [`update_end`](Self::update_end).
+    timed: Option<TimedWait>,
     end: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct TimedWait {
+    index: usize,
+    since: Instant,
 }
 
 impl Reservation {
@@ -35,40 +42,64 @@ impl Reservation {
 
     /// Notes that the caller has to wait for this resource.
     pub(super) fn wait_for(&mut self, index: usize) {
-        let left = self.awaited.replace(index);
-        if left == Some(index) {
+        let previous = self.awaited.replace(index);
+        if previous == Some(index) {
             return;
         }
+
+        let goes_back = self.waits.contains_key(&index);
         if self.is_reserved(index) {
             self.clear();
-        } else if self.waits.contains_key(&index) {
-            self.reserved.extend(left);
+        } else if goes_back && let Some(previous) = previous {
+            self.reserved.insert(previous);
         }
         self.waits.entry(index).or_default();
     }
 
-    /// Returns when the reservations must be [cleared](Self::clear). To be called after each move.
-    pub(super) fn end(&mut self, now: Instant, ttl: Duration) -> Option<Instant> {
+    /// Sets and returns when the reservations must be [cleared](Self::clear). To be called after
+    /// each move.
+    pub(super) fn update_end(&mut self, now: Instant, ttl: Duration) -> Option<Instant> {
         let awaited = self.awaited?;
-        if let Some((left, since)) = self.timed.take_if(|(timed, _)| *timed != awaited) {
-            let longest = self.waits.entry(left).or_default();
-            *longest = now.saturating_since(since).max(*longest);
+        self.time_wait(now, awaited);
+
+        let duration = self.max_duration(awaited)?.min(ttl);
+        let end = now.saturating_add(duration);
+        if self.end.is_none_or(|known| end < known) {
+            self.end = Some(end);
         }
-        self.timed.get_or_insert((awaited, now));
-        // Callers of two managers may each reserve what the other waits for. One of them then waits for an earlier name
-        // than it reserves, and must give way soon.
-        let span = |(index, wait): (&usize, &Duration)| {
-            self.is_reserved(*index).then(|| {
-                if *index < awaited {
-                    wait.saturating_mul(4)
-                } else {
-                    *wait / 4
-                }
-            })
-        };
-        let end = now.saturating_add(self.waits.iter().filter_map(span).min()?.min(ttl));
-        self.end = Some(self.end.map_or(end, |earlier| earlier.min(end)));
         self.end
+    }
+
+    /// Records the length of the last wait if the caller has moved, and starts to time the next.
+    fn time_wait(&mut self, now: Instant, awaited: usize) {
+        if let Some(ended) = self.timed.take_if(|timed| timed.index != awaited) {
+            let longest = self.waits.entry(ended.index).or_default();
+            *longest = now.saturating_since(ended.since).max(*longest);
+        }
+
+        self.timed.get_or_insert(TimedWait {
+            index: awaited,
+            since: now,
+        });
+    }
+
+    /// Returns how long the shortest reservation may last. `None` if there is none.
+    fn max_duration(&self, awaited: usize) -> Option<Duration> {
+        let reserved = self
+            .waits
+            .iter()
+            .filter(|(index, _)| self.is_reserved(**index));
+
+        // Callers of two managers may each reserve what the other waits for. One of them then waits
+        // for an earlier name than it reserves, and must give way soon.
+        let durations = reserved.map(|(&index, &wait)| {
+            if index < awaited {
+                wait.saturating_mul(4)
+            } else {
+                wait / 4
+            }
+        });
+        durations.min()
     }
 
     pub(super) fn clear(&mut self) {
@@ -83,13 +114,17 @@ mod tests {
 
     /// Waits for each resource for that many milliseconds. Returns for how long each move reserves.
     fn spans(waits: &[(usize, u64)]) -> Vec<Option<u128>> {
-        let (mut reservation, mut now) = (Reservation::default(), Instant::EPOCH);
+        let mut reservation = Reservation::default();
+        let mut now = Instant::EPOCH;
         let span = |(index, millis): &(usize, u64)| {
             reservation.wait_for(*index);
-            let (since, end) = (now, reservation.end(now, Duration::from_secs(10)));
+            let since = now;
+            let end = reservation.update_end(now, Duration::from_secs(10));
+
             now = now.saturating_add(Duration::from_millis(*millis));
-            end.filter(|end| *end <= now)
-                .inspect(|_| reservation.clear());
+            if end.is_some_and(|end| end <= now) {
+                reservation.clear();
+            }
             end.map(|end| end.saturating_since(since).as_millis())
         };
         waits.iter().map(span).collect()

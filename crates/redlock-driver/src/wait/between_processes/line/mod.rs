@@ -1,21 +1,19 @@
 //! Puts a manager into the line of those that wait for a resource. One node keeps the line.
 
+mod place;
 mod redis_place;
 
 use std::collections::BTreeMap;
-use std::pin::{Pin, pin};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures_channel::oneshot;
-use futures_util::future::{Either, select};
-use futures_util::task::AtomicWaker;
-use futures_util::{FutureExt as _, Stream, StreamExt as _};
+use futures_util::StreamExt as _;
 use redlock_core::{Cause, CauseKind, ErrorClass, Instant, NodeId};
 use tracing::debug;
 
+use self::place::PositionSender;
+pub(crate) use self::place::{Place, Position};
 use self::redis_place::ScriptPlace;
 pub(crate) use self::redis_place::wake_line;
 use crate::log_target;
@@ -25,11 +23,12 @@ use crate::runtime::{OnDrop, Runtime, fork, lock, timeout};
 
 /// Chooses the node for each place of a manager, and runs a task for it.
 pub(crate) struct Lines {
-    /// Sorted by name, so that all managers choose the same node, whatever the order of their lists.
+    /// Sorted by name, so that all managers choose the same node, whatever the order of their
+    /// lists.
     nodes: Vec<LineNode>,
     places: AtomicUsize,
     /// Counts the callers that wait at the nodes: each has a clone.
-    pub(super) waiters: Arc<()>,
+    waiters: Arc<()>,
 }
 
 struct LineNode {
@@ -48,6 +47,7 @@ enum Keys {
 }
 
 impl Lines {
+    /// Prepares the lines of a manager with these nodes.
     pub(crate) fn new(nodes: &[Node]) -> Arc<Self> {
         let new = |(id, node): (u8, &Node)| LineNode {
             id: NodeId::new(id),
@@ -56,6 +56,7 @@ impl Lines {
         };
         let mut nodes: Vec<_> = (0..=u8::MAX).zip(nodes).map(new).collect();
         nodes.sort_by(|one, other| one.node.name().cmp(other.node.name()));
+
         Arc::new(Self {
             nodes,
             places: AtomicUsize::new(0),
@@ -63,43 +64,77 @@ impl Lines {
         })
     }
 
-    /// Joins the line for a key. If its node fails, the place moves to the end of the line at the next node.
-    /// `operation_timeout` is that of the leases on the same connections.
+    /// Joins the line for a key. If its node fails, the place moves to the end of the line at the
+    /// next node. `operation_timeout` is that of the leases on the same connections.
     pub(crate) fn join<R: Runtime>(
         self: &Arc<Self>,
         runtime: &R,
         key: &Arc<str>,
         operation_timeout: Duration,
     ) -> Place {
-        let (mut positions, place) = channel();
-        let (lines, others) = (Arc::clone(self), self.places.fetch_add(1, Ordering::AcqRel));
-        let counted = OnDrop::new(move || _ = lines.places.fetch_sub(1, Ordering::AcqRel));
-        if others >= MAX_PLACES {
+        let (mut positions, place) = place::channel();
+
+        let other_places = self.places.fetch_add(1, Ordering::AcqRel);
+        let lines = Arc::clone(self);
+        let counted = OnDrop::new(move || {
+            lines.places.fetch_sub(1, Ordering::AcqRel);
+        });
+        if other_places >= MAX_PLACES {
+            // The place ends with its sender, so the caller waits without a line.
             return place;
         }
-        let (lines, clock, key) = (Arc::clone(self), runtime.clone(), Arc::clone(key));
+
+        let lines = Arc::clone(self);
+        let task_runtime = runtime.clone();
+        let key = Arc::clone(key);
         let task = async move {
             let _counted = counted;
-            let (last, first) = lines
-                .nodes
-                .split_at(usize::from(hash_slot(key.as_bytes())) % lines.nodes.len().max(1));
-            for node in first.iter().chain(last) {
-                if positions.is_dropped() || node.is_avoided(clock.now(), &key) {
-                    continue;
-                }
-                positions.node = node.id;
-                if let Err(cause) = node
-                    .keep_place(&clock, &key, operation_timeout, &mut positions)
-                    .await
-                {
-                    debug!(target: log_target::LINE, node = %node.node.name(), %cause, "waiting line unavailable");
-                    node.avoid(clock.now(), &key, &cause);
-                }
-            }
+            lines
+                .keep_place_at_any_node(&task_runtime, &key, operation_timeout, &mut positions)
+                .await;
         };
+
         // Without a runtime the task is dropped, which ends the place.
         let _ = fork::spawn(runtime, task);
         place
+    }
+
+    /// Keeps a place at one node after the other, until it is dropped or all nodes have failed.
+    async fn keep_place_at_any_node<R: Runtime>(
+        &self,
+        runtime: &R,
+        key: &Arc<str>,
+        operation_timeout: Duration,
+        positions: &mut PositionSender,
+    ) {
+        // The key chooses the first node, which spreads the lines over the nodes.
+        let first = usize::from(hash_slot(key.as_bytes())) % self.nodes.len().max(1);
+        let (before_first, from_first) = self.nodes.split_at(first);
+
+        for node in from_first.iter().chain(before_first) {
+            if positions.is_dropped() || node.is_avoided(runtime.now(), key) {
+                continue;
+            }
+
+            let kept = node.keep_place(runtime, key, operation_timeout, positions);
+            if let Err(cause) = kept.await {
+                debug!(
+                    target: log_target::LINE, node = %node.node.name(), %cause,
+                    "waiting line unavailable"
+                );
+                node.avoid(runtime.now(), key, &cause);
+            }
+        }
+    }
+
+    /// Counts a caller that waits at the nodes, until the result is dropped.
+    pub(super) fn add_waiter(&self) -> Arc<()> {
+        Arc::clone(&self.waiters)
+    }
+
+    /// Returns the number of callers that wait at the nodes, plus one.
+    pub(super) fn waiter_count(&self) -> u32 {
+        u32::try_from(Arc::strong_count(&self.waiters)).unwrap_or(u32::MAX)
     }
 
     /// Resolves when the manager has left all lines.
@@ -121,19 +156,22 @@ impl LineNode {
         .any(|end| now < *end)
     }
 
-    /// Avoids the node after a failure: for this key after an error reply, for its slot on a cluster, and otherwise for
-    /// all keys.
+    /// Avoids the node after a failure: for this key after an error reply, for its slot on a
+    /// cluster, and otherwise for all keys.
     fn avoid(&self, now: Instant, key: &Arc<str>, cause: &Cause) {
         let keys = match cause.code() {
             Some(_) => Keys::One(Arc::clone(key)),
             None if self.node.is_cluster() => Keys::Slot(hash_slot(key.as_bytes())),
             None => Keys::All,
         };
+
         let mut pauses = lock(&self.avoid_until);
         if pauses.len() >= MAX_PLACES {
             pauses.retain(|_, end| now < *end);
         }
-        // If the map is full, the failure is not stored. The next place for the key then costs one more failed command.
+
+        // If the map is full, the failure is not stored. The next place for the key then costs one
+        // more failed command.
         if pauses.len() < MAX_PLACES || keys == Keys::All {
             pauses.insert(keys, now.saturating_add(pause_after(cause)));
         }
@@ -147,14 +185,22 @@ impl LineNode {
         operation_timeout: Duration,
         positions: &mut PositionSender,
     ) -> Result<(), Cause> {
+        // A transport, such as that for etcd, keeps the line by itself.
         if let Some(mut line) = self.node.join_line(key) {
-            while let Some(is_first) = positions.unless_dropped(line.next()).await {
-                positions.send(is_first.ok_or_else(|| Cause::new(CauseKind::Disconnected))?);
+            while let Some(report) = positions.unless_dropped(line.next()).await {
+                let Some(is_first) = report else {
+                    return Err(Cause::new(CauseKind::Disconnected));
+                };
+                positions.send(self.id, is_first);
             }
-        } else if self.node.abilities().is_redis && self.node.watch(key).is_some() {
-            ScriptPlace::new(runtime, &self.node, key, operation_timeout)
-                .run(positions)
-                .await?;
+            return Ok(());
+        }
+
+        // At a Redis server, only a watch tells a place that it has become the first.
+        let supports_line = self.node.abilities().is_redis && self.node.watch(key).is_some();
+        if supports_line {
+            let place = ScriptPlace::new(runtime, self.id, &self.node, key, operation_timeout);
+            place.run(positions).await?;
         }
         Ok(())
     }
@@ -171,92 +217,3 @@ fn pause_after(cause: &Cause) -> Duration {
 
 /// The most lines in which a manager waits at a time. Each costs a command a second.
 pub(super) const MAX_PLACES: usize = 1_024;
-
-/// Where a place is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Position {
-    /// The node that keeps the line.
-    pub(crate) node: NodeId,
-    pub(crate) is_first: bool,
-}
-
-/// A place in a line. Returns its position when it has joined, and again when the line has moved. It ends if no node
-/// keeps the line. Dropping it leaves the line.
-pub(crate) struct Place {
-    latest: Arc<Latest>,
-    ended: oneshot::Receiver<()>,
-}
-
-/// The other end of a [`Place`].
-struct PositionSender {
-    node: NodeId,
-    latest: Arc<Latest>,
-    alive: oneshot::Sender<()>,
-}
-
-#[derive(Default)]
-struct Latest {
-    position: Mutex<Option<Position>>,
-    is_free: AtomicBool,
-    waker: AtomicWaker,
-}
-
-fn channel() -> (PositionSender, Place) {
-    let (latest, (alive, ended)) = (Arc::<Latest>::default(), oneshot::channel());
-    (
-        PositionSender {
-            node: NodeId::new(0),
-            latest: Arc::clone(&latest),
-            alive,
-        },
-        Place { latest, ended },
-    )
-}
-
-impl PositionSender {
-    fn send(&self, is_first: bool) {
-        *lock(&self.latest.position) = Some(Position {
-            node: self.node,
-            is_first,
-        });
-        self.latest.waker.wake();
-    }
-
-    /// Reports that the place is still the first, and that the resource is free at its node.
-    fn send_free(&self) {
-        self.latest.is_free.store(true, Ordering::Release);
-        self.latest.waker.wake();
-    }
-
-    fn is_dropped(&self) -> bool {
-        self.alive.is_canceled()
-    }
-
-    /// Returns the output of a future, or `None` if the place is dropped before.
-    async fn unless_dropped<T>(&mut self, future: impl Future<Output = T>) -> Option<T> {
-        match select(self.alive.cancellation(), pin!(future)).await {
-            Either::Left(_) => None,
-            Either::Right((output, _)) => Some(output),
-        }
-    }
-}
-
-impl Place {
-    /// Whether a renewal of the place has found the resource free since the last call.
-    pub(crate) fn take_free(&self) -> bool {
-        self.latest.is_free.swap(false, Ordering::AcqRel)
-    }
-}
-
-impl Stream for Place {
-    type Item = Position;
-
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Position>> {
-        self.latest.waker.register(cx.waker());
-        let position = lock(&self.latest.position).take();
-        position.map_or_else(
-            || self.ended.poll_unpin(cx).map(|_| None),
-            |position| Poll::Ready(Some(position)),
-        )
-    }
-}

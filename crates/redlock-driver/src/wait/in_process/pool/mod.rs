@@ -1,20 +1,22 @@
-//! Callers of one manager that want any one of many resources (a *pool*) search for free ones together.
+//! Callers of one manager that want any one of many resources (a *pool*) search for free ones
+//! together.
 
 mod search_rules;
+mod shared;
 mod task;
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll};
+use std::task::Context;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use redlock_core::{Config, Error, NotAcquired};
 
 use self::search_rules::{AttemptResult, Candidate, Search};
-use self::task::{Pool, PoolState};
+use self::shared::{CallerStep, PoolCaller};
+use self::task::Pool;
 use crate::node::Node;
 use crate::runtime::{Runtime, fork, lock};
 use crate::wait::times::retry_delay;
@@ -22,13 +24,25 @@ use crate::wait::times::retry_delay;
 /// The pools in which callers of one manager search.
 pub(crate) struct Pools {
     nodes: Arc<[Node]>,
-    /// Each pool with the number of its callers.
-    pools: Mutex<BTreeMap<PoolId, (Arc<Pool>, usize)>>,
+    pools: Mutex<BTreeMap<PoolId, UsedPool>>,
 }
 
-/// The hash and the number of the resources, `retry_delay` and `wake_on_release`. Each caller acquires through its own
-/// locks, so safety does not depend on the hash.
-type PoolId = (u64, usize, Duration, bool);
+struct UsedPool {
+    pool: Arc<Pool>,
+    /// At least one: the last caller removes the pool.
+    callers: usize,
+}
+
+/// What callers must have in common to search together.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct PoolId {
+    /// The hash of the resources. Each caller acquires through its own locks, so safety does not
+    /// depend on it.
+    hash: u64,
+    size: usize,
+    retry_delay: Duration,
+    wake_on_release: bool,
+}
 
 /// The resources of a pool.
 #[derive(Clone)]
@@ -59,42 +73,29 @@ impl Pools {
 
     /// Adds a caller to the search in a pool, which must not be empty.
     pub(crate) fn join(&self, key: &PoolKey, config: &Config, seed: u64) -> PoolMember<'_> {
-        let (size, wake_on_release) = (key.resources.len(), config.wake_on_release());
-        let retry_delay = retry_delay(config);
-        let id = (key.hash, size, retry_delay, wake_on_release);
+        let id = PoolId {
+            hash: key.hash,
+            size: key.resources.len(),
+            retry_delay: retry_delay(config),
+            wake_on_release: config.wake_on_release(),
+        };
+
         let mut pools = lock(&self.pools);
-        let (pool, callers) = pools.entry(id).or_insert_with(|| {
-            let (resources, nodes) = (Arc::clone(&key.resources), Arc::clone(&self.nodes));
-            let state = Mutex::new(PoolState {
-                search: Search::new(size, seed, retry_delay),
-                ..PoolState::default()
-            });
-            (
-                Arc::new(Pool {
-                    resources,
-                    nodes,
-                    retry_delay,
-                    wake_on_release,
-                    seed,
-                    state,
-                }),
-                0,
-            )
+        let used = pools.entry(id).or_insert_with(|| {
+            let resources = Arc::clone(&key.resources);
+            let pool = Arc::new(Pool::new(resources, Arc::clone(&self.nodes), config, seed));
+            UsedPool { pool, callers: 0 }
         });
-        *callers += 1;
-        let pool = Arc::clone(pool);
+        used.callers += 1;
+        let pool = Arc::clone(&used.pool);
         drop(pools);
-        let (number, since) = pool.change(|state, _| {
-            let number = state.search.join();
-            state.callers.insert(number, None);
-            (number, state.search.results)
-        });
+
+        let caller = pool.search().join();
         PoolMember {
             pools: self,
             id,
             pool,
-            number,
-            since,
+            caller,
         }
     }
 
@@ -102,10 +103,10 @@ impl Pools {
     pub(crate) fn close(&self) {
         let pools: Vec<_> = lock(&self.pools)
             .values()
-            .map(|(pool, _)| Arc::clone(pool))
+            .map(|used| Arc::clone(&used.pool))
             .collect();
         for pool in pools {
-            pool.close();
+            pool.search().close();
         }
     }
 }
@@ -115,85 +116,59 @@ pub(crate) struct PoolMember<'a> {
     pools: &'a Pools,
     id: PoolId,
     pool: Arc<Pool>,
-    number: u64,
-    /// How many results the search had when the caller joined.
-    since: usize,
+    caller: PoolCaller,
 }
 
 impl PoolMember<'_> {
-    /// Resolves when the caller is one of the first [`FRONT`] of the pool.
+    /// Resolves when the caller is one of the first of the pool, which may wait in the lines of its
+    /// resources.
     pub(crate) async fn reach_front(&self) {
-        poll_fn(|cx| {
-            let mut state = lock(&self.pool.state);
-            if state
-                .callers
-                .keys()
-                .take(FRONT)
-                .any(|number| *number == self.number)
-            {
-                return Poll::Ready(());
-            }
-            let _stale = state.callers.insert(self.number, Some(cx.waker().clone()));
-            drop(state);
-            Poll::Pending
-        })
-        .await;
+        poll_fn(|cx| self.pool.search().poll_front(self.caller.number, cx)).await;
     }
 
-    /// Returns an attempt for a caller that has none. Otherwise the caller is woken when it is its turn.
+    /// Returns an attempt for a caller that has none. Otherwise the caller is woken when it is its
+    /// turn.
     pub(crate) fn poll_attempt(
         &self,
         runtime: &impl Runtime,
         cx: &Context<'_>,
     ) -> Result<Option<PoolAttempt<'_>>, Error> {
-        // The old waker is dropped outside the lock.
-        let (candidate, needs_task, _waker) = self.pool.change(|state, _| {
-            if state.is_closed {
-                return Err(Error::Closed);
+        match self.pool.search().poll_step(self.caller.number, cx)? {
+            CallerStep::Try(candidate) => Ok(Some(self.attempt(candidate))),
+            CallerStep::Wait => Ok(None),
+            CallerStep::StartTaskAndWait => {
+                let task = self.pool.task(runtime.clone());
+                fork::spawn(runtime, task).map_err(|_| Error::NoRuntime)?;
+                Ok(None)
             }
-            let candidate = state.search.next(self.number, true);
-            let waker = match candidate {
-                Some(_) => state.search.idle.remove(&self.number),
-                None => state.search.idle.insert(self.number, cx.waker().clone()),
-            };
-            Ok((
-                candidate,
-                candidate.is_none() && !std::mem::replace(&mut state.has_task, true),
-                waker,
-            ))
-        })?;
-        if needs_task {
-            fork::spawn(runtime, self.pool.task(runtime.clone())).map_err(|_| Error::NoRuntime)?;
         }
-        Ok(candidate.map(|candidate| self.attempt(candidate)))
     }
 
     /// Lets a scan that has paused try one resource.
     pub(crate) fn try_one_more(&self) {
-        self.pool
-            .change(|state, _| state.search.budget = state.search.budget.max(1));
+        self.pool.search().update(Search::try_one_more);
     }
 
     /// Returns one more attempt for a caller that has some.
     pub(crate) fn further_attempt(&self) -> Option<PoolAttempt<'_>> {
-        self.pool
-            .change(|state, _| state.search.next(self.number, false))
-            .map(|it| self.attempt(it))
+        let candidate = self.pool.search().update(Search::take_further_candidate)?;
+        Some(self.attempt(candidate))
     }
 
-    /// Returns the failure for a caller whose time is over, once the pool has been searched or if the caller
-    /// `must_end`. Otherwise the caller is woken when there may be one.
+    /// Returns the failure for a caller whose time is over, once the pool has been searched or if
+    /// the caller `must_end`. Otherwise the caller is woken when there may be one.
     pub(crate) fn poll_failure(&self, must_end: bool, cx: &Context<'_>) -> Option<NotAcquired> {
-        let (failure, _waker) = self.pool.change(|PoolState { search, .. }, _| {
-            match search
-                .failure()
-                .filter(|_| must_end || search.has_searched(self.since))
-            {
-                Some(failure) => (Some(failure.clone()), None),
-                None => (None, search.overdue.insert(self.number, cx.waker().clone())),
+        // The old waker is dropped outside the lock.
+        let mut old_waker = None;
+        self.pool.search().update(|search| {
+            let may_give_up = must_end || search.has_searched(self.caller.earlier_results);
+            if may_give_up && let Some(failure) = search.failure() {
+                return Some(failure.clone());
             }
-        });
-        failure
+
+            old_waker = search.set_overdue(self.caller.number, Some(cx.waker()));
+            None
+        })
     }
 
     fn attempt(&self, candidate: Candidate) -> PoolAttempt<'_> {
@@ -206,35 +181,25 @@ impl PoolMember<'_> {
 }
 
 impl Drop for PoolMember<'_> {
+    /// Leaves the search. The last caller closes the pool.
     fn drop(&mut self) {
-        let _wakers = self.pool.change(
-            |PoolState {
-                 search, callers, ..
-             },
-             woken| {
-                let caller = callers.remove(&self.number);
-                woken.extend(callers.values_mut().nth(FRONT - 1).and_then(Option::take));
-                (
-                    caller,
-                    search.idle.remove(&self.number),
-                    search.overdue.remove(&self.number),
-                )
-            },
-        );
+        let _wakers = self.pool.search().leave(self.caller.number);
+
         let mut pools = lock(&self.pools.pools);
-        let Some((_, callers)) = pools.get_mut(&self.id) else {
+        let Some(used) = pools.get_mut(&self.id) else {
             return;
         };
-        *callers -= 1;
-        if *callers == 0 {
+        used.callers -= 1;
+        if used.callers == 0 {
             pools.remove(&self.id);
             drop(pools);
-            self.pool.close();
+            self.pool.search().close();
         }
     }
 }
 
-/// Assigns one resource to a caller, to try it. If this is dropped without a result, another caller gets the resource.
+/// Assigns one resource to a caller, to try it. If this is dropped without a result, another caller
+/// gets the resource.
 pub(crate) struct PoolAttempt<'a> {
     pool: &'a Pool,
     candidate: Candidate,
@@ -250,10 +215,7 @@ impl PoolAttempt<'_> {
     /// Reports a lease, with a future that resolves when it ends.
     pub(crate) fn on_acquired(mut self, ended: impl Future + Send + 'static) {
         self.result = AttemptResult::Acquired;
-        let (index, mut state) = (self.index(), lock(&self.pool.state));
-        if state.has_task {
-            state.leases.push(ended.map(move |_| index).boxed());
-        }
+        self.pool.search().on_acquired(self.index(), ended);
     }
 
     /// Reports a failure, and whether all other resources would have it too.
@@ -269,12 +231,6 @@ impl PoolAttempt<'_> {
 impl Drop for PoolAttempt<'_> {
     fn drop(&mut self) {
         let result = std::mem::replace(&mut self.result, AttemptResult::Cancelled);
-        self.pool.change(|state, woken| {
-            state.search.on_result(self.candidate, result, woken);
-            woken.extend(state.task.take());
-        });
+        self.pool.search().on_result(self.candidate, result);
     }
 }
-
-/// How many callers of a small pool wait in the lines of its resources: enough to take all that are released at once.
-const FRONT: usize = 16;

@@ -1,9 +1,9 @@
 //! Decides which resource of a pool is tried next, and by which caller. No clock and no I/O.
 //!
-//! One *scan* goes round the pool for all callers. It pauses after one round, and goes on at each `retry_delay`, or rarely
-//! if all resources are watched.
-//! A resource that is reported as free is tried at once. Each attempt goes to the earliest caller that has none, so the
-//! number of commands does not grow with the number of callers that wait.
+//! One *scan* goes round the pool for all callers. It pauses after one round, and goes on at each
+//! `retry_delay`, or rarely if all resources are watched. A resource that is reported as free is
+//! tried at once. Each attempt goes to the earliest caller that has none, so the number of commands
+//! does not grow with the number of callers that wait.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::task::Waker;
@@ -14,6 +14,8 @@ use redlock_core::NotAcquired;
 use crate::runtime::WakeOnDrop;
 use crate::wait::times::MOMENT;
 
+/// The search in one pool. Resources are named by their index, and callers by a number that grows
+/// as they come.
 #[derive(Debug, Default)]
 pub(super) struct Search {
     size: usize,
@@ -22,36 +24,43 @@ pub(super) struct Search {
     /// Has no divisor in common with `size`, so that a round reaches each resource.
     stride: usize,
     /// How many more resources the scan tries before it pauses.
-    pub(super) budget: usize,
+    budget: usize,
     /// Resources whose attempt was cancelled or had a fault. The scan tries them first.
     again: BTreeSet<usize>,
     /// Resources that are reported as free.
     free: BTreeSet<usize>,
     in_flight: usize,
     /// How many attempts have a result.
-    pub(super) results: usize,
+    results: usize,
     /// The scan has come to a pause at least once.
-    pub(super) has_paused: bool,
+    has_paused: bool,
     /// The nodes cannot be reached, so nothing is tried before the next tick.
     is_unreachable: bool,
     refusal: Option<NotAcquired>,
     /// The last failure that was no refusal, until its resource has another result.
-    fault: Option<(usize, NotAcquired)>,
-    /// The longest random delay before a free resource is reported. All waiting processes see the same release, and
-    /// would split the votes. So it grows while others are faster.
-    pub(super) backoff: Duration,
+    fault: Option<ResourceFault>,
+    /// The longest random delay before a free resource is reported. All waiting processes see the
+    /// same release, and would split the votes. So it grows while others are faster.
+    backoff: Duration,
     retry_delay: Duration,
     /// The callers that have no attempt.
-    pub(super) idle: BTreeMap<u64, Waker>,
+    idle: BTreeMap<u64, Waker>,
     /// The callers whose time is over, and which wait for the end of a round.
-    pub(super) overdue: BTreeMap<u64, Waker>,
+    overdue: BTreeMap<u64, Waker>,
     last_number: u64,
+}
+
+#[derive(Debug)]
+struct ResourceFault {
+    index: usize,
+    failure: NotAcquired,
 }
 
 /// A resource to try.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Candidate {
     pub(super) index: usize,
+    /// It was reported as free, and does not come from the scan.
     is_reported: bool,
 }
 
@@ -64,12 +73,15 @@ pub(super) enum AttemptResult {
 }
 
 impl Search {
-    /// Starts a search among `size` resources, at least one. The seed makes managers scan in different orders.
+    /// Starts a search among `size` resources, at least one. The seed makes managers scan in
+    /// different orders.
     pub(super) fn new(size: usize, seed: u64, retry_delay: Duration) -> Self {
-        let [position, least] = [seed, seed >> 32].map(|random| random as usize % size);
-        let stride = (least..size)
+        let position = seed as usize % size;
+        let min_stride = (seed >> 32) as usize % size;
+        let stride = (min_stride..size)
             .find(|stride| gcd(*stride, size) == 1)
             .unwrap_or(1);
+
         Self {
             size,
             position,
@@ -87,74 +99,146 @@ impl Search {
         self.last_number
     }
 
-    /// Returns the resource that a caller is to try, if it is its turn. A caller that has an attempt already gets only
-    /// resources that no idle caller can try, and none that is likely to be free.
-    pub(super) fn next(&mut self, number: u64, is_idle: bool) -> Option<Candidate> {
-        let is_first = self
-            .idle
-            .first_key_value()
-            .is_none_or(|(first, _)| is_idle && *first >= number);
+    /// Assigns a resource to a caller that has no attempt, unless an earlier caller is idle.
+    pub(super) fn take_candidate(&mut self, number: u64) -> Option<Candidate> {
+        let is_first = self.idle.keys().next().is_none_or(|first| *first >= number);
         if !is_first || !self.has_candidate() {
             return None;
         }
-        let candidate = match self.free.range(self.position..).chain(&self.free).next() {
-            Some(index) => is_idle.then_some(Candidate {
-                index: *index,
-                is_reported: true,
-            })?,
-            None => {
-                let index = self.again.pop_first().unwrap_or_else(|| {
-                    self.budget -= 1;
-                    self.position = (self.position + self.stride) % self.size;
-                    self.position
-                });
-                Candidate {
-                    index,
-                    is_reported: false,
-                }
-            }
-        };
-        self.free.remove(&candidate.index);
-        self.in_flight += 1;
-        Some(candidate)
+        Some(self.begin_attempt())
     }
 
+    /// Assigns a further resource to a caller that has an attempt already. It gets only resources
+    /// that no idle caller can try, and none while one is likely to be free.
+    pub(super) fn take_further_candidate(&mut self) -> Option<Candidate> {
+        let is_spare = self.idle.is_empty() && self.free.is_empty();
+        if !is_spare || !self.has_candidate() {
+            return None;
+        }
+        Some(self.begin_attempt())
+    }
+
+    /// Chooses the next resource: one that is reported as free, one to try again, or else the next
+    /// of the scan.
+    fn begin_attempt(&mut self) -> Candidate {
+        debug_assert!(self.has_candidate());
+        self.in_flight += 1;
+
+        // Each manager has another position, so they choose different free resources.
+        let next_free = self.free.range(self.position..).chain(&self.free).next();
+        if let Some(&index) = next_free {
+            self.free.remove(&index);
+            return Candidate {
+                index,
+                is_reported: true,
+            };
+        }
+
+        let index = match self.again.pop_first() {
+            Some(index) => index,
+            None => self.advance_scan(),
+        };
+        Candidate {
+            index,
+            is_reported: false,
+        }
+    }
+
+    const fn advance_scan(&mut self) -> usize {
+        self.budget -= 1;
+        self.position = (self.position + self.stride) % self.size;
+        self.position
+    }
+
+    /// Takes the result of an attempt, and wakes the overdue callers if they may give up.
     pub(super) fn on_result(
         &mut self,
         candidate: Candidate,
         result: AttemptResult,
         woken: &mut WakeOnDrop,
     ) {
-        let Candidate { index, is_reported } = candidate;
         self.in_flight -= 1;
         if !matches!(result, AttemptResult::Cancelled) {
             self.results = self.results.wrapping_add(1);
-            self.fault.take_if(|(faulty, _)| *faulty == index);
+            self.fault.take_if(|fault| fault.index == candidate.index);
         }
-        self.is_unreachable |= matches!(result, AttemptResult::Unreachable(_));
+
         match result {
-            AttemptResult::Cancelled => _ = self.again.insert(index),
-            AttemptResult::Acquired if is_reported => self.backoff /= 2,
+            AttemptResult::Cancelled => {
+                self.again.insert(candidate.index);
+            }
+            AttemptResult::Acquired if candidate.is_reported => self.backoff /= 2,
             AttemptResult::Acquired => self.add_budget(SCAN_AFTER_SUCCESS),
-            AttemptResult::Failed(failure) | AttemptResult::Unreachable(failure) => {
-                if is_reported {
-                    self.backoff = self
-                        .backoff
-                        .max(MOMENT)
-                        .saturating_mul(2)
-                        .min(self.retry_delay);
-                }
-                if failure.is_taken() {
-                    self.refusal = Some(failure);
-                } else {
-                    self.fault = Some((index, failure));
-                }
+            AttemptResult::Failed(failure) => self.on_failure(candidate, failure),
+            AttemptResult::Unreachable(failure) => {
+                self.is_unreachable = true;
+                self.on_failure(candidate, failure);
             }
         }
-        self.has_paused |= self.in_flight == 0 && self.budget == 0 && self.again.is_empty();
-        if self.has_paused || self.is_unreachable || self.results.is_multiple_of(self.size) {
+
+        if self.in_flight == 0 && !self.can_scan() {
+            self.has_paused = true;
+        }
+
+        let ends_round = self.results.is_multiple_of(self.size);
+        if self.has_paused || self.is_unreachable || ends_round {
             woken.extend(std::mem::take(&mut self.overdue).into_values());
         }
+    }
+
+    /// Keeps a failure for the callers that give up.
+    fn on_failure(&mut self, candidate: Candidate, failure: NotAcquired) {
+        // The resource was free, so another process may have been faster.
+        if candidate.is_reported {
+            let doubled = self.backoff.max(MOMENT).saturating_mul(2);
+            self.backoff = doubled.min(self.retry_delay);
+        }
+
+        if failure.is_taken() {
+            self.refusal = Some(failure);
+        } else {
+            self.fault = Some(ResourceFault {
+                index: candidate.index,
+                failure,
+            });
+        }
+    }
+
+    /// Sets or removes the waker of a caller without an attempt. Returns the old one.
+    pub(super) fn set_idle(&mut self, number: u64, waker: Option<&Waker>) -> Option<Waker> {
+        match waker {
+            Some(waker) => self.idle.insert(number, waker.clone()),
+            None => self.idle.remove(&number),
+        }
+    }
+
+    /// Sets or removes the waker of a caller whose time is over. Returns the old one.
+    pub(super) fn set_overdue(&mut self, number: u64, waker: Option<&Waker>) -> Option<Waker> {
+        match waker {
+            Some(waker) => self.overdue.insert(number, waker.clone()),
+            None => self.overdue.remove(&number),
+        }
+    }
+
+    pub(super) fn wake_idle(&self, woken: &mut WakeOnDrop) {
+        woken.extend(self.idle.values().cloned());
+    }
+
+    /// Lets a scan that has paused try one resource.
+    pub(super) fn try_one_more(&mut self) {
+        self.budget = self.budget.max(1);
+    }
+
+    pub(super) const fn results(&self) -> usize {
+        self.results
+    }
+
+    pub(super) const fn has_paused(&self) -> bool {
+        self.has_paused
+    }
+
+    pub(super) const fn backoff(&self) -> Duration {
+        self.backoff
     }
 
     pub(super) fn set_free(&mut self, index: usize, is_free: bool) {
@@ -168,8 +252,9 @@ impl Search {
     /// Lets resources with a fault be tried again, and the scan go on if it `scans`.
     pub(super) fn on_tick(&mut self, scans: bool) {
         self.is_unreachable = false;
-        self.again
-            .extend(self.fault.as_ref().map(|(index, _)| *index));
+        if let Some(fault) = &self.fault {
+            self.again.insert(fault.index);
+        }
         if scans {
             self.budget = self.budget.max(MAX_IN_FLIGHT).min(self.size);
         }
@@ -181,26 +266,29 @@ impl Search {
     }
 
     /// Why callers have no lease. It is a refusal only if no resource is known to have a fault.
-    pub(super) fn failure(&self) -> Option<&NotAcquired> {
-        self.fault
-            .as_ref()
-            .map(|(_, fault)| fault)
-            .or(self.refusal.as_ref())
+    pub(super) const fn failure(&self) -> Option<&NotAcquired> {
+        match &self.fault {
+            Some(fault) => Some(&fault.failure),
+            None => self.refusal.as_ref(),
+        }
     }
 
     /// Returns the waker of the caller whose turn it is.
     pub(super) fn next_caller(&self) -> Option<Waker> {
-        self.idle
-            .values()
-            .next()
-            .filter(|_| self.has_candidate())
-            .cloned()
+        if !self.has_candidate() {
+            return None;
+        }
+        self.idle.values().next().cloned()
     }
 
     fn has_candidate(&self) -> bool {
-        !self.is_unreachable
-            && self.in_flight < MAX_IN_FLIGHT
-            && (self.budget > 0 || !self.again.is_empty() || !self.free.is_empty())
+        let may_send = !self.is_unreachable && self.in_flight < MAX_IN_FLIGHT;
+        let has_resource = self.can_scan() || !self.free.is_empty();
+        may_send && has_resource
+    }
+
+    fn can_scan(&self) -> bool {
+        self.budget > 0 || !self.again.is_empty()
     }
 
     fn add_budget(&mut self, more: usize) {
@@ -216,8 +304,8 @@ const fn gcd(one: usize, other: usize) -> usize {
     }
 }
 
-/// The most attempts at a time. It is far below the number of commands that a connection takes, so other leases keep
-/// their room.
+/// The most attempts at a time. It is far below the number of commands that a connection takes, so
+/// other leases keep their room.
 const MAX_IN_FLIGHT: usize = 256;
 /// The scan does not pause while it finds one free resource in this many.
 const SCAN_AFTER_SUCCESS: usize = 8;

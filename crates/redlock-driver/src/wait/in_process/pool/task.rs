@@ -1,61 +1,58 @@
-//! The state of a pool, and the task that it has while callers wait: it watches the keys, and keeps the scan going.
+//! The task that a pool has while callers wait for any one of its resources.
+//!
+//! It watches the keys, and reports free ones to the search. It also keeps the *scan* going, which
+//! tries one resource after the other.
 
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::{Arc, Mutex};
-use std::task::{Poll, Waker};
+use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
-use redlock_core::quorum;
+use redlock_core::{Config, Instant, quorum};
 
 use super::search_rules::Search;
+use super::shared::{PoolPhase, SharedSearch};
 use crate::node::Node;
-use crate::request::KeyState;
-use crate::runtime::{OnDrop, Runtime, WakeOnDrop, lock, timeout};
-use crate::wait::times::{MOMENT, quiet, random_pause};
+use crate::request::{KeyState, KeyWatch};
+use crate::runtime::{OnDrop, Runtime, timeout};
+use crate::wait::times::{MOMENT, fallback_poll_interval, random_pause, retry_delay};
 
+/// Resources of which each caller wants one, and the search among them.
 pub(super) struct Pool {
-    pub(super) resources: Arc<[Arc<str>]>,
-    pub(super) nodes: Arc<[Node]>,
-    pub(super) retry_delay: Duration,
-    pub(super) wake_on_release: bool,
-    pub(super) seed: u64,
-    pub(super) state: Mutex<PoolState>,
-}
-
-#[derive(Default)]
-pub(super) struct PoolState {
-    pub(super) search: Search,
-    /// All callers by their numbers, with the waker of each that waits until it is one of the first.
-    pub(super) callers: BTreeMap<u64, Option<Waker>>,
-    /// The manager is closed, or the last caller has left.
-    pub(super) is_closed: bool,
-    pub(super) has_task: bool,
-    pub(super) task: Option<Waker>,
-    /// For the task: each resolves to its resource when a lease of one of the callers ends.
-    pub(super) leases: Vec<BoxFuture<'static, usize>>,
+    resources: Arc<[Arc<str>]>,
+    nodes: Arc<[Node]>,
+    retry_delay: Duration,
+    wake_on_release: bool,
+    seed: u64,
+    search: SharedSearch,
 }
 
 impl Pool {
-    /// Changes the state, and wakes the caller whose turn it is then.
-    pub(super) fn change<T>(&self, change: impl FnOnce(&mut PoolState, &mut WakeOnDrop) -> T) -> T {
-        // Declared before the guard, so that the wakers run after the lock is released.
-        let mut woken = WakeOnDrop::default();
-        let mut state = lock(&self.state);
-        let output = change(&mut state, &mut woken);
-        woken.extend(state.search.next_caller());
-        output
+    /// Starts a search among `resources`, which must not be empty.
+    pub(super) fn new(
+        resources: Arc<[Arc<str>]>,
+        nodes: Arc<[Node]>,
+        config: &Config,
+        seed: u64,
+    ) -> Self {
+        let retry_delay = retry_delay(config);
+        let search = SharedSearch::new(Search::new(resources.len(), seed, retry_delay));
+
+        Self {
+            resources,
+            nodes,
+            retry_delay,
+            wake_on_release: config.wake_on_release(),
+            seed,
+            search,
+        }
     }
 
-    pub(super) fn close(&self) {
-        self.change(|state, woken| {
-            state.is_closed = true;
-            woken.extend(state.search.idle.values().cloned().chain(state.task.take()));
-        });
+    pub(super) const fn search(&self) -> &SharedSearch {
+        &self.search
     }
 
     /// Returns the task. If its runtime stops, one of the callers starts another.
@@ -63,19 +60,18 @@ impl Pool {
         self: &Arc<Self>,
         runtime: R,
     ) -> impl Future<Output = ()> + use<R> {
-        let [pool, stopped] = [Arc::clone(self), Arc::clone(self)];
-        let on_stop = OnDrop::new(move || {
-            stopped.change(|state, woken| {
-                state.has_task = false;
-                woken.extend(state.search.idle.values().cloned());
-            });
-        });
+        let pool = Arc::clone(self);
+        let on_stop = OnDrop::new(move || pool.search.on_task_stopped());
+
+        let pool = Arc::clone(self);
         async move {
             pool.run(&runtime).await;
             on_stop.disarm();
         }
     }
 
+    /// Tells the search of each `retry_delay` that passes, and of free resources, until the pool is
+    /// closed.
     async fn run(&self, runtime: &impl Runtime) {
         let size = self.resources.len();
         let watchable = if self.wake_on_release {
@@ -83,40 +79,43 @@ impl Pool {
         } else {
             0
         };
-        let (mut to_watch, mut ended): (Vec<_>, _) = ((0..watchable).collect(), Vec::new());
-        let (mut watches, mut leases) = (FuturesUnordered::new(), FuturesUnordered::new());
-        let jitter = || random_pause(self.seed, runtime.now(), self.retry_delay / 2);
-        let pause = || timeout::sleep(runtime, self.retry_delay.saturating_add(jitter()));
-        let (mut tick, mut scanned) = (pin!(pause()), runtime.now());
+        let mut to_watch: Vec<usize> = (0..watchable).collect();
+        let mut to_watch_after_tick = Vec::new();
+        let mut watches = FuturesUnordered::new();
+        let mut leases = FuturesUnordered::new();
+
+        let next_tick = || {
+            let jitter = random_pause(self.seed, runtime.now(), self.retry_delay / 2);
+            timeout::sleep(runtime, self.retry_delay.saturating_add(jitter))
+        };
+        let mut tick = pin!(next_tick());
+        let mut scanned_at = runtime.now();
+
         poll_fn(|cx| {
             while tick.as_mut().poll(cx).is_ready() {
-                tick.set(pause());
-                // If all releases are reported, the scan only makes up for reports that are lost.
-                let scans = watches.len() < size
-                    || runtime.now().saturating_since(scanned) >= quiet(self.retry_delay);
-                scanned = if scans { runtime.now() } else { scanned };
-                self.change(|state, _| state.search.on_tick(scans));
-                to_watch.append(&mut ended);
+                tick.set(next_tick());
+                self.on_tick(runtime, watches.len(), &mut scanned_at);
+                to_watch.append(&mut to_watch_after_tick);
             }
-            let mut state = lock(&self.state);
-            if state.is_closed {
-                return Poll::Ready(());
+
+            match self.search.poll_phase(&mut leases, cx) {
+                PoolPhase::Closed => return Poll::Ready(()),
+                PoolPhase::FirstScan => {}
+                PoolPhase::Waiting => {
+                    watches.extend(to_watch.drain(..).map(|index| self.watch(runtime, index)));
+                }
             }
-            state.task = Some(cx.waker().clone());
-            leases.extend(state.leases.drain(..));
-            let has_paused = state.search.has_paused;
-            drop(state);
-            if has_paused {
-                watches.extend(to_watch.drain(..).map(|index| self.watch(runtime, index)));
-            }
+
+            // A watch ends when its nodes fail, so it is not opened again at once.
             while let Poll::Ready(Some(index)) = watches.poll_next_unpin(cx) {
-                ended.push(index);
+                to_watch_after_tick.push(index);
             }
+
             while let Poll::Ready(Some(index)) = leases.poll_next_unpin(cx) {
-                // A lease of this pool has ended. If all keys are watched, the search waits until the nodes report that,
-                // so that other managers have the same chance.
+                // A lease of this pool has ended. If all keys are watched, the search waits until
+                // the nodes report that, so that other managers have the same chance.
                 if watches.len() < size {
-                    self.change(|state, _| state.search.set_free(index, true));
+                    self.search.update(|search| search.set_free(index, true));
                 }
             }
             Poll::Pending
@@ -124,59 +123,95 @@ impl Pool {
         .await;
     }
 
-    /// Reports a resource while its key is free at a majority. Returns `index` when too few nodes report on it.
-    async fn watch(&self, runtime: &impl Runtime, index: usize) -> usize {
-        let (key, quorum) = (&self.resources[index], quorum(self.nodes.len()));
-        let mut watches: Vec<_> = self
-            .nodes
-            .iter()
-            .filter_map(|node| Some((node.watch(key)?, KeyState::Changed)))
-            .collect();
-        let mut report = None;
-        poll_fn(|cx| {
-            watches.retain_mut(|(watch, last)| {
-                while *last != KeyState::Ended
-                    && let Poll::Ready(state) = watch.poll_state(cx)
-                {
-                    *last = state;
-                }
-                *last != KeyState::Ended
-            });
-            if watches
-                .iter()
-                .filter(|(_, state)| *state == KeyState::Free)
-                .count()
-                < quorum
-            {
-                if report.take().is_some() {
-                    self.change(|state, _| state.search.set_free(index, false));
-                }
-                return if watches.len() < quorum {
-                    Poll::Ready(index)
-                } else {
-                    Poll::Pending
-                };
-            }
-            report
-                .get_or_insert_with(|| Box::pin(self.report(runtime, index)))
-                .poll_unpin(cx)
-                .map(|()| index)
-        })
-        .await
+    /// Lets the scan go on. If all resources are `watched`, it does so rarely, because it only
+    /// makes up for reports that are lost.
+    fn on_tick(&self, runtime: &impl Runtime, watched: usize, scanned_at: &mut Instant) {
+        let has_unwatched = watched < self.resources.len();
+        let interval = fallback_poll_interval(self.retry_delay);
+        let scans = has_unwatched || runtime.now().saturating_since(*scanned_at) >= interval;
+
+        if scans {
+            *scanned_at = runtime.now();
+        }
+        self.search.update(|search| search.on_tick(scans));
     }
 
-    /// Reports a free resource, and again from time to time, because an attempt may fail without changing the key.
+    /// Reports a resource while its key is free at a majority. Returns `index` when too few nodes
+    /// report on it.
+    async fn watch(&self, runtime: &impl Runtime, index: usize) -> usize {
+        let key = &self.resources[index];
+        let quorum = quorum(self.nodes.len());
+        let watches = self.nodes.iter().filter_map(|node| node.watch(key));
+        let mut watches: Vec<_> = watches.map(PoolWatch::new).collect();
+        let mut reporting = None;
+
+        poll_fn(|cx| {
+            watches.retain_mut(|watch| watch.poll_end(cx).is_pending());
+
+            let free = watches.iter().filter(|watch| watch.is_free).count();
+            if free >= quorum {
+                let report = reporting.get_or_insert_with(|| Box::pin(self.report(runtime, index)));
+                return report.poll_unpin(cx);
+            }
+
+            // The resource was free, and is taken again.
+            if reporting.is_some() {
+                reporting = None;
+                self.search.update(|search| search.set_free(index, false));
+            }
+
+            if watches.len() < quorum {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        })
+        .await;
+
+        index
+    }
+
+    /// Reports a free resource, and again from time to time, because an attempt may fail without
+    /// changing the key. Never resolves.
     async fn report(&self, runtime: &impl Runtime, index: usize) {
-        let backoff = lock(&self.state).search.backoff;
+        let backoff = self.search.read(Search::backoff);
         if backoff > MOMENT {
             timeout::sleep(runtime, random_pause(self.seed, runtime.now(), backoff)).await;
         }
+
         loop {
-            self.change(|state, _| state.search.set_free(index, true));
+            self.search.update(|search| search.set_free(index, true));
             timeout::sleep(runtime, self.retry_delay).await;
         }
     }
 }
 
-/// The most keys of a pool that are watched. A node has room for ten times as many, which other locks need too.
+/// Follows whether a key is free at one node.
+struct PoolWatch {
+    watch: Box<dyn KeyWatch>,
+    is_free: bool,
+}
+
+impl PoolWatch {
+    fn new(watch: Box<dyn KeyWatch>) -> Self {
+        Self {
+            watch,
+            is_free: false,
+        }
+    }
+
+    /// Takes the reports of the node. Is ready when there will be no more.
+    fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        while let Poll::Ready(state) = self.watch.poll_state(cx) {
+            if state == KeyState::Ended {
+                return Poll::Ready(());
+            }
+            self.is_free = state == KeyState::Free;
+        }
+        Poll::Pending
+    }
+}
+
+/// The most keys of a pool that are watched. A node has room for ten times as many, which other
+/// locks need too.
 const MAX_WATCHED: usize = 1_024;

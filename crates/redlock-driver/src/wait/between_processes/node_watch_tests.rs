@@ -23,10 +23,11 @@ fn held(holder: u8) -> KeyState {
 
 /// Returns the numbers of the states after which an event was reported.
 fn events(trigger: Trigger, states: &[KeyState]) -> Vec<usize> {
-    let mut watch = NodeWatch::default();
+    let mut watch = NodeWatch::new(None, None);
     let is_event = |number: &usize| {
         watch.watch = Some(Box::new(Script([states[*number]].into())));
-        watch.poll(trigger, &mut Context::from_waker(Waker::noop()))
+        let mut cx = Context::from_waker(Waker::noop());
+        watch.poll_release(trigger, &mut cx).is_ready()
     };
     (0..states.len()).filter(is_event).collect()
 }

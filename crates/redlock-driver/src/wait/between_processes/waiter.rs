@@ -1,0 +1,405 @@
+//! Tells a caller when to ask for a key that another manager holds. It keeps the caller's place in
+//! the line at a node, and watches the key.
+//!
+//! A *hint* names a node at which the key may have been released. With hints from enough nodes, a
+//! lease ends its pause and makes the next attempt.
+
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, StreamExt as _};
+use redlock_core::{Config, Instant, NodeId};
+
+use super::attempt_rules::{Votes, WaitMachine, WaitStage, WaitStep, Watches};
+use super::fairness_rules::{Contention, Start};
+use super::line::{Lines, Place};
+use super::node_watch::Trigger;
+use super::release_watch::ReleaseWatch;
+use crate::node::Node;
+use crate::request::Request;
+use crate::runtime::{Runtime, random_seed, timeout};
+use crate::wait::times::{MIN_REPLY_TIMEOUT, MOMENT, random_pause, reply_timeout};
+
+/// Carries out the steps of a [`WaitMachine`]. It must be polled within a task of the runtime.
+pub(crate) struct Waiter<R> {
+    runtime: R,
+    lines: Arc<Lines>,
+    operation_timeout: Duration,
+    machine: WaitMachine,
+    place: Option<Place>,
+    watch: ReleaseWatch,
+    sleep: Option<WaiterSleep>,
+    /// Ends a backoff after late replies.
+    probe: Option<BoxFuture<'static, ()>>,
+    /// The node of the line.
+    line_node: Option<NodeId>,
+    repeat: Option<RepeatedHint>,
+    /// What the caller was told last.
+    skip_until: Option<Instant>,
+    /// Counts this waiter in [`Lines::waiter_count`].
+    _counted: Arc<()>,
+}
+
+/// A timer that is kept between polls.
+struct WaiterSleep {
+    end: Instant,
+    future: BoxFuture<'static, ()>,
+}
+
+/// The schedule of the hints for a key that stays free.
+#[derive(Clone, Copy)]
+struct RepeatedHint {
+    /// When the key was first reported as free since the last attempt.
+    first_at: Instant,
+    next_at: Instant,
+}
+
+const MIN_HINT_INTERVAL: Duration = MOMENT.saturating_mul(2);
+const MAX_HINT_INTERVAL: Duration = MOMENT.saturating_mul(32);
+
+/// What a caller is to do.
+#[derive(Debug)]
+pub(crate) struct Advice {
+    /// The scheduled attempts before this instant are left out.
+    pub(crate) skip_until: Instant,
+    /// The nodes at which the key may have been released.
+    pub(crate) hints: Vec<NodeId>,
+    /// Whether the key is still taken. `None` if nothing new is known.
+    pub(crate) is_taken: Option<bool>,
+}
+
+impl<R: Runtime> Waiter<R> {
+    /// Prepares to wait for a key. Only the caller with the manager's permit joins the line.
+    pub(crate) fn new(
+        runtime: &R,
+        nodes: &Arc<[Node]>,
+        lines: &Arc<Lines>,
+        key: &Arc<str>,
+        config: &Config,
+        trigger: Trigger,
+        has_permit: bool,
+    ) -> Self {
+        let seed = random_seed(runtime).unwrap_or_default();
+        let may_join = has_permit && config.wake_on_release();
+        let trigger = config.wake_on_release().then_some(trigger);
+
+        Self {
+            runtime: runtime.clone(),
+            lines: Arc::clone(lines),
+            operation_timeout: config.operation_timeout(),
+            machine: WaitMachine::new(may_join, config, seed),
+            place: None,
+            watch: ReleaseWatch::new(Arc::clone(nodes), Arc::clone(key), trigger),
+            sleep: None,
+            probe: None,
+            line_node: None,
+            repeat: None,
+            skip_until: None,
+            _counted: lines.add_waiter(),
+        }
+    }
+
+    pub(crate) const fn key(&self) -> &Arc<str> {
+        self.watch.key()
+    }
+
+    pub(super) const fn runtime(&self) -> &R {
+        &self.runtime
+    }
+
+    pub(super) const fn has_place(&self) -> bool {
+        self.place.is_some()
+    }
+
+    pub(super) const fn is_behind_others(&self) -> bool {
+        matches!(self.machine.stage(), WaitStage::Behind(_))
+    }
+
+    /// Lets others go first, before the first attempt.
+    pub(crate) fn start(&mut self, start: &Start) {
+        self.machine.start(self.runtime.now(), start);
+    }
+
+    /// Notes that the callers of the same manager have released the key.
+    pub(crate) fn on_turn(&mut self) {
+        self.machine.on_turn();
+    }
+
+    /// Begins the pause after a failed attempt.
+    pub(crate) fn on_attempt_failed(&mut self, votes: Votes) {
+        let waiters = self.lines.waiter_count();
+        self.machine
+            .on_attempt_failed(self.runtime.now(), votes, waiters);
+        self.watch.retry_unavailable();
+        self.repeat = None;
+
+        // The lease may have followed the waiter of another resource meanwhile, so the next advice
+        // is sent even if it is unchanged.
+        self.skip_until = None;
+    }
+
+    /// Returns what is known of other clients.
+    pub(crate) fn contention(&self) -> Option<Contention> {
+        if !self.machine.has_met_others() {
+            return None;
+        }
+
+        match self.machine.stage() {
+            WaitStage::Outside => Some(Contention::NoLine),
+            _ => Some(Contention::Line(Arc::clone(self.key()))),
+        }
+    }
+
+    /// Whether the key is known to have no expiry, so that it is no lease.
+    pub(crate) fn never_expires(&self) -> bool {
+        self.watch.never_expires()
+    }
+
+    /// Returns the next advice. `refused` are the nodes that refused the last attempt; none during
+    /// an attempt.
+    pub(crate) fn poll(&mut self, refused: &[NodeId], cx: &mut Context<'_>) -> Poll<Advice> {
+        self.poll_place(cx);
+        if let Poll::Ready(hints) = self.poll_hints(refused, cx) {
+            return Poll::Ready(self.on_hints(hints, refused));
+        }
+
+        // If the watches are unavailable, the machine has just left the line.
+        if self.machine.stage() == WaitStage::Outside {
+            self.place = None;
+        }
+
+        // Without hints, the caller needs advice only if the end of its pause has changed.
+        let skip_until = self.machine.skip_until();
+        if self.skip_until == Some(skip_until) {
+            return Poll::Pending;
+        }
+        self.skip_until = Some(skip_until);
+        Poll::Ready(Advice {
+            skip_until,
+            hints: Vec::new(),
+            is_taken: self.machine.is_taken(),
+        })
+    }
+
+    /// Ends the pause of the machine, and returns the advice that passes the hints on.
+    fn on_hints(&mut self, hints: Vec<NodeId>, refused: &[NodeId]) -> Advice {
+        let step = self.machine.step(self.runtime.now());
+        let is_race = !self.watch.watches_queue();
+        self.machine.on_woken(is_race);
+
+        // A renewal causes a hint too, so a hint for a key that was held proves nothing. If it was
+        // a release, the next read of the key causes another one.
+        let was_held = self.watch.was_held(|node| match step {
+            WaitStep::WatchRefusals => refused.contains(node),
+            _ => true,
+        });
+        let is_taken = if was_held { None } else { Some(false) };
+
+        let skip_until = self.machine.skip_until();
+        self.skip_until = Some(skip_until);
+        Advice {
+            skip_until,
+            hints,
+            is_taken,
+        }
+    }
+
+    /// Keeps a place in the line while the machine wants one, and tells the machine each position.
+    fn poll_place(&mut self, cx: &mut Context<'_>) {
+        while self.machine.stage() != WaitStage::Outside {
+            let place = self.place.get_or_insert_with(|| {
+                self.lines
+                    .join(&self.runtime, self.watch.key(), self.operation_timeout)
+            });
+            let Poll::Ready(position) = place.poll_next_unpin(cx) else {
+                return;
+            };
+
+            self.line_node = position.map(|position| position.node);
+            self.machine.on_position(self.runtime.now(), position);
+        }
+
+        self.place = None;
+    }
+
+    /// Carries out the steps of the machine until there are hints.
+    fn poll_hints(&mut self, refused: &[NodeId], cx: &mut Context<'_>) -> Poll<Vec<NodeId>> {
+        loop {
+            let step = self.machine.step(self.runtime.now());
+            if !matches!(step, WaitStep::Probe(_)) {
+                self.probe = None;
+            }
+
+            // A firewall may have dropped the tracking connection without closing it. So the caller
+            // also asks when the renewal of its place finds the key free.
+            let found_free = self.place.as_ref().is_some_and(Place::take_free);
+            if found_free && self.awaits_release_at_line_node(step, refused) {
+                return Poll::Ready(self.all_nodes());
+            }
+
+            match step {
+                WaitStep::Wait => return Poll::Pending,
+                WaitStep::Remember(node) => {
+                    self.watch.remember(node, cx);
+                    return Poll::Pending;
+                }
+                WaitStep::Sleep(end) => ready!(self.poll_backoff(end, cx)),
+                WaitStep::Probe(end) => match self.poll_probe(cx) {
+                    Poll::Ready(()) => self.machine.on_replies_back(),
+                    Poll::Pending => ready!(self.poll_backoff(end, cx)),
+                },
+                WaitStep::WatchLine(node) => {
+                    ready!(self.watch.poll_line(node, cx));
+                    return Poll::Ready(self.all_nodes());
+                }
+                WaitStep::WatchRefusals => return self.poll_refusals(refused, cx),
+                WaitStep::Ask => return Poll::Ready(self.all_nodes()),
+            }
+        }
+    }
+
+    /// Returns whether a missing key at the node of the line means a release. It does not if that
+    /// node lacked the key at the last attempt too, nor for a queue, which has no such key.
+    fn awaits_release_at_line_node(&self, step: WaitStep, refused: &[NodeId]) -> bool {
+        let Some(line_node) = self.line_node else {
+            return false;
+        };
+        if self.watch.watches_queue() {
+            return false;
+        }
+
+        match step {
+            WaitStep::WatchLine(node) => node == line_node || refused.contains(&line_node),
+            WaitStep::WatchRefusals => refused.contains(&line_node),
+            _ => false,
+        }
+    }
+
+    fn all_nodes(&self) -> Vec<NodeId> {
+        (0..=u8::MAX)
+            .take(self.watch.nodes().len())
+            .map(NodeId::new)
+            .collect()
+    }
+
+    fn poll_backoff(&mut self, end: Instant, cx: &mut Context<'_>) -> Poll<()> {
+        // The caller cannot act on a change during the pause, and the key may change again by its
+        // end.
+        self.watch.pause();
+        self.poll_sleep(end, cx)
+    }
+
+    /// Probes the nodes with reads. Is ready when they reply in time again.
+    fn poll_probe(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        // A `Transport` of the user's has no reads.
+        let nodes = self.watch.nodes();
+        if !nodes.iter().all(|node| node.abilities().supports_holders) {
+            return Poll::Pending;
+        }
+
+        let probe = self.probe.get_or_insert_with(|| {
+            let runtime = self.runtime.clone();
+            let key = Arc::clone(self.watch.key());
+            replies_are_back(runtime, Arc::clone(nodes), key, self.operation_timeout).boxed()
+        });
+        probe.poll_unpin(cx)
+    }
+
+    /// Watches the nodes that refused the last attempt, and returns hints for them.
+    fn poll_refusals(&mut self, refused: &[NodeId], cx: &mut Context<'_>) -> Poll<Vec<NodeId>> {
+        if let Poll::Ready(node) = self.watch.poll_release(refused, cx) {
+            return Poll::Ready(vec![node]);
+        }
+
+        match self.watch.summary(refused) {
+            // The release may go unreported, so the caller keeps its scheduled attempts.
+            Watches::Taken if !self.has_reliable_watches() => {}
+            watches => self.machine.on_watches(watches),
+        }
+
+        self.poll_repeated_hints(refused, cx)
+    }
+
+    /// Returns whether the nodes report each change. A `Transport` of the user's may miss changes.
+    /// A transport that keeps a line is that of `redlock-etcd`, which misses none.
+    fn has_reliable_watches(&self) -> bool {
+        let is_reliable = |node: &Node| node.abilities().has_reliable_watches;
+        self.has_place() || self.watch.nodes().iter().all(is_reliable)
+    }
+
+    /// Repeats the hints for a key that stays free, at intervals that double. After a split vote, a
+    /// lease ignores hints for a random time, so one hint is not enough.
+    fn poll_repeated_hints(
+        &mut self,
+        refused: &[NodeId],
+        cx: &mut Context<'_>,
+    ) -> Poll<Vec<NodeId>> {
+        let free = self.watch.free(refused);
+        let now = self.runtime.now();
+        if free.is_empty() {
+            self.repeat = None;
+            return Poll::Pending;
+        }
+
+        let RepeatedHint { first_at, next_at } = *self.repeat.get_or_insert_with(|| RepeatedHint {
+            first_at: now,
+            next_at: now.saturating_add(MIN_HINT_INTERVAL),
+        });
+        ready!(self.poll_sleep(next_at, cx));
+
+        let interval = next_at.saturating_since(first_at).min(MAX_HINT_INTERVAL);
+        self.repeat = Some(RepeatedHint {
+            first_at,
+            next_at: now.saturating_add(interval),
+        });
+        Poll::Ready(free)
+    }
+
+    /// Sleeps until `end`. A timer for another instant is replaced.
+    fn poll_sleep(&mut self, end: Instant, cx: &mut Context<'_>) -> Poll<()> {
+        self.sleep.take_if(|sleep| sleep.end != end);
+        let sleep = self.sleep.get_or_insert_with(|| {
+            let runtime = self.runtime.clone();
+            let future = async move { timeout::sleep_until(&runtime, end).await }.boxed();
+            WaiterSleep { end, future }
+        });
+
+        ready!(sleep.future.poll_unpin(cx));
+        self.sleep = None;
+        Poll::Ready(())
+    }
+}
+
+/// Reads `key` at one node after the other, and resolves when a reply takes less than half of
+/// `operation_timeout`.
+///
+/// Each read follows a random pause. If the waiters are the cause of the late replies, the first to
+/// come back slow the nodes down again, and the others go on waiting.
+async fn replies_are_back<R: Runtime>(
+    runtime: R,
+    nodes: Arc<[Node]>,
+    key: Arc<str>,
+    operation_timeout: Duration,
+) {
+    let seed = random_seed(&runtime).unwrap_or_default();
+    let first = seed as usize % nodes.len().max(1);
+
+    for node in nodes.iter().cycle().skip(first) {
+        // A node that is down fails the read at once. Without a minimum for the pause, a paused
+        // clock would never advance.
+        let jitter = random_pause(seed, runtime.now(), MIN_REPLY_TIMEOUT * 3 / 8);
+        timeout::sleep(&runtime, MIN_REPLY_TIMEOUT / 8 + jitter).await;
+
+        let sent_at = runtime.now();
+        let deadline = sent_at.saturating_add(reply_timeout(operation_timeout));
+        let read = Request::read(Arc::clone(&key), deadline);
+        let reply = timeout::timeout_at(&runtime, deadline, node.send_and_wait(&read)).await;
+
+        let has_replied = matches!(reply, Some(Ok(_)));
+        if has_replied && runtime.now().saturating_since(sent_at) < operation_timeout / 2 {
+            return;
+        }
+    }
+}
