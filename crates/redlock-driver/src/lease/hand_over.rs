@@ -3,70 +3,61 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use redlock_core::{Error, Event, LockLost, LossReason, Ticket, printable};
+use redlock_core::{Error, LockLost, LossReason, Ticket, printable};
 use tracing::debug;
 
-use super::completions::Operation;
 use super::inner::LeaseInner;
 use super::observe::histogram::Stopwatch;
 use super::observe::log;
+use super::parts::completions::Operation;
 use crate::log_target;
 use crate::runtime::Runtime;
 
 impl<R: Runtime> LeaseInner<R> {
     /// Starts the extension that comes before [`hand_over`](Self::hand_over).
     pub(crate) fn prepare_hand_over(self: &Arc<Self>, span: Duration) -> Result<(), Error> {
-        self.start_extension(|machine, now| machine.prepare_hand_over(now, span))
+        self.input(|state| {
+            state.start_extension(|machine, now| machine.prepare_hand_over(now, span))
+        })
     }
 
     /// Ends the lease without deleting its key.
     pub(crate) fn hand_over(self: &Arc<Self>) -> Result<Ticket, Error> {
-        let ticket = self.input(|state, now| {
-            let ticket = match state.machine.hand_over(now) {
-                Ok(ticket) => ticket,
-                Err(error) => return Err(state.completions.loss_error().unwrap_or(error)),
-            };
+        let resource = self.spec().resource();
+        let ticket = self.input(|state| state.hand_over(self.context(), resource))?;
 
-            let events = &self.context.events;
-            state
-                .reporter
-                .report(events, self.spec.resource(), &Event::HandedOver);
-            Ok(ticket)
-        })?;
-        // If the caller waited for the listener and were cancelled, the ticket would be lost.
-        self.timer.wake_for_events();
+        // The timer's task passes the event to the listener. If the caller waited for that and were
+        // cancelled, the ticket would be lost.
+        self.timer().wake_for_events();
+        self.cancel_loss_signal();
 
-        // A lease that is handed over cannot be lost, so its signal ends. The sender is dropped outside the lock, because
-        // that runs wakers.
-        let unneeded = self.lock().completions.lost.take();
-        drop(unneeded);
-        self.context.counters.count_hand_over();
+        let counters = &self.context().counters;
+        counters.count_hand_over();
         let now = self.runtime().now();
-        let held_ms = self
-            .lock()
-            .stopwatch
-            .stop(now, &self.context.counters.times.held)
-            .map(log::millis);
-        debug!(target: log_target::HAND_OVER, resource = &*printable(self.spec.resource()), held_ms, "handed over");
+        let held = self.lock().stopwatch().stop(now, &counters.times.held);
+        let held_ms = held.map(log::millis);
+        debug!(
+            target: log_target::HAND_OVER, resource = &*printable(resource), held_ms,
+            "handed over"
+        );
         Ok(ticket)
     }
 
+    /// Acquires the lease that another holder has handed over with this ticket.
     pub(crate) async fn take_over(self: &Arc<Self>, ticket: &Ticket) -> Result<(), Error> {
         let now = self.runtime().now();
         self.start_acquire(now, Stopwatch::start(now, None), |machine, now| {
             machine.take_over(now, ticket)
         })?;
-        match self
-            .result_of(Operation::Acquire)
-            .await
-            .unwrap_or(Err(Error::NoRuntime))
-        {
+
+        match self.result_of(Operation::Acquire).await {
             // A node refuses if it does not have the ticket, even if the resource is free.
-            Err(Error::NotAcquired(failure)) if failure.is_taken() => Err(LockLost {
-                reason: LossReason::InvalidTicket,
+            Some(Err(Error::NotAcquired(failure))) if failure.is_taken() => {
+                let reason = LossReason::InvalidTicket;
+                Err(LockLost { reason }.into())
             }
-            .into()),
-            result => result,
+            Some(result) => result,
+            None => Err(Error::NoRuntime),
         }
     }
 }

@@ -1,19 +1,33 @@
-//! Runs the state machine of one lease: passes replies and the time to it, and carries out its outputs.
+//! Runs the state machine of one lease: passes replies and the time to it, and carries out its
+//! outputs.
+//!
+//! Each row uses only those below it:
+//!
+//! | module | job |
+//! | --- | --- |
+//! | `operations`, `hand_over` | what a handle asks of its lease |
+//! | `outputs` | takes inputs, and sends commands and wakes callers outside the lock |
+//! | `wait_task` | tells the machine when to ask again |
+//! | `inner` | the mutex of a lease, and its end |
+//! | `state` | what happens under that mutex: the order in which machine and parts are asked |
+//! | `parts`, `registry` | the state of one subject each; what the leases of a manager share |
+//! | `observe` | logs, counters and events |
 
-mod completions;
 mod hand_over;
 mod inner;
-mod labels;
 mod observe;
+mod operations;
 mod outputs;
+mod parts;
 mod registry;
+mod state;
 mod wait_task;
 
-pub(crate) use self::completions::Operation;
 pub(crate) use self::inner::LeaseInner;
 pub use self::observe::histogram::Histogram;
 pub(crate) use self::observe::histogram::Stopwatch;
 pub(crate) use self::observe::refusals::Asked;
 pub(crate) use self::observe::stats::{Counters, QueueCounters};
 pub use self::observe::stats::{QueueScript, Stats};
+pub(crate) use self::parts::completions::Operation;
 pub(crate) use self::registry::Context;

@@ -54,14 +54,16 @@ impl<R> Context<R> {
 }
 
 impl<R: Runtime> Context<R> {
+    /// Creates the state of a manager without leases.
     pub(crate) fn new(runtime: R, nodes: Arc<[Node]>, counters: Counters) -> Self {
-        let (leases, lines, recent) = (
-            LeaseRegistry::new(),
-            Lines::new(&nodes),
-            RecentLeases::default(),
-        );
-        // A full server hands out the items of a queue, so a claim does not show whether it grants leases.
+        let leases = LeaseRegistry::new();
+        let lines = Lines::new(&nodes);
+        let recent = RecentLeases::default();
+
+        // A full server hands out the items of a queue, so a claim does not show whether it grants
+        // leases.
         let refusals = Refusals::new(if counters.is_of_claims { &[] } else { &nodes });
+
         Self {
             runtime,
             nodes,
@@ -74,8 +76,8 @@ impl<R: Runtime> Context<R> {
         }
     }
 
-    /// Counts and logs an acquire that has failed while it waited for its permit. It has no machine yet that would report
-    /// that.
+    /// Counts and logs an acquire that has failed while it waited for its permit. It has no machine
+    /// yet that would report that.
     pub(crate) fn on_permit_error(
         &self,
         spec: &LeaseSpec,
@@ -102,7 +104,8 @@ impl<R: Runtime> Context<R> {
     }
 }
 
-/// Knows the timers of all running leases, so that closing the manager can end the leases and wait for their clean-up.
+/// Knows the timers of all running leases, so that closing the manager can end the leases and wait
+/// for their clean-up.
 pub(crate) struct LeaseRegistry<R> {
     running: AtomicUsize,
     closed: AtomicBool,
@@ -131,17 +134,17 @@ impl<R: Runtime> LeaseRegistry<R> {
         }
     }
 
-    /// Returns the timer for leases that are acquired on this runtime. If the runtime cannot be identified, each lease
-    /// gets a new timer.
+    /// Returns the timer for leases that are acquired on this runtime. If the runtime cannot be
+    /// identified, each lease gets a new timer.
     pub(crate) fn timer(&self, runtime: &R, events: &Arc<EventQueue>) -> Arc<TimerDriver<R>> {
         let here = runtime.here();
         let mut state = lock(&self.state);
-        let found = here
-            .as_ref()
-            .and_then(|here| state.timers.iter().find(|timer| timer.is_on(here)));
-        if let Some(found) = found {
-            return Arc::clone(found);
+        if let Some(here) = &here
+            && let Some(timer) = state.timers.iter().find(|timer| timer.is_on(here))
+        {
+            return Arc::clone(timer);
         }
+
         let timer = Arc::new(TimerDriver::new(runtime.clone(), Arc::clone(events)));
         // Unused timers are removed each time that their number doubles.
         if state.timers.len().is_power_of_two() {
@@ -158,18 +161,21 @@ impl<R: Runtime> LeaseRegistry<R> {
         timer: &Arc<TimerDriver<R>>,
     ) -> Result<(), Error> {
         self.running.fetch_add(1, Ordering::Relaxed);
-        // If there is no runtime, this ends the lease.
-        let started = timer.register(Arc::clone(&lease)) || timer.start().is_ok();
-        // Read after the lease is registered. `close` sets it before it looks for leases, so one of them sees the other.
+        let is_timer_running = timer.register(Arc::clone(&lease));
+        // If there is no runtime, starting the timer ends the lease.
+        let started = if is_timer_running {
+            Ok(())
+        } else {
+            timer.start()
+        };
+
+        // Read after the lease is registered. `close` sets it before it looks for leases, so one of
+        // them sees the other.
         if self.is_closed() {
             lease.abandon();
             return Err(Error::Closed);
         }
-        if started {
-            Ok(())
-        } else {
-            Err(Error::NoRuntime)
-        }
+        started.map_err(|_| Error::NoRuntime)
     }
 
     /// Notes that a lease has ended.
@@ -197,7 +203,11 @@ impl<R: Runtime> LeaseRegistry<R> {
         let (sender, receiver) = oneshot::channel();
         let mut state = lock(&self.state);
         state.open.retain(|sender| !sender.is_canceled());
-        state.open.extend((!self.is_closed()).then_some(sender));
+
+        // If the manager is closed already, dropping the sender resolves the receiver.
+        if !self.is_closed() {
+            state.open.push(sender);
+        }
         receiver
     }
 
@@ -205,6 +215,7 @@ impl<R: Runtime> LeaseRegistry<R> {
     pub(crate) fn close(&self) -> oneshot::Receiver<()> {
         let (sender, receiver) = oneshot::channel();
         self.closed.store(true, Ordering::Release);
+
         let mut state = lock(&self.state);
         if self.count() == 0 {
             // This function still holds a receiver, so sending cannot fail.
@@ -212,9 +223,12 @@ impl<R: Runtime> LeaseRegistry<R> {
         } else {
             state.idle.push(sender);
         }
+
+        // Dropping the senders runs wakers, so that happens outside the lock.
         let open = std::mem::take(&mut state.open);
         drop(state);
         drop(open);
+
         self.for_each(TimerTarget::abandon);
         receiver
     }

@@ -22,5 +22,5 @@ pub(crate) use self::between_processes::fairness_rules::{
 pub(crate) use self::between_processes::line::{Lines, wake_line};
 pub(crate) use self::between_processes::{Advice, Trigger, Votes, Waiter};
 pub(crate) use self::in_process::pool::{PoolKey, PoolMember, Pools};
-pub(crate) use self::in_process::{AcquireMode, Permit, PermitGate, Turn};
+pub(crate) use self::in_process::{AcquireMode, LastAttempt, Permit, PermitGate, Turn};
 pub(crate) use self::times::{MOMENT, random_pause};

@@ -35,8 +35,9 @@ impl Histogram {
         self.sum
     }
 
-    /// Iterates over ascending bounds, each with the number of all durations up to and including it, as Prometheus
-    /// counts them. Longer durations are only in [`count`](Self::count). Another version may have other bounds.
+    /// Iterates over ascending bounds, each with the number of all durations up to and including
+    /// it, as Prometheus counts them. Longer durations are only in [`count`](Self::count). Another
+    /// version may have other bounds.
     pub fn buckets(&self) -> impl Iterator<Item = (Duration, u64)> + use<> {
         BOUNDS_MILLIS
             .into_iter()
@@ -94,7 +95,7 @@ pub(crate) struct Stopwatch {
     /// When the call began, and later when the lease was acquired. `None` when it has ended.
     since: Option<Instant>,
     /// False while the lease is one of several that a call tries, and the caller has not got it.
-    pub(crate) is_counted: bool,
+    is_counted: bool,
 }
 
 impl Stopwatch {
@@ -109,6 +110,14 @@ impl Stopwatch {
             since: Some(part_of.unwrap_or(now)),
             is_counted: part_of.is_none(),
         }
+    }
+
+    pub(crate) const fn is_counted(self) -> bool {
+        self.is_counted
+    }
+
+    pub(crate) const fn set_counted(&mut self) {
+        self.is_counted = true;
     }
 
     pub(crate) const fn is_running(self) -> bool {
@@ -128,13 +137,18 @@ impl Stopwatch {
         times: &Times,
     ) -> Option<Duration> {
         match event {
-            Event::Acquired { .. } => self
-                .stop(now, &times.waited)
-                .inspect(|_| self.since = Some(now)),
+            Event::Acquired { .. } => {
+                let waited = self.stop(now, &times.waited)?;
+                // From here on, it measures how long the lease is held.
+                self.since = Some(now);
+                Some(waited)
+            }
             Event::AcquireFailed(failure) => {
-                // A call that is dropped while it waits for its permit has no event. To be consistent, no dropped call is
-                // counted.
-                self.is_counted &= failure.reason != NotAcquiredReason::Cancelled;
+                // A call that is dropped while it waits for its permit has no event. To be
+                // consistent, no dropped call is counted.
+                if failure.reason == NotAcquiredReason::Cancelled {
+                    self.is_counted = false;
+                }
                 self.stop(now, &times.waited)
             }
             Event::Lost { .. } | Event::Released(_) | Event::ReleaseFailed(_) => {

@@ -3,14 +3,21 @@
 use std::time::Duration;
 
 use redlock_core::{
-    Event, Fault, Instant, LeaseSpec, MachineStats, NotAcquiredReason, ReleaseOutcome, Reply,
-    printable,
+    Event, Fault, Instant, LeaseSpec, MachineStats, NodeId, NotAcquiredReason, ReleaseOutcome,
+    Reply, printable,
 };
 use tracing::level_filters::LevelFilter;
 use tracing::{debug, info, trace, warn};
 
-use crate::lease::inner::Traced;
 use crate::log_target;
+
+/// The data that are logged with the reply to a command.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Traced {
+    pub(crate) node: NodeId,
+    pub(crate) intent: &'static str,
+    pub(crate) sent: Instant,
+}
 
 /// Logs the reply to a command, or why there is none.
 pub(crate) fn reply(
@@ -29,8 +36,9 @@ pub(crate) fn reply(
         Err(Fault::Unknown(_)) => "unknown",
     };
     let elapsed = now.saturating_since(sent);
-    let (resource, round) = (&*printable(spec.resource()), intent);
-    trace!(target: log_target::LEASE, resource, node, round, command, outcome, ?elapsed);
+    let resource = &*printable(spec.resource());
+
+    trace!(target: log_target::LEASE, resource, node, round = intent, command, outcome, ?elapsed);
 }
 
 /// Whether replies are logged.
@@ -43,11 +51,15 @@ pub(crate) fn is_enabled() -> bool {
     LevelFilter::current() != LevelFilter::OFF
 }
 
-/// Logs an event of a lease. `time` is how long the caller has waited or held, if that ends with the event.
+/// Logs an event of a lease. `time` is how long the caller has waited or held, if that ends with
+/// the event.
 pub(crate) fn event(spec: &LeaseSpec, now: Instant, event: &Event, time: Option<Duration>) {
-    let [waited_ms, held_ms] = [time.map(millis); 2];
+    // A field of the log has the name of its variable, and each event uses one of these two.
+    let waited_ms = time.map(millis);
+    let held_ms = waited_ms;
     let resource = &*printable(spec.resource());
     let valid_for = |until: &Instant| until.saturating_since(now);
+
     match event {
         Event::Acquired {
             valid_until,
@@ -56,8 +68,8 @@ pub(crate) fn event(spec: &LeaseSpec, now: Instant, event: &Event, time: Option<
         } => {
             let fencing = fencing.map(redlock_core::FencingToken::get);
             debug!(
-                target: log_target::LEASE, resource, attempt, fencing, waited_ms, valid_for = ?valid_for(valid_until),
-                "acquired"
+                target: log_target::LEASE, resource, attempt, fencing, waited_ms,
+                valid_for = ?valid_for(valid_until), "acquired"
             );
         }
         Event::AcquireFailed(cause)
@@ -69,17 +81,26 @@ pub(crate) fn event(spec: &LeaseSpec, now: Instant, event: &Event, time: Option<
             info!(target: log_target::LEASE, resource, waited_ms, %cause, "not acquired");
         }
         Event::AttemptFailed { attempt, cause, .. } => {
-            debug!(target: log_target::LEASE, resource, attempt, reason = %cause.reason, %cause, "attempt failed");
+            debug!(
+                target: log_target::LEASE, resource, attempt, reason = %cause.reason, %cause,
+                "attempt failed"
+            );
         }
         Event::Extended { valid_until } => {
-            debug!(target: log_target::LEASE, resource, valid_for = ?valid_for(valid_until), "extended");
+            debug!(
+                target: log_target::LEASE, resource, valid_for = ?valid_for(valid_until),
+                "extended"
+            );
         }
         Event::ExtendFailed(cause) => {
             let cause: redlock_core::Error = cause.clone().into();
             warn!(target: log_target::LEASE, resource, %cause, "not extended");
         }
         Event::Renewed { valid_until } => {
-            debug!(target: log_target::LEASE, resource, valid_for = ?valid_for(valid_until), "renewed");
+            debug!(
+                target: log_target::LEASE, resource, valid_for = ?valid_for(valid_until),
+                "renewed"
+            );
         }
         Event::RenewFailed {
             failures, cause, ..
@@ -92,7 +113,7 @@ pub(crate) fn event(spec: &LeaseSpec, now: Instant, event: &Event, time: Option<
             debug!(target: log_target::LEASE, resource, held_ms, "given up");
         }
         Event::Lost { reason } => {
-            warn!(target: log_target::LEASE, resource, held_ms, %reason, "lost")
+            warn!(target: log_target::LEASE, resource, held_ms, %reason, "lost");
         }
         Event::Released(ReleaseOutcome::Released) => {
             debug!(target: log_target::LEASE, resource, held_ms, "released");

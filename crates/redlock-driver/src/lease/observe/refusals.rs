@@ -1,9 +1,11 @@
 //! Remembers which nodes reply but refuse leases, and logs when that begins and ends.
 //!
-//! The state of a connection cannot tell that: such a server serves reads, and a full one also renewals and releases.
+//! The state of a connection cannot tell that: such a server serves reads, and a full one also
+//! renewals and releases.
 //!
 //! The error of a lease counts only if it is known to concern all keys. The trial of a probe counts
-//! as refused unless it succeeds.
+//! as refused unless it succeeds. A *trial* is a write that `Manager::probe` sends to find out
+//! whether a node grants and releases leases.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -18,11 +20,17 @@ use crate::request::description::{DELETE, SET};
 use crate::request::{NodeState, Request, Role};
 use crate::runtime::lock;
 
-/// The refusals that no later reply has ended: at most one for each node, or for each shard of a cluster.
+/// The refusals that no later reply has ended: at most one for each node, or for each shard of a
+/// cluster.
 pub(crate) struct Refusals {
-    nodes: Box<[(Node, Mutex<NodeRefusals>)]>,
+    nodes: Box<[ObservedNode]>,
     /// How many there are, so that a reply takes no lock while no node refuses leases.
     count: AtomicUsize,
+}
+
+struct ObservedNode {
+    node: Node,
+    refusals: Mutex<NodeRefusals>,
 }
 
 #[derive(Default)]
@@ -33,7 +41,8 @@ struct NodeRefusals {
 }
 
 struct Refusal {
-    /// The key that was refused last. It stands for its shard, even after a failover or a resharding.
+    /// The key that was refused last. It stands for its shard, even after a failover or a
+    /// resharding.
     key: Arc<str>,
     since: Instant,
     cause: Cause,
@@ -109,7 +118,10 @@ impl Refusals {
     pub(crate) fn new(nodes: &[Node]) -> Self {
         let nodes = nodes
             .iter()
-            .map(|node| (node.clone(), Mutex::default()))
+            .map(|node| ObservedNode {
+                node: node.clone(),
+                refusals: Mutex::default(),
+            })
             .collect();
         Self {
             nodes,
@@ -163,7 +175,7 @@ impl Refusals {
         }
 
         // If the connection reports the outage, it reports its end too.
-        let health = self.nodes.get(node).and_then(|(node, _)| node.health(now));
+        let health = self.nodes.get(node).and_then(|it| it.node.health(now));
         if matches!(health, Some((NodeState::Down { .. }, _))) {
             return;
         }
@@ -205,14 +217,13 @@ impl Refusals {
     /// Returns the node and the key of each refusal.
     pub(crate) fn open(&self) -> Vec<(usize, Arc<str>)> {
         let mut open = Vec::new();
-        if self.count.load(Ordering::Relaxed) > 0 {
-            for (index, (_, refusals)) in self.nodes.iter().enumerate() {
-                open.extend(
-                    lock(refusals)
-                        .open
-                        .iter()
-                        .map(|refusal| (index, Arc::clone(&refusal.key))),
-                );
+        if self.count.load(Ordering::Relaxed) == 0 {
+            return open;
+        }
+
+        for (index, node) in self.nodes.iter().enumerate() {
+            for refusal in &lock(&node.refusals).open {
+                open.push((index, Arc::clone(&refusal.key)));
             }
         }
         open
@@ -220,16 +231,16 @@ impl Refusals {
 
     /// Returns the state of a node that refuses leases. Of a cluster, that is its oldest refusal.
     pub(crate) fn state(&self, now: Instant, node: usize) -> Option<NodeState> {
-        let (node, refusals) = self.nodes.get(node)?;
+        let ObservedNode { node, refusals } = self.nodes.get(node)?;
         let refusals = lock(refusals);
-        let Refusal {
-            key, since, cause, ..
-        } = refusals.open.first()?;
-        let cause = node
-            .shard_of(key)
-            .map_or_else(|| cause.clone(), |it| cause.clone().at(Party::Shard, &it));
+        let oldest = refusals.open.first()?;
+
+        let mut cause = oldest.cause.clone();
+        if let Some(shard) = node.shard_of(&oldest.key) {
+            cause = cause.at(Party::Shard, &shard);
+        }
         Some(NodeState::Down {
-            duration: now.saturating_since(*since),
+            duration: now.saturating_since(oldest.since),
             cause,
         })
     }
@@ -244,7 +255,7 @@ impl Refusals {
         kind: RefusalKind,
         cause: Cause,
     ) {
-        let Some((node, refusals)) = self.nodes.get(node) else {
+        let Some(ObservedNode { node, refusals }) = self.nodes.get(node) else {
             return;
         };
         let shard = node.shard_of(key);
@@ -279,7 +290,7 @@ impl Refusals {
             refusal.kind = kind;
         }
 
-        let is_too_soon = logged_at.is_some_and(|at| now.saturating_since(at) < LOG_PAUSE);
+        let is_too_soon = logged_at.is_some_and(|at| now.saturating_since(at) < MIN_LOG_INTERVAL);
         if refusal.is_logged || is_too_soon {
             return;
         }
@@ -287,46 +298,49 @@ impl Refusals {
         *logged_at = Some(now);
         drop(refusals);
 
-        warn!(
-            target: log_target::REFUSALS, node = %shard.as_ref().unwrap_or_else(|| node.name()), %cause,
-            "node is refusing leases"
-        );
+        let name = shard.as_ref().unwrap_or_else(|| node.name());
+        warn!(target: log_target::REFUSALS, node = %name, %cause, "node is refusing leases");
     }
 
+    /// Ends the refusals of the shard of `key` that `ends` accepts. An end is logged if its
+    /// beginning was.
     fn end_if(&self, now: Instant, node: usize, key: &str, ends: impl Fn(&Refusal) -> bool) {
-        let Some((node, refusals)) = self.nodes.get(node) else {
+        let Some(ObservedNode { node, refusals }) = self.nodes.get(node) else {
             return;
         };
         let is_over = |it: &mut Refusal| ends(it) && node.shard_of(&it.key) == node.shard_of(key);
         let ended: Vec<_> = lock(refusals).open.extract_if(.., is_over).collect();
-        for Refusal {
-            since, is_logged, ..
-        } in ended
-        {
+
+        for refusal in ended {
             self.count.fetch_sub(1, Ordering::Relaxed);
-            if is_logged {
+            if refusal.is_logged {
                 let name = node
                     .shard_of(key)
                     .unwrap_or_else(|| Arc::clone(node.name()));
-                let down_ms =
-                    u64::try_from(now.saturating_since(since).as_millis()).unwrap_or(u64::MAX);
-                warn!(target: log_target::REFUSALS, node = %name, down_ms, "node is granting leases again");
+                let lasted = now.saturating_since(refusal.since);
+                let down_ms = u64::try_from(lasted.as_millis()).unwrap_or(u64::MAX);
+                warn!(
+                    target: log_target::REFUSALS, node = %name, down_ms,
+                    "node is granting leases again"
+                );
             }
         }
     }
 }
 
-/// Returns why the server would refuse a lease on any key, if this reply shows that. An error about one key does not
-/// count, or a single bad name could take a service out of use.
+/// Returns why the server would refuse a lease on any key, if this reply shows that. An error about
+/// one key does not count, or a single bad name could take a service out of use.
 fn refusal(asked: Asked, reply: &Result<Reply, Fault>) -> Option<Cause> {
     let cause = match reply {
         Ok(Reply::Error(error)) => error.to_cause(),
         Ok(_) => return None,
         Err(fault) => fault.cause().clone(),
     };
+
     let is_refusal = match cause.kind() {
         CauseKind::NoScripts => true,
         CauseKind::NotReplicated => !matches!(asked, Asked::Delete | Asked::Other(Role::Release)),
+        // Only some locks need the other commands, so the node may still grant plain leases.
         _ if is_forbidden(&cause) => !matches!(asked, Asked::Other(_)),
         _ => has_code(&cause, &NO_WRITES) || has_code(&cause, &["OOM"]),
     };
@@ -345,22 +359,26 @@ fn is_forbidden(cause: &Cause) -> bool {
         && matches!(cause.problem(), Problem::ForbiddenCommand | Problem::NoEval)
 }
 
-/// Whether a server has replied with one of these codes. Before version 7, Redis wraps the error of a command in a script.
+/// Whether a server has replied with one of these codes.
 fn has_code(cause: &Cause, codes: &[&str]) -> bool {
-    let wrapped = cause
-        .detail()
-        .and_then(|detail| detail.strip_prefix("ERR Error running script"));
-    let wrapped = wrapped.and_then(|text| text.split_once(": -")?.1.split(' ').next());
-    wrapped
-        .or_else(|| cause.code())
-        .is_some_and(|code| codes.contains(&code))
+    let code = wrapped_code(cause).or_else(|| cause.code());
+    code.is_some_and(|code| codes.contains(&code))
+}
+
+/// Returns the code in `ERR Error running script ...: -CODE ...`. Before version 7, Redis wraps the
+/// error of a command in a script like that.
+fn wrapped_code(cause: &Cause) -> Option<&str> {
+    let text = cause.detail()?.strip_prefix("ERR Error running script")?;
+    let (_, wrapped) = text.split_once(": -")?;
+    wrapped.split(' ').next()
 }
 
 /// The errors of a server that refuses all writes.
 const NO_WRITES: [&str; 3] = ["MISCONF", "NOREPLICAS", "READONLY"];
 
-/// The least time between two refusals of a node in the log. A server at its memory limit may refuse every other lease.
-const LOG_PAUSE: Duration = Duration::from_secs(1);
+/// The least time between two refusals of a node in the log. A server at its memory limit may
+/// refuse every other lease.
+const MIN_LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {

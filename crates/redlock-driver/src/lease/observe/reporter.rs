@@ -14,6 +14,7 @@ pub(crate) struct EventReporter {
 }
 
 impl EventReporter {
+    /// Queues an event for the listener, unless it would be a second closing event.
     pub(crate) fn report(&mut self, queue: &EventQueue, resource: &Arc<str>, event: &Event) {
         match event {
             Event::Acquired { .. } => {

@@ -7,10 +7,12 @@ use redlock_core::{Error, Event, ExtendError, LossReason, MachineStats, ReleaseO
 
 use super::histogram::{Histogram, Stopwatch, Times};
 
-/// Counters of a manager, from its start. They are read one after the other, so they may not match exactly while leases
-/// are running. `stale_replies`, `clock_regressions` and `forgotten_cleanups` grow only when a lease is over.
+/// Counters of a manager, from its start. They are read one after the other, so they may not match
+/// exactly while leases are running. `stale_replies`, `clock_regressions` and `forgotten_cleanups`
+/// grow only when a lease is over.
 ///
-/// The queues of the manager count in the fields that name items, claims or queues, and in no others.
+/// The queues of the manager count in the fields that name items, claims or queues, and in no
+/// others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stats {
@@ -19,12 +21,13 @@ pub struct Stats {
     /// Acquires that ended without a lease, also because the caller gave up after its turn had
     /// come. Each lease that `lock_any` or `Locks` tries in vain counts, even if the call succeeds.
     pub not_acquired: u64,
-    /// Calls that failed because another client has the resource: [`is_taken`](redlock_core::NotAcquired::is_taken) is true
-    /// for their error. A call of `lock_any` or `Locks` counts once, as in [`waited`](Self::waited).
+    /// Calls that failed because another client has the resource:
+    /// [`is_taken`](redlock_core::NotAcquired::is_taken) is true for their error. A call of
+    /// `lock_any` or `Locks` counts once, as in [`waited`](Self::waited).
     pub taken: u64,
     /// Calls that failed because too few nodes gave a usable reply:
-    /// [`is_unreachable`](redlock_core::NotAcquired::is_unreachable) is true for their error. They count as in
-    /// [`taken`](Self::taken).
+    /// [`is_unreachable`](redlock_core::NotAcquired::is_unreachable) is true for their error. They
+    /// count as in [`taken`](Self::taken).
     pub unreachable: u64,
     /// Failed attempts after which another attempt was made.
     pub attempts_failed: u64,
@@ -46,23 +49,27 @@ pub struct Stats {
     pub released: u64,
     /// Releases of a lease that had already ended.
     pub already_expired: u64,
-    /// Releases that too few nodes have confirmed, also those that [`close`](crate::Manager::close) has given up.
+    /// Releases that too few nodes have confirmed, also those that [`close`](crate::Manager::close)
+    /// has given up.
     pub not_released: u64,
     /// Replies that came too late to be used.
     pub stale_replies: u64,
     /// Readings of the clock that were earlier than the previous one. A few are harmless.
     pub clock_regressions: u64,
-    /// Clean-ups that were given up because a node did not reply. Their keys may stay until their ttl is over.
+    /// Clean-ups that were given up because a node did not reply. Their keys may stay until their
+    /// ttl is over.
     pub forgotten_cleanups: u64,
-    /// Attempts that were repeated because the nodes gave different fencing numbers. If there are many, consider
-    /// `shared_fencing`.
+    /// Attempts that were repeated because the nodes gave different fencing numbers. If there are
+    /// many, consider `shared_fencing`.
     pub fencing_disagreements: u64,
     /// Leases and clean-ups in progress.
     pub running: u64,
-    /// How long calls took that returned a lease or [`NotAcquired`](redlock_core::NotAcquired), with their time behind
-    /// other callers. A call of `lock_any` counts once, and one of `Locks` once at the manager of its first lock.
+    /// How long calls took that returned a lease or [`NotAcquired`](redlock_core::NotAcquired),
+    /// with their time behind other callers. A call of `lock_any` counts once, and one of `Locks`
+    /// once at the manager of its first lock.
     pub waited: Histogram,
-    /// How long callers had their leases: until the result of the release, or until the lease was dropped or lost.
+    /// How long callers had their leases: until the result of the release, or until the lease was
+    /// dropped or lost.
     pub held: Histogram,
     /// Items that were added to a queue, without those whose id it had already.
     pub items_added: u64,
@@ -82,7 +89,8 @@ pub struct Stats {
 pub(crate) struct Counters {
     pub(crate) times: Times,
     pub(crate) queues: Arc<QueueCounters>,
-    /// The leases are the claims of a queue, and `queues` is shared with the manager on which the queue was made.
+    /// The leases are the claims of a queue, and `queues` is shared with the manager on which the
+    /// queue was made.
     pub(crate) is_of_claims: bool,
     acquired: AtomicU64,
     not_acquired: AtomicU64,
@@ -157,6 +165,27 @@ impl QueueCounters {
         counter.fetch_add(1, Ordering::Relaxed);
     }
 
+    /// Returns the counter for an event of a claim, if that is an error or a loss.
+    fn counter_for(&self, event: &Event, stopwatch: Stopwatch) -> Option<&AtomicU64> {
+        match event {
+            Event::AcquireFailed(failure) if failure.is_unreachable() => Some(&self.errors),
+            Event::RenewFailed { .. }
+            | Event::ExtendFailed(ExtendError::NotExtended(_))
+            | Event::ReleaseFailed(_) => Some(&self.errors),
+            // The worker has dropped the claim, or closed its manager.
+            Event::Lost {
+                reason: LossReason::Closed,
+            } => None,
+            // A claim that was lost may be released later. Its stopwatch has stopped by then.
+            Event::Lost { .. } | Event::Released(ReleaseOutcome::AlreadyExpired)
+                if stopwatch.is_running() =>
+            {
+                Some(&self.lost)
+            }
+            _ => None,
+        }
+    }
+
     pub(crate) fn count_error(&self) {
         self.errors.fetch_add(1, Ordering::Relaxed);
     }
@@ -174,37 +203,28 @@ impl Counters {
 
     /// Counts an event of a lease, before its stopwatch gets the event.
     pub(crate) fn count(&self, event: &Event, stopwatch: Stopwatch) {
+        if self.is_of_claims
+            && let Some(counter) = self.queues.counter_for(event, stopwatch)
+        {
+            counter.fetch_add(1, Ordering::Relaxed);
+            return;
+        }
+
         let counter = match event {
             Event::Acquired { .. } => &self.acquired,
-            Event::AcquireFailed(failure) if self.is_of_claims && failure.is_unreachable() => {
-                &self.queues.errors
-            }
-            // A call that finds the nodes unreachable may be repeated during a failover. So `count_failed_call` counts
-            // it, when it ends.
-            Event::AcquireFailed(failure) if stopwatch.is_counted && failure.is_unreachable() => {
+            // A call that finds the nodes unreachable may be repeated during a failover. So
+            // `count_failed_call` counts it, when it ends.
+            Event::AcquireFailed(failure) if stopwatch.is_counted() && failure.is_unreachable() => {
                 return;
             }
             Event::AcquireFailed(_) => &self.not_acquired,
             Event::AttemptFailed { .. } => &self.attempts_failed,
             Event::Extended { .. } => &self.extended,
             Event::Renewed { .. } => &self.renewed,
-            Event::RenewFailed { .. }
-            | Event::ExtendFailed(ExtendError::NotExtended(_))
-            | Event::ReleaseFailed(_)
-                if self.is_of_claims =>
-            {
-                &self.queues.errors
-            }
             Event::RenewFailed { .. } => &self.renewals_failed,
             Event::Lost {
                 reason: LossReason::Closed,
             } => &self.given_up,
-            // A claim that was lost may be released later. Its stopwatch has stopped by then.
-            Event::Lost { .. } | Event::Released(ReleaseOutcome::AlreadyExpired)
-                if self.is_of_claims && stopwatch.is_running() =>
-            {
-                &self.queues.lost
-            }
             Event::Lost { .. } => &self.lost,
             Event::Released(ReleaseOutcome::Released) => &self.released,
             Event::Released(ReleaseOutcome::AlreadyExpired) => &self.already_expired,
@@ -214,15 +234,18 @@ impl Counters {
         counter.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Counts the error that a caller gets. `is_whole_call` is false if the call has tried several leases.
+    /// Counts the error that a caller gets. `is_whole_call` is false if the call has tried several
+    /// leases.
     pub(crate) fn count_failed_call(&self, error: &Error, is_whole_call: bool) {
         match error {
             Error::NotAcquired(failure) if failure.is_taken() => {
                 self.taken.fetch_add(1, Ordering::Relaxed);
             }
             Error::NotAcquired(failure) if failure.is_unreachable() => {
-                self.not_acquired
-                    .fetch_add(is_whole_call.into(), Ordering::Relaxed);
+                // If the call has tried several leases, `count` has counted each of them.
+                if is_whole_call {
+                    self.not_acquired.fetch_add(1, Ordering::Relaxed);
+                }
                 self.unreachable.fetch_add(1, Ordering::Relaxed);
             }
             _ => {}
@@ -241,7 +264,8 @@ impl Counters {
     /// Adds the counters of a lease that has ended.
     pub(crate) fn add(&self, machine: MachineStats) {
         let add = |counter: &AtomicU64, count| {
-            // Most counts are zero. Skipping them avoids writes to a cache line that all threads share.
+            // Most counts are zero. Skipping them avoids writes to a cache line that all threads
+            // share.
             if count > 0 {
                 counter.fetch_add(count, Ordering::Relaxed);
             }
@@ -255,6 +279,7 @@ impl Counters {
         add(&self.fencing_disagreements, machine.fencing_disagreements);
     }
 
+    /// Reads all counters. `running` is the number of leases and clean-ups in progress.
     pub(crate) fn snapshot(&self, running: usize) -> Stats {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         Stats {

@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use redlock_core::{CommandId, HolderInfo, Token};
 
-use super::inner::InFlight;
+use super::commands::LeaseCommands;
 use crate::request::{Request, Role};
 use crate::runtime::Runtime;
 
 /// The attempts that may send further commands, oldest first.
 ///
-/// Each attempt stores the time of its own start, and a delete compares the whole value. So the delete that follows a late
-/// reply needs the time of its attempt, even if others have begun since.
-pub(super) struct Labels {
+/// Each attempt stores the time of its own start, and a delete compares the whole value. So the
+/// delete that follows a late reply needs the time of its attempt, even if others have begun since.
+pub(crate) struct Labels {
     holder: HolderInfo,
     attempts: VecDeque<LabelledAttempt>,
 }
@@ -25,7 +25,7 @@ struct LabelledAttempt {
 }
 
 impl Labels {
-    pub(super) fn new(runtime: &impl Runtime, label: &Arc<str>) -> Box<Self> {
+    pub(crate) fn new(runtime: &impl Runtime, label: &Arc<str>) -> Box<Self> {
         let (host, pid) = runtime.host_and_pid();
         let holder = HolderInfo {
             since_millis: 0,
@@ -39,19 +39,21 @@ impl Labels {
         })
     }
 
-    /// Gives a request the holder of its attempt.
-    pub(super) fn apply(&mut self, runtime: &impl Runtime, request: &mut Request) {
-        if let Some(attempt) = self
+    /// Gives a request the holder of its attempt. An acquire with a new token begins an attempt.
+    pub(crate) fn apply(&mut self, runtime: &impl Runtime, request: &mut Request) {
+        let known = self
             .attempts
             .iter_mut()
-            .rfind(|attempt| attempt.token == request.token)
-        {
+            .rfind(|it| it.token == request.token);
+        if let Some(attempt) = known {
             attempt.last_command = request.id;
             request.set_holder(Some(Arc::clone(&attempt.holder)));
-        } else if request.role == Role::Acquire {
-            let since_millis = runtime.wall_clock_micros() / 1_000;
+            return;
+        }
+
+        if request.role == Role::Acquire {
             let holder = Arc::new(HolderInfo {
-                since_millis,
+                since_millis: runtime.wall_clock_micros() / 1_000,
                 ..self.holder.clone()
             });
             request.set_holder(Some(Arc::clone(&holder)));
@@ -63,19 +65,21 @@ impl Labels {
         }
     }
 
-    /// Forgets the earlier attempts that can get no more replies. The machine must have no commands left to send.
-    pub(super) fn forget_answered(&mut self, in_flight: &[InFlight]) {
+    /// Forgets the earlier attempts that can get no more replies. The machine must have no commands
+    /// left to send.
+    pub(crate) fn forget_answered(&mut self, commands: &LeaseCommands) {
         while self.attempts.len() > 1
             && let Some(oldest) = self.attempts.front()
-            && (self.attempts.len() > MOST_ATTEMPTS
-                || in_flight
-                    .iter()
-                    .all(|command| command.id.get() > oldest.last_command.get()))
         {
+            let has_room = self.attempts.len() <= MAX_ATTEMPTS;
+            if has_room && commands.awaits_reply_up_to(oldest.last_command) {
+                return;
+            }
             self.attempts.pop_front();
         }
     }
 }
 
-/// Bounds the memory if a reply never comes. A key that an older attempt has left expires with its ttl.
-const MOST_ATTEMPTS: usize = 1_024;
+/// Bounds the memory if a reply never comes. A key that an older attempt has left expires with its
+/// ttl.
+const MAX_ATTEMPTS: usize = 1_024;

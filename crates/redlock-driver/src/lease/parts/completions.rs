@@ -1,0 +1,261 @@
+//! The futures that wait for the end of an acquire, an extension or a release.
+
+use std::task::{Context, Poll, Waker};
+
+use futures_channel::oneshot;
+use futures_util::FutureExt as _;
+use futures_util::future::Shared;
+use redlock_core::{Error, Event, FencingToken, LockLost, LossReason, ReleaseOutcome};
+
+/// Keeps the result of each operation until the handle asks for it, and signals the loss of the
+/// lease.
+///
+/// Invariants: only an operation that was started gets a result, and that is taken once. No method
+/// wakes a future: each returns a [`Notification`] for that.
+#[derive(Debug, Default)]
+pub(crate) struct Completions {
+    acquire: Completion,
+    extend: Completion,
+    release: Completion,
+    /// The two ends of the signal of a loss. They are made when a caller first asks for it.
+    loss_sender: Option<oneshot::Sender<LossReason>>,
+    loss_receiver: Option<LossReceiver>,
+    /// Why the lease was lost, for a release that comes after.
+    loss: Option<LossReason>,
+    fencing: Option<FencingToken>,
+    /// The handle was dropped, the manager closed, or the runtime stopped.
+    is_abandoned: bool,
+}
+
+/// Resolves when the lease is lost, and is cancelled when it ends otherwise.
+pub(crate) type LossReceiver = Shared<oneshot::Receiver<LossReason>>;
+
+/// An operation on a lease. There is never more than one of each kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Operation {
+    Acquire,
+    Extend,
+    Release,
+}
+
+/// The result of an operation. It is kept here and not in a channel, because each lease would
+/// allocate two channels.
+#[derive(Debug, Default)]
+enum Completion {
+    /// The operation was not started, or has no result.
+    #[default]
+    None,
+    Pending(Option<Waker>),
+    /// Errors are boxed: they are rare, and each lease has room for three results.
+    Done(Result<(), Box<Error>>),
+}
+
+impl Completions {
+    /// Starts an operation.
+    pub(crate) fn start(&mut self, operation: Operation) {
+        *self.completion(operation) = Completion::Pending(None);
+    }
+
+    pub(crate) const fn is_extending(&self) -> bool {
+        matches!(self.extend, Completion::Pending(_))
+    }
+
+    pub(crate) const fn loss(&self) -> Option<LossReason> {
+        self.loss
+    }
+
+    #[inline]
+    pub(crate) const fn fencing(&self) -> Option<FencingToken> {
+        self.fencing
+    }
+
+    #[inline]
+    pub(crate) const fn is_abandoned(&self) -> bool {
+        self.is_abandoned
+    }
+
+    pub(crate) const fn on_abandoned(&mut self) {
+        self.is_abandoned = true;
+    }
+
+    /// Returns the signal of a loss. `None` if the lease was lost before the first call.
+    pub(crate) fn subscribe_to_loss(&mut self) -> Option<LossReceiver> {
+        if self.loss_receiver.is_none() && self.loss.is_none() {
+            let (sender, receiver) = oneshot::channel();
+            self.loss_sender = Some(sender);
+            self.loss_receiver = Some(receiver.shared());
+        }
+        self.loss_receiver.clone()
+    }
+
+    /// Ends the signal of a loss, because the lease cannot be lost any more.
+    #[inline]
+    pub(crate) fn cancel_loss_signal(&mut self) -> Option<Notification> {
+        self.loss_sender.take().map(Notification::NotLost)
+    }
+
+    /// Returns the result of an operation, or `None` if there will be none. `stale` takes the waker
+    /// that is replaced. The caller drops it outside the lock, because the task behind it may be
+    /// dropped with it.
+    pub(crate) fn poll(
+        &mut self,
+        operation: Operation,
+        cx: &Context<'_>,
+        stale: &mut Option<Waker>,
+    ) -> Poll<Option<Result<(), Error>>> {
+        let completion = self.completion(operation);
+        match std::mem::take(completion) {
+            Completion::None => Poll::Ready(None),
+            Completion::Done(result) => Poll::Ready(Some(result.map_err(|error| *error))),
+            Completion::Pending(Some(waker)) if waker.will_wake(cx.waker()) => {
+                *completion = Completion::Pending(Some(waker));
+                Poll::Pending
+            }
+            Completion::Pending(waker) => {
+                *stale = waker;
+                *completion = Completion::Pending(Some(cx.waker().clone()));
+                Poll::Pending
+            }
+        }
+    }
+
+    /// The error for an operation on a lease that the manager or the runtime has ended: it is lost,
+    /// and not merely unheld.
+    pub(crate) fn loss_error(&self) -> Option<Error> {
+        let reason = match self.loss {
+            Some(reason) => reason,
+            None if self.is_abandoned => LossReason::Closed,
+            None => return None,
+        };
+
+        Some(LockLost { reason }.into())
+    }
+
+    /// Notes an event, and returns the notification that it causes.
+    pub(crate) fn on_event(&mut self, event: &Event) -> Option<Notification> {
+        let (operation, result): (_, Result<(), Error>) = match event {
+            Event::Acquired { fencing, .. } => {
+                self.fencing = *fencing;
+                (Operation::Acquire, Ok(()))
+            }
+            Event::AcquireFailed(failure) => (Operation::Acquire, Err(failure.clone().into())),
+            Event::Extended { .. } => (Operation::Extend, Ok(())),
+            Event::ExtendFailed(failure) => (Operation::Extend, Err(failure.clone().into())),
+            Event::Lost { reason } => {
+                self.loss = Some(*reason);
+                let sender = self.loss_sender.take()?;
+                return Some(Notification::Lost(sender, *reason));
+            }
+            Event::Released(ReleaseOutcome::Released) => (Operation::Release, Ok(())),
+            Event::Released(ReleaseOutcome::AlreadyExpired) => {
+                let reason = self.loss.unwrap_or(LossReason::Refused);
+                (Operation::Release, Err(LockLost { reason }.into()))
+            }
+            Event::ReleaseFailed(quorum) => {
+                (Operation::Release, Err(Error::NotReleased(quorum.clone())))
+            }
+            _ => return None,
+        };
+
+        // If the handle has not started the operation, no caller would take its result.
+        let completion = self.completion(operation);
+        let Completion::Pending(waker) = completion else {
+            return None;
+        };
+        let waker = waker.take();
+        *completion = Completion::Done(result.map_err(Box::new));
+        Some(Notification::Completed(waker))
+    }
+
+    /// Ends all operations without a result.
+    pub(crate) fn cancel_all(&mut self) -> [Option<Notification>; 4] {
+        let cancel = |completion: &mut Completion| {
+            let Completion::Pending(waker) = completion else {
+                return None;
+            };
+            let waker = waker.take();
+            *completion = Completion::None;
+            Some(Notification::Completed(waker))
+        };
+
+        self.loss_receiver = None;
+        [
+            cancel(&mut self.acquire),
+            cancel(&mut self.extend),
+            cancel(&mut self.release),
+            self.cancel_loss_signal(),
+        ]
+    }
+
+    const fn completion(&mut self, operation: Operation) -> &mut Completion {
+        match operation {
+            Operation::Acquire => &mut self.acquire,
+            Operation::Extend => &mut self.extend,
+            Operation::Release => &mut self.release,
+        }
+    }
+}
+
+/// Wakes a future that waits. To be sent outside the lock, because wakers run foreign code.
+#[derive(Debug)]
+pub(crate) enum Notification {
+    /// The result of an operation is there.
+    Completed(Option<Waker>),
+    Lost(oneshot::Sender<LossReason>, LossReason),
+    /// The lease has ended and will not be lost.
+    NotLost(oneshot::Sender<LossReason>),
+}
+
+impl Notification {
+    pub(crate) fn send(self) {
+        match self {
+            Self::Completed(waker) => {
+                if let Some(waker) = waker {
+                    waker.wake();
+                }
+            }
+            // The receiver may be gone.
+            Self::Lost(sender, reason) => drop(sender.send(reason)),
+            Self::NotLost(sender) => drop(sender),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RELEASED: Event = Event::Released(ReleaseOutcome::Released);
+
+    fn poll_release(completions: &mut Completions) -> Poll<Option<bool>> {
+        let cx = Context::from_waker(Waker::noop());
+        let result = std::task::ready!(completions.poll(Operation::Release, &cx, &mut None));
+        Poll::Ready(result.map(|result| result.is_ok()))
+    }
+
+    #[test]
+    fn only_a_started_operation_has_a_result_and_only_once() {
+        let mut completions = Completions::default();
+        assert!(completions.on_event(&RELEASED).is_none());
+
+        completions.start(Operation::Release);
+        assert_eq!(poll_release(&mut completions), Poll::Pending);
+
+        assert!(completions.on_event(&RELEASED).is_some());
+        assert_eq!(poll_release(&mut completions), Poll::Ready(Some(true)));
+        assert_eq!(poll_release(&mut completions), Poll::Ready(None));
+    }
+
+    #[test]
+    fn loss_is_signalled_when_its_notification_is_sent() {
+        let mut completions = Completions::default();
+        let signal = completions.subscribe_to_loss().unwrap();
+
+        let reason = LossReason::Refused;
+        let notification = completions.on_event(&Event::Lost { reason }).unwrap();
+        assert_eq!(signal.clone().now_or_never(), None);
+
+        notification.send();
+        assert_eq!(signal.now_or_never(), Some(Ok(reason)));
+    }
+}

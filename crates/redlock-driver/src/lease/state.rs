@@ -1,0 +1,599 @@
+//! The state of a lease under its mutex: the machine, and the parts that follow its inputs and
+//! outputs.
+//!
+//! Nothing here sends a command or wakes a task. The methods return what the caller must do after
+//! it has released the lock.
+//!
+//! A lease has *ended* when it is neither being acquired nor held. It is *settled* when its
+//! clean-up is over too. Its *permit* keeps the other callers of its manager waiting. While another
+//! client has the key, its *wait task* tells the machine when to ask again.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use redlock_core::{
+    Command, CommandId, Error, Event, Fault, Instant, Intent, LeaseMachine, LeaseSpec, LeaseState,
+    LossReason, NodeId, Output, Reply, Ticket,
+};
+
+use super::observe::histogram::Stopwatch;
+use super::observe::log::{self, Traced};
+use super::observe::refusals::Asked;
+use super::observe::reporter::EventReporter;
+use super::parts::awaited::AwaitedResource;
+use super::parts::commands::{InFlight, LeaseCommand, LeaseCommands};
+use super::parts::completions::{Completions, Notification, Operation};
+use super::parts::labels::Labels;
+use super::parts::timer_calls::TimerCalls;
+use super::parts::turn::LeaseTurn;
+use super::parts::wait_inbox::WaitInbox;
+use super::registry::Context;
+use crate::node::{Node, explain_timeouts};
+use crate::request::{Request, Role};
+use crate::runtime::{Runtime, WakeOnDrop};
+use crate::wait::{Advice, LastAttempt, Permit, RecentLeases, Start, Turn, Votes};
+
+/// The machine of a lease, and its parts.
+///
+/// Invariants: one thread at a time takes the outputs of the machine, so commands keep their order.
+/// The permit is passed on only after the deletes are sent, or when the lease is settled. That
+/// happens once.
+pub(super) struct LockedLease {
+    machine: LeaseMachine,
+    labels: Option<Box<Labels>>,
+    completions: Completions,
+    stopwatch: Stopwatch,
+    reporter: EventReporter,
+    commands: LeaseCommands,
+    timer_calls: TimerCalls,
+    turn: LeaseTurn,
+    awaited: AwaitedResource,
+    inbox: WaitInbox,
+    /// The time of the last input.
+    now: Instant,
+    /// A thread is carrying out the outputs of the machine. It checks for more before it stops.
+    is_driven: bool,
+    /// A caller has the lease, and may have begun its work. Otherwise `hold_at_least` does not
+    /// apply.
+    is_in_use: bool,
+    /// Nothing is left to do for the lease, or the runtime has stopped.
+    is_settled: bool,
+}
+
+/// What is to be done outside the lock after an event.
+pub(super) struct EventEffects {
+    /// To be dropped, which wakes the callers that share it.
+    pub(super) last_attempt: Option<Box<LastAttempt>>,
+    /// For the log: how long the caller has waited, or held the lease.
+    pub(super) time: Option<Duration>,
+    pub(super) notification: Option<Notification>,
+}
+
+/// What is to be done outside the lock after the last output.
+pub(super) struct OutputEffects {
+    pub(super) new_deadline: Option<Instant>,
+    /// The timer is to call the lease within a task of the runtime.
+    pub(super) requests_runtime: bool,
+    pub(super) wakes_wait_task: bool,
+    /// To be dropped, which wakes the next caller.
+    pub(super) permit: Option<Permit>,
+}
+
+/// What is to be ended outside the lock when the lease is settled.
+pub(super) struct SettleEffects {
+    pub(super) notifications: [Option<Notification>; 4],
+    pub(super) turn: Turn,
+    pub(super) in_flight: Vec<InFlight>,
+}
+
+/// What the wait task must know of the attempts.
+pub(super) struct WaitUpdate {
+    /// The nodes whose key is to be watched. None during an attempt.
+    pub(super) refused: Vec<NodeId>,
+    /// An attempt that has failed since the last update.
+    pub(super) failed_attempt: Option<Votes>,
+}
+
+impl LockedLease {
+    /// Creates the state of a lease that has sent nothing. `start` is how it lets others go first.
+    #[inline]
+    pub(super) fn new(
+        context: &Context<impl Runtime>,
+        machine: LeaseMachine,
+        turn: LeaseTurn,
+        start: Option<Start>,
+    ) -> Self {
+        let label = machine.spec().label();
+        let labels = label.map(|label| Labels::new(&context.runtime, label));
+
+        Self {
+            machine,
+            labels,
+            completions: Completions::default(),
+            stopwatch: Stopwatch::STOPPED,
+            reporter: EventReporter::default(),
+            commands: LeaseCommands::new(context.nodes.len()),
+            timer_calls: TimerCalls::default(),
+            turn,
+            awaited: AwaitedResource::default(),
+            inbox: WaitInbox::new(start),
+            now: Instant::EPOCH,
+            is_driven: false,
+            is_in_use: false,
+            is_settled: false,
+        }
+    }
+
+    pub(super) const fn machine(&self) -> &LeaseMachine {
+        &self.machine
+    }
+
+    pub(super) const fn turn(&self) -> &LeaseTurn {
+        &self.turn
+    }
+
+    pub(super) const fn commands(&mut self) -> &mut LeaseCommands {
+        &mut self.commands
+    }
+
+    pub(super) const fn completions(&mut self) -> &mut Completions {
+        &mut self.completions
+    }
+
+    pub(super) const fn stopwatch(&mut self) -> &mut Stopwatch {
+        &mut self.stopwatch
+    }
+
+    pub(super) const fn timer_calls(&mut self) -> &mut TimerCalls {
+        &mut self.timer_calls
+    }
+
+    pub(super) const fn awaited(&mut self) -> &mut AwaitedResource {
+        &mut self.awaited
+    }
+
+    pub(super) const fn inbox(&mut self) -> &mut WaitInbox {
+        &mut self.inbox
+    }
+
+    pub(super) const fn now(&self) -> Instant {
+        self.now
+    }
+
+    pub(super) const fn is_settled(&self) -> bool {
+        self.is_settled
+    }
+
+    pub(super) const fn is_driven(&self) -> bool {
+        self.is_driven
+    }
+
+    pub(super) const fn set_driven(&mut self, is_driven: bool) {
+        self.is_driven = is_driven;
+    }
+
+    pub(super) const fn set_in_use(&mut self, is_in_use: bool) {
+        self.is_in_use = is_in_use;
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        !matches!(
+            self.machine.state(),
+            LeaseState::Acquiring | LeaseState::Held
+        )
+    }
+
+    pub(super) fn is_timeout_due(&self, now: Instant) -> bool {
+        self.machine.next_timeout().is_some_and(|(at, _)| at <= now)
+    }
+
+    /// Returns why the lease is lost, if it is.
+    pub(super) fn loss(&self) -> Option<LossReason> {
+        match self.machine.state() {
+            LeaseState::Lost(reason) => Some(reason),
+            _ => self.completions.loss(),
+        }
+    }
+
+    #[inline]
+    fn is_acquiring(&self) -> bool {
+        self.machine.state() == LeaseState::Acquiring
+    }
+}
+
+/// Inputs to the machine. The caller carries out the outputs after each.
+impl LockedLease {
+    /// Sets the time of the next input. Another thread may have passed a later time than `now` to
+    /// the machine already, and its time must not go back.
+    #[inline]
+    pub(super) fn advance_time(&mut self, now: Instant) {
+        self.now = now.max(self.now);
+    }
+
+    /// Starts a request of the machine that ends as an acquire does.
+    pub(super) fn start_acquire(
+        &mut self,
+        runtime: &impl Runtime,
+        spec: &LeaseSpec,
+        stopwatch: Stopwatch,
+        request: impl FnOnce(&mut LeaseMachine, Instant) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        if self.is_settled {
+            return Err(Error::NoRuntime);
+        }
+
+        // A fencing token may be derived from the wall clock.
+        if spec.fencing_key().is_some() {
+            self.machine
+                .set_wall_clock(self.now, runtime.wall_clock_micros());
+        }
+
+        // The lease begins in the line in which the last one has waited. If that is for another
+        // resource, it takes the line of its first.
+        if let Some(Start::InLine(key)) = self.inbox.start() {
+            let index = spec.resources().iter().position(|it| it == key);
+            self.awaited.start_at(index.unwrap_or(0));
+        }
+
+        request(&mut self.machine, self.now)?;
+        self.completions.start(Operation::Acquire);
+        self.stopwatch = stopwatch;
+        Ok(())
+    }
+
+    /// Starts a request of the machine that ends as an extension does.
+    pub(super) fn start_extension(
+        &mut self,
+        request: impl FnOnce(&mut LeaseMachine, Instant) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        // The machine may have ended the previous extension before its result has reached
+        // `completions`.
+        if self.machine.state() == LeaseState::Held && self.completions.is_extending() {
+            return Err(Error::ExtensionPending);
+        }
+
+        request(&mut self.machine, self.now).map_err(|error| self.loss_or(error))?;
+        self.completions.start(Operation::Extend);
+        Ok(())
+    }
+
+    #[inline]
+    pub(super) fn start_release(&mut self) -> Result<(), Error> {
+        let released = self.machine.release(self.now);
+        released.map_err(|not_held| self.loss_or(not_held.into()))?;
+
+        self.completions.start(Operation::Release);
+        Ok(())
+    }
+
+    /// Ends the lease without deleting its key.
+    pub(super) fn hand_over<R>(
+        &mut self,
+        context: &Context<R>,
+        resource: &Arc<str>,
+    ) -> Result<Ticket, Error> {
+        let handed_over = self.machine.hand_over(self.now);
+        let ticket = handed_over.map_err(|error| self.loss_or(error))?;
+
+        self.reporter
+            .report(&context.events, resource, &Event::HandedOver);
+        Ok(ticket)
+    }
+
+    /// Gives the lease up, without a caller that waits for the result.
+    pub(super) fn abandon(&mut self) {
+        if !self.is_in_use {
+            self.machine.cancel_hold_at_least();
+        }
+        self.machine.abandon(self.now);
+        self.completions.on_abandoned();
+    }
+
+    pub(super) fn on_timeout(&mut self, now: Instant) {
+        self.now = now;
+        self.machine.handle_timeout(now);
+    }
+
+    /// Tells the machine what the wait task has found out.
+    pub(super) fn follow(&mut self, advice: &Advice) {
+        self.machine.skip_attempts_until(advice.skip_until);
+        if let Some(is_taken) = advice.is_taken {
+            self.awaited.set_still_taken(is_taken);
+        }
+
+        for node in &advice.hints {
+            self.machine.handle_hint_with_full_timeout(self.now, *node);
+        }
+    }
+
+    /// Takes the reply to a command. If it names one of several resources as taken, the others go
+    /// to the next callers, whose wakers are returned.
+    #[inline]
+    pub(super) fn on_reply(
+        &mut self,
+        nodes: &[Node],
+        id: CommandId,
+        reply: Result<Reply, Fault>,
+    ) -> Option<WakeOnDrop> {
+        let mut names_resource = false;
+        if let Some(command) = self.commands.remove(id) {
+            names_resource = self.update_awaited(command.node, &reply);
+
+            if let Some(token) = command.acquires
+                && self.is_acquiring()
+                && is_certain_refusal(nodes, command.node, &reply)
+            {
+                self.commands.on_refused(command.node, token);
+            }
+        }
+
+        self.machine.handle_reply(self.now, id, reply);
+
+        if names_resource && self.is_acquiring() {
+            self.pass_on_other_permits()
+        } else {
+            None
+        }
+    }
+
+    /// Notes which resource a reply names as taken. Returns whether it names one.
+    #[inline]
+    fn update_awaited(&mut self, node: NodeId, reply: &Result<Reply, Fault>) -> bool {
+        let named = match reply {
+            // A delete that finds no key of ours says nothing about the keys of others.
+            Ok(Reply::Int(0)) => return false,
+            Ok(reply) => reply.taken_key(),
+            Err(_) => None,
+        };
+        self.awaited.on_reply(node, named);
+        if named.is_none() {
+            return false;
+        }
+
+        // During a pause the task watches the awaited resource, so a late reply counts only for the
+        // next attempt.
+        let is_pausing = self.machine.watched().next().is_some();
+        if !is_pausing {
+            self.awaited.choose(self.machine.spec().quorum());
+        }
+        true
+    }
+
+    /// Returns the loss of the lease as an error, or else `error`.
+    fn loss_or(&self, error: Error) -> Error {
+        self.completions.loss_error().unwrap_or(error)
+    }
+}
+
+/// Outputs of the machine.
+impl LockedLease {
+    #[inline]
+    pub(super) fn poll_output(&mut self) -> Output {
+        self.machine.poll_output()
+    }
+
+    /// Replies in place of the node if a command deletes a token that the node has refused. Returns
+    /// whether it has replied.
+    #[inline]
+    pub(super) fn try_reply_locally(&mut self, command: &Command) -> bool {
+        let Some(token) = self.commands.take_refusal(command.node) else {
+            return false;
+        };
+
+        let is_needless = command.intent == Intent::CompareAndDelete { token };
+        if is_needless {
+            self.machine
+                .handle_reply(self.now, command.id, Ok(Reply::Int(0)));
+        }
+        is_needless
+    }
+
+    /// Turns a command into a request, and remembers it until its reply.
+    #[inline]
+    pub(super) fn begin_request(
+        &mut self,
+        runtime: &impl Runtime,
+        spec: &LeaseSpec,
+        command: Command,
+    ) -> Request {
+        let Command { id, node, .. } = command;
+        let traced = log::logs_replies().then(|| {
+            Box::new(Traced {
+                node,
+                intent: command.intent.name(),
+                sent: self.now,
+            })
+        });
+
+        let extras = self.machine.extras(&command);
+        let delayed = self.machine.delayed_release(&command);
+        let overridden = self.machine.override_of(&command);
+        let mut request = Request::new(command, extras, delayed);
+        if let Some(overridden) = overridden {
+            request.set_override(overridden);
+        }
+
+        // An acquire of a lease that is held already restores its key at a node that lacks it.
+        request.is_repair =
+            spec.config().repair() && request.role == Role::Acquire && !self.is_acquiring();
+        request.is_abandoned = self.completions.is_abandoned();
+
+        // Only the refusal of a plain acquire shows that the node needs no delete.
+        let is_plain = overridden.is_none() && self.is_acquiring();
+        let acquires = if is_plain {
+            request.token_of(Role::Acquire)
+        } else {
+            None
+        };
+        self.commands.add(LeaseCommand {
+            id,
+            node,
+            asked: Asked::of(&request),
+            acquires,
+            traced,
+        });
+
+        if let Some(labels) = &mut self.labels {
+            labels.apply(runtime, &mut request);
+            if !self.machine.has_output() {
+                labels.forget_answered(&self.commands);
+            }
+        }
+        request
+    }
+
+    /// Adds to an event what the machine cannot know, and passes it to each part.
+    #[inline]
+    pub(super) fn on_event<R>(
+        &mut self,
+        context: &Context<R>,
+        resource: &Arc<str>,
+        event: &mut Event,
+    ) -> EventEffects {
+        explain_timeouts(&context.nodes, resource, event);
+
+        let mut last_attempt = None;
+        match event {
+            Event::AttemptFailed { cause, .. } => {
+                self.inbox.on_attempt_failed(Votes::of(&cause.quorum));
+            }
+            Event::Acquired { .. } => {
+                last_attempt = self.turn.on_acquired();
+                self.commands.forget_refusals();
+            }
+            Event::AcquireFailed(failure) => {
+                self.awaited
+                    .explain(failure, self.stopwatch.elapsed(self.now));
+                last_attempt = self.turn.on_acquire_failed(failure);
+            }
+            _ => {}
+        }
+
+        context.counters.count(event, self.stopwatch);
+        let time = self
+            .stopwatch
+            .on_event(self.now, event, &context.counters.times);
+        let notification = self.completions.on_event(event);
+        self.reporter.report(&context.events, resource, event);
+
+        EventEffects {
+            last_attempt,
+            time,
+            notification,
+        }
+    }
+
+    /// Tells `recent` when a lease that was held has ended, which decides how the next caller asks.
+    #[inline]
+    pub(super) fn record_end(&mut self, recent: &RecentLeases) {
+        if self.machine.state() != LeaseState::Held
+            && let Some(series) = self.turn.leave_series_if_acquired()
+        {
+            recent.leave(series, Some(self.now));
+        }
+    }
+
+    /// Decides what the timer, the wait task and the next caller must learn after the last output.
+    #[inline]
+    pub(super) fn after_outputs(&mut self) -> OutputEffects {
+        let state = self.machine.state();
+        self.inbox.request_task_if_needed(state);
+        let wakes_wait_task = self
+            .inbox
+            .must_wake_task(state, || self.machine.watched().count());
+
+        let needs_runtime = self.inbox.is_task_requested() || self.commands.has_unsent();
+        let mut requests_runtime = false;
+        if needs_runtime {
+            requests_runtime = self.timer_calls.request_runtime();
+        }
+
+        let new_deadline = match self.machine.next_timeout() {
+            Some((next, _)) => self.timer_calls.request_deadline(next),
+            None => None,
+        };
+
+        OutputEffects {
+            new_deadline,
+            requests_runtime,
+            wakes_wait_task,
+            permit: self.take_permit_if_done(),
+        }
+    }
+
+    /// Takes the permit once the lease has ended and its deletes are sent, so that the commands of
+    /// the next caller come behind them.
+    pub(super) fn take_permit_if_done(&mut self) -> Option<Permit> {
+        if self.has_ended() && !self.commands.has_unsent() {
+            self.turn.take_permit()
+        } else {
+            None
+        }
+    }
+
+    /// Marks the lease as settled, and empties its parts.
+    #[inline]
+    pub(super) fn settle<R>(&mut self, context: &Context<R>, resource: &Arc<str>) -> SettleEffects {
+        debug_assert!(!self.is_settled);
+        self.is_settled = true;
+
+        if let Some(series) = self.turn.leave_series() {
+            context.recent.leave(series, None);
+        }
+        self.reporter.on_settled(&context.events, resource);
+
+        SettleEffects {
+            notifications: self.completions.cancel_all(),
+            turn: self.turn.take_all(),
+            in_flight: self.commands.take_in_flight(),
+        }
+    }
+}
+
+/// What the wait task needs.
+impl LockedLease {
+    /// Returns what the task has to watch. `None` if the lease does not wait any more, and the task
+    /// must end.
+    pub(super) fn take_wait_update(&mut self) -> Option<WaitUpdate> {
+        if self.is_settled || !self.is_acquiring() {
+            self.inbox.on_task_stopped();
+            return None;
+        }
+
+        let refused: Vec<_> = self.machine.watched().collect();
+        self.inbox.set_watched(refused.len());
+        Some(WaitUpdate {
+            refused,
+            failed_attempt: self.inbox.take_failed_attempt(),
+        })
+    }
+
+    /// Lets other callers have the resources that the lease does not wait for.
+    pub(super) fn pass_on_other_permits(&self) -> Option<WakeOnDrop> {
+        let permit = self.turn.permit()?;
+        Some(permit.on_refused(self.awaited.index()))
+    }
+
+    /// Returns whether the lease keeps its place in the line of this resource, because it awaits or
+    /// reserves it.
+    pub(super) fn keeps_place_for(&self, index: usize) -> bool {
+        match self.turn.permit() {
+            Some(permit) => index == self.awaited.index() || permit.reserves(index),
+            None => false,
+        }
+    }
+}
+
+/// Returns whether this reply to an acquire shows that the node has not stored its token.
+#[inline]
+fn is_certain_refusal(nodes: &[Node], node: NodeId, reply: &Result<Reply, Fault>) -> bool {
+    let is_refusal = match reply {
+        Ok(Reply::Nil | Reply::Int(0)) => true,
+        Ok(reply) => reply.taken_key().is_some(),
+        Err(_) => false,
+    };
+
+    // A connection of the user's may have repeated the acquire, whose second reply is a refusal.
+    let sends_once = |node: &Node| node.abilities().is_managed;
+    is_refusal && nodes.get(node.index()).is_some_and(sends_once)
+}
