@@ -1,9 +1,10 @@
-//! Describes each kind of request to a Redis server. A new script needs a line here, and one in `Request::new`.
+//! Describes each kind of request to a Redis server. A new script needs a line here, and one in
+//! [`of_intent`].
 
 use std::ptr;
 use std::sync::OnceLock;
 
-use redlock_core::{ModelCall, Reply, ServerError, script};
+use redlock_core::{CommandExtras, Intent, ModelCall, Reply, ServerError, script};
 
 /// A script, the ways to send it, and its reply if a key is taken.
 #[derive(Debug)]
@@ -15,7 +16,8 @@ pub(crate) struct Description {
     pub(crate) is_taken: fn(&Reply) -> bool,
     /// Whether replicas must confirm it in any role.
     pub(crate) is_replicated: bool,
-    /// Whether the script takes the arguments of several calls, and then replies with an array of their replies.
+    /// Whether the script takes the arguments of several calls, and then replies with an array of
+    /// their replies.
     pub(crate) is_joinable: bool,
     /// What a server in memory runs in place of the script of a queue.
     pub(crate) model: Option<Model>,
@@ -39,7 +41,8 @@ pub(crate) enum Syntax {
     DelIfEq = 1 << 3,
     /// `DELEX key IFEQ token`: Redis 8.4 and later.
     DelEx = 1 << 4,
-    /// `SET key value IFEQ token PX ttl`. Without `GET`, because then the reply would not tell whether the key was set.
+    /// `SET key value IFEQ token PX ttl`. Without `GET`, because then the reply would not tell
+    /// whether the key was set.
     SetIfEq = 1 << 5,
     /// `GET key`.
     Get = 1 << 6,
@@ -57,6 +60,7 @@ impl Description {
         Self::acquire(script, syntaxes, |_| false)
     }
 
+    /// Describes a request that stores a token, and whose reply may say that a key is taken.
     const fn acquire(
         script: &'static str,
         syntaxes: &'static [Syntax],
@@ -92,6 +96,32 @@ impl PartialEq for Description {
     }
 }
 
+/// Returns the description for a command of a lease. `is_delayed` says that an extension stands for
+/// a release that leaves the resource locked.
+#[inline]
+pub(super) fn of_intent(
+    intent: &Intent,
+    extras: &CommandExtras,
+    is_delayed: bool,
+) -> &'static Description {
+    let (for_one_key, for_several) = match intent {
+        Intent::SetNxPx { .. } => (&SET, &SET_ALL),
+        Intent::FencedAcquire { .. } if extras.proposal.is_some() => {
+            (&FENCED_WITH_PROPOSAL, &FENCED_ALL)
+        }
+        Intent::FencedAcquire { .. } => (&FENCED, &FENCED_ALL),
+        Intent::CompareAndPexpire { .. } if is_delayed => (&DELAYED_RELEASE, &DELAYED_RELEASE_ALL),
+        Intent::CompareAndPexpire { .. } => (&EXTEND, &EXTEND_ALL),
+        Intent::CompareAndDelete { .. } => (&DELETE, &DELETE_ALL),
+    };
+
+    if extras.resources.is_some() {
+        for_several
+    } else {
+        for_one_key
+    }
+}
+
 pub(crate) static SET: Description =
     Description::acquire(script::SET_NX_PX, &[Syntax::SetNx], is_nil);
 pub(super) static SET_ALL: Description =
@@ -103,7 +133,8 @@ pub(super) static FENCED_WITH_PROPOSAL: Description =
 pub(super) static FENCED_ALL: Description =
     Description::acquire(script::FENCED_ACQUIRE_ALL, TEXT, names_key);
 pub(super) static RAISE_COUNTER: Description = Description::new(script::RAISE_COUNTER);
-// A take-over is rare, and its text saves it from `NOSCRIPT`. It finds no key that a release could free.
+// A take-over is rare, and its text saves it from `NOSCRIPT`. It finds no key that a release could
+// free.
 pub(super) static TAKE_OVER: Description = Description::with(script::TAKE_OVER, TEXT);
 pub(super) static FENCED_TAKE_OVER: Description = Description::with(script::FENCED_TAKE_OVER, TEXT);
 pub(super) static EXTEND: Description =

@@ -20,10 +20,11 @@ pub enum NodeState {
     Connected,
     /// The node grants no leases. A Redis Cluster is down if one of its shards is.
     ///
-    /// - It cannot be reached, has not replied within an operation timeout, refuses all commands, or is being failed over.
-    ///   That ends with a reply in time.
-    /// - It replies, but refuses leases on any key: it is full or a replica, cannot save, has too few replicas, or does not
-    ///   allow `SET` or any way to release. That ends when such a command succeeds, or it passes a [`probe`](crate::Manager::probe).
+    /// - It cannot be reached, has not replied within an operation timeout, refuses all commands,
+    ///   or is being failed over. That ends with a reply in time.
+    /// - It replies, but refuses leases on any key: it is full or a replica, cannot save, has too
+    ///   few replicas, or does not allow `SET` or any way to release. That ends when such a command
+    ///   succeeds, or it passes a [`probe`](crate::Manager::probe).
     /// - It has failed a probe, for any reason. That ends in the same way.
     /// - A [`restart_guard`](redlock_core::ConfigBuilder::restart_guard) keeps it from voting.
     #[non_exhaustive]
@@ -35,7 +36,8 @@ pub enum NodeState {
     },
 }
 
-/// Keeps the state of one node or shard. All its connections share one tracker, those of queues and of other runtimes too.
+/// Keeps the state of one node or shard. All its connections share one tracker, those of queues and
+/// of other runtimes too.
 #[derive(Debug, Default)]
 pub(crate) struct HealthTracker {
     /// Changed under the lock of `seen`, and read without it, so that a reply takes no lock.
@@ -45,11 +47,23 @@ pub(crate) struct HealthTracker {
 
 #[derive(Debug, Default)]
 struct Seen {
-    /// Since when the node is down, and why.
-    down: Option<(Instant, Cause)>,
-    /// Since when the restart guard refuses acquires. The end of that needs no request.
-    quarantine: Option<(Instant, Quarantine)>,
+    down: Option<NodeOutage>,
+    quarantine: Option<KnownQuarantine>,
     primary: Option<Arc<str>>,
+}
+
+/// Since when a node is down, and why.
+#[derive(Clone, Debug)]
+struct NodeOutage {
+    since: Instant,
+    cause: Cause,
+}
+
+/// Since when the restart guard refuses acquires. The end of that needs no request.
+#[derive(Debug)]
+struct KnownQuarantine {
+    since: Instant,
+    quarantine: Quarantine,
 }
 
 /// An event to log. It is a value, so that no subscriber runs under the lock of a node.
@@ -68,13 +82,7 @@ impl HealthTracker {
     #[inline]
     pub(crate) fn on_reply(&self, now: Instant, reply: &Reply) -> Option<HealthEvent> {
         match reply {
-            // Errors that only writes get are left to `Refusals`: here, each read would end the outage.
-            Reply::Error(error)
-                if matches!(
-                    ErrorClass::of(error.code()),
-                    ErrorClass::Unavailable | ErrorClass::NoLogin
-                ) || error.code() == "MASTERDOWN" =>
-            {
+            Reply::Error(error) if refuses_all_commands(error.code()) => {
                 self.on_down(now, error.to_cause())
             }
             _ => self.on_connected(now),
@@ -93,14 +101,18 @@ impl HealthTracker {
     pub(crate) fn on_down(&self, now: Instant, cause: Cause) -> Option<HealthEvent> {
         let mut seen = self.lock();
         self.is_connected.store(false, Ordering::Relaxed);
+
         match &mut seen.down {
-            Some((_, last)) if *last == cause => None,
-            Some((_, last)) => {
-                last.clone_from(&cause);
+            Some(outage) if outage.cause == cause => None,
+            Some(outage) => {
+                outage.cause.clone_from(&cause);
                 Some(HealthEvent::StillDown(cause))
             }
             None => {
-                seen.down = Some((now, cause.clone()));
+                seen.down = Some(NodeOutage {
+                    since: now,
+                    cause: cause.clone(),
+                });
                 Some(HealthEvent::Down(cause))
             }
         }
@@ -114,11 +126,16 @@ impl HealthTracker {
     /// Takes what is known of the last restart of the server.
     pub(crate) fn set_quarantine(&self, now: Instant, quarantine: &Quarantine) {
         let mut seen = self.lock();
-        let running = seen
-            .quarantine
-            .take()
-            .filter(|(_, last)| refusal(last, now).is_some());
-        seen.quarantine = Some((running.map_or(now, |(since, _)| since), quarantine.clone()));
+
+        // A quarantine that is still running keeps its beginning.
+        let since = match seen.quarantine_outage(now) {
+            Some(outage) => outage.since,
+            None => now,
+        };
+        seen.quarantine = Some(KnownQuarantine {
+            since,
+            quarantine: quarantine.clone(),
+        });
     }
 
     pub(crate) fn set_primary(&self, primary: Arc<str>) {
@@ -134,15 +151,13 @@ impl HealthTracker {
         self.lock().down.is_some()
     }
 
+    /// Returns the state. A node in quarantine is down, even if it replies.
     pub(crate) fn state(&self, now: Instant) -> NodeState {
         let seen = self.lock();
-        let quarantine = || {
-            seen.quarantine
-                .as_ref()
-                .and_then(|(since, it)| Some((*since, refusal(it, now)?)))
-        };
-        match seen.down.clone().or_else(quarantine) {
-            Some((since, cause)) => NodeState::Down {
+        let outage = seen.down.clone().or_else(|| seen.quarantine_outage(now));
+
+        match outage {
+            Some(NodeOutage { since, cause }) => NodeState::Down {
                 duration: now.saturating_since(since),
                 cause,
             },
@@ -156,9 +171,9 @@ impl HealthTracker {
     fn end_outage(&self, now: Instant, is_connected: bool) -> Option<Duration> {
         let mut seen = self.lock();
         self.is_connected.store(is_connected, Ordering::Relaxed);
-        seen.down
-            .take()
-            .map(|(since, _)| now.saturating_since(since))
+
+        let outage = seen.down.take()?;
+        Some(now.saturating_since(outage.since))
     }
 
     fn lock(&self) -> MutexGuard<'_, Seen> {
@@ -167,32 +182,48 @@ impl HealthTracker {
 }
 
 impl HealthEvent {
-    /// Logs the event. The end of an outage has the level of its beginning, so that no filter shows only one of them.
+    /// Logs the event. The end of an outage has the level of its beginning, so that no filter shows
+    /// only one of them.
     pub(crate) fn log(&self, node: &str) {
         let millis = |time: &Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         match self {
             Self::Down(cause) => warn!(target: log_target::HEALTH, %node, %cause, "node is down"),
             Self::StillDown(cause) => {
-                debug!(target: log_target::HEALTH, %node, %cause, "node is still down")
+                debug!(target: log_target::HEALTH, %node, %cause, "node is still down");
             }
             Self::Back(time) => {
                 warn!(target: log_target::HEALTH, %node, down_ms = millis(time), "node is back");
             }
             Self::Replaced(time) => {
-                warn!(target: log_target::HEALTH, %node, down_ms = millis(time), "node is replaced by another primary");
+                warn!(
+                    target: log_target::HEALTH, %node, down_ms = millis(time),
+                    "node is replaced by another primary"
+                );
             }
         }
     }
 }
 
-/// Returns why the restart guard would refuse an acquire.
-fn refusal(quarantine: &Quarantine, now: Instant) -> Option<Cause> {
-    let acquire = Intent::SetNxPx {
-        token: NO_TOKEN,
-        ttl: Ttl::from_millis(1)?,
-    };
-    quarantine
-        .check(now, &acquire)
-        .err()
-        .map(|fault| fault.cause().clone())
+/// Returns whether a server with this error serves no reads either. Errors that only writes get are
+/// left to `Refusals`: here, each read would end the outage.
+fn refuses_all_commands(code: &str) -> bool {
+    let class = ErrorClass::of(code);
+    matches!(class, ErrorClass::Unavailable | ErrorClass::NoLogin) || code == "MASTERDOWN"
+}
+
+impl Seen {
+    /// Returns since when and why the restart guard would refuse an acquire, if it would.
+    fn quarantine_outage(&self, now: Instant) -> Option<NodeOutage> {
+        let known = self.quarantine.as_ref()?;
+        let acquire = Intent::SetNxPx {
+            token: NO_TOKEN,
+            ttl: Ttl::from_millis(1)?,
+        };
+
+        let fault = known.quarantine.check(now, &acquire).err()?;
+        Some(NodeOutage {
+            since: known.since,
+            cause: fault.cause().clone(),
+        })
+    }
 }

@@ -5,12 +5,14 @@ use std::task::{Context, Poll};
 
 /// Watches a key at one node until it is dropped.
 pub(crate) trait KeyWatch: Send {
-    /// Returns the next state of the key. It may read the key at the node, within a task of the runtime.
+    /// Returns the next state of the key. It may read the key at the node, within a task of the
+    /// runtime.
     ///
     /// After [`KeyState::Ended`] there are no more states.
     fn poll_state(&mut self, cx: &mut Context<'_>) -> Poll<KeyState>;
 
-    /// Whether the node has said that the key of the last state has no expiry. It is learnt while the watch is polled.
+    /// Whether the node has said that the key of the last state has no expiry. It is learnt while
+    /// the watch is polled.
     fn never_expires(&self) -> bool {
         false
     }

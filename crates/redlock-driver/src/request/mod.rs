@@ -1,4 +1,5 @@
-//! What leases and queues exchange with a node: a [`Request`], its reply, and the states of keys and of the node. No I/O.
+//! What leases and queues exchange with a node: a [`Request`], its reply, and the states of keys
+//! and of the node. No I/O.
 
 pub(crate) mod description;
 mod health;
@@ -19,10 +20,11 @@ pub(crate) use self::health::{HealthEvent, HealthTracker};
 pub(crate) use self::key_watch::{KeyState, KeyWatch, MANAGER_LEN, ManagerDigest, ValueDigest};
 pub(crate) use self::reply_sink::{ReplySink, RequestId, SendOptions};
 
-/// A request to one node. Connections handle it by its [`Role`], and encode it by its [`Description`].
+/// A request to one node. Connections handle it by its [`Role`], and encode it by its
+/// [`Description`].
 ///
-/// Its script gets the keys and then the fencing counter as `KEYS`. `ARGV` are the token, the ttl, the proposal, the
-/// replacement, the ticket and the arguments, as far as the request has them.
+/// Its script gets the keys and then the fencing counter as `KEYS`. `ARGV` are the token, the ttl,
+/// the proposal, the replacement, the ticket and the arguments, as far as the request has them.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Request {
     pub(crate) id: CommandId,
@@ -68,19 +70,19 @@ pub(crate) struct OpenRelease {
 #[derive(Default)]
 pub(crate) struct OpenReleases {
     pub(crate) open: Vec<OpenRelease>,
-    /// How many others have had one. A release that is given up leaves `open` too, and does not count.
+    /// How many others have had one. A release that is given up leaves `open` too, and does not
+    /// count.
     pub(crate) confirmed: u64,
 }
 
 impl FromIterator<Self> for OpenReleases {
     fn from_iter<I: IntoIterator<Item = Self>>(parts: I) -> Self {
-        parts.into_iter().fold(Self::default(), |mut all, part| {
+        let mut all = Self::default();
+        for part in parts {
             all.open.extend(part.open);
-            Self {
-                confirmed: all.confirmed + part.confirmed,
-                ..all
-            }
-        })
+            all.confirmed += part.confirmed;
+        }
+        all
     }
 }
 
@@ -104,7 +106,8 @@ pub(crate) enum RequestKind {
 pub(crate) enum Role {
     /// Stores it. The release of the token must not come first.
     Acquire,
-    /// Changes how long it stays, or its fencing counter. Replies 1, or 0 if the token is not there.
+    /// Changes how long it stays, or its fencing counter. Replies 1, or 0 if the token is not
+    /// there.
     Extend,
     /// Removes it for good, and so can be executed twice without harm. Replies as `Extend` does.
     Release,
@@ -119,7 +122,6 @@ impl Request {
         mut extras: CommandExtras,
         delayed: Option<DelayedRelease>,
     ) -> Self {
-        use description::*;
         let Command {
             id,
             node,
@@ -127,31 +129,30 @@ impl Request {
             key,
             intent,
         } = command;
-        let (token, is_several) = (Some(intent.token()), extras.resources.is_some());
-        let proposal = extras.proposal.take();
-        let (role, [one, several], ttl, fence) = match intent {
-            Intent::SetNxPx { ttl, .. } => (Role::Acquire, [&SET, &SET_ALL], Some(ttl), None),
-            Intent::FencedAcquire { fence, ttl, .. } => {
-                extras.proposal = proposal.or_else(|| is_several.then_some(0));
-                let one = if proposal.is_some() {
-                    &FENCED_WITH_PROPOSAL
-                } else {
-                    &FENCED
-                };
-                (Role::Acquire, [one, &FENCED_ALL], Some(ttl), Some(fence))
+        let description = description::of_intent(&intent, &extras, delayed.is_some());
+        let token = Some(intent.token());
+        let (role, ttl, fence) = match intent {
+            Intent::SetNxPx { ttl, .. } => (Role::Acquire, Some(ttl), None),
+            Intent::FencedAcquire { fence, ttl, .. } => (Role::Acquire, Some(ttl), Some(fence)),
+            Intent::CompareAndPexpire { ttl, .. } if delayed.is_some() => {
+                (Role::Release, Some(ttl), None)
             }
-            Intent::CompareAndPexpire { ttl, .. } if delayed.is_some() => (
-                Role::Release,
-                [&DELAYED_RELEASE, &DELAYED_RELEASE_ALL],
-                Some(ttl),
-                None,
-            ),
-            Intent::CompareAndPexpire { ttl, .. } => {
-                (Role::Extend, [&EXTEND, &EXTEND_ALL], Some(ttl), None)
-            }
-            Intent::CompareAndDelete { .. } => (Role::Release, [&DELETE, &DELETE_ALL], None, None),
+            Intent::CompareAndPexpire { ttl, .. } => (Role::Extend, Some(ttl), None),
+            Intent::CompareAndDelete { .. } => (Role::Release, None, None),
         };
-        let details = (is_several || fence.is_some() || delayed.is_some()).then(|| {
+
+        // Only a fenced acquire proposes a fencing token. Its script for several keys always takes
+        // a proposal.
+        let has_several_keys = extras.resources.is_some();
+        if fence.is_none() {
+            extras.proposal = None;
+        } else if has_several_keys {
+            extras.proposal.get_or_insert(0);
+        }
+
+        // A plain lease allocates nothing here.
+        let has_details = has_several_keys || fence.is_some() || delayed.is_some();
+        let details = has_details.then(|| {
             Arc::new(Details {
                 fence,
                 extras,
@@ -159,7 +160,7 @@ impl Request {
                 ..Details::default()
             })
         });
-        let description = if is_several { several } else { one };
+
         Self {
             id,
             node,
@@ -176,21 +177,29 @@ impl Request {
         }
     }
 
-    /// Turns the request for an acquire into that for its override.
+    /// Turns the request for an acquire into one that raises the fencing counter, or takes over a
+    /// lease.
     pub(crate) fn set_override(&mut self, overridden: Override) {
         let details = Arc::make_mut(self.details.get_or_insert_default());
         details.overridden = Some(overridden);
-        (self.role, self.description) = match overridden {
+
+        match overridden {
             Override::RaiseCounter(number) => {
                 details.extras.proposal = Some(number.get());
-                (Role::Extend, &description::RAISE_COUNTER)
+                self.role = Role::Extend;
+                self.description = &description::RAISE_COUNTER;
             }
             Override::TakeOver(_) if details.fence.is_some() => {
+                // This script always takes a proposal.
                 details.extras.proposal.get_or_insert(0);
-                (Role::Acquire, &description::FENCED_TAKE_OVER)
+                self.role = Role::Acquire;
+                self.description = &description::FENCED_TAKE_OVER;
             }
-            Override::TakeOver(_) => (Role::Acquire, &description::TAKE_OVER),
-        };
+            Override::TakeOver(_) => {
+                self.role = Role::Acquire;
+                self.description = &description::TAKE_OVER;
+            }
+        }
     }
 
     /// Makes a request that runs a script of a queue or of a waiting line.
@@ -203,6 +212,7 @@ impl Request {
     ) -> Self {
         let keys: Arc<[Arc<str>]> = keys.iter().copied().map(Arc::from).collect();
         let key = keys.first().cloned().unwrap_or_default();
+
         let arguments = arguments.iter().map(|argument| argument.to_vec()).collect();
         let mut details = Details {
             arguments,
@@ -210,32 +220,27 @@ impl Request {
             ..Details::default()
         };
         details.extras.resources = Some(keys);
+
         Self {
             details: Some(Arc::new(details)),
             ..Self::without_token(RequestKind::Script, description, key, deadline)
         }
     }
 
-    /// Gives the script of a queue the id, role, token, ttl and deadline of the lease's request that it carries out.
+    /// Gives the script of a queue the id, role, token, ttl and deadline of the lease's request
+    /// that it carries out.
     pub(crate) fn in_place_of(self, request: &Self) -> Self {
-        let Self {
-            id,
-            deadline,
-            role,
-            token,
-            ttl,
-            ..
-        } = *request;
         Self {
-            id,
-            deadline,
-            role,
-            token,
-            ttl,
+            id: request.id,
+            deadline: request.deadline,
+            role: request.role,
+            token: request.token,
+            ttl: request.ttl,
             ..self
         }
     }
 
+    /// Makes a request that belongs to no lease, so its `id` and `node` have no meaning.
     fn without_token(
         kind: RequestKind,
         description: &'static Description,
@@ -305,44 +310,42 @@ impl Request {
         ))
     }
 
-    /// Returns the command for a node that is not a Redis server. A request without a token becomes a delete that
-    /// finds nothing, which carries it through the simulated network of a server in memory.
+    /// Returns the command for a node that is not a Redis server. A request without a token becomes
+    /// a delete that finds nothing, which carries it through the simulated network of a server in
+    /// memory.
     pub(crate) fn to_command(&self) -> (Command, CommandExtras) {
         let Details { fence, extras, .. } = self.details.as_deref().cloned().unwrap_or_default();
         let token = self.token.unwrap_or(NO_TOKEN);
-        let intent = match (self.role, self.ttl, fence) {
-            (_, None, _) => Intent::CompareAndDelete { token },
-            (_, Some(ttl), Some(fence)) => Intent::FencedAcquire { fence, token, ttl },
-            (Role::Acquire, Some(ttl), None) => Intent::SetNxPx { token, ttl },
-            (_, Some(ttl), _) => Intent::CompareAndPexpire { token, ttl },
+        let intent = match (self.ttl, fence) {
+            (None, _) => Intent::CompareAndDelete { token },
+            (Some(ttl), Some(fence)) => Intent::FencedAcquire { fence, token, ttl },
+            (Some(ttl), None) if self.role == Role::Acquire => Intent::SetNxPx { token, ttl },
+            (Some(ttl), None) => Intent::CompareAndPexpire { token, ttl },
         };
-        let Self {
-            id, node, deadline, ..
-        } = *self;
-        (
-            Command {
-                id,
-                node,
-                deadline,
-                key: Arc::clone(&self.key),
-                intent,
-            },
-            extras,
-        )
+
+        let command = Command {
+            id: self.id,
+            node: self.node,
+            deadline: self.deadline,
+            key: Arc::clone(&self.key),
+            intent,
+        };
+        (command, extras)
     }
 
     /// Returns the script for a server in memory.
     pub(crate) fn to_memory_script(&self) -> MemoryScript {
-        let last = self
-            .details
-            .as_ref()
-            .map(|details| details.arguments.clone());
-        let Some((model, last)) = self.description.model.zip(last) else {
-            return MemoryScript::of(self.overridden(), self.delayed());
-        };
-        let token = self.token.map(|token| token.to_hex().as_bytes().to_vec());
-        let ttl = self.ttl.map(|ttl| ttl.as_millis().to_string().into_bytes());
-        MemoryScript::Model(model, token.into_iter().chain(ttl).chain(last).collect())
+        // The model of a queue's script gets the same `ARGV` as the script.
+        if let Some(model) = self.description.model
+            && let Some(details) = &self.details
+        {
+            let token = self.token.map(|token| token.to_hex().as_bytes().to_vec());
+            let ttl = self.ttl.map(|ttl| ttl.as_millis().to_string().into_bytes());
+            let last = details.arguments.iter().cloned();
+            return MemoryScript::Model(model, token.into_iter().chain(ttl).chain(last).collect());
+        }
+
+        MemoryScript::of(self.overridden(), self.delayed())
     }
 
     /// Returns the request that deletes the token from the same keys.
@@ -357,7 +360,8 @@ impl Request {
         delete
     }
 
-    /// Returns a request that changes nothing, and needs no permission that the caller of this one does not need.
+    /// Returns a request that changes nothing, and needs no permission that the caller of this one
+    /// does not need.
     pub(crate) fn to_probe(&self) -> Self {
         let description = match self.kind {
             RequestKind::Read | RequestKind::TimeLeft => return self.clone(),
@@ -434,13 +438,14 @@ impl Request {
 
     /// Returns the token, if the request has this role.
     pub(crate) fn token_of(&self, role: Role) -> Option<Token> {
-        self.token.filter(|_| self.role == role)
+        if self.role == role { self.token } else { None }
     }
 
     /// Fails if the restart guard does not let the request through.
     pub(crate) fn check(&self, quarantine: &Quarantine, now: Instant) -> Result<(), Fault> {
         if self.role == Role::Acquire {
-            quarantine.check(now, &self.to_command().0.intent)
+            let (command, _) = self.to_command();
+            quarantine.check(now, &command.intent)
         } else {
             Ok(())
         }
@@ -453,7 +458,8 @@ impl From<Command> for Request {
     }
 }
 
-/// Converts the error of any script into a fault. Unlike after a plain `SET`, the script may have written before it.
+/// Converts the error of any script into a fault. Unlike after a plain `SET`, the script may have
+/// written before it.
 pub(crate) fn script_fault(error: ServerError) -> Fault {
     error.into_fault(&Intent::CompareAndDelete { token: NO_TOKEN })
 }

@@ -7,12 +7,13 @@ use redlock_core::{CommandId, Fault, Instant, Reply};
 
 /// Receives what becomes of the commands that were given to a node.
 ///
-/// A node calls it under no lock, also from within the call that sends the command. A reply may lead to the next
-/// command for the same node on the same stack, and a lock that is held there would be a deadlock.
+/// A node calls it under no lock, also from within the call that sends the command. A reply may
+/// lead to the next command for the same node on the same stack, and a lock that is held there
+/// would be a deadlock.
 pub(crate) trait ReplySink: Send + Sync {
-    /// Takes the reply to a command, or the reason why there will be none. Called once for each command that is not cancelled.
-    /// The reply was there at `now`. If this woke a caller, returns how many nodes the caller sends its commands to, and
-    /// otherwise 0.
+    /// Takes the reply to a command, or the reason why there will be none. Called once for each
+    /// command that is not cancelled. The reply was there at `now`. If this woke a caller, returns
+    /// how many nodes the caller sends its commands to, and otherwise 0.
     fn on_reply(self: Arc<Self>, now: Instant, id: CommandId, reply: Result<Reply, Fault>)
     -> usize;
 }
@@ -28,10 +29,10 @@ pub(crate) struct SendOptions {
     pub(crate) follows_unanswered: bool,
     /// Another request is about to follow, which may share a packet with this one.
     pub(crate) more_follows: bool,
-    /// The request must not wait for the test of an idle connection. After a lease was dropped, the runtime may be
-    /// about to stop, and then only what is written at once gets to the server.
+    /// The request must not wait for the test of an idle connection. After a lease was dropped, the
+    /// runtime may be about to stop, and then only what is written at once gets to the server.
     pub(crate) urgent: bool,
-    /// The reply may take this long before the connection counts as stalled, even if the deadline is earlier. The last
-    /// attempt of a wait may have less time than a round trip.
+    /// The reply may take this long before the connection counts as stalled, even if the deadline
+    /// is earlier. The last attempt of a wait may have less time than a round trip.
     pub(crate) reply_timeout: Duration,
 }
