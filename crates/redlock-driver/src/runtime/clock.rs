@@ -7,20 +7,21 @@ use std::time::{Duration, SystemTime};
 use redlock_core::Instant;
 
 /// A smaller difference between the two clocks is only the time that reading both takes.
-const NOISE: Duration = Duration::from_millis(10);
+const MIN_SUSPENSION: Duration = Duration::from_millis(10);
 
 /// A monotonic clock that includes the time during which the machine was suspended.
 ///
-/// The usual monotonic clock of Linux and macOS stops during a suspension, but the servers continue to expire keys. A
-/// laptop that sleeps for an hour would wake up with leases that seem almost fresh. So this clock reads
-/// `CLOCK_BOOTTIME` on Linux and Android, and `CLOCK_MONOTONIC` on Apple systems; both include suspension there. On
-/// other systems it is the clock of the standard library, which does not detect suspension.
+/// The usual monotonic clock of Linux and macOS stops during a suspension, but the servers continue
+/// to expire keys. A laptop that sleeps for an hour would wake up with leases that seem almost
+/// fresh. So this clock reads `CLOCK_BOOTTIME` on Linux and Android, and `CLOCK_MONOTONIC` on Apple
+/// systems; both include suspension there. On other systems it is the clock of the standard
+/// library, which does not detect suspension.
 ///
 /// Clones share one epoch.
 #[derive(Clone, Debug)]
 pub struct SuspendAwareClock {
     started: std::time::Instant,
-    started_with_sleep: Option<Duration>,
+    started_with_suspension: Option<Duration>,
     /// Nanoseconds of suspension that were detected. Never decreases.
     suspended: Arc<AtomicU64>,
 }
@@ -31,7 +32,7 @@ impl SuspendAwareClock {
     pub fn new() -> Self {
         Self {
             started: monotonic(),
-            started_with_sleep: with_sleep(),
+            started_with_suspension: with_suspension(),
             suspended: Arc::new(AtomicU64::new(0)),
         }
     }
@@ -39,41 +40,44 @@ impl SuspendAwareClock {
     /// The time since the epoch, including suspension.
     #[must_use]
     pub fn now(&self) -> Instant {
-        Instant::from_epoch(self.with_sleep().unwrap_or_else(|| self.awake()))
+        Instant::from_epoch(self.with_suspension().unwrap_or_else(|| self.awake()))
     }
 
-    /// Returns how long the machine was suspended since the epoch. A runtime with a clock of its own, such as one that
-    /// tests can pause, adds this to the time of that clock.
+    /// Returns how long the machine was suspended since the epoch. A runtime with a clock of its
+    /// own, such as one that tests can pause, adds this to the time of that clock.
     ///
-    /// `reading` is what that clock has just read, as a time of the usual monotonic clock. If the two differ, this
-    /// costs one more reading.
+    /// `reading` is what that clock has just read, as a time of the usual monotonic clock. If the
+    /// two differ, this costs one more reading.
     #[must_use]
     pub fn suspended(&self, reading: std::time::Instant) -> Duration {
-        let seen = self.suspended.load(Ordering::Relaxed);
-        let not_more = || Duration::from_nanos(seen);
-        let Some(total) = self.with_sleep() else {
-            return not_more();
+        let known = Duration::from_nanos(self.suspended.load(Ordering::Relaxed));
+        let Some(total) = self.with_suspension() else {
+            return known;
         };
-        let more = not_more().saturating_add(NOISE);
-        if total.saturating_sub(reading.saturating_duration_since(self.started)) < more {
-            return not_more();
+
+        // A new suspension puts the total time further ahead of the monotonic clock.
+        let threshold = known.saturating_add(MIN_SUSPENSION);
+        let awake_by_reading = reading.saturating_duration_since(self.started);
+        if total.saturating_sub(awake_by_reading) < threshold {
+            return known;
         }
-        // Either a test has moved its clock, or the machine was suspended. Reading the real clock shows which.
-        let ahead = total.saturating_sub(self.awake());
-        if ahead < more {
-            return not_more();
+
+        // Either a test has moved its clock, or the machine was suspended. Reading the real clock
+        // shows which.
+        let suspended = total.saturating_sub(self.awake());
+        if suspended < threshold {
+            return known;
         }
-        let ahead = u64::try_from(ahead.as_nanos()).unwrap_or(u64::MAX);
-        Duration::from_nanos(
-            self.suspended
-                .fetch_max(ahead, Ordering::Relaxed)
-                .max(ahead),
-        )
+
+        // Another thread may have stored more, and the result must never decrease.
+        let nanos = u64::try_from(suspended.as_nanos()).unwrap_or(u64::MAX);
+        let stored = self.suspended.fetch_max(nanos, Ordering::Relaxed);
+        Duration::from_nanos(stored.max(nanos))
     }
 
-    fn with_sleep(&self) -> Option<Duration> {
-        self.started_with_sleep
-            .and_then(|started| with_sleep()?.checked_sub(started))
+    fn with_suspension(&self) -> Option<Duration> {
+        self.started_with_suspension
+            .and_then(|started| with_suspension()?.checked_sub(started))
     }
 
     fn awake(&self) -> Duration {
@@ -102,7 +106,7 @@ fn monotonic() -> std::time::Instant {
 }
 
 /// Reads the clock that includes suspension, if the system has one.
-fn with_sleep() -> Option<Duration> {
+fn with_suspension() -> Option<Duration> {
     #[cfg(any(target_os = "linux", target_os = "android"))]
     let id = rustix::time::ClockId::Boottime;
     #[cfg(target_vendor = "apple")]
@@ -136,13 +140,13 @@ mod tests {
     #[test]
     fn suspension_advances_the_clock() {
         let mut clock = SuspendAwareClock::new();
-        let Some(started) = clock.started_with_sleep else {
+        let Some(started) = clock.started_with_suspension else {
             return;
         };
         let before = clock.suspended(monotonic());
         // Simulates a suspension of one second since the epoch.
-        clock.started_with_sleep = started.checked_sub(Duration::from_secs(1));
-        if clock.started_with_sleep.is_some() {
+        clock.started_with_suspension = started.checked_sub(Duration::from_secs(1));
+        if clock.started_with_suspension.is_some() {
             assert!(clock.suspended(monotonic()) >= before + Duration::from_millis(900));
             assert!(clock.now() >= Instant::from_epoch(Duration::from_millis(900)));
         }

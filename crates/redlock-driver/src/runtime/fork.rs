@@ -1,7 +1,8 @@
 //! Keeps a forked child away from the sockets, tasks and locks of its parent.
 //!
-//! A child must not even drop them: dropping a socket shuts it down, or takes it out of the poller that the child shares
-//! with its parent. And a mutex that another thread held at the fork stays locked.
+//! A child must not even drop them: dropping a socket shuts it down, or takes it out of the poller
+//! that the child shares with its parent. And a mutex that another thread held at the fork stays
+//! locked.
 
 use std::future::poll_fn;
 use std::mem;
@@ -16,8 +17,8 @@ use super::{NotRunning, Runtime};
 
 /// A value that only its own process can use. A forked child leaks its copy.
 ///
-/// The id of the process would show a fork too, but reading that is a system call: with three for each lease, 64
-/// callers get 30 % fewer leases on one node.
+/// The id of the process would show a fork too, but reading that is a system call: with three for
+/// each lease, 64 callers get 30 % fewer leases on one node.
 #[derive(Clone)]
 pub(crate) struct ProcessLocal<T> {
     /// `None` only while it is dropped.
@@ -40,7 +41,8 @@ impl<T> ProcessLocal<T> {
         }
     }
 
-    /// Wraps a value that has no sockets yet. It belongs to the process that first uses it or one of its clones.
+    /// Wraps a value that has no sockets yet. It belongs to the process that first uses it or one
+    /// of its clones.
     pub(crate) fn unused(value: T) -> Self {
         Self {
             value: Some(value),
@@ -68,7 +70,10 @@ impl<T> ProcessLocal<T> {
     /// Does the same for a caller that does no I/O, and so does not count as the first user.
     #[inline]
     pub(crate) fn peek(&self) -> Option<&T> {
-        self.value.as_ref().filter(|_| !self.is_inherited())
+        if self.is_inherited() {
+            return None;
+        }
+        self.value.as_ref()
     }
 
     #[inline]
@@ -89,12 +94,17 @@ impl<T> Drop for ProcessLocal<T> {
     }
 }
 
-/// Returns the output of a future. In a forked child it returns `None`, and neither polls nor drops the future.
+/// Returns the output of a future. In a forked child it returns `None`, and neither polls nor drops
+/// the future.
 pub(crate) fn in_this_process<F: Future>(future: F) -> impl Future<Output = Option<F::Output>> {
     let mut future = ProcessLocal::new(Box::pin(future));
-    poll_fn(move |cx| match (future.is_inherited(), &mut future.value) {
-        (false, Some(future)) => future.as_mut().poll(cx).map(Some),
-        _ => Poll::Ready(None),
+    poll_fn(move |cx| {
+        if !future.is_inherited()
+            && let Some(future) = &mut future.value
+        {
+            return future.as_mut().poll(cx).map(Some);
+        }
+        Poll::Ready(None)
     })
 }
 
@@ -109,8 +119,8 @@ pub(crate) fn spawn(
     })
 }
 
-/// Runs `future` in a task until the returned receiver is dropped. The receiver may be polled anywhere. It gets the output,
-/// or is cancelled if the runtime stops.
+/// Runs `future` in a task until the returned receiver is dropped. The receiver may be polled
+/// anywhere. It gets the output, or is cancelled if the runtime stops.
 pub(crate) fn spawn_until_dropped<T: Send + 'static>(
     runtime: &impl Runtime,
     future: impl Future<Output = T> + Send + 'static,

@@ -1,7 +1,9 @@
-//! The interface to an async runtime (a clock, a timer, a way to spawn tasks), and what leases build on it.
+//! The interface to an async runtime (a clock, a timer, a way to spawn tasks), and what leases
+//! build on it.
 
 mod clock;
 mod coop;
+mod deadlines;
 mod event_queue;
 pub(crate) mod fork;
 mod random;
@@ -22,28 +24,30 @@ use thiserror::Error;
 pub use self::clock::SuspendAwareClock;
 pub use self::coop::cooperative;
 pub(crate) use self::coop::cooperative_if;
+pub(crate) use self::deadlines::TimerKey;
 pub(crate) use self::event_queue::EventQueue;
 pub(crate) use self::random::{LeaseSeed, RandomPool};
 pub use self::shortage::on_thread;
 pub(crate) use self::sync::{CancelSignal, Clock, OnDrop, WakeOnDrop, lock};
-pub(crate) use self::timer::{TimerDriver, TimerKey, TimerTarget};
+pub(crate) use self::timer::{TimerDriver, TimerTarget};
 
 /// An async runtime: a clock, a timer, and a way to spawn tasks.
 ///
 /// A value of this type is a cheap handle. It is cloned often, and all clones must share one epoch.
 ///
-/// [`now`](Self::now) and [`sleep_until`](Self::sleep_until) must use the same clock: a sleep until `t` ends when
-/// `now()` has reached `t`. It may end early or late by the resolution of the timer. If it ends early, the driver reads
-/// the clock and sleeps again. If it ends late, the lease still ends on time, because its validity depends on the clock
-/// and not on the timer.
+/// [`now`](Self::now) and [`sleep_until`](Self::sleep_until) must use the same clock: a sleep until
+/// `t` ends when `now()` has reached `t`. It may end early or late by the resolution of the timer.
+/// If it ends early, the driver reads the clock and sleeps again. If it ends late, the lease still
+/// ends on time, because its validity depends on the clock and not on the timer.
 pub trait Runtime: Clone + Send + Sync + 'static {
-    /// Returns the time on a monotonic clock, since any epoch. Must not block, and must work on every thread, also
-    /// outside of the runtime. The clock should include the time during which the machine is suspended, because the
-    /// servers' clocks do: see `redlock_driver::SuspendAwareClock`.
+    /// Returns the time on a monotonic clock, since any epoch. Must not block, and must work on
+    /// every thread, also outside of the runtime. The clock should include the time during which
+    /// the machine is suspended, because the servers' clocks do: see
+    /// `redlock_driver::SuspendAwareClock`.
     fn now(&self) -> Instant;
 
-    /// Resolves at `deadline`, or at once if that has passed. It is created and polled only within tasks of this
-    /// runtime.
+    /// Resolves at `deadline`, or at once if that has passed. It is created and polled only within
+    /// tasks of this runtime.
     fn sleep_until(&self, deadline: Instant) -> impl Future<Output = ()> + Send + 'static;
 
     /// Runs `task` to its end in the background. A panic in the task must not affect anything else.
@@ -52,29 +56,34 @@ pub trait Runtime: Clone + Send + Sync + 'static {
     /// [`NotRunning`] if no runtime is running here. The task is dropped then.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> Result<(), NotRunning>;
 
-    /// Identifies the runtime on which [`spawn`](Self::spawn) would run a task that is spawned here. A process may have
-    /// several runtimes at the same time. `None` if they cannot be told apart, or if no runtime is running here.
+    /// Identifies the runtime on which [`spawn`](Self::spawn) would run a task that is spawned
+    /// here. A process may have several runtimes at the same time. `None` if they cannot be told
+    /// apart, or if no runtime is running here.
     ///
-    /// Leases that one manager acquires on the same runtime share one timer task. The provided method returns `None`,
-    /// so each lease has a timer task of its own. That works, but costs more.
+    /// Leases that one manager acquires on the same runtime share one timer task. The provided
+    /// method returns `None`, so each lease has a timer task of its own. That works, but costs
+    /// more.
     fn here(&self) -> Option<impl Eq + Send + Sync + 'static> {
         None::<()>
     }
 
-    /// Fills `bytes` with random bytes of the operating system. Not part of the API: only a simulation replaces it,
-    /// so that a seed decides its run. Two leases with the same bytes can both be held.
+    /// Fills `bytes` with random bytes of the operating system. Not part of the API: only a
+    /// simulation replaces it, so that a seed decides its run. Two leases with the same bytes can
+    /// both be held.
     #[doc(hidden)]
     fn fill_with_random(&self, bytes: &mut [u8]) -> Result<(), redlock_core::Error> {
         getrandom::fill(bytes).map_err(|_| redlock_core::Error::NoRandomness)
     }
 
-    /// Returns the wall clock in microseconds since 1970. Not part of the API: only a simulation replaces it.
+    /// Returns the wall clock in microseconds since 1970. Not part of the API: only a simulation
+    /// replaces it.
     #[doc(hidden)]
     fn wall_clock_micros(&self) -> u64 {
         clock::wall_clock_micros()
     }
 
-    /// Returns the name of this machine and the id of this process. Not part of the API: only a simulation replaces it.
+    /// Returns the name of this machine and the id of this process. Not part of the API: only a
+    /// simulation replaces it.
     #[doc(hidden)]
     fn host_and_pid(&self) -> (Arc<str>, u32) {
         #[cfg(unix)]
@@ -87,8 +96,8 @@ pub trait Runtime: Clone + Send + Sync + 'static {
         (host.into(), std::process::id())
     }
 
-    /// Whether the current task runs on the thread of a blocking caller, to read a reply. If the task wakes itself, it
-    /// goes on in the background.
+    /// Whether the current task runs on the thread of a blocking caller, to read a reply. If the
+    /// task wakes itself, it goes on in the background.
     #[doc(hidden)]
     fn runs_on_caller(&self) -> bool {
         false
@@ -168,8 +177,8 @@ impl<R: Runtime> ErasedRuntime for R {
     }
 }
 
-/// Runs a task and catches its panic. Use it for executors that would pass the panic on to the thread that polls the
-/// task. The message of the panic is still printed.
+/// Runs a task and catches its panic. Use it for executors that would pass the panic on to the
+/// thread that polls the task. The message of the panic is still printed.
 pub fn catch_panic(
     task: impl Future<Output = ()> + Send + 'static,
 ) -> impl Future<Output = ()> + Send + 'static {

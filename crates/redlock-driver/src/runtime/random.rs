@@ -12,9 +12,10 @@ pub(crate) type LeaseSeed = [u8; Token::LEN + size_of::<u64>()];
 
 /// Reads the random bytes for [`SEEDS`] leases in one system call.
 ///
-/// Without that (`SEEDS = 1`), 64 callers get 17 % fewer leases on one node and 5 % fewer on five. Seeds are used for
-/// [`FRESH`] only, and not in a forked child: a program may be copied with a snapshot of its virtual machine or by a fork,
-/// and two copies must not go on with the same bytes.
+/// Without that (`SEEDS = 1`), 64 callers get 17 % fewer leases on one node and 5 % fewer on five.
+/// Seeds are used for [`MAX_SEED_AGE`] only, and not in a forked child: a program may be copied
+/// with a snapshot of its virtual machine or by a fork, and two copies must not go on with the same
+/// bytes.
 #[derive(Debug, Default)]
 pub(crate) struct RandomPool {
     state: Mutex<Seeds>,
@@ -23,6 +24,7 @@ pub(crate) struct RandomPool {
 #[derive(Debug, Default)]
 struct Seeds {
     seeds: [LeaseSeed; SEEDS],
+    /// How many seeds at the front are unused.
     left: usize,
     use_before: Instant,
     fork_guard: forkguard::Guard,
@@ -36,24 +38,23 @@ impl RandomPool {
         fill: impl FnOnce(&mut [u8]) -> Result<(), Error>,
     ) -> Result<LeaseSeed, Error> {
         let mut state = lock(&self.state);
-        if state.fork_guard.detected_fork() || state.left == 0 || now >= state.use_before {
+        let may_be_copied = state.fork_guard.detected_fork() || now >= state.use_before;
+        if may_be_copied || state.left == 0 {
+            // If `fill` fails, the next call must not use the old seeds.
             state.left = 0;
             fill(state.seeds.as_flattened_mut())?;
             state.left = SEEDS;
-            state.use_before = now.saturating_add(FRESH);
+            state.use_before = now.saturating_add(MAX_SEED_AGE);
         }
+
         state.left -= 1;
-        let left = state.left;
-        state
-            .seeds
-            .get_mut(left)
-            .map(std::mem::take)
-            .ok_or(Error::NoRandomness)
+        let index = state.left;
+        Ok(std::mem::take(&mut state.seeds[index]))
     }
 }
 
 const SEEDS: usize = 16;
-const FRESH: Duration = Duration::from_millis(1);
+const MAX_SEED_AGE: Duration = Duration::from_millis(1);
 
 #[cfg(test)]
 mod tests {
@@ -73,7 +74,8 @@ mod tests {
             pool.next(now, fill).unwrap()
         });
         let different: BTreeSet<_> = seeds.collect();
-        assert!(different.len() == 1_000 && !different.contains(&LeaseSeed::default()));
+        assert_eq!(different.len(), 1_000);
+        assert!(!different.contains(&LeaseSeed::default()));
     }
 
     #[test]
@@ -82,7 +84,7 @@ mod tests {
         pool.next(Instant::EPOCH, fill).unwrap();
         let old = pool.state.lock().unwrap().seeds;
         let seed = pool
-            .next(Instant::EPOCH.saturating_add(FRESH), fill)
+            .next(Instant::EPOCH.saturating_add(MAX_SEED_AGE), fill)
             .unwrap();
         assert!(!old.contains(&seed));
     }

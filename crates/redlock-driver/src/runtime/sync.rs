@@ -1,4 +1,5 @@
-//! Helpers for shared state and tasks: a lock without poisoning, guards that act when they are dropped, and a cancel signal.
+//! Helpers for shared state and tasks: a lock without poisoning, guards that act when they are
+//! dropped, and a cancel signal.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
@@ -11,8 +12,8 @@ use redlock_core::Instant;
 /// Reads the clock of a runtime.
 pub(crate) type Clock = Arc<dyn Fn() -> Instant + Send + Sync>;
 
-/// Locks a mutex, even after a panic in another thread. That is safe because no guarded value is ever left half
-/// changed.
+/// Locks a mutex, even after a panic in another thread. That is safe because no guarded value is
+/// ever left half changed.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -39,7 +40,8 @@ impl<F: FnOnce()> Drop for OnDrop<F> {
     }
 }
 
-/// Wakes tasks when it is dropped. Wakers run foreign code, so they are collected under a lock, and woken outside it.
+/// Wakes tasks when it is dropped. Wakers run foreign code, so they are collected under a lock, and
+/// woken outside it.
 #[derive(Debug, Default)]
 #[must_use = "it must be dropped outside the lock"]
 pub(crate) struct WakeOnDrop(Vec<Waker>);

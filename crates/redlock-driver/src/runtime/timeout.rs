@@ -22,21 +22,24 @@ pub(crate) async fn sleep(runtime: &impl Runtime, duration: Duration) {
     sleep_until(runtime, runtime.now().saturating_add(duration)).await;
 }
 
-/// Resolves at `deadline`, or when the runtime stops. A task keeps the time, so this future may be polled anywhere.
+/// Resolves at `deadline`, or when the runtime stops. A task keeps the time, so this future may be
+/// polled anywhere.
 pub(crate) async fn sleep_in_task(
     runtime: &impl Runtime,
     deadline: Instant,
 ) -> Result<(), NotRunning> {
     if runtime.now() < deadline {
         let clock = runtime.clone();
-        let _ =
-            fork::spawn_until_dropped(runtime, async move { sleep_until(&clock, deadline).await })?
-                .await;
+        let sleep = async move { sleep_until(&clock, deadline).await };
+        let slept = fork::spawn_until_dropped(runtime, sleep)?;
+        // If the runtime stops, the receiver is cancelled.
+        let _ = slept.await;
     }
     Ok(())
 }
 
-/// Resolves when `condition` holds. It looks every 2 ms, which is good enough for a short and rare wait.
+/// Resolves when `condition` holds. It checks every 2 ms, which is good enough for a short and rare
+/// wait.
 pub(crate) async fn poll_until(runtime: &impl Runtime, mut condition: impl FnMut() -> bool) {
     while !condition() {
         sleep(runtime, Duration::from_millis(2)).await;
@@ -48,9 +51,11 @@ pub(crate) async fn poll_until(runtime: &impl Runtime, mut condition: impl FnMut
 pub async fn yield_now() {
     let mut yielded = false;
     poll_fn(|cx| {
-        if std::mem::replace(&mut yielded, true) {
+        if yielded {
             return Poll::Ready(());
         }
+
+        yielded = true;
         cx.waker().wake_by_ref();
         Poll::Pending
     })

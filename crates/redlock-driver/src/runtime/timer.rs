@@ -1,16 +1,15 @@
 //! One task that fires the deadlines of all leases of a manager on one runtime.
 
 use std::any::Any;
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::task::{Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use redlock_core::Instant;
 
+use super::deadlines::{TimerDeadlines, TimerKey};
 use super::event_queue::EventQueue;
 use super::sync::lock;
 use super::{NotRunning, Runtime, fork, timeout};
@@ -44,31 +43,19 @@ pub(crate) trait TimerTarget: Send + Sync {
     fn on_runtime_stopped(self: Arc<Self>);
 }
 
-/// Identifies a registered target.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct TimerKey(usize);
-
+/// What the leases share with the task.
 struct TimerState {
-    slots: Vec<Slot>,
-    free: Vec<TimerKey>,
-    /// The earliest deadline first. Those that were moved forward or belong to a target that is gone stay until they are due
-    /// or there are too many.
-    deadlines: BinaryHeap<Reverse<(Instant, TimerKey)>>,
+    deadlines: TimerDeadlines<Arc<dyn TimerTarget>>,
     /// Targets to be called within the task.
     calls: Vec<Arc<dyn TimerTarget>>,
-    /// The task is running.
-    started: bool,
+    has_task: bool,
     /// When the task wakes up at the latest.
     wakes_at: Instant,
     waker: Option<Waker>,
     /// The task has something to do.
-    woken: bool,
-    shut_down: bool,
-}
-
-struct Slot {
-    target: Option<Arc<dyn TimerTarget>>,
-    deadline: Option<Instant>,
+    has_work: bool,
+    /// The task ends as soon as no target is left.
+    ends_when_empty: bool,
 }
 
 impl<R: Runtime> TimerDriver<R> {
@@ -77,19 +64,18 @@ impl<R: Runtime> TimerDriver<R> {
         let here = runtime
             .here()
             .map(|here| Box::new(here) as Box<dyn Any + Send + Sync>);
-        // If the runtime cannot be identified, the driver serves only one lease.
-        let shut_down = here.is_none();
+
         let state = TimerState {
-            slots: Vec::new(),
-            free: Vec::new(),
-            deadlines: BinaryHeap::new(),
+            deadlines: TimerDeadlines::new(),
             calls: Vec::new(),
-            started: false,
+            has_task: false,
             wakes_at: Instant::EPOCH,
             waker: None,
-            woken: false,
-            shut_down,
+            has_work: false,
+            // If the runtime cannot be identified, the driver serves only one lease.
+            ends_when_empty: here.is_none(),
         };
+
         Self {
             runtime,
             here,
@@ -113,20 +99,13 @@ impl<R: Runtime> TimerDriver<R> {
     /// Registers a target. Returns false if the task has to be [started](Self::start).
     pub(crate) fn register(&self, target: Arc<dyn TimerTarget>) -> bool {
         let mut state = lock(&self.state);
-        let key = match state.free.pop() {
-            Some(key) => key,
-            None => TimerKey(state.slots.len()),
-        };
-        target.on_registered(key);
-        let slot = Slot {
-            target: Some(target),
-            deadline: None,
-        };
-        match state.slots.get_mut(key.0) {
-            Some(free) => *free = slot,
-            None => state.slots.push(slot),
-        }
-        std::mem::replace(&mut state.started, true)
+        state
+            .deadlines
+            .insert(target, |target, key| target.on_registered(key));
+
+        let had_task = state.has_task;
+        state.has_task = true;
+        had_task
     }
 
     /// Starts the task. If that is not possible, all targets end.
@@ -136,25 +115,20 @@ impl<R: Runtime> TimerDriver<R> {
         fork::spawn(&self.runtime, drive(guard))
     }
 
-    /// Calls the target at `deadline` at the latest. An earlier deadline stays, because calls may arrive out of order.
+    /// Calls the target at `deadline` at the latest. An earlier deadline stays, because calls may
+    /// arrive out of order.
     pub(crate) fn set(&self, key: TimerKey, deadline: Instant) {
         let mut state = lock(&self.state);
-        let Some(slot) = state.slots.get_mut(key.0) else {
-            return;
-        };
-        if slot.deadline.is_some_and(|known| known <= deadline) {
-            return;
-        }
-        slot.deadline = Some(deadline);
-        state.deadlines.push(Reverse((deadline, key)));
-        state.remove_stale();
-        if deadline < state.wakes_at {
+        let is_set = state.deadlines.set_if_earlier(key, deadline);
+
+        if is_set && deadline < state.wakes_at {
             state.wakes_at = deadline;
             wake(state);
         }
     }
 
-    /// Has [`TimerTarget::on_runtime`] called within a task of the runtime: at once if that is here.
+    /// Has [`TimerTarget::on_runtime`] called within a task of the runtime: at once if that is
+    /// here.
     pub(crate) fn run_here(&self, target: Arc<dyn TimerTarget>) {
         if self.is_here() {
             return target.on_runtime();
@@ -171,20 +145,16 @@ impl<R: Runtime> TimerDriver<R> {
         }
     }
 
+    /// Removes a target, and wakes the task if it ends with that.
     pub(crate) fn deregister(&self, key: TimerKey) {
         let mut state = lock(&self.state);
-        let target = state.slots.get_mut(key.0).and_then(|slot| {
-            slot.deadline = None;
-            slot.target.take()
-        });
-        if target.is_some() {
-            state.free.push(key);
-        }
-        if state.is_empty() && state.shut_down {
+        let target = state.deadlines.remove(key);
+        if state.deadlines.is_empty() && state.ends_when_empty {
             wake(state);
         } else {
             drop(state);
         }
+
         // Dropping a target may run wakers, so it happens outside the lock.
         drop(target);
     }
@@ -192,88 +162,70 @@ impl<R: Runtime> TimerDriver<R> {
     /// Ends the task as soon as no target is left.
     pub(crate) fn shut_down(&self) {
         let mut state = lock(&self.state);
-        state.shut_down = true;
+        state.ends_when_empty = true;
         wake(state);
     }
 
     pub(crate) fn targets(&self) -> Vec<Arc<dyn TimerTarget>> {
-        lock(&self.state).targets()
+        lock(&self.state).deadlines.targets()
     }
 
-    /// Takes out the targets that are due. The timer of the task is set to `armed`.
-    fn poll_expired(&self, armed: Option<Instant>, due: &mut Due) {
+    /// Moves the targets that are due to `due`, and plans the next sleep. Returns `None` if the
+    /// task is to end. `armed` is the end of the sleep that is under way.
+    fn take_due(&self, armed: Option<Instant>, due: &mut Due) -> Option<NextSleep> {
         let now = self.runtime.now();
         let mut state = lock(&self.state);
-        let TimerState {
-            deadlines,
-            slots,
-            calls,
-            ..
-        } = &mut *state;
-        while due.expired.len() < MOST_AT_ONCE
-            && let Some(Reverse((at, key))) = deadlines.peek().copied()
-            && at <= now
+        while due.expired.len() < MAX_EXPIRED_AT_ONCE
+            && let Some(target) = state.deadlines.pop_expired(now)
         {
-            deadlines.pop();
-            if let Some(slot) = slots.get_mut(key.0)
-                && slot.deadline == Some(at)
-            {
-                slot.deadline = None;
-                due.expired.extend(slot.target.clone());
-            }
+            due.expired.push(target);
         }
-        due.calls.append(calls);
-        let next = deadlines.peek().map(|Reverse((at, _))| *at);
-        due.more = next.is_some_and(|next| next <= now);
-        state.woken = due.more;
-        // Without a target, the task stays until its timer fires, because another lease may start soon.
-        due.finished = state.is_empty() && (armed.is_none() || state.shut_down);
-        state.started = !due.finished;
-        let latest = now.saturating_add(LONGEST_SLEEP);
-        state.wakes_at = next.into_iter().chain(armed).fold(latest, Instant::min);
-        due.wakes_at = state.wakes_at;
+        due.calls.append(&mut state.calls);
+
+        let next_deadline = state.deadlines.earliest();
+        let has_backlog = next_deadline.is_some_and(|next| next <= now);
+        state.has_work = has_backlog;
+
+        let mut until = now.saturating_add(MAX_SLEEP);
+        for limit in [next_deadline, armed].into_iter().flatten() {
+            until = until.min(limit);
+        }
+        state.wakes_at = until;
+
+        // Without a target, the task stays until its sleep ends, because another lease may start
+        // soon.
+        let awaits_next_lease = armed.is_some() && !state.ends_when_empty;
+        state.has_task = !state.deadlines.is_empty() || awaits_next_lease;
+        state.has_task.then_some(NextSleep { until, has_backlog })
+    }
+
+    /// Waits until a lease has woken the task.
+    fn poll_work(&self, cx: &Context<'_>) -> Poll<()> {
+        let mut state = lock(&self.state);
+        if state.has_work {
+            return Poll::Ready(());
+        }
+
+        state.waker = Some(cx.waker().clone());
+        Poll::Pending
     }
 }
 
-/// The work that is due.
+/// The targets to call outside the lock. The task keeps these lists, so that it seldom allocates.
+#[derive(Default)]
 struct Due {
     expired: Vec<Arc<dyn TimerTarget>>,
     calls: Vec<Arc<dyn TimerTarget>>,
-    wakes_at: Instant,
-    /// More deadlines have passed.
-    more: bool,
-    /// Nothing is left to do.
-    finished: bool,
 }
 
-impl TimerState {
-    fn targets(&self) -> Vec<Arc<dyn TimerTarget>> {
-        self.slots
-            .iter()
-            .filter_map(|slot| slot.target.clone())
-            .collect()
-    }
-
-    fn is_empty(&self) -> bool {
-        self.slots.len() == self.free.len()
-    }
-
-    /// Removes outdated deadlines once they are the majority.
-    fn remove_stale(&mut self) {
-        let targets = self.slots.len() - self.free.len();
-        if self.deadlines.len() > 2 * targets + 64 {
-            let slots = &self.slots;
-            self.deadlines.retain(|Reverse((at, key))| {
-                slots
-                    .get(key.0)
-                    .is_some_and(|slot| slot.deadline == Some(*at))
-            });
-        }
-    }
+struct NextSleep {
+    until: Instant,
+    /// More deadlines have passed than the task handles at once.
+    has_backlog: bool,
 }
 
 fn wake(mut state: MutexGuard<'_, TimerState>) {
-    state.woken = true;
+    state.has_work = true;
     let waker = state.waker.take();
     drop(state);
     if let Some(waker) = waker {
@@ -281,27 +233,18 @@ fn wake(mut state: MutexGuard<'_, TimerState>) {
     }
 }
 
+/// Runs the task: calls the targets that are due, delivers events, and sleeps, until no target is
+/// left.
 async fn drive<R: Runtime>(mut guard: DriverGuard<R>) {
     let Some(driver) = guard.0.clone() else {
         return;
     };
-    let (expired, calls) = (Vec::new(), Vec::new());
-    let mut due = Due {
-        expired,
-        calls,
-        wakes_at: Instant::EPOCH,
-        more: false,
-        finished: false,
-    };
-    let mut timer = pin!(None);
+    let mut due = Due::default();
+    // The sleep that is under way, and its end.
+    let mut sleep = pin!(None);
     let mut armed = None;
-    loop {
-        driver.poll_expired(armed, &mut due);
-        if due.finished {
-            guard.0 = None;
-            driver.events.flush().await;
-            return;
-        }
+
+    while let Some(next) = driver.take_due(armed, &mut due) {
         due.expired.drain(..).for_each(TimerTarget::on_deadline);
         due.calls.drain(..).for_each(TimerTarget::on_runtime);
 
@@ -311,33 +254,35 @@ async fn drive<R: Runtime>(mut guard: DriverGuard<R>) {
             timeout::yield_now().await;
         }
 
-        if armed.is_none_or(|armed| due.wakes_at < armed) {
-            timer.set(Some(driver.runtime.sleep_until(due.wakes_at)));
-            armed = Some(due.wakes_at);
+        // A sleep that ends in time is kept, which saves a timer of the runtime.
+        if armed.is_none_or(|armed| next.until < armed) {
+            sleep.set(Some(driver.runtime.sleep_until(next.until)));
+            armed = Some(next.until);
         }
-        let fired = poll_fn(|cx| {
-            if std::mem::take(&mut due.more) {
-                // Lets other tasks run first.
-                cx.waker().wake_by_ref();
-                return Poll::Pending;
+
+        if next.has_backlog {
+            timeout::yield_now().await;
+        }
+
+        // Waits for new work, or for the end of the sleep.
+        poll_fn(|cx| {
+            if driver.poll_work(cx).is_ready() {
+                return Poll::Ready(());
             }
-            let mut state = lock(&driver.state);
-            if state.woken {
-                return Poll::Ready(false);
+
+            if let Some(sleep) = sleep.as_mut().as_pin_mut() {
+                ready!(sleep.poll(cx));
             }
-            state.waker = Some(cx.waker().clone());
-            drop(state);
-            match timer.as_mut().as_pin_mut() {
-                Some(timer) => timer.poll(cx).map(|()| true),
-                None => Poll::Ready(true),
-            }
+            sleep.set(None);
+            armed = None;
+            Poll::Ready(())
         })
         .await;
-        if fired {
-            timer.set(None);
-            armed = None;
-        }
     }
+
+    // A target that comes from here on starts another task, so this one must not end it.
+    guard.0 = None;
+    driver.events.flush().await;
 }
 
 /// Ends all targets if the task is dropped, as a runtime does when it stops.
@@ -349,8 +294,8 @@ impl<R: Runtime> Drop for DriverGuard<R> {
         let targets = {
             let mut state = lock(&driver.state);
             // There may be a runtime again for targets that come later.
-            state.started = false;
-            state.targets()
+            state.has_task = false;
+            state.deadlines.targets()
         };
         targets
             .into_iter()
@@ -358,10 +303,10 @@ impl<R: Runtime> Drop for DriverGuard<R> {
     }
 }
 
-/// The task sleeps no longer than this. The timer may stand still while the machine is suspended and the clock does not; then
-/// the loss of a lease is noticed at most this long after the machine wakes up. The methods of the lease read the clock, and
-/// are right at once.
-const LONGEST_SLEEP: Duration = Duration::from_secs(1);
+/// The task sleeps no longer than this. The timer may stand still while the machine is suspended
+/// and the clock does not; then the loss of a lease is noticed at most this long after the machine
+/// wakes up. The methods of the lease read the clock, and are right at once.
+const MAX_SLEEP: Duration = Duration::from_secs(1);
 
 /// How many targets are called before other tasks of the runtime get to run.
-const MOST_AT_ONCE: usize = 32;
+const MAX_EXPIRED_AT_ONCE: usize = 32;
