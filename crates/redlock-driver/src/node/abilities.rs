@@ -6,7 +6,8 @@ use redlock_core::ConfigError;
 
 use crate::node::transport::Transport;
 
-/// What a node can do beyond the commands of a lease. [`Transport`] documents the fields that have the names of its methods.
+/// What a node can do beyond the commands of a lease. [`Transport`] documents the fields that have
+/// the names of its methods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Abilities {
     /// A Redis server is behind it, which takes any command and any Lua script.
@@ -51,8 +52,8 @@ impl Abilities {
         min_ttl: Duration::ZERO,
     };
 
-    /// A function of the user that opens connections. These may reconnect by themselves, so neither the uptime of the
-    /// server nor a `WAIT` says anything about the next command.
+    /// A function of the user that opens connections. These may reconnect by themselves, so neither
+    /// the uptime of the server nor a `WAIT` says anything about the next command.
     pub(super) const FUNCTION: Self = Self {
         accepts_restart_guard: false,
         accepts_replicas: false,
@@ -65,7 +66,8 @@ impl Abilities {
         ..Self::FUNCTION
     };
 
-    /// A server in memory. It accepts `replicas` without having any, so that tests can use the settings of production.
+    /// A server in memory. It accepts `replicas` without having any, so that tests can use the
+    /// settings of production.
     pub(super) const IN_MEMORY: Self = Self {
         is_redis: false,
         is_managed: false,
@@ -110,10 +112,12 @@ impl Abilities {
     }
 
     /// Fails unless the node stores labels and reads keys.
-    pub(crate) fn require_holders(self, feature: &'static str) -> Result<(), ConfigError> {
+    pub(crate) const fn require_holders(self, feature: &'static str) -> Result<(), ConfigError> {
+        if self.supports_holders {
+            return Ok(());
+        }
+
         let reason = "it needs Redis or etcd, and a node is a transport of your own";
-        self.supports_holders
-            .then_some(())
-            .ok_or(ConfigError::Unsupported { feature, reason })
+        Err(ConfigError::Unsupported { feature, reason })
     }
 }

@@ -47,6 +47,7 @@ impl Node {
         self.run_script(runtime, &DELETE, key, value, limit).await
     }
 
+    /// Runs a script with one key and one argument, and waits up to `limit` for its reply.
     async fn run_script(
         &self,
         runtime: &impl Runtime,

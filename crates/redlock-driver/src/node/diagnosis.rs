@@ -1,7 +1,8 @@
-//! Explains a failure or a timeout: which server was to reply, which step was under way, and whether the port speaks TLS.
+//! Explains a failure or a timeout: which server was to reply, which step was under way, and
+//! whether the port speaks TLS.
 //!
-//! The name of a node lists its sentinels, or some members of its cluster. A timeout with that name alone would blame the
-//! servers that have replied.
+//! The name of a node lists its sentinels, or some members of its cluster. A timeout with that name
+//! alone would blame the servers that have replied.
 
 use std::future::pending;
 use std::pin::pin;
@@ -18,13 +19,16 @@ use crate::redis::connect::{CONNECT_TIMEOUT, speaks_resp, speaks_tls};
 use crate::runtime::{Runtime, timeout};
 
 impl Node {
-    /// Completes the cause of a query whose future has just been dropped at its timeout: with the step of connecting that was
-    /// late, and the times of the slow ones. For the program too, and not part of the API.
+    /// Completes the cause of a query whose future has just been dropped at its timeout: with the
+    /// step of connecting that was late, and the times of the slow ones. For the program too, and
+    /// not part of the API.
     #[doc(hidden)]
     #[must_use]
     pub fn explain_query_timeout(&self, key: Option<&str>, mut cause: Cause) -> Cause {
         if cause.kind() == CauseKind::Timeout
-            && let Some((steps, false)) = self.usable_endpoint().and_then(Endpoint::take_steps)
+            && let Some(endpoint) = self.usable_endpoint()
+            && let Some((steps, has_connected)) = endpoint.take_steps()
+            && !has_connected
             && let Some(step) = steps.last()
         {
             cause = Problem::StillConnecting
@@ -35,14 +39,15 @@ impl Node {
         self.explain_timeout(key, cause)
     }
 
-    /// Returns how long the connection for a query has taken that has just been opened, and the times of its slow steps.
+    /// Returns how long the connection for a query has taken that has just been opened, and the
+    /// times of its slow steps.
     pub(crate) fn time_to_connect(&self) -> Option<(Duration, String)> {
         let (steps, _) = self.usable_endpoint()?.take_steps()?;
         Some((steps.total(), steps.to_string()))
     }
 
-    /// Runs a query, and finds out whether it fails because the URL and the port disagree about TLS. The query must end by
-    /// `deadline`.
+    /// Runs a query, and finds out whether it fails because the URL and the port disagree about
+    /// TLS. The query must end by `deadline`.
     pub(crate) async fn diagnose_tls<T>(
         &self,
         runtime: &impl Runtime,
@@ -52,75 +57,92 @@ impl Node {
         let Some((address, is_tls)) = self.usable_endpoint().and_then(Endpoint::first_named) else {
             return query.await;
         };
-        let left = || deadline.saturating_since(runtime.now());
-        let mismatch =
-            |text| Err(Cause::described(CauseKind::Rejected, text).with_problem(Problem::WrongUrl));
+        let time_left = || deadline.saturating_since(runtime.now());
+
+        // If the port speaks no TLS, Redis waits for the end of a line in the `ClientHello`. The
+        // query does not fail by itself, so the port is probed while the query is slow.
         if is_tls {
-            // Redis waits for the end of a line in the `ClientHello`, so the query does not fail by itself.
             let probe = async {
-                timeout::sleep(runtime, (left() / 2).min(CONNECT_TIMEOUT / 2)).await;
-                if speaks_resp(address, left()).await {
-                    mismatch(USE_NO_TLS)
+                timeout::sleep(runtime, (time_left() / 2).min(CONNECT_TIMEOUT / 2)).await;
+                if speaks_resp(address, time_left()).await {
+                    Err(wrong_scheme(USE_NO_TLS))
                 } else {
                     pending().await
                 }
             };
-            return select(pin!(query), pin!(probe)).await.factor_first().0;
+            let (first_result, _) = select(pin!(query), pin!(probe)).await.factor_first();
+            return first_result;
         }
+
+        // A port that speaks TLS closes a plain connection, so it is probed after such a failure.
         let result = query.await;
-        let is_closed = result.as_ref().is_err_and(is_closed_by_server);
-        if is_closed
-            && timeout::timeout_at(runtime, deadline, speaks_tls(address, left())).await
-                == Some(true)
-        {
-            return mismatch(USE_TLS);
+        if result.as_ref().is_err_and(is_closed_by_server) {
+            let probe = speaks_tls(address, time_left());
+            if timeout::timeout_at(runtime, deadline, probe).await == Some(true) {
+                return Err(wrong_scheme(USE_TLS));
+            }
         }
         result
     }
 
     /// Returns `None` also in a forked child, where the locks of the endpoint may be held for ever.
     pub(crate) fn usable_endpoint(&self) -> Option<&Endpoint> {
-        self.endpoint
-            .as_ref()
-            .filter(|_| self.inner.peek().is_some())
+        self.inner.peek()?;
+        self.endpoint.as_ref()
     }
 }
 
-/// Whether a server that the URL names may have accepted the connection, and closed it without a reply.
+/// Whether a server that the URL names may have accepted the connection, and closed it without a
+/// reply.
 fn is_closed_by_server(cause: &Cause) -> bool {
-    let is_other = matches!(cause.party(), Party::Client | Party::Primary | Party::Shard);
-    let is_early = matches!(
-        cause.problem(),
-        Problem::Refused | Problem::UnknownHost | Problem::SlowResolver
-    ) || (cause.is_timeout()
-        && matches!(cause.step(), Some(ConnectStep::LookUp | ConnectStep::Tcp)));
-    matches!(
+    let has_no_connection = matches!(
         cause.kind(),
         CauseKind::Disconnected | CauseKind::Unreachable
-    ) && !is_other
-        && !is_early
+    );
+    let is_other_party = matches!(cause.party(), Party::Client | Party::Primary | Party::Shard);
+
+    let is_before_accept = matches!(cause.step(), Some(ConnectStep::LookUp | ConnectStep::Tcp));
+    let was_never_accepted = match cause.problem() {
+        Problem::Refused | Problem::UnknownHost | Problem::SlowResolver => true,
+        _ => cause.is_timeout() && is_before_accept,
+    };
+
+    has_no_connection && !is_other_party && !was_never_accepted
+}
+
+fn wrong_scheme(advice: &'static str) -> Cause {
+    Cause::described(CauseKind::Rejected, advice).with_problem(Problem::WrongUrl)
 }
 
 impl Node {
-    /// Completes the cause of a request for `key` that had no reply in time. Returns other causes as they are. For the
-    /// program too, and not part of the API.
+    /// Completes the cause of a request for `key` that had no reply in time. Returns other causes
+    /// as they are. For the program too, and not part of the API.
     #[doc(hidden)]
     #[must_use]
     pub fn explain_timeout(&self, key: Option<&str>, cause: Cause) -> Cause {
         self.completed(key, &cause, false).unwrap_or(cause)
     }
 
-    /// Returns `None` if there is nothing to add. `is_write` says that replicas must confirm the request, if the node has any.
+    /// Adds to a timeout which server was to reply, and that it may be waiting for its replicas.
+    /// Returns `None` if there is nothing to add. `is_write` says that replicas must confirm the
+    /// request, if the node has any.
     fn completed(&self, key: Option<&str>, cause: &Cause, is_write: bool) -> Option<Cause> {
-        let (endpoint, replicas) = (self.endpoint.as_ref()?, self.inner.peek()?.options.replicas);
+        let endpoint = self.endpoint.as_ref()?;
+        let replicas = self.inner.peek()?.replicas();
+
         let is_connecting = matches!(
             cause.problem(),
             Problem::StillConnecting | Problem::NoConnection
         );
         let is_silent = cause.kind() == CauseKind::Timeout || cause.problem() == Problem::NoReply;
-        let mut completed = (cause.party() == Party::Server && (is_silent || is_connecting))
-            .then(|| cause.clone())?;
-        // A server looks at the limit of `WAIT` only every 100 ms, so its reply may come after a short timeout.
+        let is_timeout = is_silent || is_connecting;
+        if !is_timeout || cause.party() != Party::Server {
+            return None;
+        }
+
+        let mut completed = cause.clone();
+        // A server checks the limit of `WAIT` only every 100 ms, so its reply may come after a
+        // short timeout.
         if is_write && replicas > 0 && !is_connecting {
             let late = cause.detail().unwrap_or("no reply");
             let text = format!(
@@ -130,6 +152,7 @@ impl Node {
                 .restated(cause.kind(), text)
                 .with_problem(Problem::AwaitsReplicas);
         }
+
         if let Some((party, address)) = endpoint.found_server(key) {
             completed = completed.at(party, &address);
         }
@@ -137,7 +160,8 @@ impl Node {
     }
 }
 
-/// Completes the timeouts in an event of the lease on `key`. A silent node of which more is known gets a fault.
+/// Completes the timeouts in an event of the lease on `key`. A silent node of which more is known
+/// gets a fault.
 pub(crate) fn explain_timeouts(nodes: &[Node], key: &str, event: &mut Event) {
     let (report, is_write) = match event {
         Event::AcquireFailed(cause) | Event::AttemptFailed { cause, .. } => {
@@ -149,10 +173,12 @@ pub(crate) fn explain_timeouts(nodes: &[Node], key: &str, event: &mut Event) {
         Event::ReleaseFailed(cause) => (cause, false),
         _ => return,
     };
+
     for (node, report) in nodes.iter().zip(&mut report.nodes) {
         match &mut report.outcome {
             Outcome::Silent { waited } => {
-                let detail = format!("no reply in {} ms", (waited.as_micros() + 500) / 1_000);
+                let rounded_millis = (waited.as_micros() + 500) / 1_000;
+                let detail = format!("no reply in {rounded_millis} ms");
                 let silence = Cause::described(CauseKind::Timeout, detail);
                 if let Some(cause) = node.completed(Some(key), &silence, is_write) {
                     report.outcome = Outcome::Fault(Fault::Unknown(cause));

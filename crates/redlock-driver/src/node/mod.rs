@@ -32,11 +32,12 @@ use crate::request::{
 };
 use crate::runtime::fork::{ProcessLocal, in_this_process};
 
-/// One node of a lease: a Redis server, a logical Redis behind your own connection, or a server in memory.
+/// One node of a lease: a Redis server, a logical Redis behind your own connection, or a server in
+/// memory.
 ///
 /// Most programs do not need this type. [`Manager::single`](crate::Manager::single) and
-/// [`Manager::redlock`](crate::Manager::redlock) accept every type that implements [`IntoNode`]. Creating a node does
-/// no I/O.
+/// [`Manager::redlock`](crate::Manager::redlock) accept every type that implements [`IntoNode`].
+/// Creating a node does no I/O.
 #[derive(Clone)]
 pub struct Node {
     name: Arc<str>,
@@ -51,8 +52,8 @@ impl Node {
     ///
     /// ```
     /// # use redlock_driver::Node;
-    /// let node = Node::sentinel(["redis://sentinel-a:26379", "redis://sentinel-b:26379"], "mymaster")
-    ///     .primary_like("redis://locker:secret@any");
+    /// let sentinels = ["redis://sentinel-a:26379", "redis://sentinel-b:26379"];
+    /// let node = Node::sentinel(sentinels, "mymaster").primary_like("redis://locker:secret@any");
     /// ```
     pub fn sentinel(
         sentinels: impl IntoIterator<Item = impl Into<Address>>,
@@ -61,14 +62,15 @@ impl Node {
         SentinelNode::new(sentinels, service)
     }
 
-    /// Makes a node from your own connection to Redis, such as a connection manager. You keep the connection alive.
-    /// `name` is shown in reports and must differ between the nodes of a lease.
+    /// Makes a node from your own connection to Redis, such as a connection manager. You keep the
+    /// connection alive. `name` is shown in reports and must differ between the nodes of a lease.
     ///
-    /// Wrap a connection of the `redis` crate with `AioConnection::from`. The node never replaces it. For one that does
-    /// not reconnect by itself, such as one from a pool, use [`from_fn`](Self::from_fn).
+    /// Wrap a connection of the `redis` crate with `AioConnection::from`. The node never replaces
+    /// it. For one that does not reconnect by itself, such as one from a pool, use
+    /// [`from_fn`](Self::from_fn).
     ///
-    /// The connection must not repeat a command by itself. The reply to a repeated `SET NX` is that the key is taken,
-    /// although this lease has taken it.
+    /// The connection must not repeat a command by itself. The reply to a repeated `SET NX` is that
+    /// the key is taken, although this lease has taken it.
     pub fn connection(name: impl Into<Arc<str>>, connection: impl Connection) -> Self {
         let name: Arc<str> = printable(&name.into()).into();
         let spec = NodeSpec::new(
@@ -89,8 +91,9 @@ impl Node {
     /// falls silent, and [regularly](Address::set_credentials_provider) while it is used. `name` is
     /// shown in reports and must differ between the nodes of a lease.
     ///
-    /// Each connection leads to one server, and must not repeat a command by itself. Take it out of its pool, or the
-    /// pool may return a silent one again. The text of an error is shown in reports, so it must have no secret.
+    /// Each connection leads to one server, and must not repeat a command by itself. Take it out of
+    /// its pool, or the pool may return a silent one again. The text of an error is shown in
+    /// reports, so it must have no secret.
     ///
     /// ```
     /// # use redlock_driver::{Connection, Node};
@@ -110,14 +113,15 @@ impl Node {
         }
     }
 
-    /// Makes one logical node from a connection to a Redis Cluster. The keys of the lock and of its fencing counter
-    /// must have the same hash slot. This is checked before anything is sent.
+    /// Makes one logical node from a connection to a Redis Cluster. The keys of the lock and of its
+    /// fencing counter must have the same hash slot. This is checked before anything is sent.
     ///
-    /// Set the retries of the connection to zero, for the reason given at [`connection`](Self::connection). By default,
-    /// the cluster client of the `redis` crate repeats a command up to 16 times.
+    /// Set the retries of the connection to zero, for the reason given at
+    /// [`connection`](Self::connection). By default, the cluster client of the `redis` crate
+    /// repeats a command up to 16 times.
     ///
-    /// Prefer a `redis+cluster://` [address](Address): such a connection does not follow `ASK`, does not leave a primary
-    /// that is frozen, and wakes no callers.
+    /// Prefer a `redis+cluster://` [address](Address): such a connection does not follow `ASK`,
+    /// does not leave a primary that is frozen, and wakes no callers.
     pub fn cluster(name: impl Into<Arc<str>>, connection: impl Connection) -> Self {
         Self {
             is_cluster: true,
@@ -146,13 +150,14 @@ impl Node {
         self.is_cluster
     }
 
-    /// Whether this is a forked child of the process that uses the node. Nothing is sent then. If the node is still
-    /// unused, it belongs to this process from here on.
+    /// Whether this is a forked child of the process that uses the node. Nothing is sent then. If
+    /// the node is still unused, it belongs to this process from here on.
     pub(crate) fn is_inherited(&self) -> bool {
         self.inner.get().is_none()
     }
 
-    /// Returns the back end for I/O, or `None` in a forked child. From then on the node belongs to this process.
+    /// Returns the back end for I/O, or `None` in a forked child. From then on the node belongs to
+    /// this process.
     #[inline]
     fn backend(&self) -> Option<&Arc<dyn Backend>> {
         Some(self.inner.get()?.backend())
@@ -163,8 +168,8 @@ impl Node {
         Some(self.inner.peek()?.backend())
     }
 
-    /// Sends a request, whose reply goes to `sink`. Returns the request if the node has to start a task and there is no
-    /// runtime here.
+    /// Sends a request, whose reply goes to `sink`. Returns the request if the node has to start a
+    /// task and there is no runtime here.
     #[inline]
     pub(crate) fn send(
         &self,
@@ -179,7 +184,8 @@ impl Node {
         backend.send(now, request, sink, options)
     }
 
-    /// Sends a request by the time that the future is first polled, and resolves to the reply, however late.
+    /// Sends a request by the time that the future is first polled, and resolves to the reply,
+    /// however late.
     pub(crate) fn send_and_wait(
         &self,
         request: &Request,
@@ -193,14 +199,23 @@ impl Node {
                 "it belongs to the parent of this process",
             )
         };
+
         async move {
-            let reply = reply.ok_or_else(|| Fault::NotExecuted(forked()))?.await;
-            reply.unwrap_or_else(|| Err(Fault::Unknown(forked())))
+            // In a forked child, nothing was sent.
+            let Some(reply) = reply else {
+                return Err(Fault::NotExecuted(forked()));
+            };
+
+            match reply.await {
+                Some(result) => result,
+                // The fork came after the call, so the parent may have sent the request.
+                None => Err(Fault::Unknown(forked())),
+            }
         }
     }
 
-    /// Returns its state, and the primary that its sentinels have named last. In a forked child it returns `None`, and
-    /// leaves a node that is still unused to any process.
+    /// Returns its state, and the primary that its sentinels have named last. In a forked child it
+    /// returns `None`, and leaves a node that is still unused to any process.
     pub(crate) fn health(&self, now: Instant) -> Option<(NodeState, Option<Arc<str>>)> {
         let (mut state, primary) = self.peek_backend()?.health(now);
         if let NodeState::Down { cause, .. } = &mut state {
@@ -214,20 +229,24 @@ impl Node {
         self.abilities().supports_extras
     }
 
-    /// Lets the node do what is due, without waiting for its task. In this way a caller at its deadline learns why there
-    /// is no reply, and its next request does not go to a connection that has stalled.
+    /// Lets the node do what is due, without waiting for its task. In this way a caller at its
+    /// deadline learns why there is no reply, and its next request does not go to a connection that
+    /// has stalled.
     pub(crate) fn handle_timeout(&self) {
-        self.peek_backend()
-            .inspect(|backend| backend.handle_timeout());
+        if let Some(backend) = self.peek_backend() {
+            backend.handle_timeout();
+        }
     }
 
     /// Cancels a request. Its reply is ignored.
     pub(crate) fn cancel(&self, request: RequestId) {
-        self.peek_backend()
-            .inspect(|backend| backend.cancel(request));
+        if let Some(backend) = self.peek_backend() {
+            backend.cancel(request);
+        }
     }
 
-    /// Resolves when no release has to be sent again: each has a reply, or its key must have expired.
+    /// Resolves when no release has to be sent again: each has a reply, or its key must have
+    /// expired.
     pub(crate) async fn settled(&self) {
         if let Some(backend) = self.peek_backend() {
             backend.settled().await;
@@ -242,7 +261,9 @@ impl Node {
     }
 
     pub(crate) fn close(&self) {
-        self.peek_backend().inspect(|backend| backend.close());
+        if let Some(backend) = self.peek_backend() {
+            backend.close();
+        }
     }
 
     /// Watches a key, if the node can report its changes.
@@ -250,7 +271,8 @@ impl Node {
         self.backend()?.watch(key)
     }
 
-    /// Joins the line for a key, if the node has steps of its own for that. See [`Transport::join_line`].
+    /// Joins the line for a key, if the node has steps of its own for that. See
+    /// [`Transport::join_line`].
     pub(crate) fn join_line(&self, key: &Arc<str>) -> Option<BoxStream<'static, bool>> {
         self.backend()?.join_line(key)
     }

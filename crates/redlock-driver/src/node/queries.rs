@@ -1,4 +1,5 @@
-//! Connections for commands that do not belong to a lease: those of `verify`, and of the program. There are no timeouts.
+//! Connections for commands that do not belong to a lease: those of `verify`, and of the program.
+//! There are no timeouts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,10 +25,11 @@ impl Node {
         self.sentinels()?.down_after()
     }
 
-    /// Returns its sentinels. In a forked child it returns `None`, because their locks may be held for ever.
+    /// Returns its sentinels. In a forked child it returns `None`, because their locks may be held
+    /// for ever.
     fn sentinels(&self) -> Option<&Sentinels> {
-        match (&self.endpoint, self.inner.peek()) {
-            (Some(Endpoint::Sentinel(sentinels)), Some(_)) => Some(sentinels),
+        match self.usable_endpoint()? {
+            Endpoint::Sentinel(sentinels) => Some(sentinels),
             _ => None,
         }
     }
@@ -45,24 +47,20 @@ impl Node {
     pub async fn connect_to_primaries(
         &self,
     ) -> Result<Vec<(Arc<str>, Result<AnyConnection, Cause>)>, Cause> {
-        Ok(join_all(
-            self.primaries()
-                .await?
-                .into_iter()
-                .map(|(name, connection)| async { (name, connection.await) }),
-        )
-        .await)
+        let primaries = self.primaries().await?.into_iter();
+        let connecting = primaries.map(|(name, connection)| async { (name, connection.await) });
+        Ok(join_all(connecting).await)
     }
 
     /// Returns the primaries of a cluster, the one server of another Redis, and otherwise none.
     pub(crate) async fn primaries(&self) -> Result<Primaries, Cause> {
-        match self.backend().and_then(|backend| backend.primaries()) {
-            Some(primaries) => primaries.await,
-            None => Ok(self
-                .open("")
-                .map(|server| (Arc::clone(&self.name), server))
-                .into_iter()
-                .collect()),
+        if let Some(of_cluster) = self.backend().and_then(|backend| backend.primaries()) {
+            return of_cluster.await;
+        }
+
+        match self.open("") {
+            Some(server) => Ok(vec![(Arc::clone(&self.name), server)]),
+            None => Ok(Vec::new()),
         }
     }
 
@@ -71,11 +69,16 @@ impl Node {
         &self,
         keys: impl Iterator<Item = String>,
     ) -> Result<Vec<String>, Cause> {
-        let (count, mut found) = (self.primaries().await?.len(), BTreeMap::new());
+        let primaries = self.primaries().await?.len();
+
+        let mut found = BTreeMap::new();
         for key in keys {
+            // A key of a slot without a primary is kept too, under `None`, so that its trial fails.
             found.entry(self.shard_of(&key)).or_insert(key);
-            // A slot without a primary is kept too, so that its trial fails.
-            if self.members().is_none() || found.keys().flatten().count() >= count {
+
+            let is_one_server = self.members().is_none();
+            let covered_primaries = found.keys().flatten().count();
+            if is_one_server || covered_primaries >= primaries {
                 break;
             }
         }
@@ -90,7 +93,8 @@ impl Node {
             .cloned()
     }
 
-    /// Opens a connection, or returns that of the user. Returns `None` if the node is not a Redis server.
+    /// Opens a connection, or returns that of the user. Returns `None` if the node is not a Redis
+    /// server.
     pub(crate) fn open(
         &self,
         key: &str,

@@ -1,9 +1,11 @@
-//! Describes a node, and builds its back end from that description and the settings of a manager. No I/O.
+//! Describes a node, and builds its back end from that description and the settings of a manager.
+//! No I/O.
 //!
 //! | the node of | connections to an address | health |
 //! | --- | --- | --- |
 //! | no manager | shared by the clones of the [`Node`] | shared by them too |
-//! | a manager | those of the clones. With `restart_guard` or `replicas`, its own | goes with the connections. Without an address, its own |
+//! | a manager | those of the clones | that of the clones. Without an address, its own |
+//! | a manager with `restart_guard` or `replicas` | its own | its own |
 //! | a queue, or a trial lease | its own | that of its manager |
 
 use std::sync::{Arc, OnceLock};
@@ -17,7 +19,8 @@ use crate::node::transport::Transport;
 use crate::runtime::fork::ProcessLocal;
 use crate::runtime::{AnyRuntime, Runtime};
 
-/// What a node is, whichever manager uses it. It keeps what the user has passed: an address, a connection or a transport.
+/// What a node is, whichever manager uses it. It keeps what the user has passed: an address, a
+/// connection or a transport.
 pub(super) struct NodeSpec {
     /// A function, because a user's transport may learn an ability from its server.
     abilities: Box<dyn Fn() -> Abilities + Send + Sync>,
@@ -50,8 +53,9 @@ impl NodeSpec {
 /// A description with its options, and the back end that is built from both.
 pub(super) struct NodeInner {
     spec: Arc<NodeSpec>,
-    pub(super) options: BackendOptions,
-    /// A node without a manager builds it at its first use. Most such nodes are only passed to a manager.
+    options: BackendOptions,
+    /// A node without a manager builds it at its first use. Most such nodes are only passed to a
+    /// manager.
     backend: OnceLock<Arc<dyn Backend>>,
 }
 
@@ -67,6 +71,11 @@ impl NodeInner {
             options,
             backend: OnceLock::new(),
         })
+    }
+
+    /// Returns how many replicas must confirm a write.
+    pub(super) const fn replicas(&self) -> u32 {
+        self.options.replicas
     }
 
     #[inline]
@@ -88,7 +97,8 @@ impl Node {
         }
     }
 
-    /// Returns what the node can do. In a forked child that is everything, so that the error of a call names the fork.
+    /// Returns what the node can do. In a forked child that is everything, so that the error of a
+    /// call names the fork.
     pub(crate) fn abilities(&self) -> Abilities {
         self.inner
             .peek()
@@ -111,15 +121,21 @@ impl Node {
         runtime: &impl Runtime,
         config: &Config,
     ) -> Result<Self, ConfigError> {
+        // In a forked child, the node stays as it is, and each call fails.
         let Some(inner) = self.inner.peek() else {
             return Ok(self.clone());
         };
-        if self.abilities().is_managed && config.restart_guard().is_none() && config.replicas() == 0
-        {
+
+        // Managers without options share the connections to an address.
+        let has_options = config.restart_guard().is_some() || config.replicas() > 0;
+        if self.abilities().is_managed && !has_options {
+            // Builds the shared back end, unless another manager has done that.
             inner.backend();
             return Ok(self.clone());
         }
-        // Other managers may have other clocks and settings, with which the same server is in another state.
+
+        // Other managers may have other clocks and settings, with which the same server is in
+        // another state.
         let health = SharedHealth::new(&self.name);
         let options = BackendOptions {
             health,
@@ -128,17 +144,17 @@ impl Node {
         Ok(self.build_from(Arc::clone(&inner.spec), options))
     }
 
-    /// Builds a second node with the same options and health, whose requests do not delay those of this one. A connection
-    /// or a transport of the user is shared.
+    /// Builds a second node with the same options and health, whose requests do not delay those of
+    /// this one. A connection or a transport of the user is shared.
     pub(crate) fn build_sibling(&self) -> Self {
-        let build = |inner: &Arc<NodeInner>| {
-            self.build_from(Arc::clone(&inner.spec), inner.options.clone())
-        };
-        self.inner.peek().map_or_else(|| self.clone(), build)
+        match self.inner.peek() {
+            Some(inner) => self.build_from(Arc::clone(&inner.spec), inner.options.clone()),
+            None => self.clone(),
+        }
     }
 
-    /// Builds the node for the claims of a queue. `sender` sends them as scripts through this node, which therefore
-    /// keeps the health and knows the slots.
+    /// Builds the node for the claims of a queue. `sender` sends them as scripts through this node,
+    /// which therefore keeps the health and knows the slots.
     pub(crate) fn build_for_claims(
         &self,
         runtime: &impl Runtime,
@@ -165,6 +181,7 @@ impl Node {
                 node: self.name.as_ref().into(),
             });
         }
+
         Ok(BackendOptions {
             runtime: Some(AnyRuntime::new(runtime.clone())),
             restart_guard: config.restart_guard(),

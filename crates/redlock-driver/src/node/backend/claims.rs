@@ -1,4 +1,5 @@
-//! The back end of the leases that are claims of a queue. Their requests go to the node of the queue.
+//! The back end of the leases that are claims of a queue. Their requests go to the node of the
+//! queue.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -9,7 +10,8 @@ use super::Backend;
 use super::tasks::ReplyFuture;
 use crate::request::{NodeState, ReplySink, Request, RequestId, SendOptions};
 
-/// Sends the requests of a lease as scripts of a queue. [`Node`](crate::Node) documents the methods.
+/// Sends the requests of a lease as scripts of a queue. [`Node`](crate::Node) documents the
+/// methods.
 pub(crate) trait SendAsScript: Send + Sync {
     fn send(
         &self,

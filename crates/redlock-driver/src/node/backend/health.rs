@@ -1,7 +1,7 @@
-//! Derives the health of a user's connection, a transport or a server in memory from the results of its requests. No I/O.
+//! Derives the health of a user's connection, a transport or a server in memory from the results of
+//! its requests. No I/O.
 
 use std::collections::BTreeMap;
-use std::iter;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use crate::runtime::{AnyRuntime, Runtime as _, lock};
 
 /// Judges a node by the results of its requests.
 ///
-/// It has no timer. It notices a missing reply when a caller reaches its deadline or gives up, and when the state is read.
+/// It has no timer. It notices a missing reply when a caller reaches its deadline or gives up, and
+/// when the state is read.
 pub(super) struct Observer {
     name: Arc<str>,
     tracker: HealthTracker,
@@ -22,8 +23,8 @@ pub(super) struct Observer {
 #[derive(Default)]
 struct DueReplies {
     last_number: u64,
-    /// When the reply to each request is due. A result removes the earlier requests too, because it shows a more recent
-    /// state of the node than their timeouts would.
+    /// When the reply to each request is due. A result removes the earlier requests too, because it
+    /// shows a more recent state of the node than their timeouts would.
     due: BTreeMap<u64, Instant>,
 }
 
@@ -33,7 +34,8 @@ pub(super) struct Expected {
     runtime: AnyRuntime,
     /// `None` once it has a result.
     number: Option<u64>,
-    /// It has too little time for a timeout to mean anything, as the last attempt of a wait may have.
+    /// It has too little time for a timeout to mean anything, as the last attempt of a wait may
+    /// have.
     is_short: bool,
 }
 
@@ -46,7 +48,8 @@ impl Observer {
         })
     }
 
-    /// Notes a request, whose reply is due at its deadline, but not before `reply_timeout` is over. Returns `None` if that has passed.
+    /// Notes a request, whose reply is due at its deadline, but not before `reply_timeout` is over.
+    /// Returns `None` if that has passed.
     pub(super) fn expect(
         self: &Arc<Self>,
         runtime: &AnyRuntime,
@@ -54,11 +57,16 @@ impl Observer {
         deadline: Instant,
         reply_timeout: Duration,
     ) -> Option<Expected> {
-        let due = Some(deadline.max(now.saturating_add(reply_timeout))).filter(|due| now < *due)?;
+        let due = deadline.max(now.saturating_add(reply_timeout));
+        if due <= now {
+            return None;
+        }
+
         let mut requests = lock(&self.requests);
         let number = requests.last_number + 1;
         requests.last_number = number;
         requests.due.insert(number, due);
+
         let is_short = deadline.saturating_since(now) < reply_timeout / 2;
         Some(Expected {
             observer: Arc::clone(self),
@@ -70,57 +78,97 @@ impl Observer {
 
     /// Reports the node as down if the reply to its oldest request is overdue.
     pub(super) fn handle_timeout(&self, now: Instant) {
-        self.update(|due| {
-            let overdue =
-                iter::from_fn(|| Some(due.first_entry().filter(|it| now >= *it.get())?.remove()));
-            self.on_silence(overdue.min()?)
+        self.update(|requests| {
+            let mut silent_since = None;
+            while let Some(oldest) = requests.first_entry()
+                && now >= *oldest.get()
+            {
+                let due = oldest.remove();
+                if silent_since.is_none_or(|since| due < since) {
+                    silent_since = Some(due);
+                }
+            }
+
+            self.on_silence(silent_since?)
         });
     }
 
     pub(super) fn state(&self, now: Instant, quarantine: Option<Quarantine>) -> NodeState {
         self.handle_timeout(now);
-        quarantine.inspect(|quarantine| self.tracker.set_quarantine(now, quarantine));
+        if let Some(quarantine) = &quarantine {
+            self.tracker.set_quarantine(now, quarantine);
+        }
         self.tracker.state(now)
+    }
+
+    /// Passes the result of a request to the tracker. A reply after `due` counts as a timeout.
+    fn on_result(
+        &self,
+        now: Instant,
+        due: Instant,
+        result: &Result<Reply, Fault>,
+    ) -> Option<HealthEvent> {
+        match result {
+            Ok(_) if now > due => self.on_silence(due),
+            Ok(reply) => self.tracker.on_reply(now, reply),
+            Err(fault) => match fault.cause().kind() {
+                // These faults come from a reply of the server.
+                CauseKind::NoScripts | CauseKind::NotCounted | CauseKind::NotReplicated => {
+                    self.tracker.on_connected(now)
+                }
+                _ => self.tracker.on_down(now.min(due), fault.cause().clone()),
+            },
+        }
     }
 
     fn on_silence(&self, due: Instant) -> Option<HealthEvent> {
         self.tracker.on_down(due, Cause::new(CauseKind::Timeout))
     }
 
+    /// Changes the requests under their lock, and logs the resulting event outside it.
     fn update(&self, change: impl FnOnce(&mut BTreeMap<u64, Instant>) -> Option<HealthEvent>) {
         let event = change(&mut lock(&self.requests).due);
-        event.inspect(|event| event.log(&self.name));
+        if let Some(event) = event {
+            event.log(&self.name);
+        }
     }
 }
 
 impl Expected {
+    /// Updates the health of the node with the result of this request.
     pub(super) fn on_result(mut self, result: &Result<Reply, Fault>) {
         let Some(number) = self.number.take() else {
             return;
         };
-        let (now, observer) = (self.runtime.now(), &self.observer);
-        observer.update(|all| {
-            let due = all.remove(&number)?;
-            let event = match result.as_ref().map_err(Fault::cause) {
-                Ok(_) if now > due => observer.on_silence(due),
-                Ok(reply) => observer.tracker.on_reply(now, reply),
-                Err(cause) => match cause.kind() {
-                    // These requests were not sent.
-                    CauseKind::Overloaded | CauseKind::Closed | CauseKind::Quarantined => {
-                        return None;
-                    }
-                    CauseKind::Timeout if self.is_short => return None,
-                    CauseKind::NoScripts | CauseKind::NotCounted | CauseKind::NotReplicated => {
-                        observer.tracker.on_connected(now)
-                    }
-                    _ => observer.tracker.on_down(now.min(due), cause.clone()),
-                },
-            };
-            while let Some(earlier) = all.first_entry().filter(|it| *it.key() < number) {
-                earlier.remove();
+        let now = self.runtime.now();
+
+        self.observer.update(|requests| {
+            // The request is gone if it has timed out, or a later one has a result.
+            let due = requests.remove(&number)?;
+            if let Err(fault) = result
+                && !self.is_about_node(fault.cause())
+            {
+                return None;
             }
-            event
+
+            // This result is more recent than the timeouts of earlier requests would be.
+            while let Some(oldest) = requests.first_entry()
+                && *oldest.key() < number
+            {
+                oldest.remove();
+            }
+            self.observer.on_result(now, due, result)
         });
+    }
+
+    /// Returns whether this failure of the request says anything about its node.
+    fn is_about_node(&self, cause: &Cause) -> bool {
+        match cause.kind() {
+            // These requests were not sent.
+            CauseKind::Overloaded | CauseKind::Closed | CauseKind::Quarantined => false,
+            CauseKind::Timeout => !self.is_short,
+            _ => true,
+        }
     }
 }
 
@@ -128,9 +176,14 @@ impl Drop for Expected {
     fn drop(&mut self) {
         let Some(number) = self.number else { return };
         let now = self.runtime.now();
-        self.observer.update(|all| {
-            self.observer
-                .on_silence(all.remove(&number).filter(|due| now >= *due)?)
+
+        self.observer.update(|requests| {
+            let due = requests.remove(&number)?;
+            // A caller that gives up early shows nothing about the node.
+            if now < due {
+                return None;
+            }
+            self.observer.on_silence(due)
         });
     }
 }

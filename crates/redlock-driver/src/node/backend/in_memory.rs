@@ -12,7 +12,8 @@ use crate::node::memory::MemoryServer;
 use crate::request::{KeyWatch, NodeState, ReplySink, Request, RequestId, SendOptions};
 use crate::runtime::{Runtime, lock};
 
-/// Passes commands to a server in memory. A restart guard follows the same rule as for real servers.
+/// Passes commands to a server in memory. A restart guard follows the same rule as for real
+/// servers.
 pub(in crate::node) struct InMemory<R> {
     runtime: R,
     server: MemoryServer,
@@ -21,20 +22,22 @@ pub(in crate::node) struct InMemory<R> {
     tasks: RequestTasks,
 }
 
-/// What the restart guard knows, and the run of the server that the last request has seen. `None` before the first request.
-pub(super) type LastRestart = Mutex<Option<(Quarantine, Option<u64>)>>;
+/// What the restart guard knows. `None` before the first request.
+pub(super) type LastRestart = Mutex<Option<KnownRun>>;
+
+pub(super) struct KnownRun {
+    quarantine: Quarantine,
+    /// How often the server had restarted at the last request. It stands for the `run_id` of Redis.
+    run: Option<u64>,
+}
 
 impl<R: Runtime> InMemory<R> {
     pub(in crate::node) fn new(runtime: R, server: MemoryServer, options: &BackendOptions) -> Self {
-        let (restart_guard, last_restart) = (
-            options.restart_guard,
-            Arc::clone(&options.health.last_restart),
-        );
         Self {
             runtime,
             server,
-            restart_guard,
-            last_restart,
+            restart_guard: options.restart_guard,
+            last_restart: Arc::clone(&options.health.last_restart),
             tasks: RequestTasks::new(Order::Calls, options),
         }
     }
@@ -54,19 +57,25 @@ impl<R: Runtime> InMemory<R> {
         let (run, uptime) = self
             .server
             .with(|node, now| (node.restarts(), node.uptime(now)));
-        let (now, mut last_restart) = (self.runtime.now(), lock(&self.last_restart));
-        let (quarantine, last_run) =
-            last_restart.get_or_insert_with(|| (Quarantine::new(guard), None));
-        if last_run.replace(run) != Some(run) {
-            quarantine.observe(now, &run.to_string(), uptime);
+        let now = self.runtime.now();
+
+        let mut last_restart = lock(&self.last_restart);
+        let known = last_restart.get_or_insert_with(|| KnownRun {
+            quarantine: Quarantine::new(guard),
+            run: None,
+        });
+        if known.run != Some(run) {
+            known.run = Some(run);
+            known.quarantine.observe(now, &run.to_string(), uptime);
         }
-        request.check(quarantine, now)
+
+        request.check(&known.quarantine, now)
     }
 
     fn quarantine(&self) -> Option<Quarantine> {
         lock(&self.last_restart)
             .as_ref()
-            .map(|(quarantine, _)| quarantine.clone())
+            .map(|known| known.quarantine.clone())
     }
 }
 

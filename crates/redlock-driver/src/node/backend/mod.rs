@@ -7,7 +7,8 @@
 //! | a `Transport` | [`UserTransport`] |
 //! | a `MemoryServer` | [`InMemory`] |
 //!
-//! The last three reply through futures, which [`tasks`] runs. The [`claims`] of a queue use the back end of their queue.
+//! The last three reply through futures, which [`tasks`] runs. The [`claims`] of a queue use the
+//! back end of their queue.
 
 mod claims;
 mod health;
@@ -76,7 +77,8 @@ pub(super) trait Backend: Send + Sync {
         None
     }
 
-    /// Asks a cluster for its primaries. Returns `None` unless the node connects to each of them itself.
+    /// Asks a cluster for its primaries. Returns `None` unless the node connects to each of them
+    /// itself.
     fn primaries(&self) -> Option<BoxFuture<'static, Result<Primaries, Cause>>> {
         None
     }
@@ -110,7 +112,8 @@ pub(super) struct BackendOptions {
     pub(super) health: SharedHealth,
 }
 
-/// What the back ends of a manager and of its queues know of their node together. Each kind uses the fields that it needs.
+/// What the back ends of a manager and of its queues know of their node together. Each kind uses
+/// the fields that it needs.
 #[derive(Clone, Default)]
 pub(super) struct SharedHealth {
     server: Arc<HealthTracker>,

@@ -1,7 +1,8 @@
 //! The back end of an address. It gives each runtime of a process its own connections.
 //!
-//! The sockets and the task of a node belong to one runtime. If several runtimes shared them, the end of that one would
-//! fail the requests of all, and while it is not driven no other would get a reply.
+//! The sockets and the task of a node belong to one runtime. If several runtimes shared them, the
+//! end of that one would fail the requests of all, and while it is not driven no other would get a
+//! reply.
 
 use std::any::Any;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -21,7 +22,8 @@ use crate::request::{
 };
 use crate::runtime::{Runtime, lock};
 
-/// A node whose connections the driver opens with `C`, once for each runtime that uses it at the same time.
+/// A node whose connections the driver opens with `C`, once for each runtime that uses it at the
+/// same time.
 pub(in crate::node) struct PerRuntime<R, C: Connect> {
     runtime: R,
     /// Makes the connection of a further runtime.
@@ -34,11 +36,13 @@ pub(in crate::node) struct PerRuntime<R, C: Connect> {
 }
 
 struct Instances<C: Connect> {
-    /// No instance is removed, so an index stays valid. When a runtime has ended, the next new one gets its instance.
+    /// No instance is removed, so an index stays valid. When a runtime has ended, the next new one
+    /// gets its instance.
     instances: Vec<Instance<C>>,
     is_closed: bool,
 }
 
+/// The connection that one runtime uses.
 struct Instance<C: Connect> {
     /// Identifies its runtime.
     here: Option<RuntimeId>,
@@ -65,18 +69,15 @@ macro_rules! either {
 }
 
 impl<C: Connect> Managed<C> {
+    /// Prepares the connection to an endpoint. Does no I/O.
     fn new(connector: C, endpoint: Endpoint, name: Arc<str>, options: &BackendOptions) -> Self {
-        let BackendOptions {
-            restart_guard,
-            replicas,
-            ref health,
-            ..
-        } = *options;
+        let health = &options.health;
         let options = ManagedOptions {
-            restart_guard,
-            replicas,
+            restart_guard: options.restart_guard,
+            replicas: options.replicas,
             health: Arc::clone(&health.server),
         };
+
         match endpoint {
             Endpoint::Cluster(members, _) => Self::Cluster(ClusterConnection::new(
                 connector,
@@ -109,8 +110,13 @@ impl<R: Runtime, C: Connect> PerRuntime<R, C> {
                 options,
             )
         };
+
         move |options| {
-            let (first, connect, options) = (connect(options), connect.clone(), options.clone());
+            let first = connect(options);
+            let connect = connect.clone();
+            let options = options.clone();
+
+            // The first instance has no runtime until one uses it.
             let instances = vec![Instance {
                 here: None,
                 connection: first.clone(),
@@ -128,34 +134,50 @@ impl<R: Runtime, C: Connect> PerRuntime<R, C> {
         }
     }
 
-    /// Returns the instance for the runtime that is running here, with its index. Outside of a runtime, any that has a task
-    /// will do.
+    /// Returns the instance for the runtime that is running here, with its index. Outside of a
+    /// runtime, any that has a task will do.
     #[inline]
     fn instance(&self) -> (usize, Managed<C>) {
-        let (here, mut state) = (self.runtime.here(), lock(&self.state));
+        let here = self.runtime.here();
+        let mut state = lock(&self.state);
+
         let index = match here {
-            Some(here) => match state
-                .instances
-                .iter()
-                .position(|it| is_same(it.here.as_ref(), &here))
-            {
-                Some(index) => index,
-                None => {
-                    let here: RuntimeId = Arc::new(here);
-                    let index = state.assign(Arc::clone(&here), &self.new_connection);
-                    if index == 0 {
-                        self.first_runtime.get_or_init(|| here);
-                    }
-                    index
-                }
-            },
-            None => state
-                .instances
-                .iter()
-                .position(|it| it.connection.has_task())
-                .unwrap_or(0),
+            Some(here) => self.find_or_assign(&mut state, here),
+            None => {
+                let running = state
+                    .instances
+                    .iter()
+                    .position(|it| it.connection.has_task());
+                running.unwrap_or(0)
+            }
         };
         (index, state.instances[index].connection.clone())
+    }
+
+    /// Returns the index of the instance of a runtime, which gets one at its first call.
+    #[inline]
+    fn find_or_assign(
+        &self,
+        state: &mut Instances<C>,
+        here: impl Eq + Send + Sync + 'static,
+    ) -> usize {
+        let is_here = |instance: &Instance<C>| is_same(instance.here.as_ref(), &here);
+        if let Some(index) = state.instances.iter().position(is_here) {
+            return index;
+        }
+
+        let here: RuntimeId = Arc::new(here);
+        let index = state.assign(Arc::clone(&here), &self.new_connection);
+        if index == 0 {
+            self.first_runtime.get_or_init(|| here);
+        }
+        index
+    }
+
+    #[inline]
+    fn is_on_first_runtime(&self) -> bool {
+        let here = self.runtime.here();
+        here.is_some_and(|here| is_same(self.first_runtime.get(), &here))
     }
 
     fn all(&self) -> Vec<Managed<C>> {
@@ -174,20 +196,44 @@ impl<C: Connect> Instances<C> {
             .instances
             .iter()
             .position(|instance| !instance.connection.has_task());
-        let index = unused.unwrap_or(self.instances.len());
-        if unused.is_none() {
-            if self.is_closed || index >= MOST_RUNTIMES {
-                return 0;
+        let may_grow = !self.is_closed && self.instances.len() < MAX_RUNTIMES;
+        let index = match unused {
+            Some(index) => index,
+            None if may_grow => {
+                self.instances.push(Instance {
+                    here: None,
+                    connection: new_connection(),
+                });
+                self.instances.len() - 1
             }
-            self.instances.push(Instance {
-                here: None,
-                connection: new_connection(),
-            });
-        }
+            // The runtime shares the first instance.
+            None => return 0,
+        };
+
         // Under the lock, so that another runtime does not find the same instance without a task.
         either!(self.instances[index].connection, it => it.start());
         self.instances[index].here = Some(here);
         index
+    }
+}
+
+/// The id of a request at its instance, and the index of that. Callers get both as one id.
+struct InstanceRequest {
+    index: usize,
+    id: RequestId,
+}
+
+impl InstanceRequest {
+    #[inline]
+    const fn pack(self) -> RequestId {
+        RequestId(self.id.0 * MAX_RUNTIMES as u64 + self.index as u64)
+    }
+
+    const fn unpack(RequestId(packed): RequestId) -> Self {
+        Self {
+            index: (packed % MAX_RUNTIMES as u64) as usize,
+            id: RequestId(packed / MAX_RUNTIMES as u64),
+        }
     }
 }
 
@@ -196,6 +242,7 @@ fn is_same<T: Eq + 'static>(known: Option<&RuntimeId>, here: &T) -> bool {
 }
 
 impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {
+    /// Sends a request on the connection of the runtime that is running here.
     #[inline]
     fn send(
         &self,
@@ -204,29 +251,22 @@ impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {
         sink: Arc<dyn ReplySink>,
         options: SendOptions,
     ) -> Result<RequestId, Box<Request>> {
-        let (id, index) = if self
-            .runtime
-            .here()
-            .is_some_and(|it| is_same(self.first_runtime.get(), &it))
-        {
-            (
-                either!(self.first, it => it.send(now, request, sink, options))?,
-                0,
-            )
-        } else if request.is_script()
-            && self.runtime.here().is_none()
-            && lock(&self.state).instances.len() > 1
-        {
-            // A claim ends outside of any runtime. Its own runtime has to send that, because the others may not be running.
+        // Most programs have one runtime, whose requests take no lock here.
+        if self.is_on_first_runtime() {
+            let id = either!(self.first, it => it.send(now, request, sink, options))?;
+            return Ok(InstanceRequest { index: 0, id }.pack());
+        }
+
+        // A claim of a queue may end outside of any runtime. Its own runtime has to send that
+        // script, because the others may not be running.
+        let is_script_without_runtime = request.is_script() && self.runtime.here().is_none();
+        if is_script_without_runtime && lock(&self.state).instances.len() > 1 {
             return Err(request.into());
-        } else {
-            let (index, connection) = self.instance();
-            (
-                either!(connection, it => it.send(now, request, sink, options))?,
-                index,
-            )
-        };
-        Ok(RequestId(id.0 * MOST_RUNTIMES as u64 + index as u64))
+        }
+
+        let (index, connection) = self.instance();
+        let id = either!(connection, it => it.send(now, request, sink, options))?;
+        Ok(InstanceRequest { index, id }.pack())
     }
 
     fn send_and_wait(
@@ -250,29 +290,28 @@ impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {
     }
 
     fn handle_timeout(&self) {
-        either!(self.instance().1, it => it.handle_timeout());
+        let (_, connection) = self.instance();
+        either!(connection, it => it.handle_timeout());
     }
 
-    fn cancel(&self, RequestId(id): RequestId) {
-        let (id, index) = (
-            RequestId(id / MOST_RUNTIMES as u64),
-            (id % MOST_RUNTIMES as u64) as usize,
-        );
+    fn cancel(&self, request: RequestId) {
+        let InstanceRequest { index, id } = InstanceRequest::unpack(request);
         let connection = lock(&self.state)
             .instances
             .get(index)
             .map(|it| it.connection.clone());
-        connection.inspect(|connection| either!(connection, it => it.cancel(id)));
+
+        if let Some(connection) = connection {
+            either!(connection, it => it.cancel(id));
+        }
     }
 
     fn settled(&self) -> BoxFuture<'static, ()> {
-        join_all(
-            self.all()
-                .iter()
-                .map(|connection| either!(connection, it => Arc::clone(it).settled().boxed())),
-        )
-        .map(drop)
-        .boxed()
+        let connections = self.all();
+        let settled = connections
+            .iter()
+            .map(|connection| either!(connection, it => Arc::clone(it).settled().boxed()));
+        join_all(settled).map(drop).boxed()
     }
 
     fn open_releases(&self) -> OpenReleases {
@@ -290,7 +329,8 @@ impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {
     }
 
     fn watch(&self, key: &Arc<str>) -> Option<Box<dyn KeyWatch>> {
-        either!(self.instance().1, it => it.watch(key))
+        let (_, connection) = self.instance();
+        either!(connection, it => it.watch(key))
     }
 
     fn open(&self, key: &str) -> Option<BoxFuture<'static, Result<AnyConnection, Cause>>> {
@@ -300,20 +340,19 @@ impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {
         })
     }
 
+    /// Asks a cluster for its primaries, and returns a future for each that connects to it.
     fn primaries(&self) -> Option<BoxFuture<'static, Result<Primaries, Cause>>> {
         let Managed::Cluster(cluster) = self.first.clone() else {
             return None;
         };
+
         Some(Box::pin(async move {
-            let names = cluster.primaries().await?.into_iter();
-            Ok(names
-                .map(|name| {
-                    (
-                        Arc::clone(&name),
-                        Arc::clone(&cluster).connect(Some(name)).boxed(),
-                    )
-                })
-                .collect())
+            let mut primaries = Primaries::new();
+            for name in cluster.primaries().await? {
+                let connecting = Arc::clone(&cluster).connect(Some(Arc::clone(&name)));
+                primaries.push((name, connecting.boxed()));
+            }
+            Ok(primaries)
         }))
     }
 
@@ -331,5 +370,6 @@ impl<R: Runtime, C: Connect> Backend for PerRuntime<R, C> {
     }
 }
 
-/// How many runtimes have their own connections at the same time. Further ones share those of the first.
-const MOST_RUNTIMES: usize = 1_024;
+/// How many runtimes have their own connections at the same time. Further ones share those of the
+/// first.
+const MAX_RUNTIMES: usize = 1_024;

@@ -1,4 +1,5 @@
-//! Runs the requests of a back end that replies through futures: a user's connection or transport, or a server in memory.
+//! Runs the requests of a back end that replies through futures: a user's connection or transport,
+//! or a server in memory.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -27,7 +28,8 @@ pub(super) struct RequestTasks {
 pub(super) enum Order {
     /// The calls that make their futures.
     Calls,
-    /// The first polls of their futures. Tasks start in any order, so the caller makes the first poll.
+    /// The first polls of their futures. Tasks start in any order, so the caller makes the first
+    /// poll.
     FirstPolls,
 }
 
@@ -40,18 +42,27 @@ struct Tasks {
     running: BTreeMap<u64, AbortHandle>,
 }
 
+impl Tasks {
+    /// Adds a task, and returns its number.
+    fn insert(&mut self, abort: AbortHandle) -> u64 {
+        self.last_number += 1;
+        self.running.insert(self.last_number, abort);
+        self.last_number
+    }
+}
+
 impl RequestTasks {
     pub(super) fn new(order: Order, options: &BackendOptions) -> Self {
-        let (runtime, observer) = (options.runtime.clone(), options.health.observer.clone());
         Self {
             order,
-            runtime,
+            runtime: options.runtime.clone(),
             tasks: Arc::default(),
-            observer,
+            observer: options.health.observer.clone(),
         }
     }
 
-    /// Sends a request, and lets the observer see what becomes of it. Its reply is not late before `reply_timeout`.
+    /// Sends a request, and lets the observer derive the node's health from its result. Its reply
+    /// is not late before `reply_timeout`.
     fn send_observed(
         &self,
         request: &Request,
@@ -59,18 +70,14 @@ impl RequestTasks {
         reply_timeout: Duration,
         start: &dyn Fn(&Request) -> ReplyFuture,
     ) -> impl Future<Output = Result<Reply, Fault>> + Send + 'static + use<> {
-        let expected =
-            self.observer
-                .as_ref()
-                .zip(self.runtime.as_ref())
-                .and_then(|(observer, runtime)| {
-                    observer.expect(
-                        runtime,
-                        now.unwrap_or_else(|| runtime.now()),
-                        request.deadline,
-                        reply_timeout,
-                    )
-                });
+        let mut expected = None;
+        if let Some(observer) = &self.observer
+            && let Some(runtime) = &self.runtime
+        {
+            let now = now.unwrap_or_else(|| runtime.now());
+            expected = observer.expect(runtime, now, request.deadline, reply_timeout);
+        }
+
         let reply = start(request);
         async move {
             let reply = reply.await;
@@ -81,7 +88,8 @@ impl RequestTasks {
         }
     }
 
-    /// Runs the future that `start` makes, and passes its result to `sink`. Returns the request if no runtime runs here.
+    /// Runs the future that `start` makes, and passes its result to `sink`. Returns the request if
+    /// no runtime runs here.
     pub(super) fn send(
         &self,
         now: Instant,
@@ -93,7 +101,9 @@ impl RequestTasks {
         let Some(runtime) = &self.runtime else {
             return Err(request.into());
         };
-        // The task is spawned first, because that shows whether there is a runtime here.
+
+        // The task is spawned first, because that shows whether there is a runtime here. It gets
+        // the call through a channel afterwards.
         let (sender, receiver) = oneshot::channel::<BoxFuture<'static, ()>>();
         let (abort, registration) = AbortHandle::new_pair();
         let task = async move {
@@ -104,32 +114,30 @@ impl RequestTasks {
         if fork::spawn(runtime, task).is_err() {
             return Err(request.into());
         }
-        let number = {
-            let mut tasks = lock(&self.tasks);
-            tasks.last_number += 1;
-            let number = tasks.last_number;
-            tasks.running.insert(number, abort);
-            number
-        };
-        let (id, reply) = (
-            request.id,
-            self.send_observed(&request, Some(now), options.reply_timeout, start),
-        );
-        let (tasks, clock) = (Arc::clone(&self.tasks), runtime.clone());
+        let number = lock(&self.tasks).insert(abort);
+
+        let id = request.id;
+        let reply = self.send_observed(&request, Some(now), options.reply_timeout, start);
+        let tasks = Arc::clone(&self.tasks);
+        let clock = runtime.clone();
         let mut call: BoxFuture<'static, ()> = Box::pin(async move {
             let reply = reply.await;
-            if lock(&tasks).running.remove(&number).is_some() {
+            // A request that was cancelled has no entry.
+            let entry = lock(&tasks).running.remove(&number);
+            if entry.is_some() {
                 sink.on_reply(clock.now(), id, reply);
             }
         });
-        if self.order == Order::FirstPolls
-            && call
-                .as_mut()
-                .poll(&mut Context::from_waker(Waker::noop()))
-                .is_ready()
-        {
-            return Ok(RequestId(number));
+
+        // Tasks start in any order, so the first poll happens here. The task then polls again, with
+        // its own waker.
+        if self.order == Order::FirstPolls {
+            let first_poll = call.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+            if first_poll.is_ready() {
+                return Ok(RequestId(number));
+            }
         }
+
         // If the runtime stops, the task is dropped, and the lease ends.
         let _ = sender.send(call);
         Ok(RequestId(number))

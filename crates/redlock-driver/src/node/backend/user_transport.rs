@@ -34,6 +34,7 @@ impl<T: Transport> UserTransport<T> {
         if request.is_read() {
             return Box::pin(self.transport.read_key(&request.key, request.deadline));
         }
+
         let (command, extras) = request.to_command();
         if let Some(holder) = request.holder() {
             return Box::pin(self.transport.send_labelled(
@@ -43,13 +44,20 @@ impl<T: Transport> UserTransport<T> {
                 holder,
             ));
         }
-        match request.delayed().and_then(|release| {
-            self.transport
+
+        // A transport without delayed releases gets the command as an extension.
+        if let Some(release) = request.delayed()
+            && let Some(reply) = self
+                .transport
                 .send_delayed_release(&command, &extras, release)
-        }) {
-            Some(reply) => Box::pin(reply),
-            None if extras == CommandExtras::default() => Box::pin(self.transport.send(&command)),
-            None => Box::pin(self.transport.send_with_extras(&command, &extras)),
+        {
+            return Box::pin(reply);
+        }
+
+        if extras == CommandExtras::default() {
+            Box::pin(self.transport.send(&command))
+        } else {
+            Box::pin(self.transport.send_with_extras(&command, &extras))
         }
     }
 }
@@ -180,9 +188,11 @@ mod tests {
             &self,
             key: &Arc<str>,
         ) -> Option<impl Stream<Item = Option<Vec<u8>>> + Send + 'static> {
-            let (server, key) = (self.server.clone(), Arc::clone(key));
+            let server = self.server.clone();
+            let key = Arc::clone(key);
             let changes = unfold(None, move |last| {
-                let (server, key) = (server.clone(), Arc::clone(&key));
+                let server = server.clone();
+                let key = Arc::clone(&key);
                 async move {
                     loop {
                         let value = server.get(&key).map(String::into_bytes);
@@ -222,17 +232,15 @@ mod tests {
     }
 
     /// Settings with a retry delay of an hour.
-    fn patient() -> ConfigBuilder {
+    fn rare_retries() -> ConfigBuilder {
         Config::builder().retry_delay(Duration::from_secs(3_600))
     }
 
     #[tokio::test(start_paused = true)]
     async fn waiting_caller_is_woken_by_the_transport() {
         let mock = Mock::new();
-        let (holder, waiter) = (
-            mock.manager(patient()).unwrap(),
-            mock.manager(patient()).unwrap(),
-        );
+        let holder = mock.manager(rare_retries()).unwrap();
+        let waiter = mock.manager(rare_retries()).unwrap();
         let lease = holder.lock("r").acquire().await.unwrap();
         let waits = tokio::spawn(async move {
             waiter

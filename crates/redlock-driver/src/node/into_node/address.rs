@@ -25,16 +25,18 @@ use crate::redis::{Deployment, Members, Sentinels, Server, has_password_option, 
 /// These spellings are accepted too:
 /// - `valkey://`, `redis-sentinel://` and `redis-cluster://`
 /// - `redis+unix:///path?db=0&user=U&pass=P` and `unix://` for a Unix socket
-/// - `/3?sentinelMasterId=name`, `/3?sentinelServiceName=name` and `/3#name` for the primary's name and the database
+/// - `/3?sentinelMasterId=name`, `/3?sentinelServiceName=name` and `/3#name` for the primary's name
+///   and the database
 /// - `?sentinel_username=U&sentinel_password=P` for sentinels with a login of their own
 /// - `?protocol=resp3` for RESP3 instead of RESP2
 ///
-/// In user and password, write all but letters, digits and `-._~` in percent notation. A user without a password is not
-/// logged in. Put an IPv6 address in brackets. If a name has several addresses, the first that replies is used.
+/// In user and password, write all but letters, digits and `-._~` in percent notation. A user
+/// without a password is not logged in. Put an IPv6 address in brackets. If a name has several
+/// addresses, the first that replies is used.
 ///
-/// Unknown options are ignored. But `ssl`, `tls`, `db`, `username` and `password` are refused in a `redis://` URL, because
-/// ignoring them would connect in another way than you meant. Programs that ignore `?db=3` have their locks in database 0,
-/// so change all of them at once.
+/// Unknown options are ignored. But `ssl`, `tls`, `db`, `username` and `password` are refused in a
+/// `redis://` URL, because ignoring them would connect in another way than you meant. Programs that
+/// ignore `?db=3` have their locks in database 0, so change all of them at once.
 ///
 /// A `redis::Client` keeps its own TCP settings. For URLs, `TCP_NODELAY` is set.
 #[derive(Clone)]
@@ -58,20 +60,23 @@ impl UnwindSafe for Address {}
 impl RefUnwindSafe for Address {}
 
 impl Address {
-    /// Uses `provider` instead of the user and password in the address. It is asked for each new connection. Use it for
-    /// passwords that change while the program runs, and for tokens that expire after minutes.
+    /// Uses `provider` instead of the user and password in the address. It is asked for each new
+    /// connection. Use it for passwords that change while the program runs, and for tokens that
+    /// expire after minutes.
     ///
-    /// The provider must return within the time for connecting, which is at least one second. If it needs longer, it
-    /// must prepare the credentials in advance. If it fails before it has ever returned
-    /// credentials, connecting fails. Error messages show only those parts of its error that cannot
-    /// contain a secret: a fixed text, the kind of an I/O error, or the error code of a server.
+    /// The provider must return within the time for connecting, which is at least one second. If it
+    /// needs longer, it must prepare the credentials in advance. If it fails before it has ever
+    /// returned credentials, connecting fails. Error messages show only those parts of its error
+    /// that cannot contain a secret: a fixed text, the kind of an I/O error, or the error code of a
+    /// server.
     ///
     /// A connection keeps the credentials that it was opened with. While it is in use, it is
     /// replaced about every 30 seconds, and at once if the server replies `NOAUTH`. If the provider
     /// fails or panics, its previous credentials are used, and a warning is logged.
     ///
-    /// Any provider of the `redis` crate will do, such as that for Entra ID. The first credentials that it yields are used.
-    /// They are for sentinels too: if those need others, use [`Node::sentinel`](crate::Node::sentinel).
+    /// Any provider of the `redis` crate will do, such as that for Entra ID. The first credentials
+    /// that it yields are used. They are for sentinels too: if those need others, use
+    /// [`Node::sentinel`](crate::Node::sentinel).
     #[must_use]
     pub fn set_credentials_provider(
         self,
@@ -83,13 +88,15 @@ impl Address {
         }
     }
 
-    /// Uses these certificates for all servers of the address, also for sentinels: a private CA instead of those
-    /// of the system, a certificate of the client, or both. The address must ask for TLS.
+    /// Uses these certificates for all servers of the address, also for sentinels: a private CA
+    /// instead of those of the system, a certificate of the client, or both. The address must ask
+    /// for TLS.
     ///
-    /// The certificate of a server that sentinels or a cluster name may be for a host of the URL, for the name that is
-    /// announced, or for the server's address. For any name but the announced one, the first connection takes a second
-    /// handshake, and the server logs the refused one. The host name of a new shard is not known until it has a slot. If
-    /// certificates have only such names, set `cluster-preferred-endpoint-type hostname` and `cluster-announce-hostname`.
+    /// The certificate of a server that sentinels or a cluster name may be for a host of the URL,
+    /// for the name that is announced, or for the server's address. For any name but the announced
+    /// one, the first connection takes a second handshake, and the server logs the refused one. The
+    /// host name of a new shard is not known until it has a slot. If certificates have only such
+    /// names, set `cluster-preferred-endpoint-type hostname` and `cluster-announce-hostname`.
     ///
     /// Needs the feature `rustls` of the adapter.
     #[cfg(feature = "certificates")]
@@ -101,9 +108,9 @@ impl Address {
         }
     }
 
-    /// Calls `provide` for the [certificates](Self::set_certificates) of each new connection. Use it for certificates
-    /// that are replaced while the program runs. A connection in use is replaced
-    /// [regularly](Self::set_credentials_provider).
+    /// Calls `provide` for the [certificates](Self::set_certificates) of each new connection. Use
+    /// it for certificates that are replaced while the program runs. A connection in use is
+    /// replaced [regularly](Self::set_credentials_provider).
     ///
     /// The previous certificates are used, and a warning is logged, if the function:
     /// - fails, panics, or takes more than half a second
@@ -117,7 +124,8 @@ impl Address {
     /// ```
     /// # use redlock_driver::Address;
     /// let node = Address::from("rediss://redis-a:6380").set_certificates_provider(|| async {
-    ///     let (client_cert, client_key) = (std::fs::read("client.pem")?, std::fs::read("client-key.pem")?);
+    ///     let client_cert = std::fs::read("client.pem")?;
+    ///     let client_key = std::fs::read("client-key.pem")?;
     ///     let client_tls = Some(redis::ClientTlsConfig { client_cert, client_key });
     ///     Ok(redis::TlsCertificates { root_cert: Some(std::fs::read("ca.pem")?), client_tls })
     /// });
@@ -139,14 +147,9 @@ impl Address {
     #[doc(hidden)]
     #[must_use]
     pub fn login(&self) -> Option<redis::RedisConnectionInfo> {
-        Some(
-            self.deployment()
-                .ok()?
-                .primary()?
-                .get_connection_info()
-                .redis_settings()
-                .clone(),
-        )
+        let deployment = self.deployment().ok()?;
+        let primary = deployment.primary()?;
+        Some(primary.get_connection_info().redis_settings().clone())
     }
 
     /// Whether there is any password. Not part of the API.
@@ -166,7 +169,8 @@ impl Address {
         has_password(self) || has_password(&without_options) || has_password_option(url)
     }
 
-    /// Checks the address.
+    /// Parses and checks the address, and gives each of its servers the credentials and
+    /// certificates.
     pub(super) fn resolve(&self) -> Result<Target, ConfigError> {
         // All servers share it, so that each of them knows the last usable certificates.
         #[cfg(feature = "certificates")]
@@ -176,6 +180,7 @@ impl Address {
                 self.certificates.as_deref().cloned(),
             ))
         });
+
         let server = |client, credentials: Option<&Arc<dyn StreamingCredentialsProvider>>| {
             let client = self.with_tls(client)?;
             let server = match credentials {
@@ -187,6 +192,7 @@ impl Address {
             Ok::<_, ConfigError>(server)
         };
         let with_login = |client| server(client, self.credentials.as_ref());
+
         Ok(match self.deployment()? {
             Deployment::Server(client) => Target::Server(with_login(client)?),
             Deployment::Sentinel {
@@ -196,12 +202,10 @@ impl Address {
             } => {
                 let sentinels = sentinels.into_iter().map(|client| server(client, None));
                 let sentinels = sentinels.collect::<Result<_, _>>()?;
-                Target::Sentinel(Sentinels::new(
-                    &service,
-                    sentinels,
-                    with_login(primary)?,
-                    true,
-                )?)
+                let primary = with_login(primary)?;
+                // The login of a URL is for its sentinels too.
+                let shares_login = true;
+                Target::Sentinel(Sentinels::new(&service, sentinels, primary, shares_login)?)
             }
             Deployment::Cluster(seeds) => {
                 let first = seeds
@@ -235,13 +239,14 @@ impl Address {
         }
     }
 
+    /// Checks that a client can be used, and gives it the fixed certificates, if there are any.
     fn with_tls(&self, client: redis::Client) -> Result<redis::Client, ConfigError> {
         usable(&client)?;
         #[cfg(feature = "certificates")]
         if let Some(certificates) = &self.certificates {
             return with_certificates(&client, certificates);
         } else if self.certificates_provider.is_some() {
-            // Fails for an address without TLS.
+            // The provider is asked at each connect. This call only refuses an address without TLS.
             return with_certificates(
                 &client,
                 &redis::TlsCertificates {

@@ -10,7 +10,8 @@ use redlock_core::Instant;
 use crate::redis::{Connect, Connection};
 use crate::runtime::{NotRunning, Runtime};
 
-/// A node that calls a function for each connection. Made by [`Node::from_fn`](crate::Node::from_fn).
+/// A node that calls a function for each connection. Made by
+/// [`Node::from_fn`](crate::Node::from_fn).
 #[derive(Clone)]
 pub struct FnNode<F> {
     pub(in crate::node) name: Arc<str>,
@@ -26,33 +27,48 @@ impl<F> fmt::Debug for FnNode<F> {
 }
 
 /// A runtime that connects through a function, whatever the address.
-pub(super) struct FnRuntime<R, F>(pub(super) R, pub(super) Arc<F>);
+pub(super) struct FnRuntime<R, F> {
+    runtime: R,
+    connect: Arc<F>,
+}
+
+impl<R, F> FnRuntime<R, F> {
+    pub(super) fn new(runtime: R, connect: F) -> Self {
+        Self {
+            runtime,
+            connect: Arc::new(connect),
+        }
+    }
+}
 
 impl<R: Clone, F> Clone for FnRuntime<R, F> {
     fn clone(&self) -> Self {
-        Self(self.0.clone(), Arc::clone(&self.1))
+        Self {
+            runtime: self.runtime.clone(),
+            connect: Arc::clone(&self.connect),
+        }
     }
 }
 
 impl<R: Runtime, F: Send + Sync + 'static> Runtime for FnRuntime<R, F> {
     fn now(&self) -> Instant {
-        self.0.now()
+        self.runtime.now()
     }
 
     fn sleep_until(&self, deadline: Instant) -> impl Future<Output = ()> + Send + 'static {
-        self.0.sleep_until(deadline)
+        self.runtime.sleep_until(deadline)
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> Result<(), NotRunning> {
-        self.0.spawn(task)
+        self.runtime.spawn(task)
     }
 
     fn fill_with_random(&self, bytes: &mut [u8]) -> Result<(), redlock_core::Error> {
-        self.0.fill_with_random(bytes)
+        self.runtime.fill_with_random(bytes)
     }
 
     fn runs_on_caller(&self) -> bool {
-        self.0.runs_on_caller()
+        self.runtime.runs_on_caller()
     }
 }
 
@@ -66,14 +82,15 @@ where
     type Connection = C;
 
     fn connect(&self, _: &Client) -> impl Future<Output = RedisResult<C>> + Send + 'static {
-        let connecting = (self.1)();
+        let connecting = (self.connect)();
         async { connecting.await.map_err(|error| redis_error(&*error)) }
     }
 }
 
 pub(super) type BoxError = Box<dyn Error + Send + Sync>;
 
-/// Returns the error of the `redis` crate that a pool has wrapped, which tells a refusal from an outage.
+/// Returns the error of the `redis` crate that a pool has wrapped, which tells a refusal from an
+/// outage.
 fn redis_error(error: &(dyn Error + 'static)) -> RedisError {
     let inner = iter::successors(Some(error), |&error| error.source())
         .find_map(|error| error.downcast_ref());

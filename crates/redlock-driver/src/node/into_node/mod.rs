@@ -1,4 +1,5 @@
-//! Makes a node from what a user passes to a manager: an address, sentinels, a function, or a server in memory.
+//! Makes a node from what a user passes to a manager: an address, sentinels, a function, or a
+//! server in memory.
 
 mod address;
 mod function;
@@ -21,11 +22,11 @@ use super::spec::NodeSpec;
 use crate::redis::{Connect, Connection, Endpoint, node_name};
 use crate::runtime::Runtime;
 
-/// Converts into a [`Node`]: a URL, a `redis::Client`, an [`Address`], a [`SentinelNode`], a [`FnNode`], a
-/// [`MemoryServer`] or a [`Node`].
+/// Converts into a [`Node`]: a URL, a `redis::Client`, an [`Address`], a [`SentinelNode`], a
+/// [`FnNode`], a [`MemoryServer`] or a [`Node`].
 ///
-/// The `redis::Client` must be of version 1 of that crate. With another version, pass the URL. For a pool, see
-/// [`Node::from_fn`].
+/// The `redis::Client` must be of version 1 of that crate. With another version, pass the URL. For
+/// a pool, see [`Node::from_fn`].
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be used as a node",
     note = "pass a URL (`redis://`, `redis+sentinel://`, `redis+cluster://`), or a `Client` of version 1 of `redis`",
@@ -59,7 +60,8 @@ where
     C: Connection,
 {
     fn into_node(self, runtime: &R) -> Result<Node, ConfigError> {
-        let connector = FnRuntime(runtime.clone(), Arc::new(self.connect));
+        let connector = FnRuntime::new(runtime.clone(), self.connect);
+        // A managed connection needs an address, which this connector ignores.
         let unused = Endpoint::from(Address::from("redis://unused").server()?);
         let build = PerRuntime::builder(runtime.clone(), connector, unused, Arc::clone(&self.name));
         Ok(Node::new(
@@ -104,7 +106,8 @@ impl<R: Connect> IntoNode<R> for &String {
 
 impl<R: Runtime> IntoNode<R> for MemoryServer {
     fn into_node(self, runtime: &R) -> Result<Node, ConfigError> {
-        let (name, runtime) = (self.name().into(), runtime.clone());
+        let name = self.name().into();
+        let runtime = runtime.clone();
         let spec = NodeSpec::new(
             || Abilities::IN_MEMORY,
             move |options| InMemory::new(runtime.clone(), self.clone(), options),
@@ -120,6 +123,7 @@ impl<R: Runtime> IntoNode<R> for &MemoryServer {
 }
 
 impl Node {
+    /// Makes a node whose connections to `target` the driver opens and replaces.
     fn managed(runtime: impl Connect, target: Target) -> Self {
         let (name, endpoint) = match target {
             Target::Server(server) => (node_name(server.client()), server.into()),
@@ -128,6 +132,7 @@ impl Node {
                 (members.name(), Endpoint::Cluster(Arc::new(members), None))
             }
         };
+
         let build = PerRuntime::builder(
             runtime.clone(),
             runtime,

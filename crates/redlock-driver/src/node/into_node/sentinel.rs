@@ -10,14 +10,16 @@ use crate::redis::Sentinels;
 /// The current primary of a Sentinel deployment, as one logical node. Made by
 /// [`Node::sentinel`](crate::Node::sentinel).
 ///
-/// All sentinels are asked for the address of the primary, and the latest configuration wins. The server at that address is
-/// used only if it reports that it is a primary (`ROLE`). Its replies count only with evidence that
-/// no failover has begun, from the sentinels or, while one is missing, from the replicas. During a
-/// failover, requests wait for the new primary. One address is enough, because a sentinel names the
-/// others. With several, a program also starts while one of them is down.
+/// All sentinels are asked for the address of the primary, and the latest configuration wins. The
+/// server at that address is used only if it reports that it is a primary (`ROLE`). Its replies
+/// count only with evidence that no failover has begun, from the sentinels or, while one is
+/// missing, from the replicas. During a failover, requests wait for the new primary. One address is
+/// enough, because a sentinel names the others. With several, a program also starts while one of
+/// them is down.
 ///
-/// Replication is asynchronous, so a replica may be promoted before it has received the key of a lease. The holder
-/// learns of this at the next renewal, or when the validity ends. No client can detect it earlier.
+/// Replication is asynchronous, so a replica may be promoted before it has received the key of a
+/// lease. The holder learns of this at the next renewal, or when the validity ends. No client can
+/// detect it earlier.
 #[derive(Clone)]
 pub struct SentinelNode {
     service: String,
@@ -38,9 +40,10 @@ impl SentinelNode {
         }
     }
 
-    /// Sets how to connect to the primary. User, password, database, protocol and TLS come from this address; host and
-    /// port come from the sentinels. A `redis::Client` can also bring certificates. The credentials in the addresses of
-    /// the sentinels are used only for the sentinels.
+    /// Sets how to connect to the primary. User, password, database, protocol and TLS come from
+    /// this address; host and port come from the sentinels. A `redis::Client` can also bring
+    /// certificates. The credentials in the addresses of the sentinels are used only for the
+    /// sentinels.
     #[must_use]
     pub fn primary_like(mut self, address: impl Into<Address>) -> Self {
         self.primary = address.into();

@@ -8,7 +8,7 @@ use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use redlock_core::{Fault, Instant, MemoryNode, Pttl, Reply};
@@ -16,23 +16,23 @@ use redlock_core::{Fault, Instant, MemoryNode, Pttl, Reply};
 use crate::request::Request;
 use crate::runtime::{Runtime, lock};
 
-/// Simulates a Redis server in this process, for tests and demonstrations. Its keys and faults are those of a
-/// [`MemoryNode`].
+/// Simulates a Redis server in this process, for tests and demonstrations. Its keys and faults are
+/// those of a [`MemoryNode`].
 ///
 /// It uses the clock of a runtime. With a paused clock, a lease of 30 s expires in microseconds.
 ///
 /// Clones are handles to the same server. Each new server has a name of its own.
 ///
-/// The methods take effect at once, without the simulated network. [`with`](Self::with) gives access to everything that
-/// has no method here.
+/// The methods take effect at once, without the simulated network. [`with`](Self::with) gives
+/// access to everything that has no method here.
 ///
 /// ```
 /// use redlock_driver::{MemoryServer, Runtime};
 ///
-/// fn somebody_else_has_it(runtime: impl Runtime) {
+/// fn another_client_has_it(runtime: impl Runtime) {
 ///     let server = MemoryServer::new(runtime);
-///     server.set("orders:42:lock", "somebody else", None);
-///     assert_eq!(server.get("orders:42:lock").as_deref(), Some("somebody else"));
+///     server.set("orders:42:lock", "another client", None);
+///     assert_eq!(server.get("orders:42:lock").as_deref(), Some("another client"));
 ///     server.hang(); // accepts commands, but does not reply until `server.resume()`
 /// }
 /// ```
@@ -56,17 +56,23 @@ struct MemoryState {
     /// Wakers of the watches. They are woken after each call that may have changed a key.
     watching: BTreeMap<u64, Waker>,
     /// The callers that wait in a line, by key and number.
-    lines: BTreeMap<(Arc<str>, u64), Waker>,
+    lines: BTreeMap<MemoryPlaceId, Waker>,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct MemoryPlaceId {
+    key: Arc<str>,
+    number: u64,
 }
 
 enum ReplySlot {
-    ForAnswer(Option<Waker>),
-    Answered(Result<Reply, Fault>),
+    Waiting(Option<Waker>),
+    Replied(Result<Reply, Fault>),
 }
 
 impl MemoryServer {
-    /// Creates a server without keys and faults. It uses the clock of this runtime, but leases on other runtimes can
-    /// use it too.
+    /// Creates a server without keys and faults. It uses the clock of this runtime, but leases on
+    /// other runtimes can use it too.
     #[must_use]
     pub fn new(runtime: impl Runtime) -> Self {
         static COUNT: AtomicU64 = AtomicU64::new(0);
@@ -87,26 +93,29 @@ impl MemoryServer {
         &self.shared.name
     }
 
-    /// Calls `act` with the simulated node and the time of the server. The closure must not use this server in any
-    /// other way, because that is a deadlock.
+    /// Calls `act` with the simulated node and the time of the server. The closure must not use
+    /// this server in any other way, because that is a deadlock.
     ///
     /// Requests that are due are executed before the call, and again after it.
     pub fn with<T>(&self, act: impl FnOnce(&mut MemoryNode, Instant) -> T) -> T {
         let mut state = lock(&self.shared.state);
         let now = (self.shared.clock)();
         let mut wakers = state.catch_up(now);
+
         let result = act(&mut state.node, now);
         wakers.extend(state.catch_up(now));
-        // The change may have moved the time of a reply, so all waiting futures set their timers again.
+
+        // The change may have moved the time of a reply, so all waiting futures set their timers
+        // again.
         wakers.extend(state.waiting.values_mut().filter_map(ReplySlot::take_waker));
-        wakers.extend(state.watchers());
+        wakers.extend(state.take_watchers());
         drop(state);
         wakers.into_iter().for_each(Waker::wake);
         result
     }
 
-    /// Sends a command during this call, so commands arrive in the order of the calls. The future resolves with the
-    /// reply, or never. Dropping it cancels only the reply, not the command.
+    /// Sends a command during this call, so commands arrive in the order of the calls. The future
+    /// resolves with the reply, or never. Dropping it cancels only the reply, not the command.
     pub(crate) fn send<R: Runtime>(
         &self,
         runtime: &R,
@@ -117,14 +126,17 @@ impl MemoryServer {
         let read = command
             .is_read()
             .then(|| (self.clone(), Arc::clone(&command.key)));
+
         async move {
             let reply = poll_fn(|context| pending.poll(context)).await?;
             let Some((server, key)) = read else {
                 return Ok(reply);
             };
-            Ok(server
-                .get(&key)
-                .map_or(Reply::Nil, |value| Reply::Text(value.into_bytes().into())))
+
+            match server.get(&key) {
+                Some(value) => Ok(Reply::Text(value.into_bytes().into())),
+                None => Ok(Reply::Nil),
+            }
         }
     }
 }
@@ -132,7 +144,8 @@ impl MemoryServer {
 /// # Faults
 /// [`MemoryNode`] has methods with the same names, and describes them.
 impl MemoryServer {
-    /// Stops the server, as SIGSTOP does. It accepts commands, and executes them after [`resume`](Self::resume).
+    /// Stops the server, as SIGSTOP does. It accepts commands, and executes them after
+    /// [`resume`](Self::resume).
     pub fn hang(&self) {
         self.with(|node, _| node.hang());
     }
@@ -234,51 +247,60 @@ impl fmt::Debug for MemoryServer {
 }
 
 impl MemoryState {
-    /// Passes the replies that have arrived to their futures. Returns the wakers, which must be called outside the
-    /// lock.
+    /// Passes the replies that have arrived to their futures. Returns the wakers, which must be
+    /// called outside the lock.
     fn catch_up(&mut self, now: Instant) -> Vec<Waker> {
         let mut wakers = Vec::new();
         while let Some((ticket, result)) = self.node.poll(now) {
             if let Some(waiting) = self.waiting.get_mut(&ticket) {
                 wakers.extend(waiting.take_waker());
-                *waiting = ReplySlot::Answered(result);
+                *waiting = ReplySlot::Replied(result);
             }
-            wakers.extend(self.watchers());
+            wakers.extend(self.take_watchers());
         }
         wakers
     }
 
-    fn watchers(&mut self) -> impl Iterator<Item = Waker> + use<> {
+    fn take_watchers(&mut self) -> impl Iterator<Item = Waker> + use<> {
         std::mem::take(&mut self.watching).into_values()
     }
 
-    fn submit(&mut self, now: Instant, request: &Request) -> u64 {
+    /// Returns a number that no other request, watch or place has.
+    const fn next_number(&mut self) -> u64 {
         self.last_number += 1;
-        let (command, extras) = request.to_command();
-        let (script, holder) = (request.to_memory_script(), request.holder().cloned());
-        let submitted =
-            self.node
-                .submit_script(now, self.last_number, &command, &extras, script, holder);
-        let waiting = match submitted {
-            Ok(()) => ReplySlot::ForAnswer(None),
-            Err(fault) => ReplySlot::Answered(Err(fault)),
-        };
-        self.waiting.insert(self.last_number, waiting);
         self.last_number
+    }
+
+    /// Passes a request to the simulated network, and returns the number of the slot for its reply.
+    fn submit(&mut self, now: Instant, request: &Request) -> u64 {
+        let number = self.next_number();
+        let (command, extras) = request.to_command();
+        let script = request.to_memory_script();
+        let holder = request.holder().cloned();
+        let submitted = self
+            .node
+            .submit_script(now, number, &command, &extras, script, holder);
+
+        let slot = match submitted {
+            Ok(()) => ReplySlot::Waiting(None),
+            Err(fault) => ReplySlot::Replied(Err(fault)),
+        };
+        self.waiting.insert(number, slot);
+        number
     }
 }
 
 impl ReplySlot {
     const fn take_waker(&mut self) -> Option<Waker> {
         match self {
-            Self::ForAnswer(waker) => waker.take(),
-            Self::Answered(_) => None,
+            Self::Waiting(waker) => waker.take(),
+            Self::Replied(_) => None,
         }
     }
 }
 
-/// A command that was sent, and the future that waits for its reply. The server has no task: each waiting future
-/// advances it in time.
+/// A command that was sent, and the future that waits for its reply. The server has no task: each
+/// waiting future advances it in time.
 struct Pending<R> {
     shared: Arc<MemoryServerInner>,
     runtime: R,
@@ -293,13 +315,16 @@ struct EventTimer {
 }
 
 impl<R: Runtime> Pending<R> {
+    /// Sends a command.
     fn new(shared: Arc<MemoryServerInner>, runtime: R, command: &Request) -> Self {
         let mut state = lock(&shared.state);
         let now = (shared.clock)();
-        // Replies without a waiting future would count towards the node's limit of pending requests.
+        // Replies without a waiting future would count towards the node's limit of pending
+        // requests.
         let wakers = state.catch_up(now);
         let ticket = state.submit(now, command);
         drop(state);
+
         wakers.into_iter().for_each(Waker::wake);
         Self {
             shared,
@@ -309,75 +334,87 @@ impl<R: Runtime> Pending<R> {
         }
     }
 
+    /// Advances the server from one of its events to the next, until the reply is there.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Reply, Fault>> {
-        // A timer may fire slightly early. It counts as on time, because this loop would otherwise not end.
-        let mut earliest = Instant::EPOCH;
+        let mut fired_at = None;
         loop {
-            let next = match self.look(earliest, context.waker()) {
-                Look::Answered(result) => return Poll::Ready(result),
-                Look::Waiting(next) => next,
-            };
-            let Some(next) = next else {
-                self.timer = None;
-                return Poll::Pending;
-            };
-            let timer = match self.timer.take() {
-                Some(timer) if timer.at == next.at => timer,
-                _ => {
-                    // The server's clock may have another epoch than this runtime's.
-                    let deadline = self.runtime.now().saturating_add(next.left);
-                    EventTimer {
-                        at: next.at,
-                        sleep: Box::pin(self.runtime.sleep_until(deadline)),
-                    }
+            match self.advance_server(fired_at, context.waker()) {
+                ReplyProgress::Replied(result) => return Poll::Ready(result),
+                ReplyProgress::Stalled => {
+                    self.timer = None;
+                    return Poll::Pending;
                 }
-            };
-            if self
-                .timer
-                .insert(timer)
-                .sleep
-                .as_mut()
-                .poll(context)
-                .is_pending()
-            {
-                return Poll::Pending;
+                ReplyProgress::WaitsFor(event) => {
+                    ready!(self.poll_timer(&event, context));
+                    fired_at = Some(event.at);
+                }
             }
-            self.timer = None;
-            earliest = next.at;
         }
     }
 
-    fn look(&self, earliest: Instant, waker: &Waker) -> Look {
+    /// Sleeps until an event of the server. A timer for another instant is replaced.
+    fn poll_timer(&mut self, event: &NextEvent, context: &mut Context<'_>) -> Poll<()> {
+        let timer = match &mut self.timer {
+            Some(timer) if timer.at == event.at => timer,
+            outdated => {
+                // The server's clock may have another epoch than this runtime's.
+                let deadline = self.runtime.now().saturating_add(event.left);
+                outdated.insert(EventTimer {
+                    at: event.at,
+                    sleep: Box::pin(self.runtime.sleep_until(deadline)),
+                })
+            }
+        };
+
+        ready!(timer.sleep.as_mut().poll(context));
+        self.timer = None;
+        Poll::Ready(())
+    }
+
+    /// Lets the server do what is due, and takes the reply or leaves `waker` for it. `fired_at` is
+    /// the time of the event whose timer has just fired.
+    fn advance_server(&self, fired_at: Option<Instant>, waker: &Waker) -> ReplyProgress {
         let mut state = lock(&self.shared.state);
-        let now = (self.shared.clock)().max(earliest);
+        let mut now = (self.shared.clock)();
+        // A timer may fire slightly early. It counts as on time, because `poll` would otherwise not
+        // end.
+        if let Some(fired_at) = fired_at {
+            now = now.max(fired_at);
+        }
         let wakers = state.catch_up(now);
-        let mut stale = None;
-        let look = match state.waiting.remove(&self.ticket) {
-            Some(ReplySlot::Answered(result)) => Look::Answered(result),
-            before => {
-                stale = before;
-                state
-                    .waiting
-                    .insert(self.ticket, ReplySlot::ForAnswer(Some(waker.clone())));
-                let next = state.node.next_timeout();
-                Look::Waiting(next.map(|at| NextEvent {
-                    at,
-                    left: at.saturating_since(now),
-                }))
+
+        let mut old_slot = None;
+        let progress = match state.waiting.remove(&self.ticket) {
+            Some(ReplySlot::Replied(result)) => ReplyProgress::Replied(result),
+            without_reply => {
+                old_slot = without_reply;
+                let slot = ReplySlot::Waiting(Some(waker.clone()));
+                state.waiting.insert(self.ticket, slot);
+
+                match state.node.next_timeout() {
+                    Some(at) => ReplyProgress::WaitsFor(NextEvent {
+                        at,
+                        left: at.saturating_since(now),
+                    }),
+                    None => ReplyProgress::Stalled,
+                }
             }
         };
         drop(state);
-        // A waker may be the last owner of a task that uses this server. So wakers are dropped and called outside the
-        // lock.
-        drop(stale);
+
+        // A waker may be the last owner of a task that uses this server. So wakers are dropped and
+        // called outside the lock.
+        drop(old_slot);
         wakers.into_iter().for_each(Waker::wake);
-        look
+        progress
     }
 }
 
-enum Look {
-    Answered(Result<Reply, Fault>),
-    Waiting(Option<NextEvent>),
+enum ReplyProgress {
+    Replied(Result<Reply, Fault>),
+    WaitsFor(NextEvent),
+    /// The server has nothing to do until a caller changes it.
+    Stalled,
 }
 
 /// The next time at which the server has something to do.

@@ -139,10 +139,8 @@ async fn order_is_kept_if_the_first_future_is_dropped() {
     let runtime = Paused::new();
     let server = MemoryServer::new(runtime);
     server.set_request_delay(millis(100));
-    let (first, second) = (
-        server.send(&runtime, &set(OURS)),
-        server.send(&runtime, &set(THEIRS)),
-    );
+    let first = server.send(&runtime, &set(OURS));
+    let second = server.send(&runtime, &set(THEIRS));
     let second = tokio::spawn(timed(second));
     assert!(tokio::time::timeout(millis(50), first).await.is_err());
     assert_eq!(second.await.unwrap(), Some((Ok(Reply::Nil), millis(100))));
@@ -242,7 +240,8 @@ async fn other_faults_reach_the_node() {
     server.jump_clock_back(millis(50));
     server.jump_clock_forward(millis(20));
     assert_eq!(server.pttl("lock"), Pttl::Expires(millis(130)));
-    assert!(server.remove("lock") && !server.remove("lock"));
+    assert!(server.remove("lock"));
+    assert!(!server.remove("lock"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -292,12 +291,11 @@ async fn server_is_usable_after_a_panic_in_a_closure() {
 
 #[tokio::test(start_paused = true)]
 async fn debug_shows_only_the_unique_name() {
-    let (a, b) = (
-        MemoryServer::new(Paused::new()),
-        MemoryServer::new(Paused::new()),
-    );
+    let a = MemoryServer::new(Paused::new());
+    let b = MemoryServer::new(Paused::new());
     a.set("lock", OURS.to_hex().as_str(), None);
-    assert!(a.name().starts_with("memory-") && a.name() != b.name());
+    assert!(a.name().starts_with("memory-"));
+    assert_ne!(a.name(), b.name());
     assert_eq!(a.clone().name(), a.name());
     assert_eq!(
         format!("{a:?}"),

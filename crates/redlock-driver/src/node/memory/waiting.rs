@@ -1,43 +1,42 @@
-//! The watches and the waiting lines of a server in memory. Its lines have no keys, delays or faults.
+//! The watches and the waiting lines of a server in memory. Its lines have no keys, delays or
+//! faults.
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
 
 use futures_util::Stream;
 use redlock_core::{Instant, Pttl};
 
-use super::{MemoryServer, MemoryServerInner, MemoryState};
+use super::{MemoryPlaceId, MemoryServer, MemoryServerInner, MemoryState};
 use crate::request::{KeyState, KeyWatch, ValueDigest};
 use crate::runtime::{Runtime, lock};
 
-/// Reports each state of a key. The server has no task: each call that may change a key wakes all watches, and each
-/// watch has a timer for the expiry of its own key.
+/// Reports each state of a key. The server has no task: each call that may change a key wakes all
+/// watches, and each watch has a timer for the expiry of its own key.
 pub(crate) struct MemoryWatch<R> {
     shared: Arc<MemoryServerInner>,
     runtime: R,
     key: Arc<str>,
     number: u64,
     seen: Option<KeyState>,
-    timer: Option<(Instant, ExpirySleep)>,
+    timer: Option<ExpiryTimer>,
 }
 
-type ExpirySleep = Pin<Box<dyn Future<Output = ()> + Send>>;
+struct ExpiryTimer {
+    end: Instant,
+    sleep: Pin<Box<dyn Future<Output = ()> + Send>>,
+}
 
 impl MemoryServer {
     /// Watches a key.
     pub(crate) fn watch<R: Runtime>(&self, runtime: &R, key: &Arc<str>) -> MemoryWatch<R> {
-        let shared = Arc::clone(&self.shared);
-        let number = {
-            let mut state = lock(&shared.state);
-            state.last_number += 1;
-            state.last_number
-        };
-        let (runtime, key) = (runtime.clone(), Arc::clone(key));
+        let number = lock(&self.shared.state).next_number();
         MemoryWatch {
-            shared,
-            runtime,
-            key,
+            shared: Arc::clone(&self.shared),
+            runtime: runtime.clone(),
+            key: Arc::clone(key),
             number,
             seen: None,
             timer: None,
@@ -46,51 +45,62 @@ impl MemoryServer {
 }
 
 impl<R: Runtime> KeyWatch for MemoryWatch<R> {
+    /// Returns the state of the key if it is new. Otherwise waits for a change, or for its expiry.
     fn poll_state(&mut self, cx: &mut Context<'_>) -> Poll<KeyState> {
         loop {
-            let (seen, left, before) = {
-                let mut state = lock(&self.shared.state);
-                let now = (self.shared.clock)();
-                let seen = match state.node.get(now, &self.key) {
-                    Some(value) => KeyState::Held(ValueDigest::of(value.as_bytes())),
-                    None => KeyState::Free,
-                };
-                let left = match state.node.pttl(now, &self.key) {
-                    Pttl::Expires(left) => Some(left),
-                    _ => None,
-                };
-                (
-                    seen,
-                    left,
-                    state.watching.insert(self.number, cx.waker().clone()),
-                )
-            };
-            // Wakers are dropped outside the lock.
-            drop(before);
-            if self.seen.replace(seen) != Some(seen) {
-                return Poll::Ready(seen);
+            let (state, ttl) = self.read_and_subscribe(cx.waker());
+            if self.seen != Some(state) {
+                self.seen = Some(state);
+                return Poll::Ready(state);
             }
-            let Some(left) = left else {
+
+            let Pttl::Expires(left) = ttl else {
                 self.timer = None;
                 return Poll::Pending;
             };
-            let end = self.runtime.now().saturating_add(left);
-            let sleep = match &mut self.timer {
-                Some((at, sleep)) if *at == end => sleep,
-                timer => {
-                    &mut timer
-                        .insert((end, Box::pin(self.runtime.sleep_until(end))))
-                        .1
-                }
-            };
-            if sleep.as_mut().poll(cx).is_pending() {
-                return Poll::Pending;
-            }
-            self.timer = None;
+            ready!(self.poll_sleep(left, cx));
+
+            // If no time has passed, another read would show the same, and this loop would not end.
             if left.is_zero() {
                 return Poll::Pending;
             }
         }
+    }
+}
+
+impl<R: Runtime> MemoryWatch<R> {
+    /// Reads the key and its ttl, and leaves `waker` for the next call that may change them.
+    fn read_and_subscribe(&self, waker: &Waker) -> (KeyState, Pttl) {
+        let mut server = lock(&self.shared.state);
+        let now = (self.shared.clock)();
+        let state = match server.node.get(now, &self.key) {
+            Some(value) => KeyState::Held(ValueDigest::of(value.as_bytes())),
+            None => KeyState::Free,
+        };
+        let ttl = server.node.pttl(now, &self.key);
+
+        // Wakers are dropped outside the lock.
+        let old_waker = server.watching.insert(self.number, waker.clone());
+        drop(server);
+        drop(old_waker);
+
+        (state, ttl)
+    }
+
+    /// Sleeps for the time that is `left`. A timer for another instant is replaced.
+    fn poll_sleep(&mut self, left: Duration, cx: &mut Context<'_>) -> Poll<()> {
+        let end = self.runtime.now().saturating_add(left);
+        let timer = match &mut self.timer {
+            Some(timer) if timer.end == end => timer,
+            outdated => outdated.insert(ExpiryTimer {
+                end,
+                sleep: Box::pin(self.runtime.sleep_until(end)),
+            }),
+        };
+
+        ready!(timer.sleep.as_mut().poll(cx));
+        self.timer = None;
+        Poll::Ready(())
     }
 }
 
@@ -104,15 +114,19 @@ impl<R> Drop for MemoryWatch<R> {
 /// Says whether a caller is the first in a line, until it is dropped.
 pub(crate) struct MemoryPlace {
     shared: Arc<MemoryServerInner>,
-    place: (Arc<str>, u64),
+    place: MemoryPlaceId,
+    /// What the caller was told last.
     is_first: Option<bool>,
 }
 
 impl MemoryServer {
+    /// Adds a place at the end of the line for a key.
     pub(crate) fn join_line(&self, key: &Arc<str>) -> MemoryPlace {
         let mut state = lock(&self.shared.state);
-        state.last_number += 1;
-        let place = (Arc::clone(key), state.last_number);
+        let place = MemoryPlaceId {
+            key: Arc::clone(key),
+            number: state.next_number(),
+        };
         state.lines.insert(place.clone(), Waker::noop().clone());
         MemoryPlace {
             shared: Arc::clone(&self.shared),
@@ -124,28 +138,34 @@ impl MemoryServer {
 
 impl MemoryState {
     fn first_in_line(&self, key: &Arc<str>) -> Option<(u64, &Waker)> {
-        let ((line, number), waker) = self.lines.range((Arc::clone(key), 0)..).next()?;
-        (line == key).then_some((*number, waker))
+        let front = MemoryPlaceId {
+            key: Arc::clone(key),
+            number: 0,
+        };
+        let (place, waker) = self.lines.range(front..).next()?;
+        (place.key == *key).then_some((place.number, waker))
     }
 }
 
 impl Stream for MemoryPlace {
     type Item = bool;
 
+    /// Returns whether the place is the first: at the first poll, and after each change.
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<bool>> {
         let mut state = lock(&self.shared.state);
         let stale = state.lines.insert(self.place.clone(), cx.waker().clone());
         let is_first = state
-            .first_in_line(&self.place.0)
-            .is_some_and(|(number, _)| number == self.place.1);
+            .first_in_line(&self.place.key)
+            .is_some_and(|(number, _)| number == self.place.number);
         // Wakers are dropped outside the lock.
         drop(state);
         drop(stale);
-        if self.is_first.replace(is_first) == Some(is_first) {
-            Poll::Pending
-        } else {
-            Poll::Ready(Some(is_first))
+
+        if self.is_first == Some(is_first) {
+            return Poll::Pending;
         }
+        self.is_first = Some(is_first);
+        Poll::Ready(Some(is_first))
     }
 }
 
@@ -154,10 +174,13 @@ impl Drop for MemoryPlace {
         let mut state = lock(&self.shared.state);
         let stale = state.lines.remove(&self.place);
         let first = state
-            .first_in_line(&self.place.0)
+            .first_in_line(&self.place.key)
             .map(|(_, waker)| waker.clone());
         drop(state);
         drop(stale);
-        first.into_iter().for_each(Waker::wake);
+
+        if let Some(waker) = first {
+            waker.wake();
+        }
     }
 }
