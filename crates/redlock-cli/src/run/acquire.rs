@@ -21,16 +21,16 @@ use crate::runtime::block_on;
 use crate::store::Store;
 use crate::ticket;
 
+/// Acquires the lease, prints its ticket, and exits without a release.
 pub(crate) fn run(args: &AcquireArgs) -> Result<Code, Failure> {
     let target = Target::from_args(&args.nodes)?;
-    let manager = target.manager(
-        args.lease
-            .configure(args.durability.config(args.ttl, args.nodes.timeout))
-            .build()?,
-    )?;
+    let config = args.durability.config(args.ttl, args.nodes.timeout);
+    let config = args.lease.configure(config).build()?;
+    let manager = target.manager(config)?;
     manager.mark_tokens(ticket::MARK)?;
     let wanted = Wanted::for_acquire(&manager, args)?;
     let store = Store::new(&target, manager.config().operation_timeout())?;
+
     let reporter = Reporter::new(args.lease.verbose);
     let events = EventPrinter::install(&manager, &reporter);
     let acquisition = Acquisition {
@@ -44,9 +44,11 @@ pub(crate) fn run(args: &AcquireArgs) -> Result<Code, Failure> {
         reporter: &reporter,
         events: &events,
     };
+
     let work = async |signals: &mut Signals| print_ticket(args, acquisition, signals).await;
     let mut interrupt = None;
     let result = block_on(wait::close_after(&manager, work, ready(()), &mut interrupt));
+
     reporter.flush();
     if let (Some(interrupt), Ok(code)) = (interrupt, &result) {
         interrupt.pass_on(*code);
@@ -54,6 +56,7 @@ pub(crate) fn run(args: &AcquireArgs) -> Result<Code, Failure> {
     result
 }
 
+/// Acquires the lease, hands it over to a ticket, and prints that.
 async fn print_ticket(
     args: &AcquireArgs,
     acquisition: Acquisition<'_>,
@@ -64,6 +67,7 @@ async fn print_ticket(
         ControlFlow::Continue(lease) => lease,
         ControlFlow::Break(code) => return Ok(code),
     };
+
     let ticket = tokio::select! {
         biased;
         // A step that is cancelled must not leave a lease whose ticket it does not keep.
@@ -77,9 +81,12 @@ async fn print_ticket(
             format!("{} was acquired, but not kept: {error}", args.resource),
         ),
     })?;
+
     if print(&format!("{ticket}\n")) {
         return Ok(Code::OK);
     }
+
+    // Without its ticket, the lease would block the resource for the whole ttl.
     let mut once = Retry::new(WaitLimit::Once, Duration::ZERO);
     release::with_ticket(&mut store, &mut once, &args.resource, &ticket).await?;
     Err(Failure::new(

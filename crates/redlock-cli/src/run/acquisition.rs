@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::not_acquired;
 use super::process::signals::Signals;
-use super::slow_nodes::PATIENCE;
+use super::slow_nodes::MAX_RETRY_TIME;
 use super::wait::{self, WaitResult};
 use super::wanted::Wanted;
 use crate::args::WaitLimit;
@@ -19,6 +19,7 @@ use crate::output::stderr::Reporter;
 use crate::output::{holder, names};
 use crate::store::{Status, Store, Verdict};
 
+/// What is needed to acquire one lease, and to explain a wait or a failure.
 pub(super) struct Acquisition<'a> {
     pub(super) manager: &'a Manager,
     pub(super) wanted: &'a Wanted,
@@ -35,6 +36,17 @@ pub(super) struct Acquisition<'a> {
     pub(super) events: &'a EventPrinter,
 }
 
+/// What has been reported during a wait, so that it is not repeated.
+struct WaitReport {
+    has_warned: bool,
+    /// How many queries in a row have shown an outage.
+    failed_queries: u64,
+    /// The last description of the resource, without its times.
+    last_state: Option<String>,
+    /// The time between two queries, on a terminal or with `--verbose`.
+    interval: Duration,
+}
+
 impl Acquisition<'_> {
     /// Returns the lease, or prints why there is none and returns the exit code.
     pub(super) async fn run(
@@ -48,20 +60,13 @@ impl Acquisition<'_> {
             ..
         } = self;
         let started = Instant::now();
-        // After the end of `--at-least`, another machine may have run the job and released the resource.
-        let patience = match (wait, self.has_timeout) {
-            (None, false) => self.at_least.map_or(PATIENCE, |span| span.min(PATIENCE)),
-            _ => Duration::ZERO,
-        };
-        let result = wait::wait_for_lease(
-            wanted,
-            wait.unwrap_or(WaitLimit::Once),
-            patience,
-            signals,
-            self.report_progress(started),
-        )
-        .await;
+        let limit = wait.unwrap_or(WaitLimit::Once);
+        let retry_time = self.retry_time();
+
+        let progress = self.report_progress(started);
+        let result = wait::wait_for_lease(wanted, limit, retry_time, signals, progress).await;
         reporter.clear_progress();
+
         Ok(match result {
             WaitResult::Acquired(lease) => {
                 reporter.print_verbose(|| acquired(&lease));
@@ -80,9 +85,24 @@ impl Acquisition<'_> {
         })
     }
 
+    /// Returns for how long a single attempt is repeated while the nodes are slow.
+    fn retry_time(&self) -> Duration {
+        if self.wait.is_some() || self.has_timeout {
+            return Duration::ZERO;
+        }
+
+        match self.at_least {
+            // After the end of `--at-least`, another machine may have run the job and released the
+            // resource.
+            Some(span) => span.min(MAX_RETRY_TIME),
+            None => MAX_RETRY_TIME,
+        }
+    }
+
     /// Prints why the lease was not acquired, and returns the exit code for that.
     async fn report_not_acquired(&mut self, failure: &NotAcquired, started: Instant) -> Code {
-        let (reporter, code) = (self.reporter, exit::not_acquired_code(failure));
+        let reporter = self.reporter;
+        let code = exit::not_acquired_code(failure);
         if code != Code::TAKEN {
             reporter.print(not_acquired::unreachable(
                 &self.wanted.names(),
@@ -91,6 +111,7 @@ impl Acquisition<'_> {
             ));
             return code;
         }
+
         let Some(status) = self.find_taken().await else {
             return code;
         };
@@ -100,6 +121,7 @@ impl Acquisition<'_> {
             ""
         };
         let taken = not_acquired::taken(failure, &status) + others;
+
         match self.warning(&status, started) {
             Some(reason) => reporter.print(reason),
             // After a split vote the job may run nowhere.
@@ -112,14 +134,15 @@ impl Acquisition<'_> {
         code
     }
 
-    /// Returns what is printed in every mode: that the resource may never become free, or that its holder overruns.
+    /// Returns what is printed in every mode: that the resource may never become free, or that its
+    /// holder overruns.
     fn warning(&self, status: &Status, started: Instant) -> Option<String> {
         not_acquired::never_free(status)
             .or_else(|| not_acquired::overrun(status, self.at_least?, started.elapsed()))
     }
 
-    /// Returns the status of the first resource that is not free, or else of the last. If one resource is enough, those
-    /// that will never be free are passed over.
+    /// Returns the status of the first resource that is not free, or else of the last. If one
+    /// resource is enough, those that will never be free are passed over.
     async fn find_taken(&mut self) -> Option<Status> {
         let mut found = None;
         for resource in self.wanted.resources() {
@@ -138,69 +161,94 @@ impl Acquisition<'_> {
 
     /// Reports who holds the resource while the program waits. Never returns.
     ///
-    /// On a terminal this is a progress line. With `--verbose` it is a line for each new holder. Otherwise it prints
-    /// only a [warning](Self::warning), or that the nodes do not reply or grant no lease.
+    /// On a terminal this is a progress line. With `--verbose` it is a line for each new holder.
+    /// Otherwise it prints only a [warning](Self::warning), or that the nodes do not reply or grant
+    /// no lease.
     async fn report_progress(&mut self, started: Instant) {
         let reporter = self.reporter;
         let is_watched = reporter.is_verbose() || reporter.is_terminal();
-        let mut interval = INTERVAL;
-        let (mut last_state, mut warned, mut failed_queries) = (None, false, 0_u64);
+        let is_waiting = self.wait.is_some_and(|wait| wait != WaitLimit::Once);
+        let mut report = WaitReport {
+            has_warned: false,
+            failed_queries: 0,
+            last_state: None,
+            interval: INTERVAL,
+        };
+
         sleep(FIRST_REPORT).await;
-        while self.wait.is_some_and(|wait| wait != WaitLimit::Once)
-            && let Some(status) = self.find_taken().await
-        {
-            if !warned && let Some(reason) = self.warning(&status, started) {
-                warned = true;
+        while is_waiting && let Some(status) = self.find_taken().await {
+            if !report.has_warned
+                && let Some(reason) = self.warning(&status, started)
+            {
+                report.has_warned = true;
                 reporter.print(reason);
             }
-            let (resource, outage) = (
-                &status.resource,
-                not_acquired::outage(&status, self.store.advice),
-            );
-            if !is_watched {
-                // A server that is full or read-only replies to the query, so only the attempts show the trouble.
-                let outage = outage.or_else(|| self.events.attempt_error());
-                failed_queries = if outage.is_some() {
-                    failed_queries + 1
-                } else {
-                    0
-                };
-                // One failed query may be a short interruption.
-                if let (2, Some(outage)) = (failed_queries, outage) {
-                    reporter.print(format!("still waiting for {resource}: {outage}"));
-                }
-                sleep(UNWATCHED_INTERVAL * if failed_queries == 0 { 3 } else { 1 }).await;
-                continue;
-            }
-            let (state, times) = match status.verdict() {
-                Verdict::Held { key, .. } => (
-                    format!("locked by {}", holder::name(&key.value, false)),
-                    format!(" ({})", holder::times(&key)),
-                ),
-                Verdict::Free => ("free for the moment".to_owned(), String::new()),
-                Verdict::Split => (
-                    "no client has a majority of the nodes".to_owned(),
-                    String::new(),
-                ),
-                Verdict::Unknown => (outage.unwrap_or_default(), String::new()),
-            };
-            let is_new = last_state.as_ref() != Some(&state);
-            if reporter.is_verbose() && is_new {
-                reporter.print(format!("waiting for {resource}: {state}{times}"));
-            }
-            let seconds = started.elapsed().as_secs();
-            reporter.show_progress(format!(
-                "waiting for {resource} since {seconds}s: {state}{times}"
-            ));
-            last_state = Some(state);
-            interval = if is_new || reporter.is_terminal() {
-                INTERVAL
+
+            let pause = if is_watched {
+                self.report_state(&status, started, &mut report)
             } else {
-                UNWATCHED_INTERVAL.min(2 * interval)
+                self.report_outage(&status, &mut report)
             };
-            sleep(interval).await;
+            sleep(pause).await;
         }
+
         pending::<()>().await;
+    }
+
+    /// Prints one line for each outage of the nodes. Returns the time until the next query.
+    fn report_outage(&self, status: &Status, report: &mut WaitReport) -> Duration {
+        let outage = not_acquired::outage(status, self.store.advice);
+        // A server that is full or read-only replies to the query, so only the attempts show the
+        // trouble.
+        let outage = outage.or_else(|| self.events.attempt_error());
+        let Some(outage) = outage else {
+            report.failed_queries = 0;
+            return 3 * UNWATCHED_INTERVAL;
+        };
+
+        // One failed query may be a short interruption.
+        report.failed_queries += 1;
+        if report.failed_queries == 2 {
+            let resource = &status.resource;
+            self.reporter
+                .print(format!("still waiting for {resource}: {outage}"));
+        }
+        UNWATCHED_INTERVAL
+    }
+
+    /// Shows who holds the resource. Returns the time until the next query.
+    fn report_state(&self, status: &Status, started: Instant, report: &mut WaitReport) -> Duration {
+        let reporter = self.reporter;
+        let resource = &status.resource;
+
+        let verdict = status.verdict();
+        let state = match &verdict {
+            Verdict::Held { key, .. } => format!("locked by {}", holder::name(&key.value, false)),
+            Verdict::Free => "free for the moment".to_owned(),
+            Verdict::Split => "no client has a majority of the nodes".to_owned(),
+            Verdict::Unknown => not_acquired::outage(status, self.store.advice).unwrap_or_default(),
+        };
+        let times = match &verdict {
+            Verdict::Held { key, .. } => format!(" ({})", holder::times(key)),
+            _ => String::new(),
+        };
+
+        let is_new = report.last_state.as_ref() != Some(&state);
+        if reporter.is_verbose() && is_new {
+            reporter.print(format!("waiting for {resource}: {state}{times}"));
+        }
+        let seconds = started.elapsed().as_secs();
+        reporter.show_progress(format!(
+            "waiting for {resource} since {seconds}s: {state}{times}"
+        ));
+
+        report.last_state = Some(state);
+        report.interval = if is_new || reporter.is_terminal() {
+            INTERVAL
+        } else {
+            UNWATCHED_INTERVAL.min(2 * report.interval)
+        };
+        report.interval
     }
 }
 
@@ -210,10 +258,9 @@ fn acquired(lease: &Lease) -> String {
         .fencing_token()
         .map(|token| format!(", fencing token {token}"))
         .unwrap_or_default();
-    let (resources, id) = (
-        names::join(lease.resources()),
-        holder::shorten(lease.token().to_hex().as_str()),
-    );
+    let resources = names::join(lease.resources());
+    let id = holder::shorten(lease.token().to_hex().as_str());
+
     format!(
         "acquired {resources}, valid for {:.1?}, as holder {id}{fence}",
         lease.valid_for()
@@ -226,6 +273,6 @@ const FIRST_REPORT: Duration = Duration::from_millis(300);
 /// Time between two queries on a terminal. With `--verbose` alone it doubles while nothing changes.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time between two queries otherwise. Longer, because a standby may wait for days. While the nodes reply, three of
-/// these pass between two queries.
+/// Time between two queries otherwise. Longer, because a standby may wait for days. While the nodes
+/// reply, three of these pass between two queries.
 const UNWATCHED_INTERVAL: Duration = Duration::from_secs(10);

@@ -107,6 +107,7 @@ pub(crate) fn run(args: &RunArgs) -> Result<Code, Failure> {
     Ok(code)
 }
 
+/// Turns the options of `run` into the settings of the library.
 fn config(args: &RunArgs, target: &Target) -> Result<Config, Failure> {
     let renewal = args.renew.map_or(Renewal::ThirdOfTtl, Renewal::Every);
     let mut builder = args

@@ -1,4 +1,5 @@
-//! Builds the message for a lease that was not acquired: who holds the resource, or which node does not reply.
+//! Builds the message for a lease that was not acquired: who holds the resource, or which node does
+//! not reply.
 
 use std::time::Duration;
 
@@ -13,33 +14,42 @@ use crate::ticket;
 
 /// Explains why the resource may never become free, if that is so. `None` otherwise.
 ///
-/// This is printed in every mode. Otherwise a cron job or a standby would fail forever without a message.
+/// This is printed in every mode. Otherwise a cron job or a standby would fail forever without a
+/// message.
 pub(super) fn never_free(status: &Status) -> Option<String> {
     let resource = &status.resource;
     if let Verdict::Held { key, .. } = status.verdict() {
-        if parent_leases::tokens()
+        let parent_tokens = parent_leases::tokens();
+        let is_held_by_parent = parent_tokens
             .iter()
-            .any(|token| key.value.token() == Some(token))
-        {
+            .any(|token| key.value.token() == Some(token));
+        if is_held_by_parent {
             return Some(format!(
-                "{resource} is locked by the job that has started this one, and so is not free before that has \
-                 ended: give this one another --resource, or run its command without redlock"
+                "{resource} is locked by the job that has started this one, and so is not free \
+                 before that has ended: give this one another --resource, or run its command \
+                 without redlock"
             ));
         }
-        if matches!(ticket::read(None), Ok(Some(own)) if ticket::owns(&own, &key.value)) {
+
+        if let Ok(Some(own)) = ticket::read(None)
+            && ticket::owns(&own, &key.value)
+        {
             return Some(format!(
-                "{resource} is locked by the ticket in {}, which is that of this pipeline: run the command without \
-                 redlock, give it another --resource, or release the ticket first",
+                "{resource} is locked by the ticket in {}, which is that of this pipeline: run \
+                 the command without redlock, give it another --resource, or release the ticket \
+                 first",
                 ticket::VARIABLE
             ));
         }
+
         if key.expiry == Expiry::Unknown && !key.is_lease() {
             return Some(format!(
-                "{resource} is locked by a key that is not a lock of redlock, and may never expire: give the user the \
-                 ACL permission for PTTL to find out"
+                "{resource} is locked by a key that is not a lock of redlock, and may never \
+                 expire: give the user the ACL permission for PTTL to find out"
             ));
         }
     }
+
     let never_expiring = status
         .keys()
         .filter(|key| key.expiry == Expiry::Never)
@@ -48,6 +58,7 @@ pub(super) fn never_free(status: &Status) -> Option<String> {
     if never_expiring <= status.nodes.len() / 2 {
         return None;
     }
+
     let is_foreign = status.keys().any(|key| key.value == Value::OtherType);
     let foreign = if is_foreign {
         ", and that is not a lock of redlock"
@@ -55,24 +66,33 @@ pub(super) fn never_free(status: &Status) -> Option<String> {
         ""
     };
     Some(format!(
-        "{resource} is locked by a key that never expires{foreign}: it will not be free by itself. Delete the key if \
-         nothing uses it, or use another --resource"
+        "{resource} is locked by a key that never expires{foreign}: it will not be free by \
+         itself. Delete the key if nothing uses it, or use another --resource"
     ))
 }
 
-/// Names the holder if it still works, and had done so for longer than `at_least` when this program began, `waited` ago.
+/// Names the holder if it still works, and had done so for longer than `at_least` when this program
+/// began, `waited` ago.
 ///
-/// A younger holder belongs to the same round of a scheduled job. An older one may hang, and keep all later rounds from running.
+/// A younger holder belongs to the same round of a scheduled job. An older one may hang, and keep
+/// all later rounds from running.
 pub(super) fn overrun(status: &Status, at_least: Duration, waited: Duration) -> Option<String> {
     let key = status.likely_holder()?;
-    let holder = holder::details(&key.value).filter(|holder| !holder.is_released())?;
-    (holder::age(&holder)?.saturating_sub(waited) > at_least).then(|| {
-        format!(
-            "{} is locked by an earlier run that overruns: {}",
-            status.resource,
-            holder::describe(&key)
-        )
-    })
+    let holder = holder::details(&key.value)?;
+    if holder.is_released() {
+        return None;
+    }
+
+    let age_at_start = holder::age(&holder)?.saturating_sub(waited);
+    if age_at_start <= at_least {
+        return None;
+    }
+
+    Some(format!(
+        "{} is locked by an earlier run that overruns: {}",
+        status.resource,
+        holder::describe(&key)
+    ))
 }
 
 /// Says who holds the resource. `status` is from after the failed attempt, so it may show less.
@@ -82,6 +102,9 @@ pub(super) fn taken(failure: &NotAcquired, status: &Status) -> String {
         NotAcquiredReason::WaitedInVain { .. } => "waited in vain: ",
         _ => "",
     };
+    let is_split =
+        failure.reason == NotAcquiredReason::SplitVote || status.verdict() == Verdict::Split;
+
     match status.likely_holder() {
         Some(key) if holder::details(&key.value).is_some() || ticket::is_marked(&key.value) => {
             format!("{waited}{resource} is locked by {}", holder::describe(&key))
@@ -90,12 +113,11 @@ pub(super) fn taken(failure: &NotAcquired, status: &Status) -> String {
             "{waited}{resource} is locked by another client ({})",
             holder::times(&key)
         ),
-        None if failure.reason == NotAcquiredReason::SplitVote
-            || status.verdict() == Verdict::Split =>
-        {
+        None if is_split => {
             format!(
-                "{waited}the vote on {resource} is split: no client has a majority of the nodes. Others ask at the same \
-             time, or have crashed during an attempt: use a --wait that is longer than their ttl"
+                "{waited}the vote on {resource} is split: no client has a majority of the nodes. \
+                 Others ask at the same time, or have crashed during an attempt: use a --wait \
+                 that is longer than their ttl"
             )
         }
         None => format!("{waited}{resource} is locked by another client"),
@@ -107,36 +129,32 @@ pub(super) fn outage(status: &Status, advice: Advice) -> Option<String> {
     if status.verdict() != Verdict::Unknown {
         return None;
     }
-    let failed = || {
-        status
-            .nodes
-            .iter()
-            .filter_map(|node| Some((&node.node, node.reply.as_ref().err()?)))
+
+    let mut parts = Vec::new();
+    let mut remedy = None;
+    for node in &status.nodes {
+        if let Err(cause) = &node.reply {
+            parts.push(describe_failure(&node.node, cause));
+            remedy = remedy.or_else(|| advice.remedy(cause));
+        }
+    }
+
+    parts.extend(remedy.map(str::to_owned));
+    Some(parts.join("; "))
+}
+
+/// Says why a node has failed. It is called silent only if nothing else explains the failure.
+fn describe_failure(node: &str, cause: &Cause) -> String {
+    // The name lists sentinels or members of a cluster, which may have replied.
+    let has_several_servers = node.contains('@');
+    let is_explained = cause.party() == Party::Client || cause.remedy().is_some();
+
+    let verb = match cause.kind() {
+        CauseKind::Server | CauseKind::Rejected => " refuses",
+        _ if has_several_servers || is_explained => "",
+        _ => " does not answer",
     };
-    let describe = |(node, cause): (&String, &Cause)| {
-        let verb = match cause.kind() {
-            CauseKind::Server | CauseKind::Rejected => " refuses",
-            // The name lists sentinels or members of a cluster, which may have replied.
-            _ if node.contains('@')
-                || cause.party() == Party::Client
-                || cause.remedy().is_some() =>
-            {
-                ""
-            }
-            _ => " does not answer",
-        };
-        format!("{}{verb}: {}", server_at(node), reason(cause))
-    };
-    let remedy = failed()
-        .find_map(|(_, cause)| advice.remedy(cause))
-        .map(str::to_owned);
-    Some(
-        failed()
-            .map(describe)
-            .chain(remedy)
-            .collect::<Vec<_>>()
-            .join("; "),
-    )
+    format!("{}{verb}: {}", server_at(node), reason(cause))
 }
 
 /// Says why the nodes did not grant the lease, and what to do about it.
@@ -155,10 +173,10 @@ pub(super) fn unreachable(resource: &str, failure: &NotAcquired, advice: Advice)
     let remedy = remedy
         .map(|remedy| format!("; {remedy}"))
         .unwrap_or_default();
-    format!(
-        "{resource} was {}{remedy}",
-        failure
-            .to_string()
-            .replace("shared_fencing", "--shared-fence")
-    )
+
+    // The library names its own setting, and not the option of this program.
+    let message = failure
+        .to_string()
+        .replace("shared_fencing", "--shared-fence");
+    format!("{resource} was {message}{remedy}")
 }

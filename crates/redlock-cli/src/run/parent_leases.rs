@@ -1,7 +1,8 @@
 //! Passes the tokens of leases from one `redlock run` to another that its command starts.
 //!
-//! A command can call `redlock run` again with the same resource. That could never succeed: the inner call waits for
-//! the outer one, and the outer one for its command. By the tokens the inner call recognises this, and says so.
+//! A command can call `redlock run` again with the same resource. That could never succeed: the
+//! inner call waits for the outer one, and the outer one for its command. By the tokens the inner
+//! call recognises this, and says so.
 
 use std::env;
 use std::process::Command;

@@ -1,5 +1,8 @@
 //! The time for which `redlock run` has its lease: starts the command, supervises it, and releases
 //! the lease.
+//!
+//! The *work* is the command with its descendants, except detached daemons. The *guardian* is the
+//! helper process that starts and signals the command.
 
 use std::process::Command;
 
@@ -116,6 +119,7 @@ impl Session<'_> {
         supervisor.run(signals).await
     }
 
+    /// Starts the guardian, which starts the command with the variables of the lease.
     fn start(
         self,
         lease: &Lease,
@@ -125,10 +129,9 @@ impl Session<'_> {
         signals
             .listen_for_suspend()
             .map_err(|error| Failure::internal("cannot listen for signals", error))?;
-        Guardian::start(self.args, lease, foreground, self.mask, |command| {
-            set_environment(lease, command);
-        })
-        .map_err(|error| {
+
+        let prepare = |command: &mut Command| set_environment(lease, command);
+        Guardian::start(self.args, lease, foreground, self.mask, prepare).map_err(|error| {
             Failure::new(
                 Code::NOT_EXECUTABLE,
                 format!("the command could not be started: {error}"),
@@ -148,11 +151,8 @@ impl Session<'_> {
 
         match lease.release().await {
             Ok(()) => reporter.print_verbose(|| {
-                match self
-                    .args
-                    .at_least
-                    .and_then(|span| span.checked_sub(held_for))
-                {
+                let at_least = self.args.at_least;
+                match at_least.and_then(|span| span.checked_sub(held_for)) {
                     Some(left) => {
                         format!(
                             "--at-least keeps {resource} locked for {} more",
@@ -172,11 +172,12 @@ impl Session<'_> {
                 ));
                 return false;
             }
+            // The manager repeats this release, so the failure is printed only if that fails too.
             Err(error) => {
-                let span = self
-                    .args
-                    .at_least
-                    .map_or("", |_| ", so it may be free before --at-least is over");
+                let span = match self.args.at_least {
+                    Some(_) => ", so it may be free before --at-least is over",
+                    None => "",
+                };
                 let failure =
                     format!("{resource}: {error}; keys that are left expire with their ttl{span}");
                 self.unconfirmed.set(Release {

@@ -38,10 +38,10 @@ pub(super) async fn acquire(wanted: &Wanted, limit: Duration) -> Result<Lease, E
 
         // During a failover the library repeats the call, and counts `--at-least` from its start.
         let attempt = wanted.acquire_once();
-        result = match config
+        let deadline = config
             .hold_at_least()
-            .and_then(|span| started.checked_add(span))
-        {
+            .and_then(|span| started.checked_add(span));
+        result = match deadline {
             Some(deadline) => timeout_at(deadline, attempt).await.unwrap_or(result),
             None => attempt.await,
         };
@@ -97,4 +97,4 @@ fn is_restarting(outcome: &Outcome) -> bool {
 }
 
 /// For how long the program goes on without `--wait` and `--timeout` while the nodes are slow.
-pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const MAX_RETRY_TIME: Duration = Duration::from_secs(10);

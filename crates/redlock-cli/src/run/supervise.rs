@@ -1,4 +1,8 @@
 //! Supervises the running command: reacts to its end, to the loss of the lease and to signals.
+//!
+//! The *work* is the command with its descendants, except detached daemons. The *guardian* is the
+//! helper process that starts and signals the command. The *witness* is a second process in our
+//! group: a signal that it gets too was sent to the whole group.
 
 use std::time::Duration;
 
@@ -119,6 +123,7 @@ impl Supervisor<'_> {
         })
     }
 
+    /// Handles one report of the guardian.
     async fn on_report(&mut self, report: Report, signals: &mut Signals, progress: &mut Progress) {
         match report {
             Report::Started(_) => {}
@@ -129,6 +134,7 @@ impl Supervisor<'_> {
                 signal,
                 has_missed_caller: true,
             }),
+            // The command has signalled its parent, and has meant this program.
             Report::Received(signal) => drop(kill_process(getpid(), signal)),
             Report::Expired if progress.lease_lost => {}
             Report::Expired => {
@@ -146,12 +152,14 @@ impl Supervisor<'_> {
         }
     }
 
+    /// Notes the exit code of the command, takes the terminal back, and lets the guardian finish.
     fn on_ended(&mut self, status: Status, signals: &mut Signals, progress: &mut Progress) {
         // `sudo` and `ssh` read Ctrl-C as a character, and die of its signal when their command
         // has.
-        if let Some(signal) = TYPED
+        let key_signal = TYPED
             .into_iter()
-            .find(|signal| status == Status::Killed(signal.as_raw()))
+            .find(|signal| status == Status::Killed(signal.as_raw()));
+        if let Some(signal) = key_signal
             && self.has_terminal
             && progress.first_termination.is_none()
         {
@@ -352,7 +360,8 @@ impl Supervisor<'_> {
 pub(super) const fn loss_advice(reason: LossReason) -> &'static str {
     match reason {
         LossReason::Refused => {
-            ". The cause may be eviction, a restart, a failover or a delete: redlock check tests the servers"
+            ". The cause may be eviction, a restart, a failover or a delete: redlock check tests \
+             the servers"
         }
         _ => "",
     }

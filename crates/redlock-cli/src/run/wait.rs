@@ -21,22 +21,23 @@ pub(super) enum WaitResult {
     Interrupted(Signal),
 }
 
-/// Acquires the lease within `limit`. One attempt is repeated within `patience` while the nodes are slow. Runs
-/// `progress` at the same time.
+/// Acquires the lease within `limit`. One attempt is repeated within `retry_time` while the nodes
+/// are slow. Runs `progress` at the same time.
 pub(super) async fn wait_for_lease(
     lock: &Wanted,
     limit: WaitLimit,
-    patience: Duration,
+    retry_time: Duration,
     signals: &mut Signals,
     progress: impl Future<Output = ()>,
 ) -> WaitResult {
     let acquire = async {
         match limit {
-            WaitLimit::Once => slow_nodes::acquire(lock, patience).await,
+            WaitLimit::Once => slow_nodes::acquire(lock, retry_time).await,
             WaitLimit::For(duration) => lock.acquire_within(duration).await,
             WaitLimit::Forever => lock.acquire_within(Duration::MAX).await,
         }
     };
+
     tokio::select! {
         biased;
         signal = next_termination(signals) => WaitResult::Interrupted(signal),
@@ -45,7 +46,8 @@ pub(super) async fn wait_for_lease(
     }
 }
 
-/// Waits for a signal that ends the program. Ignores the others: they are for the command, which does not run yet.
+/// Waits for a signal that ends the program. Ignores the others: they are for the command, which
+/// does not run yet.
 pub(super) async fn next_termination(signals: &mut Signals) -> Signal {
     loop {
         let signal = signals.recv().await;
@@ -55,8 +57,8 @@ pub(super) async fn next_termination(signals: &mut Signals) -> Signal {
     }
 }
 
-/// Waits for a signal that ends the program and arrives at least [`REPEAT_WINDOW`] from now. An earlier one belongs to
-/// a signal that was handled before, or to the end of the command.
+/// Waits for a signal that ends the program and arrives at least [`REPEAT_WINDOW`] from now. An
+/// earlier one belongs to a signal that was handled before, or to the end of the command.
 async fn next_late_termination(signals: &mut Signals) {
     let started = Instant::now();
     loop {
@@ -67,8 +69,8 @@ async fn next_late_termination(signals: &mut Signals) {
     }
 }
 
-/// Listens for signals, does the work, closes the manager, and then awaits `closed`. Sets `interrupt` if Ctrl-C or
-/// Ctrl-\ was typed meanwhile.
+/// Listens for signals, does the work, closes the manager, and then awaits `closed`. Sets
+/// `interrupt` if Ctrl-C or Ctrl-\ was typed meanwhile.
 pub(super) async fn close_after(
     manager: &Manager,
     work: impl AsyncFnOnce(&mut Signals) -> Result<Code, Failure>,
@@ -78,11 +80,14 @@ pub(super) async fn close_after(
     let mut signals =
         Signals::listen().map_err(|error| Failure::internal("cannot listen for signals", error))?;
     let result = work(&mut signals).await;
-    // `close` waits for replies to deletes. A further signal ends that wait, and the remaining keys expire.
+
+    // `close` waits for replies to deletes. A further signal ends that wait, and the remaining keys
+    // expire.
     tokio::select! {
         () = manager.close().then(|()| closed) => {}
         () = next_late_termination(&mut signals) => {}
     }
+
     *interrupt = signals.interrupt();
     result
 }

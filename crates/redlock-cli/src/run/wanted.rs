@@ -18,13 +18,18 @@ pub(super) enum Wanted {
 impl Wanted {
     /// Makes and checks the lock for `redlock run`.
     pub(super) fn for_run(manager: &Manager, args: &RunArgs) -> Result<Self, Failure> {
-        let (label, resources) = (
-            label(&args.lease),
-            args.resources.iter().map(String::as_str),
-        );
-        let (fence, shared) = (args.fence.as_deref(), args.shared_fence.as_deref());
-        fence.map_or(Ok(()), |key| key_name::check("--fence", key))?;
-        shared.map_or(Ok(()), |key| key_name::check("--shared-fence", key))?;
+        let label = label(&args.lease);
+        let resources = args.resources.iter().map(String::as_str);
+
+        let fence = args.fence.as_deref();
+        if let Some(key) = fence {
+            key_name::check("--fence", key)?;
+        }
+        let shared = args.shared_fence.as_deref();
+        if let Some(key) = shared {
+            key_name::check("--shared-fence", key)?;
+        }
+
         if args.any {
             let lock = set(manager.lock_any(resources), AnyLock::label, label);
             let lock = set(lock, AnyLock::fencing, fence);
@@ -38,15 +43,9 @@ impl Wanted {
 
     /// Makes and checks the lock for `redlock acquire`.
     pub(super) fn for_acquire(manager: &Manager, args: &AcquireArgs) -> Result<Self, Failure> {
-        Self::All(
-            set(
-                manager.lock(args.resource.as_str()),
-                Lock::label,
-                label(&args.lease),
-            )
-            .into(),
-        )
-        .checked()
+        let lock = manager.lock(args.resource.as_str());
+        let lock = set(lock, Lock::label, label(&args.lease));
+        Self::All(lock.into()).checked()
     }
 
     fn checked(self) -> Result<Self, Failure> {
@@ -86,7 +85,8 @@ impl Wanted {
         matches!(self, Self::Any(lock) if lock.resources().count() > 1)
     }
 
-    /// Makes one attempt, and more only after a split vote. With `try_acquire`, a job could run on no machine.
+    /// Makes one attempt, and more only after a split vote. With `try_acquire`, a job could run on
+    /// no machine.
     pub(super) async fn acquire_once(&self) -> Result<Lease, Error> {
         match self {
             Self::All(lock) => {
@@ -114,15 +114,20 @@ impl Wanted {
 
 /// Applies a setting if it has a value.
 fn set<L, V>(lock: L, setter: fn(L, V) -> L, value: Option<V>) -> L {
-    value.into_iter().fold(lock, setter)
+    match value {
+        Some(value) => setter(lock, value),
+        None => lock,
+    }
 }
 
 /// Returns the label of `--label`, or that of the environment. An empty variable counts as not set.
 fn label(args: &LeaseArgs) -> Option<String> {
-    let variable = || env::var_os("REDLOCK_LABEL").filter(|text| !text.is_empty());
-    let label = args
-        .label
-        .clone()
-        .or_else(|| Some(variable()?.to_string_lossy().into_owned()))?;
+    let label = match &args.label {
+        Some(label) => label.clone(),
+        None => {
+            let variable = env::var_os("REDLOCK_LABEL").filter(|text| !text.is_empty())?;
+            variable.to_string_lossy().into_owned()
+        }
+    };
     Some(pasted::trim_stored(&label).to_owned())
 }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// Returns the time since a point that is the same for all processes. As for a lease, it includes suspension.
+/// Returns the time since a point that is the same for all processes. As for a lease, it includes
+/// suspension.
 pub(super) fn now() -> Duration {
     #[cfg(target_os = "linux")]
     let clock = ClockId::Boottime;

@@ -1,4 +1,7 @@
 //! The guardian as `redlock run` sees it: starts it, sends it orders and receives its reports.
+//!
+//! The *guardian* is the helper process that starts and signals the command. The *work* is the
+//! command with its descendants, except detached daemons.
 
 use std::io::{self, IsTerminal as _, PipeWriter, Write as _};
 use std::process::Command;
@@ -92,6 +95,7 @@ impl Guardian {
     pub(crate) async fn recv(&mut self) -> io::Result<Event> {
         loop {
             self.wait_for_children();
+            // When the pipe has closed, only the exit of the guardian is left to wait for.
             let Some(reports) = &self.reports else {
                 match self.status {
                     Some(status) => return Ok(Event::Gone(status)),
@@ -161,6 +165,7 @@ impl Guardian {
     }
 }
 
+/// Returns the options that tell the guardian how to stop the work.
 fn policy(args: &RunArgs) -> Policy {
     let forwarding = if args.signal_main {
         Forwarding::Main

@@ -91,6 +91,7 @@ impl Order {
 }
 
 impl Report {
+    /// Returns the frame for this report.
     pub(super) fn encode(self) -> Frame {
         let (kind, number) = match self {
             Self::Started(pid) => (0, pid.as_raw_pid()),
@@ -106,6 +107,7 @@ impl Report {
         frame(kind, number.into())
     }
 
+    /// Reverses [`encode`](Self::encode). Returns `None` for an invalid frame.
     pub(super) fn decode([kind, number @ ..]: Frame) -> Option<Self> {
         let number = i32::try_from(i64::from_le_bytes(number)).ok()?;
         Some(match kind {

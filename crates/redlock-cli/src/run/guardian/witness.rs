@@ -91,6 +91,7 @@ impl Witness {
 }
 
 impl Connection {
+    /// Starts the process of the witness, with one end of a socket as its standard input.
     fn start() -> io::Result<Self> {
         let (socket, other_end) = UnixStream::pair()?;
         socket.set_nonblocking(true)?;
@@ -148,6 +149,7 @@ pub(crate) fn run() -> Code {
     report_signals().map_or(Code::INTERNAL, |()| Code::OK)
 }
 
+/// Writes the number of each signal to the socket, and replies to each [`QUERY`].
 fn report_signals() -> io::Result<()> {
     let mut socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     let (read, write) = UnixStream::pair()?;

@@ -130,6 +130,8 @@ impl Signals {
         self.from_terminal & (1 << signal.number) != 0
     }
 
+    /// Notes for each new signal whether the terminal or a process has sent it, and remembers the
+    /// first Ctrl-C or Ctrl-\.
     fn read_senders(&mut self) {
         for info in self.senders.pending() {
             let bit = 1 << info.si_signo;

@@ -1,8 +1,9 @@
 //! Moves process groups into the foreground of the terminal.
 //!
-//! A terminal has one foreground process group. Only that group may read from the terminal, and it gets the signals of
-//! Ctrl-C, Ctrl-Z and a hang-up. The command has a process group of its own, so `redlock` moves that group into the
-//! foreground, and its own group back when the command has ended.
+//! A terminal has one foreground process group. Only that group may read from the terminal, and it
+//! gets the signals of Ctrl-C, Ctrl-Z and a hang-up. The command has a process group of its own, so
+//! `redlock` moves that group into the foreground, and its own group back when the command has
+//! ended.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, IsTerminal as _};
@@ -24,8 +25,9 @@ impl Terminal {
             .write(true)
             .open("/dev/tty")
             .ok()?;
-        // `give_to` is also called from the background. There the system would stop this program by SIGTTOU. Threads
-        // and processes that start later inherit the blocked signal.
+
+        // `give_to` is also called from the background. There the system would stop this program by
+        // SIGTTOU. Threads and processes that start later inherit the blocked signal.
         let mut background = SigSet::empty();
         background.add(Signal::SIGTTOU);
         background.thread_block().ok()?;
@@ -42,13 +44,14 @@ impl Terminal {
         tcgetpgrp(&self.tty).is_ok_and(|foreground| foreground == group)
     }
 
-    /// Moves `group` into the foreground. Does nothing if the terminal or the group does not exist any more.
+    /// Moves `group` into the foreground. Does nothing if the terminal or the group does not exist
+    /// any more.
     pub(crate) fn give_to(&self, group: Pid) {
         let _ = tcsetpgrp(&self.tty, group);
     }
 
-    /// Moves the group of this program into the foreground if `group` is there. Another group, such as the shell, keeps
-    /// its place.
+    /// Moves the group of this program into the foreground if `group` is there. Another group, such
+    /// as the shell, keeps its place.
     pub(crate) fn take_back_from(&self, group: Pid) {
         if self.belongs_to(group) {
             self.give_to(getpgrp());
@@ -56,14 +59,15 @@ impl Terminal {
     }
 }
 
-/// Returns whether standard input and output are both terminals. Then the command starts in the foreground. In a
-/// pipeline other programs may need the terminal, so there the command gets it only when it tries to read from it.
+/// Returns whether standard input and output are both terminals. Then the command starts in the
+/// foreground. In a pipeline other programs may need the terminal, so there the command gets it
+/// only when it tries to read from it.
 pub(crate) fn is_stdin_and_stdout() -> bool {
     io::stdin().is_terminal() && io::stdout().is_terminal()
 }
 
-/// Stops this program and its process group as Ctrl-Z does, and returns when they are continued. If no shell controls
-/// the job, the system does not stop them, because nothing could continue them.
+/// Stops this program and its process group as Ctrl-Z does, and returns when they are continued. If
+/// no shell controls the job, the system does not stop them, because nothing could continue them.
 pub(crate) fn suspend() {
     // SIGTSTP has a handler here, and SIGSTOP stops the job even if no shell can continue it.
     let _ = kill_current_process_group(rustix::process::Signal::TTIN);

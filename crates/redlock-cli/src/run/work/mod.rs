@@ -104,6 +104,7 @@ impl Work {
     /// Takes a table in which an orphan belongs to the work, unless it is known as a daemon or
     /// comes from one. A member stays one.
     pub(super) fn refresh(&mut self, table: Table) {
+        // The groups and sessions that only daemons use. An orphan in one of them is a daemon.
         let mut daemon_ids = BTreeSet::new();
         for daemon in &self.daemons {
             for id in [daemon.group, daemon.session] {
@@ -146,6 +147,8 @@ impl Work {
 
         // The ids of the members, which are also those of the groups that they lead.
         let mut ids = self.known_ids(&table.processes);
+
+        // A new member brings its children and its group with it, so repeat until none is added.
         loop {
             let count = ids.len();
             for process in &table.processes {

@@ -32,9 +32,9 @@ pub(super) fn reach(parent: &Process, child: &Process, signal: Signal) -> Option
     let arguments = parent.words.iter().skip(1);
     let signals_group = match parent.name.as_str() {
         TIMEOUT if parent.handles(signal) => {
-            child.group == parent.pid
-                && !parent.words.is_empty()
-                && !has_option(arguments, 'f', "foreground")
+            let leads_group_of_child = child.group == parent.pid;
+            let has_known_options = !parent.words.is_empty();
+            leads_group_of_child && has_known_options && !has_option(arguments, 'f', "foreground")
         }
         // These two receive signals by `sigwait`, and so have no handler.
         TINI => has_option(arguments.take_while(|word| word.starts_with('-')), 'g', ""),
@@ -52,6 +52,7 @@ pub(super) fn reach(parent: &Process, child: &Process, signal: Signal) -> Option
 /// Returns whether the arguments of `parent` name what `child` runs, as those of `sudo job` name
 /// `/bin/sh -e /bin/job`.
 pub(super) fn wraps(parent: &Process, child: &Process) -> bool {
+    // The first of several words may be an interpreter, which the wrapper does not name.
     let interpreter = usize::from(child.words.len() > 1);
     let mut words = child
         .words

@@ -1,5 +1,8 @@
 //! The rules of the guardian, as a machine without I/O. All times are those of the shared clock.
 //!
+//! The *work* is the command with its descendants, except detached daemons. A *table* is one
+//! reading of these processes. A *stop* is a signal that tells the work to end.
+//!
 //! In each round the caller passes the inputs to [`Machine::handle`], and calls [`Machine::tick`].
 //! If that asks for a table, the caller reads one, passes the keys and the children that have ended
 //! meanwhile, and calls [`Machine::on_table`]. In that order the machine knows of each signal that
@@ -27,6 +30,7 @@ use crate::run::work::delivery::Delivery;
 use crate::run::work::table::{Detail, Table};
 use crate::run::work::{Scope, Work};
 
+/// Decides when the work gets which signal, and when the guardian may exit.
 pub(super) struct Machine {
     policy: Policy,
     work: Work,
@@ -71,6 +75,7 @@ struct CommandEnd {
     is_in_table: bool,
 }
 
+/// The state of the SIGKILL for the work.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kill {
     NotPlanned,
@@ -91,6 +96,7 @@ enum LogReaders {
     LeftRunning,
 }
 
+/// An action that needs a new table.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Step {
     Send(Signal, Scope),
@@ -106,6 +112,8 @@ enum Step {
 }
 
 impl Machine {
+    /// Creates the machine for a command that has just started. The first order sets the end of the
+    /// lease.
     pub(super) fn new(policy: Policy, command: i32, has_terminal: bool, now: Duration) -> Self {
         Self {
             policy,
@@ -123,6 +131,7 @@ impl Machine {
         }
     }
 
+    /// Takes one input. The signals that follow from it are sent with the next table.
     pub(super) fn handle(&mut self, input: Input, now: Duration) {
         match input {
             Input::Order(order) => return self.on_order(order, now),
@@ -176,6 +185,8 @@ impl Machine {
 
     /// Takes the table that [`tick`](Self::tick) has asked for, and does what is due.
     pub(super) fn on_table(&mut self, table: Table, now: Duration) {
+        // After a signal or the end of the command, a new orphan may only have lost its parent to
+        // that. So it does not count as a daemon.
         if self.end.is_some() || self.sender.may_be_stopping(now) {
             self.work.refresh(table);
             self.sender.detach_new_daemons(&mut self.work);
@@ -240,11 +251,13 @@ impl Machine {
         names.map(Notice::LeftRunning)
     }
 
+    /// Carries out an order of `redlock run`, or plans it for the next table.
     fn on_order(&mut self, order: Order, now: Duration) {
         match order {
             Order::ValidUntil(time) if self.has_lease() => {
                 self.lease = LeaseState::ValidUntil(time);
             }
+            // A late renewal cannot undo the stop that has begun.
             Order::ValidUntil(_) => {}
             Order::Forward(signal) => {
                 let scope = match self.scope_of_stop() {
@@ -272,6 +285,7 @@ impl Machine {
         }
     }
 
+    /// Notes that the lease is lost, and stops the work as `--on-lost` says.
     fn on_lost(&mut self, now: Duration) {
         let before = mem::replace(&mut self.lease, LeaseState::Lost);
         if self.policy.on_lost == OnLost::Warn {
@@ -280,6 +294,7 @@ impl Machine {
 
         match before {
             LeaseState::ValidUntil(_) => self.stop_after_loss(now),
+            // The stop has begun when the lease became overdue.
             LeaseState::Overdue => self.plan(Step::RenewGrace),
             LeaseState::Lost => return,
         }
@@ -314,6 +329,7 @@ impl Machine {
         }
     }
 
+    /// Notes and reports the end of the command.
     fn on_command_end(&mut self, status: Status, now: Duration) {
         self.end = Some(CommandEnd {
             status,
@@ -323,6 +339,7 @@ impl Machine {
         self.work.set_command(None);
         self.sender.on_command_end(status, now);
 
+        // A signal from another program stops the job too, so what the command leaves must end.
         if let Status::Killed(number) = status
             && ends_by_default(number)
             && let Some(signal) = Signal::from_named_raw(number)
@@ -352,6 +369,7 @@ impl Machine {
         }
     }
 
+    /// Carries out a planned step, after a new table has been read.
     fn take(&mut self, step: Step, now: Duration) {
         match step {
             Step::Send(signal, scope) => {
@@ -372,6 +390,7 @@ impl Machine {
                 }
             }
             Step::ReportDeath(signal) => {
+                // Processes that are still waited for are not left running.
                 let left = if self.has_work() {
                     None
                 } else {
@@ -405,6 +424,8 @@ impl Machine {
         self.schedule.read_by(time);
     }
 
+    /// Sends the planned SIGKILL when its time has come. Repeats it with each later table, because
+    /// the work may have forked meanwhile.
     fn kill_if_due(&mut self, now: Duration) {
         match self.kill {
             Kill::NotPlanned | Kill::GivenUp => {}
@@ -422,6 +443,7 @@ impl Machine {
         }
     }
 
+    /// Stops waiting for processes that outlive both SIGKILL and the lease, and names them.
     fn give_up_if_due(&mut self, since_kill: Duration) {
         // While the lease is valid, it is kept for processes that survive SIGKILL.
         if self.has_lease() || self.work.has_ended() {

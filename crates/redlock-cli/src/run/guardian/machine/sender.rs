@@ -1,4 +1,7 @@
 //! Sends signals to the work, and remembers whether they have told it to stop.
+//!
+//! The *work* is the command with its descendants, except detached daemons. A *stop* is a signal
+//! that tells it to end. A *reload* is one such as SIGHUP, after which it may go on.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -188,6 +191,8 @@ impl Sent {
     }
 }
 
+/// Turns a batch of receivers into outputs: the signal, and a notice for those that this program
+/// may not signal.
 fn outputs(signal: Signal, batch: Batch, is_reported: bool) -> Vec<Output> {
     let mut outputs = Vec::new();
     if !batch.targets.is_empty() {

@@ -111,6 +111,7 @@ fn start(settings: Settings, words: &[OsString]) -> io::Result<Watch> {
     let (orders, mut reports) = pipes::receive()?;
     set_process_name(GUARDIAN_NAME);
 
+    // The child waits at this pipe until it has its group and the terminal, and is watched.
     let (gate, mut gate_opener) = io::pipe()?;
     let Fork::Parent(command) = fork::fork()? else {
         drop(gate_opener);
@@ -134,7 +135,8 @@ fn start(settings: Settings, words: &[OsString]) -> io::Result<Watch> {
         command,
         setsid,
         terminal.as_ref(),
-        (orders, reports),
+        orders,
+        reports,
     )?;
     if settings.foreground
         && let Some(terminal) = terminal
@@ -164,28 +166,22 @@ pub(super) fn this_program() -> Command {
     // This link works even if an update has replaced the file.
     let link = Path::new("/proc/self/exe");
     if !link.exists() {
-        return Command::new(
-            env::current_exe()
-                .map_or_else(|_| env::args_os().next().unwrap_or_default(), Into::into),
-        );
+        return match env::current_exe() {
+            Ok(path) => Command::new(path),
+            Err(_) => Command::new(env::args_os().next().unwrap_or_default()),
+        };
     }
 
     // After `ld.so OPTIONS redlock`, the link leads to the loader. That hides its own arguments
     // from the program.
     let line = fs::read("/proc/self/cmdline").unwrap_or_default();
-    let hidden = line
-        .iter()
-        .filter(|&&byte| byte == 0)
-        .count()
-        .saturating_sub(env::args_os().len());
+    let word_count = line.iter().filter(|&&byte| byte == 0).count();
+    let hidden_count = word_count.saturating_sub(env::args_os().len());
+    let words = line.split(|&byte| byte == 0).map(OsStr::from_bytes);
+    let loader_args = words.skip(1).take(hidden_count);
 
     let mut command = Command::new(link);
-    command.args(
-        line.split(|&byte| byte == 0)
-            .skip(1)
-            .take(hidden)
-            .map(OsStr::from_bytes),
-    );
+    command.args(loader_args);
     command
 }
 

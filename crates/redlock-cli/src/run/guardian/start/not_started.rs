@@ -1,4 +1,5 @@
-//! Explains why exec has failed. The system reports a missing interpreter as if the script itself were missing.
+//! Explains why exec has failed. The system reports a missing interpreter as if the script itself
+//! were missing.
 
 use std::env;
 use std::fs::File;
@@ -17,6 +18,7 @@ pub(super) fn failure(program: &Path, error: &io::Error) -> Failure {
     Failure::new(code, format!("{}: {reason}", program.display()))
 }
 
+/// Explains a "not found" of exec: the program is missing, or its interpreter or loader is.
 fn what_is_missing(program: &Path) -> String {
     if let Some(file) = find(program) {
         return match first_line(&file).unwrap_or_default().strip_prefix("#!") {
@@ -24,16 +26,20 @@ fn what_is_missing(program: &Path) -> String {
                 "the script has Windows line endings (CRLF): convert them to LF".to_owned()
             }
             Some(line) => format!("its interpreter was not found: {}", line.trim()),
-            None => "the file exists, but not the loader that it needs: it may be built for another system"
-                .to_owned(),
+            None => {
+                "the file exists, but not the loader that it needs: it may be built for another \
+                 system"
+                    .to_owned()
+            }
         };
     }
+
     let name = program.to_string_lossy();
+    let has_shell_syntax = name.contains([' ', '=', '$', '~', '|', ';']);
+    let is_shell_builtin = ["cd", "source", "export", "exec"].contains(&&*name);
     let hint = if name.ends_with('\r') {
         "; its name ends with a carriage return, from a file with Windows line endings"
-    } else if name.contains([' ', '=', '$', '~', '|', ';'])
-        || ["cd", "source", "export", "exec"].contains(&&*name)
-    {
+    } else if has_shell_syntax || is_shell_builtin {
         "; it is run without a shell: give each argument by itself, or write sh -c '...'"
     } else if program.is_file() {
         "; for the file in this directory, write ./ before its name"

@@ -1,7 +1,7 @@
 //! Keeps the lease for a command that `setsid(1)` starts.
 //!
-//! The command leads its process group, on which `kill -- -$$` in a script relies. A leader cannot make a session, so
-//! `setsid` forks, and exits with 0 while its child does the work.
+//! The command leads its process group, on which `kill -- -$$` in a script relies. A leader cannot
+//! make a session, so `setsid` forks, and exits with 0 while its child does the work.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -18,49 +18,54 @@ pub(crate) enum Setsid {
     First,
     /// It has an option with which it waits for its child, or is meant to leave it.
     Explicit,
-    /// The command may come to it, as by `exec setsid worker` in a script. Its child then becomes the command.
+    /// The command may come to it, as by `exec setsid worker` in a script. Its child then becomes
+    /// the command.
     Possible,
 }
 
 impl Setsid {
+    /// Finds out how a command line uses `setsid`.
     pub(super) fn of(command: &[OsString]) -> Self {
+        let program = command.first().map(Path::new);
+        if program.is_some_and(|program| program.ends_with(NAME)) {
+            return Self::First;
+        }
+
+        // The words may be inside of one argument, as in `sh -c 'setsid -f worker'`.
         let line = command.join(" ".as_ref());
         let line = line.to_string_lossy();
         let words: Vec<_> = line.split_whitespace().collect();
-        let has = |options: &[&str]| {
-            words
-                .windows(2)
-                .any(|pair| Path::new(pair[0]).ends_with(NAME) && options.contains(&pair[1]))
-        };
-        if command
-            .first()
-            .is_some_and(|program| Path::new(program).ends_with(NAME))
-        {
-            Self::First
-        } else if has(&["-f", "--fork", "-w", "--wait"]) {
+        let options = ["-f", "--fork", "-w", "--wait"];
+        let has_option = words
+            .windows(2)
+            .any(|pair| Path::new(pair[0]).ends_with(NAME) && options.contains(&pair[1]));
+
+        if has_option {
             Self::Explicit
         } else {
             Self::Possible
         }
     }
 
-    /// Returns whether a command that has ended with this name and status has left its work to a child.
+    /// Returns whether a command that has ended with this name and status has left its work to a
+    /// child.
     pub(crate) fn has_forked(self, name: Option<&str>, status: Status) -> bool {
         self == Self::Possible && name == Some(NAME) && status == Status::Exited(0)
     }
 }
 
-/// Returns the child that `setsid` has just left: the youngest orphan. A hidden one has no start time, and may be it.
+/// Returns the child that `setsid` has just left: the youngest orphan. A hidden one has no start
+/// time, and may be it.
 pub(crate) fn child(table: &Table) -> Option<Pid> {
     let orphans = table
         .processes
         .iter()
         .filter(|process| process.parent == table.root.pid);
-    Pid::from_raw(
-        orphans
-            .max_by_key(|orphan| (orphan.started == 0, orphan.started, orphan.pid))?
-            .pid,
-    )
+    let youngest = orphans.max_by_key(|orphan| {
+        let is_hidden = orphan.started == 0;
+        (is_hidden, orphan.started, orphan.pid)
+    })?;
+    Pid::from_raw(youngest.pid)
 }
 
 const NAME: &str = "setsid";

@@ -1,8 +1,9 @@
 //! Tells the guardian of Ctrl-C and Ctrl-\.
 //!
-//! A terminal sends their signals only to its foreground group, which is that of the command. The end of the command does
-//! not show them: it may handle the signal, and a process may send the same one to the command alone. So a small process stays in that group
-//! and listens. The guardian cannot do that itself, because it would share each SIGKILL for the group.
+//! A terminal sends their signals only to its foreground group, which is that of the command. The
+//! end of the command does not show them: it may handle the signal, and a process may send the same
+//! one to the command alone. So a small process stays in that group and listens. The guardian
+//! cannot do that itself, because it would share each SIGKILL for the group.
 
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -19,7 +20,7 @@ use signal_hook::iterator::backend::SignalDelivery;
 use signal_hook::iterator::exfiltrator::WithRawSiginfo;
 
 use crate::run::process::interrupt::{TYPED, is_typed};
-use crate::run::process::signals::IgnoredSignals;
+use crate::run::process::signals::{IgnoredSignals, unblock};
 use crate::run::process::terminal::Terminal;
 
 /// The listening process, a child of the guardian. It exits when this is dropped.
@@ -35,16 +36,19 @@ impl KeyListener {
     pub(super) fn start(group: Pid, terminal: &Terminal) -> io::Result<Self> {
         let (socket, other_end) = UnixStream::pair()?;
         socket.set_read_timeout(Some(REPLY_TIMEOUT))?;
+
         // Signals that arrive before the listener has its handlers stay pending.
         let mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
         let forked = fork::fork().map(|fork| match fork {
             Fork::Parent(pid) => (pid, socket),
             Fork::Child => {
                 drop(socket);
-                process::exit(listen(other_end, group, terminal).is_err().into())
+                let has_failed = listen(other_end, group, terminal).is_err();
+                process::exit(has_failed.into())
             }
         });
         mask.thread_set_mask()?;
+
         let (pid, socket) = forked?;
         let pid = Pid::from_raw(pid).ok_or(Errno::SRCH)?;
         setpgid(Some(pid), Some(group))?;
@@ -59,11 +63,15 @@ impl KeyListener {
         self.pid
     }
 
-    /// Returns all signals that the terminal has sent since the last call, or `None` if the listener has ended.
+    /// Returns all signals that the terminal has sent since the last call, or `None` if the
+    /// listener has ended.
     pub(super) fn query(&mut self) -> Option<Vec<Signal>> {
         self.socket.write_all(&[QUERY]).ok()?;
         self.open_queries += 1;
-        let (mut signals, mut byte) = (Vec::new(), [0]);
+
+        // Replies to earlier queries that have timed out come first.
+        let mut signals = Vec::new();
+        let mut byte = [0];
         while self.open_queries > 0 {
             match self.socket.read_exact(&mut byte) {
                 Ok(()) if byte == [QUERY] => self.open_queries -= 1,
@@ -93,6 +101,8 @@ impl AsFd for KeyListener {
 }
 
 /// Runs in the listener, until the guardian closes the socket.
+///
+/// Writes the number of each typed signal to the socket, and replies to each [`QUERY`].
 fn listen(mut socket: UnixStream, group: Pid, terminal: &Terminal) -> io::Result<()> {
     let ignored = IgnoredSignals::read();
     let numbers: Vec<_> = TYPED
@@ -100,26 +110,29 @@ fn listen(mut socket: UnixStream, group: Pid, terminal: &Terminal) -> io::Result
         .into_iter()
         .filter(|&number| !ignored.contains(number))
         .collect();
+
     let (read, write) = UnixStream::pair()?;
     let mut signals = SignalDelivery::with_pipe(read, write, WithRawSiginfo, &numbers)?;
-    numbers
-        .iter()
-        .filter_map(|&number| nix::sys::signal::Signal::try_from(number).ok())
-        .collect::<SigSet>()
-        .thread_unblock()?;
+    unblock(numbers.into_iter());
+
     loop {
         let mut ready =
             [&socket, signals.get_read()].map(|socket| PollFd::new(socket, PollFlags::IN));
-        let is_queried = poll(&mut ready, None).is_ok() && !ready[0].revents().is_empty();
+        let result = poll(&mut ready, None);
+        let is_queried = result.is_ok() && !ready[0].revents().is_empty();
         if is_queried && socket.read(&mut [0])? == 0 {
             return Ok(());
         }
+
         // A `redlock run` within the command passes a key on by a signal for the foreground group.
         let typed = signals
             .pending()
             .filter(|info| is_typed(info) || terminal.belongs_to(group));
-        let typed = typed.filter_map(|info| u8::try_from(info.si_signo).ok());
-        socket.write_all(&typed.chain(is_queried.then_some(QUERY)).collect::<Vec<_>>())?;
+        let mut bytes: Vec<u8> = typed.flat_map(|info| u8::try_from(info.si_signo)).collect();
+        if is_queried {
+            bytes.push(QUERY);
+        }
+        socket.write_all(&bytes)?;
     }
 }
 

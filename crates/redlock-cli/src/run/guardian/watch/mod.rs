@@ -1,5 +1,9 @@
 //! The loop of the guardian: collects the inputs of its [machine](super::machine), and carries out
 //! the outputs.
+//!
+//! The *work* is the command with its descendants, except detached daemons. A *table* is one
+//! reading of its processes. A *key* is a Ctrl-C or Ctrl-\ that the terminal has sent to the
+//! command.
 
 mod key_listener;
 mod notices;
@@ -56,7 +60,8 @@ impl Watch {
         command: Pid,
         setsid: Setsid,
         terminal: Option<&Terminal>,
-        (orders, reports): (PipeReader, PipeWriter),
+        orders: PipeReader,
+        reports: PipeWriter,
     ) -> io::Result<Self> {
         let listener = terminal
             .map(|terminal| KeyListener::start(command, terminal))
@@ -85,10 +90,12 @@ impl Watch {
         Ok(watch)
     }
 
-    /// Returns when the lease may be released, or nothing more can be done.
+    /// Runs the machine until the lease may be released, or nothing more can be done.
     pub(super) fn run(mut self) -> io::Result<()> {
         let mut has_keys = false;
         loop {
+            // The time is read before the orders, so that a pause of this process does not make a
+            // renewed lease look expired.
             let time = now();
             if has_keys {
                 self.read_keys();
@@ -99,6 +106,7 @@ impl Watch {
 
             if let Some(detail) = self.machine.tick(time) {
                 let table = self.read_table(detail);
+                // The machine must know of each signal and exit that has shaped this table.
                 self.read_signals();
                 self.read_keys();
                 self.wait_for_children();
@@ -123,6 +131,7 @@ impl Watch {
         Ok(())
     }
 
+    /// Makes the system calls for one output of the machine.
     fn carry_out(&mut self, output: Output) {
         match output {
             Output::Signal {
@@ -223,6 +232,7 @@ impl Watch {
         }
     }
 
+    /// Reaps the children that have ended, and tells the machine of these and of stopped ones.
     fn wait_for_children(&mut self) {
         let peek = WaitIdOptions::EXITED
             | WaitIdOptions::STOPPED
@@ -251,6 +261,7 @@ impl Watch {
                 Some(status) if is_command => self.on_command_end(status, name.as_deref()),
                 Some(_) if is_listener => self.listener = None,
                 Some(_) => {}
+                // A stopped listener would not reply to queries.
                 None if is_listener => drop(kill_process(child, Signal::CONT)),
                 None => self.on_child_stopped(child, status),
             }
@@ -274,6 +285,8 @@ impl Watch {
         }
     }
 
+    /// Tells the machine that the command has ended, unless it was `setsid` and goes on as its
+    /// child.
     fn on_command_end(&mut self, status: Status, name: Option<&str>) {
         if self.setsid.has_forked(name, status)
             && let Some(child) = setsid::child(&self.read_table(Detail::Tree))

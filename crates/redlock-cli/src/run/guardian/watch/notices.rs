@@ -76,10 +76,7 @@ impl Notices {
 
 /// Returns the resources of the lease, as they stand in messages.
 fn resources() -> String {
-    names::join(
-        &env::var("REDLOCK_RESOURCE")
-            .unwrap_or_default()
-            .split('\n')
-            .collect::<Vec<_>>(),
-    )
+    let variable = env::var("REDLOCK_RESOURCE").unwrap_or_default();
+    let resources: Vec<_> = variable.split('\n').collect();
+    names::join(&resources)
 }

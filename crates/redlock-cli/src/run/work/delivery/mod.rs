@@ -2,6 +2,10 @@
 //!
 //! Each round has three steps. This file chooses the processes that are *due*. [`routes`] follows
 //! the signal from these down the tree. [`receipts`] turns the result into system calls.
+//!
+//! The *work* is the command with its descendants, except detached daemons. A *table* is one
+//! reading of its processes. The *clean-up* is what signal handlers start. A *wrapper* is a program
+//! such as `sudo` or `timeout`, which runs the command that its arguments name.
 
 mod clean_up;
 mod receipts;
@@ -146,6 +150,7 @@ impl Delivery {
                 .all(|process| self.router.is_log_reader(process))
     }
 
+    /// Returns whether the scope includes a process in the first round, whatever its parent does.
     fn is_due_at_first(&self, process: &Process, work: &Work) -> bool {
         if work.is_command(process) {
             return true;
@@ -218,6 +223,8 @@ impl Delivery {
         batch
     }
 
+    /// Returns the calls that signal exactly these receivers, and the group of the command if the
+    /// table may lack members of it. Notes that they have got the signal.
     fn send_directly(&mut self, work: &mut Work, receivers: &BTreeSet<i32>) -> Batch {
         let protected = work
             .living()

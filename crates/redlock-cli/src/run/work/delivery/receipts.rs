@@ -1,4 +1,7 @@
 //! Chooses the system calls that bring a signal to its receivers, and remembers these.
+//!
+//! The *work* is the command with its descendants, except detached daemons. A process is *hidden*
+//! if `/proc` does not show it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

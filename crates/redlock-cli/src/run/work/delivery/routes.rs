@@ -1,4 +1,8 @@
 //! Follows a signal down the tree: where this program must send it, and where others bring it.
+//!
+//! A *wrapper* is a program such as `sudo` or `timeout`, which runs the command that its arguments
+//! name. A process is *due* if it must get the signal in this round. The *receipts* are the
+//! processes that have got it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -114,6 +118,7 @@ impl Router {
                 continue;
             }
 
+            // First, how the signal comes from above. Parents are listed before their children.
             let mut inherited = None;
             if let Some(&parent) = reached.get(&process.parent) {
                 self.below_receivers.insert(process.identity());
@@ -128,6 +133,7 @@ impl Router {
                 inherited = Some(Route::Forwarded);
             }
 
+            // Then, whether this program must send it. No process may get it twice.
             let is_due = due.contains(&process.pid);
             let has_signal = receipts.contains(process);
             let route = match inherited {
@@ -181,6 +187,8 @@ impl Router {
         }
     }
 
+    /// Returns how the signal comes to a command of a shell. If another program is to signal that
+    /// shell, notes the script, so that its commands can get the signal later.
     fn follow_below_shell(&mut self, parent: Reached<'_>, child: &Process) -> Option<Route> {
         let shell = parent.process;
 
@@ -201,6 +209,7 @@ impl Router {
         self.route_of_worker()
     }
 
+    /// Returns how the signal comes to the child of a program that is no shell.
     fn route_below_program(&self, parent: Reached<'_>, child: &Process) -> Option<Route> {
         let program = parent.process;
         if program.name == GUARDIAN_NAME {

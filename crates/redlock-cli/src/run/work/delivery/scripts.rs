@@ -56,6 +56,8 @@ impl Scripts {
 }
 
 impl Script {
+    /// Returns whether the shell has probably got the signal. The less is known about its parent,
+    /// the more evidence that takes.
     fn has_got_signal(&self, work: &Work) -> bool {
         let Some(shell) = work.find_same(self.shell.identity()) else {
             return false;

@@ -1,4 +1,8 @@
 //! The system calls for the work: reads tables of processes, and sends signals.
+//!
+//! The *work* is the command with its descendants, except detached daemons. A process is *hidden*
+//! if `/proc` does not show it. A *wrapper* is a program such as `sudo` or `timeout`, which runs
+//! the command that its arguments name.
 
 mod procfs;
 mod search;
@@ -33,6 +37,7 @@ impl System {
         }
     }
 
+    /// Reads the descendants of this process, and the state of the command's group.
     pub(crate) fn read(&mut self, detail: Detail) -> Table {
         self.check_group();
         let mut processes = self
@@ -94,6 +99,7 @@ impl System {
         Pid::from_raw(member.group)
     }
 
+    /// Signals a process unless its id has gone to another one. Returns whether it got the signal.
     fn send_to_process(&self, signal: Signal, process: &Process) -> bool {
         let Some(pid) = Pid::from_raw(process.pid) else {
             return false;
@@ -142,15 +148,16 @@ fn describe(processes: &mut [Process], detail: Detail) {
         .map(|process| (process.pid, BTreeSet::new()))
         .collect();
     for process in processes.iter().filter(|process| process.is_alive()) {
-        children
-            .entry(process.parent)
-            .and_modify(|ids| ids.extend([process.pid]));
+        if let Some(siblings) = children.get_mut(&process.parent) {
+            siblings.insert(process.pid);
+        }
     }
 
-    let count = |pid| children.get(&pid).map_or(0, BTreeSet::len);
+    let needs_programs = detail == Detail::Programs;
+    let child_count = |pid| children.get(&pid).map_or(0, BTreeSet::len);
     let has_inner_guardian = processes
         .iter()
-        .any(|process| process.name == GUARDIAN_NAME && count(process.pid) > 0);
+        .any(|process| process.name == GUARDIAN_NAME && child_count(process.pid) > 0);
 
     for process in processes.iter_mut().filter(|process| process.is_alive()) {
         process.is_protected =
@@ -159,20 +166,18 @@ fn describe(processes: &mut [Process], detail: Detail) {
             continue;
         }
 
-        process.is_shell =
-            (detail == Detail::Programs || has_inner_guardian) && procfs::is_shell(process.pid);
-        process.reads_parent_output =
-            detail == Detail::Programs && procfs::reads_parent_output(process);
+        let needs_shells = needs_programs || has_inner_guardian;
+        process.is_shell = needs_shells && procfs::is_shell(process.pid);
+        process.reads_parent_output = needs_programs && procfs::reads_parent_output(process);
 
         // A wrapper has one child.
-        let is_in_chain = count(process.pid) == 1 || count(process.parent) == 1;
-        if (detail == Detail::Programs && is_in_chain)
-            || GROUP_WRAPPERS.contains(&process.name.as_str())
-        {
+        let is_in_chain = child_count(process.pid) == 1 || child_count(process.parent) == 1;
+        let is_group_wrapper = GROUP_WRAPPERS.contains(&process.name.as_str());
+        if is_group_wrapper || (needs_programs && is_in_chain) {
             process.words = procfs::words(process.pid);
         }
 
-        if detail == Detail::Programs && count(process.pid) > 0 {
+        if needs_programs && child_count(process.pid) > 0 {
             // In this order, a child that ends meanwhile shows in the second list, and is not taken
             // for a signal.
             let is_waiting = process.is_shell && procfs::is_waiting(process.pid);

@@ -34,27 +34,28 @@ pub(super) fn read(pid: i32) -> Option<Process> {
 pub(super) fn children(Process { pid, threads, .. }: &Process) -> Option<Vec<i32>> {
     let of_thread =
         |thread: i32| fs::read_to_string(format!("/proc/{pid}/task/{thread}/children")).ok();
+
+    // Linux lists each child under the thread that has started it.
     let mut ids = of_thread(*pid)?;
     if *threads > 1 {
-        ids.extend(
-            list(&format!("/proc/{pid}/task"))
-                .into_keys()
-                .filter(|id| id != pid)
-                .filter_map(of_thread),
-        );
+        let all_threads = list(&format!("/proc/{pid}/task")).into_keys();
+        let other_threads = all_threads.filter(|id| id != pid);
+        ids.extend(other_threads.filter_map(of_thread));
     }
 
-    Some(
-        ids.split_whitespace()
-            .filter_map(|id| id.parse().ok())
-            .collect(),
-    )
+    let ids = ids.split_whitespace().filter_map(|id| id.parse().ok());
+    Some(ids.collect())
 }
 
 /// Returns the ids in a folder, each with its inode. That differs for a later process with the same
 /// id.
 pub(super) fn list(folder: &str) -> BTreeMap<i32, u64> {
-    (fs::read_dir(folder).into_iter().flatten().flatten())
+    let Ok(entries) = fs::read_dir(folder) else {
+        return BTreeMap::new();
+    };
+
+    entries
+        .flatten()
         .filter_map(|entry| Some((entry.file_name().to_str()?.parse().ok()?, entry.ino())))
         .collect()
 }
@@ -171,7 +172,7 @@ mod tests {
     #[test]
     fn name_cannot_pose_as_other_fields() {
         let line = "5 (a) Z 1 (\n) S 7 8 9 0 -1 4194304 100 0 0 0 0 0 0 0 20 0 1 0 23 3133440 412 \
-                    18446744073709551615 1 2 3 0 0 0 0 2 16384 0 0 0 17 1 0 0 0 0 0 4 5 6 7 8 9 10 0\n";
+             18446744073709551615 1 2 3 0 0 0 0 2 16384 0 0 0 17 1 0 0 0 0 0 4 5 6 7 8 9 10 0\n";
         let process = parse(line).unwrap();
         assert_eq!((process.pid, process.started), (5, 23));
         assert_eq!((process.parent, process.group, process.session), (7, 8, 9));

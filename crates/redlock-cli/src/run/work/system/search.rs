@@ -1,4 +1,7 @@
 //! Finds the descendants of this process, with whatever the system offers.
+//!
+//! A process is *hidden* if `/proc` does not show it, as under `hidepid`. The *lists* are the files
+//! in which Linux names the children of a process.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,9 +27,14 @@ pub(super) struct Search {
 type Found = BTreeMap<i32, Process>;
 
 impl Search {
+    /// Finds out whether `/proc` can be used. `adopts_orphans` says whether this is a subreaper.
     pub(super) fn new(command: i32, adopts_orphans: bool) -> Self {
         let pid = getpid().as_raw_pid();
-        let shown = procfs::is_usable(pid).then(|| procfs::read(pid)).flatten();
+        let shown = if procfs::is_usable(pid) {
+            procfs::read(pid)
+        } else {
+            None
+        };
         let has_proc = shown.is_some();
         let root = shown.or_else(|| hidden(pid, 0)).unwrap_or_default();
 
@@ -46,6 +54,8 @@ impl Search {
     pub(super) fn descendants(&mut self, group: Option<i32>, detail: Detail) -> Vec<Process> {
         let mut found = Found::new();
         let has_lists = self.add_own_children(&mut found);
+
+        // A process of the last reading may have lost its parent, and be in none of these lists.
         for (&pid, &started) in &self.known {
             if !found.contains_key(&pid) {
                 let same = self.read(pid).filter(|process| process.started == started);
@@ -56,11 +66,14 @@ impl Search {
         // A process that has ended meanwhile has left its children to this one.
         self.add_own_children(&mut found);
 
+        // The lists lead neither to orphans that went elsewhere, nor below a hidden process.
         let has_gaps = !self.adopts_orphans || found.values().any(Process::is_hidden);
-        if self.has_proc && (!has_lists || (has_gaps && detail > Detail::Tree)) {
+        let must_fill_gaps = has_gaps && detail > Detail::Tree;
+        if self.has_proc && (!has_lists || must_fill_gaps) {
             self.add_from_all_processes(&mut found, group);
         }
 
+        // Without lists, only `waitid` can find an adopted orphan that is hidden.
         let has_child = found.values().any(|it| it.parent == self.root.pid);
         if !has_lists && self.adopts_orphans && !has_child {
             let ids = probe_children(self.root.pid).into_iter();
@@ -73,25 +86,27 @@ impl Search {
 
     /// Returns `None` if the process is gone or hidden.
     pub(super) fn read(&self, pid: i32) -> Option<Process> {
-        self.has_proc.then(|| procfs::read(pid)).flatten()
+        if self.has_proc {
+            procfs::read(pid)
+        } else {
+            None
+        }
     }
 
-    /// Returns false if the system has no list of them.
+    /// Adds the children of this process and their descendants. Returns false if there is no list.
     fn add_own_children(&self, found: &mut Found) -> bool {
-        let Some(mut ids) = self
-            .has_proc
-            .then(|| procfs::children(&self.root))
-            .flatten()
-        else {
+        if !self.has_proc {
+            return false;
+        }
+        let Some(mut ids) = procfs::children(&self.root) else {
             return false;
         };
 
         ids.retain(|pid| !found.contains_key(pid));
-        self.add(
-            found,
-            ids.into_iter()
-                .filter_map(|pid| self.child(pid, self.root.pid)),
-        );
+        let children = ids
+            .into_iter()
+            .filter_map(|pid| self.child(pid, self.root.pid));
+        self.add(found, children);
         true
     }
 
@@ -157,15 +172,24 @@ impl Search {
             }
         }
 
+        self.add_linked(found, rest, group);
+    }
+
+    /// Adds those of `rest` whose parent or group belongs to what is found, until there are no
+    /// more.
+    fn add_linked(&self, found: &mut Found, mut rest: Vec<Process>, group: Option<i32>) {
         loop {
             let is_linked = |process: &mut Process| {
-                let parent = found
-                    .get(&process.parent)
-                    .or_else(|| (process.parent == self.root.pid).then_some(&self.root));
-                parent.is_some_and(|parent| is_parent(parent, process))
-                    || Some(process.group) == group
-                    || found.contains_key(&process.group)
+                let parent = match found.get(&process.parent) {
+                    None if process.parent == self.root.pid => Some(&self.root),
+                    parent => parent,
+                };
+                let is_descendant = parent.is_some_and(|parent| is_parent(parent, process));
+                let is_in_own_group =
+                    Some(process.group) == group || found.contains_key(&process.group);
+                is_descendant || is_in_own_group
             };
+
             let linked: Vec<_> = rest.extract_if(.., is_linked).collect();
             if linked.is_empty() {
                 return;
@@ -206,6 +230,7 @@ fn probe_children(own_pid: i32) -> Vec<i32> {
     if waitid(WaitId::All, PEEK).is_err() {
         return Vec::new();
     }
+
     // Ids begin again at a limit that is not known without `/proc`, so the low ones are asked in
     // turn with the high ones.
     let ids = (0..MAX_PID)
@@ -219,14 +244,14 @@ const fn is_parent(parent: &Process, child: &Process) -> bool {
     child.started >= parent.started
 }
 
+/// Sorts the processes breadth first, so that each comes after its parent.
 fn parents_first(found: Found) -> Vec<Process> {
     let ids: BTreeSet<_> = found.keys().copied().collect();
     let mut children: BTreeMap<Option<i32>, Vec<Process>> = BTreeMap::new();
     for process in found.into_values() {
-        children
-            .entry(ids.get(&process.parent).copied())
-            .or_default()
-            .push(process);
+        // Processes whose parent was not found are the roots, and have the key `None`.
+        let parent = ids.get(&process.parent).copied();
+        children.entry(parent).or_default().push(process);
     }
 
     let mut sorted = children.remove(&None).unwrap_or_default();
