@@ -6,7 +6,8 @@ use redlock_tokio::{ConfigError, Error, NotAcquired, NotAcquiredReason, Outcome}
 
 use crate::output::stderr::note;
 
-/// An exit code. Each kind of failure has its own. Codes that have a meaning in shells or in `sysexits.h` keep it.
+/// An exit code. Each kind of failure has its own. Codes that have a meaning in shells or in
+/// `sysexits.h` keep it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Code(u8);
 
@@ -19,7 +20,8 @@ impl Code {
     pub(crate) const UNCHANGED: Self = Self(1);
     /// `check` found a problem that breaks them.
     pub(crate) const ERRORS: Self = Self(2);
-    /// An option or an environment variable is wrong. Nothing was sent to Redis, and the command was not run.
+    /// An option or an environment variable is wrong. Nothing was sent to Redis, and the command
+    /// was not run.
     pub(crate) const USAGE: Self = Self(64);
     /// Too few nodes replied.
     pub(crate) const UNREACHABLE: Self = Self(69);
@@ -71,7 +73,8 @@ impl Failure {
         }
     }
 
-    /// Creates the error for a wrong option or environment variable. The message says what to write instead.
+    /// Creates the error for a wrong option or environment variable. The message says what to write
+    /// instead.
     pub(crate) fn usage(message: impl Into<String>) -> Self {
         Self::new(Code::USAGE, message)
     }
@@ -89,6 +92,7 @@ impl Failure {
 }
 
 impl From<ConfigError> for Failure {
+    /// Rewords an invalid setting of the library in terms of the options of this program.
     fn from(error: ConfigError) -> Self {
         Self::usage(match &error {
             ConfigError::TooShort { field, value, min } => {
@@ -105,8 +109,8 @@ impl From<ConfigError> for Failure {
             }
             ConfigError::Empty { field } => format!("{} is empty: name a key", option_name(field)),
             ConfigError::NodeCount { given } => format!(
-                "{given} nodes are given: name one logical Redis, or an odd number of independent primaries \
-                 from 3 to 255"
+                "{given} nodes are given: name one logical Redis, or an odd number of \
+                 independent primaries from 3 to 255"
             ),
             ConfigError::FencingKeyIsResource { key } => {
                 format!("--fence {key} is the resource itself: name another key for the counter")
@@ -117,8 +121,8 @@ impl From<ConfigError> for Failure {
                     .to_owned()
             }
             ConfigError::ResourcesCrossSlot { first, second } => format!(
-                "on a cluster the resources of one lease must share a slot, and {first:?} and {second:?} do not: give \
-                 all names the same {{tag}}"
+                "on a cluster the resources of one lease must share a slot, and {first:?} and \
+                 {second:?} do not: give all names the same {{tag}}"
             ),
             ConfigError::InvalidLabel { .. } => format!("--label or REDLOCK_LABEL: {error}"),
             other => other.to_string(),
@@ -127,6 +131,7 @@ impl From<ConfigError> for Failure {
 }
 
 impl From<Error> for Failure {
+    /// Chooses the exit code and the message for an error of the library.
     fn from(error: Error) -> Self {
         match error {
             Error::Config(error) => error.into(),
@@ -136,17 +141,19 @@ impl From<Error> for Failure {
             Error::LockLost(lost) => Self::new(Code::LOST, lost.to_string()),
             // Among the nodes of this program, only etcd has this limit.
             Error::FencingUnsupported(_) => Self::usage(
-                "--fence-by-clock is for Redis: the tokens of etcd have no counter that could be deleted",
+                "--fence-by-clock is for Redis: the tokens of etcd have no counter that could be \
+                 deleted",
             ),
             other => Self::new(Code::INTERNAL, other.to_string()),
         }
     }
 }
 
-/// Returns the exit code for a lease that was not acquired: `TAKEN` if another client holds the resource, `UNREACHABLE`
-/// if too few nodes replied.
+/// Returns the exit code for a lease that was not acquired: `TAKEN` if another client holds the
+/// resource, `UNREACHABLE` if too few nodes replied.
 ///
-/// Nodes whose reply was not awaited count as reachable, because the other replies had decided the result by then.
+/// Nodes whose reply was not awaited count as reachable, because the other replies had decided the
+/// result by then.
 pub(crate) fn not_acquired_code(failure: &NotAcquired) -> Code {
     if failure.is_taken() || failure.reason == NotAcquiredReason::SplitVote {
         return Code::TAKEN;
@@ -154,6 +161,7 @@ pub(crate) fn not_acquired_code(failure: &NotAcquired) -> Code {
     if failure.reason == NotAcquiredReason::ExpiredWhileAcquiring {
         return Code::UNREACHABLE;
     }
+
     let quorum = &failure.quorum;
     let failed = |outcome: &Outcome| matches!(outcome, Outcome::Fault(_) | Outcome::Silent { .. });
     let reachable = quorum
@@ -165,6 +173,7 @@ pub(crate) fn not_acquired_code(failure: &NotAcquired) -> Code {
         .nodes
         .iter()
         .any(|report| report.outcome == Outcome::No);
+
     if refused && reachable >= quorum.required {
         Code::TAKEN
     } else {

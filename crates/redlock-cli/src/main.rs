@@ -32,6 +32,7 @@ use args::{Cli, Subcommand};
 use exit::{Code, Failure};
 use run::guardian;
 
+/// Parses the command line, runs the subcommand, and prints its failure if it has one.
 fn main() -> ExitCode {
     // `redlock run` starts this program again, as its guardian and as its witness.
     match env::args_os().nth(1).as_deref().and_then(OsStr::to_str) {
@@ -51,6 +52,7 @@ fn main() -> ExitCode {
             } else {
                 Code::OK
             };
+
             // The message repeats arguments, and these may contain control characters. So it is
             // made again from escaped arguments.
             let args = env::args_os().map(|arg| printable(&arg.to_string_lossy()).into_owned());
@@ -60,6 +62,7 @@ fn main() -> ExitCode {
             return code.into();
         }
     };
+
     let result = match &cli.subcommand {
         Subcommand::Run(args) => run::run(args),
         Subcommand::Acquire(args) => run::acquire::run(args),

@@ -20,7 +20,8 @@ pub(crate) fn block_on<T>(future: impl Future<Output = Result<T, Failure>>) -> R
     result
 }
 
-/// Fails unless the six descriptors of a runtime are free. tokio panics if it gets none for its signals.
+/// Fails unless the six descriptors of a runtime are free. tokio panics if it gets none for its
+/// signals.
 fn check_descriptors() -> io::Result<()> {
     let _open = [
         UnixStream::pair()?,

@@ -8,8 +8,9 @@ use crate::args::pasted;
 use crate::exit::Failure;
 use crate::store::Value;
 
-/// Bytes 4 to 7 of the tokens of `redlock acquire`. The mark is in the token, because a lease without a label stores nothing
-/// else, and older programs read no other form of a label. One of 2^32 other leases has these bytes too.
+/// Bytes 4 to 7 of the tokens of `redlock acquire`. The mark is in the token, because a lease
+/// without a label stores nothing else, and older programs read no other form of a label. One of
+/// 2^32 other leases has these bytes too.
 pub(crate) const MARK: [u8; 4] = *b"tckt";
 
 /// The environment variable with the ticket.
@@ -35,16 +36,18 @@ pub(crate) fn read(option: Option<&str>) -> Result<Option<Ticket>, Failure> {
         (None, Some(text)) => (VARIABLE, text.to_string_lossy().into_owned()),
         (None, None) => return Ok(None),
     };
-    pasted::trim_stored(&text)
-        .parse()
-        .map(Some)
-        .map_err(|error| {
-            Failure::usage(if pasted::is_quoted(&text) {
-                format!("{place} has quotation marks around the ticket: leave them out")
-            } else if pasted::is_placeholder(&text) {
-                format!("{place} has a variable that was not replaced")
-            } else {
-                format!("{place}: {error}; give what redlock acquire has printed")
-            })
-        })
+
+    let error = match pasted::trim_stored(&text).parse() {
+        Ok(ticket) => return Ok(Some(ticket)),
+        Err(error) => error,
+    };
+
+    let message = if pasted::is_quoted(&text) {
+        format!("{place} has quotation marks around the ticket: leave them out")
+    } else if pasted::is_placeholder(&text) {
+        format!("{place} has a variable that was not replaced")
+    } else {
+        format!("{place}: {error}; give what redlock acquire has printed")
+    };
+    Err(Failure::usage(message))
 }

@@ -16,7 +16,8 @@ pub(crate) enum WaitLimit {
 /// Parses a duration such as `10s`, `1m 30s` or `200ms`. Zero needs no unit.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let text = text.trim();
-    if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
+    let is_bare_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    if is_bare_number {
         return match text.parse::<u64>() {
             Ok(0) => Ok(Duration::ZERO),
             _ => Err(format!(
@@ -24,18 +25,24 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
             )),
         };
     }
+
     if pasted::is_quoted(text) {
         return Err("leave out the quotation marks: only a shell removes them".to_owned());
     }
+
     // `humantime` would read `1 30s` as 130 seconds.
     let is_digit = |letter: char| letter.is_ascii_digit();
     let mut neighbours = text.split_whitespace().zip(text.split_whitespace().skip(1));
     if neighbours.any(|(first, second)| first.ends_with(is_digit) && second.starts_with(is_digit)) {
         return Err("each number needs a unit, as in 1m 30s".to_owned());
     }
+
     let parsed = humantime::parse_duration(text).map_err(|_| {
-        "not a duration: write a number and a unit in lower case, such as 500ms, 10s, 5m or 1h 30m".to_owned()
+        "not a duration: write a number and a unit in lower case, such as 500ms, 10s, 5m or 1h \
+         30m"
+        .to_owned()
     })?;
+
     // `M` is a month to `humantime`, and a minute to most people.
     if let Some((before, _)) = text.split_once('M') {
         let number = before

@@ -17,13 +17,14 @@ pub(crate) fn check(option: &str, name: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Checks a resource that is to be locked. With a line end in its name, a job would run beside the holder of the plain
-/// name.
+/// Checks a resource that is to be locked. With a line end in its name, a job would run beside the
+/// holder of the plain name.
 pub(crate) fn check_for_lease(name: &str) -> Result<(), Failure> {
     if name.ends_with(['\r', '\n']) {
         return Err(Failure::usage(format!(
-            "--resource {name:?} ends with a line break, and so is a different key from the plain name: remove it. A \
-             carriage return (\\r) comes from a file with Windows line endings"
+            "--resource {name:?} ends with a line break, and so is a different key from the \
+             plain name: remove it. A carriage return (\\r) comes from a file with Windows line \
+             endings"
         )));
     }
     check("--resource", name)
@@ -36,6 +37,7 @@ pub(crate) fn no_pattern(name: &str) -> Option<&'static str> {
     )
 }
 
+/// Describes what a name has probably picked up from a file or a template, if anything.
 fn mistake(name: &str) -> Option<&'static str> {
     let is_invisible = |letter: char| {
         letter.is_whitespace() || letter.is_control() || "\u{feff}\u{200b}".contains(letter)

@@ -155,9 +155,10 @@ pub(crate) struct LeaseArgs {
 impl LeaseArgs {
     /// Adds these options to the settings of the library.
     pub(crate) fn configure(&self, builder: ConfigBuilder) -> ConfigBuilder {
-        self.retry_delay
-            .into_iter()
-            .fold(builder, ConfigBuilder::retry_delay)
+        match self.retry_delay {
+            Some(delay) => builder.retry_delay(delay),
+            None => builder,
+        }
     }
 }
 

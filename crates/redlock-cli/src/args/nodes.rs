@@ -29,12 +29,14 @@ pub(crate) struct NodeArgs {
     /// A file with the password for the nodes [default: the password in
     /// REDLOCK_PASSWORD, if set]
     ///
-    /// A trailing newline is ignored. The file is read again for each Redis connection, so you can rotate the password.
-    /// While it is missing or empty, the previous password is used. It is read only once if it is a pipe, or if the
-    /// node is etcd. Sentinels get the same password if they ask for one.
+    /// A trailing newline is ignored. The file is read again for each Redis connection, so you can
+    /// rotate the password. While it is missing or empty, the previous password is used. It is read
+    /// only once if it is a pipe, or if the node is etcd. Sentinels get the same password if they
+    /// ask for one.
     #[arg(long, value_name = "FILE")]
     pub(crate) password_file: Option<PathBuf>,
-    /// The CA certificate for verifying the servers, in PEM format [default for Redis: the system's CAs]
+    /// The CA certificate for verifying the servers, in PEM format [default for Redis: the system's
+    /// CAs]
     #[arg(long, value_name = "FILE")]
     pub(crate) tls_ca: Option<PathBuf>,
     /// The client certificate for mutual TLS, in PEM format
@@ -42,19 +44,19 @@ pub(crate) struct NodeArgs {
     pub(crate) tls_cert: Option<PathBuf>,
     /// The private key of that certificate, in PEM format and without a passphrase
     ///
-    /// For Redis, the three files are read for each connection. While one is missing or damaged, or the key does not match,
-    /// the previous certificates are used.
+    /// For Redis, the three files are read for each connection. While one is missing or damaged, or
+    /// the key does not match, the previous certificates are used.
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     pub(crate) tls_key: Option<PathBuf>,
-    /// How long to wait for a node's reply [default: 1s; for check 10s; for run, acquire and bench 500ms, or a fifth of the
-    /// TTL if that is shorter]
+    /// How long to wait for a node's reply [default: 1s; for check 10s; for run, acquire and bench
+    /// 500ms, or a fifth of the TTL if that is shorter]
     #[arg(long, value_name = "DURATION", value_parser = timeout)]
     pub(crate) timeout: Option<Duration>,
 }
 
 impl NodeArgs {
-    /// The timeout of the subcommands that only look at the nodes. By default it is longer than for a lease, because the
-    /// operator may be far away.
+    /// The timeout of the subcommands that only look at the nodes. By default it is longer than for
+    /// a lease, because the operator may be far away.
     pub(crate) fn query_timeout(&self) -> Duration {
         self.timeout.unwrap_or(Duration::from_secs(1))
     }
@@ -68,11 +70,13 @@ impl NodeArgs {
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Nodes")]
 pub(crate) struct DurabilityArgs {
-    /// Accept a lease only when this many replicas have it, so that it survives a failover to one of them
+    /// Accept a lease only when this many replicas have it, so that it survives a failover to one
+    /// of them
     #[arg(long, value_name = "NUMBER", default_value = "0")]
     replicas: u32,
-    /// Acquire no lease from a server whose uptime is below this, because it may have forgotten leases in a restart.
-    /// All clients must set it, to a little more than the longest TTL that any of them uses
+    /// Acquire no lease from a server whose uptime is below this, because it may have forgotten
+    /// leases in a restart. All clients must set it, to a little more than the longest TTL that any
+    /// of them uses
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     restart_guard: Option<Duration>,
 }

@@ -1,7 +1,8 @@
-//! Handles what files and environment variables do to a value: line ends, quotation marks, names of variables.
+//! Handles what files and environment variables do to a value: line ends, quotation marks, names of
+//! variables.
 
-/// Removes the byte order mark and the trailing newlines of a stored value. `echo`, editors and secret stores add
-/// them.
+/// Removes the byte order mark and the trailing newlines of a stored value. `echo`, editors and
+/// secret stores add them.
 ///
 /// Quotation marks stay, because they may belong to a password: see [`is_quoted`].
 pub(crate) fn trim_stored(stored: &str) -> &str {
@@ -11,14 +12,15 @@ pub(crate) fn trim_stored(stored: &str) -> &str {
         .trim_end_matches(['\r', '\n'])
 }
 
-/// Returns whether a text begins or ends with a quotation mark. A shell removes these marks. `docker run --env-file`,
-/// `kubectl create --from-env-file` and web forms keep them.
+/// Returns whether a text begins or ends with a quotation mark. A shell removes these marks.
+/// `docker run --env-file`, `kubectl create --from-env-file` and web forms keep them.
 pub(crate) fn is_quoted(text: &str) -> bool {
     text.trim().starts_with(QUOTES) || text.trim().ends_with(QUOTES)
 }
 
-/// Returns whether a text has a variable that was not replaced, such as `$NAME`, `${NAME}`, `$(NAME)` or `{{ name }}`.
-/// systemd's `Environment=` and files for `docker run --env-file` replace none of them.
+/// Returns whether a text has a variable that was not replaced, such as `$NAME`, `${NAME}`,
+/// `$(NAME)` or `{{ name }}`. systemd's `Environment=` and files for `docker run --env-file`
+/// replace none of them.
 pub(crate) fn is_placeholder(text: &str) -> bool {
     text.trim().starts_with('$') || ["${", "$(", "{{"].iter().any(|start| text.contains(start))
 }

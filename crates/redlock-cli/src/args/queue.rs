@@ -9,12 +9,12 @@ use super::nodes::NodeArgs;
 
 /// Show queues and their failed items (dead letters), and retry or remove items
 ///
-/// For the queues of the library redlock-claims, on one Redis, Sentinel or Cluster. Without --name, lists the queues.
-/// With --name alone, shows how many items are in each state, and the age of the oldest. Both warn if one of a queue's
-/// keys was deleted or evicted.
+/// For the queues of the library redlock-claims, on one Redis, Sentinel or Cluster. Without --name,
+/// lists the queues. With --name alone, shows how many items are in each state, and the age of the
+/// oldest. Both warn if one of a queue's keys was deleted or evicted.
 ///
-/// Lists, --revive-all and --clear work in small batches while workers keep running, so the server is not blocked. They
-/// can be interrupted and repeated.
+/// Lists, --revive-all and --clear work in small batches while workers keep running, so the server
+/// is not blocked. They can be interrupted and repeated.
 #[derive(Args, Debug)]
 #[command(after_help = AFTER_HELP, group = ArgGroup::new("action").requires("name"))]
 pub(crate) struct QueueArgs {
@@ -38,14 +38,16 @@ pub(crate) struct QueueArgs {
     /// Revive all failed items, if there are any. One that fails again meanwhile stays failed
     #[arg(long, group = "action")]
     pub(crate) revive_all: bool,
-    /// Empty the queue: delete all items that are not claimed, or with --failed only the dead letters. Needs --yes
+    /// Empty the queue: delete all items that are not claimed, or with --failed only the dead
+    /// letters. Needs --yes
     ///
-    /// A claimed item returns to the queue unless its worker completes it. Items with an expired claim are deleted, and
-    /// items that are added meanwhile may be deleted too. Fencing tokens keep increasing. Without --yes, says how many
-    /// items would be deleted.
+    /// A claimed item returns to the queue unless its worker completes it. Items with an expired
+    /// claim are deleted, and items that are added meanwhile may be deleted too. Fencing tokens
+    /// keep increasing. Without --yes, says how many items would be deleted.
     #[arg(long, group = "action")]
     pub(crate) clear: bool,
-    /// With --clear --failed: delete only dead letters that were set aside at least this long ago, such as 30d
+    /// With --clear --failed: delete only dead letters that were set aside at least this long ago,
+    /// such as 30d
     #[arg(long, value_name = "DURATION", value_parser = duration, requires_all = ["clear", "failed"], conflicts_with_all = OTHER_ACTIONS)]
     pub(crate) older_than: Option<Duration>,
     /// Confirm --clear
@@ -53,15 +55,16 @@ pub(crate) struct QueueArgs {
     pub(crate) yes: bool,
     /// Print one JSON object; for a list one per line, with the whole payload
     ///
-    /// The counts have queue, ready, later, claimed, failed, completed, due, oldest_age_ms, first_failed_at_ms and
-    /// keys_disagree, which is null without the ACL permission for HLEN. An item has id, attempt and payload, and
-    /// either failed_at_ms and reason, or claimed_until_ms. It has is_reason_cut if the reason had more than 512 bytes.
-    /// --revive and --remove print queue, id and state; --revive-all queue and revived; --clear queue, deleted and
-    /// claimed; --clear --failed queue, deleted and failed.
+    /// The counts have queue, ready, later, claimed, failed, completed, due, oldest_age_ms,
+    /// first_failed_at_ms and keys_disagree, which is null without the ACL permission for HLEN. An
+    /// item has id, attempt and payload, and either failed_at_ms and reason, or claimed_until_ms.
+    /// It has is_reason_cut if the reason had more than 512 bytes. --revive and --remove print
+    /// queue, id and state; --revive-all queue and revived; --clear queue, deleted and claimed;
+    /// --clear --failed queue, deleted and failed.
     ///
-    /// Times are Unix times by the server's clock. A field is null if an older version of redlock did not store it. A
-    /// payload that is not UTF-8 is null too, and payload_hex has its bytes. An item whose id is not UTF-8 cannot be
-    /// revived or removed.
+    /// Times are Unix times by the server's clock. A field is null if an older version of redlock
+    /// did not store it. A payload that is not UTF-8 is null too, and payload_hex has its bytes. An
+    /// item whose id is not UTF-8 cannot be revived or removed.
     #[arg(long)]
     pub(crate) json: bool,
     #[command(flatten)]

@@ -1,6 +1,7 @@
 //! Says what to do about a node that fails, in terms of the options of this program.
 //!
-//! Advice is given only if the cause is known. Silence, and a connection that is closed without a word, have many causes.
+//! Advice is given only if the cause is known. Silence, and a connection that is closed without a
+//! word, have many causes.
 
 use redlock_core::Problem;
 use redlock_tokio::topology::remedy;
@@ -19,9 +20,7 @@ pub(crate) struct Advice {
 impl Advice {
     pub(super) fn new(urls: &[String], password: Option<&Password>) -> Self {
         let common = password.map(|password| password.initial.as_str());
-        let mut passwords = urls
-            .iter()
-            .filter_map(|url| urls::credentials(url).and_then(|(_, own)| own).or(common));
+        let mut passwords = urls.iter().filter_map(|url| urls::password(url).or(common));
         Self {
             suspicion: passwords.find_map(password::suspicion),
         }
@@ -29,31 +28,64 @@ impl Advice {
 
     /// Returns what to do about this cause, if that is known.
     pub(crate) fn remedy(self, cause: &Cause) -> Option<&'static str> {
-        Some(match cause.problem() {
-            Problem::UnknownIssuer => "give the CA of the server's certificate with --tls-ca; certificate verification cannot be turned off",
-            Problem::CaAsCertificate => "the server presents a CA certificate as its own: give it a certificate with basicConstraints=CA:FALSE",
-            Problem::OldCertificate => "give the server an X.509 version 3 certificate with a subjectAltName",
-            Problem::WrongName => "use a host that is in the subjectAltName of the server's certificate",
-            Problem::ExpiredCertificate => "renew the server's certificate, or correct this machine's clock",
-            Problem::CertificateRequired => "the server requires a client certificate: give --tls-cert and --tls-key",
-            Problem::CertificateRefused => "the server refuses this client: give --tls-cert and --tls-key with a valid certificate from a CA that the server trusts",
-            Problem::Insecure => "#insecure is not supported: give the server's CA certificate with --tls-ca",
+        let kind = cause.kind();
+        let text = match cause.problem() {
+            Problem::UnknownIssuer => {
+                "give the CA of the server's certificate with --tls-ca; certificate verification \
+                 cannot be turned off"
+            }
+            Problem::CaAsCertificate => {
+                "the server presents a CA certificate as its own: give it a certificate with \
+                 basicConstraints=CA:FALSE"
+            }
+            Problem::OldCertificate => {
+                "give the server an X.509 version 3 certificate with a subjectAltName"
+            }
+            Problem::WrongName => {
+                "use a host that is in the subjectAltName of the server's certificate"
+            }
+            Problem::ExpiredCertificate => {
+                "renew the server's certificate, or correct this machine's clock"
+            }
+            Problem::CertificateRequired => {
+                "the server requires a client certificate: give --tls-cert and --tls-key"
+            }
+            Problem::CertificateRefused => {
+                "the server refuses this client: give --tls-cert and --tls-key with a valid \
+                 certificate from a CA that the server trusts"
+            }
+            Problem::Insecure => {
+                "#insecure is not supported: give the server's CA certificate with --tls-ca"
+            }
             Problem::NoTls => "this port has no TLS: use the server's TLS port",
             Problem::NoGrpc => "check that this is the client port of etcd",
             Problem::UnknownService => "end the URL with a name that SENTINEL MASTERS lists",
             Problem::NoSocket => "check that the server runs, and the path of its socket",
-            Problem::UnknownHost | Problem::SlowResolver => "check the host name, and that this machine can resolve it in DNS",
-            Problem::NoPassword => "put the password into REDLOCK_PASSWORD, or into a file for --password-file",
-            Problem::NoUser => "write the user before the members (USER@), and put the password into REDLOCK_PASSWORD",
-            Problem::WrongPassword if cause.kind() == CauseKind::Rejected => self.suspicion.unwrap_or(
-                "check user and password. A server or sentinel without a password also refuses a login with one",
+            Problem::UnknownHost | Problem::SlowResolver => {
+                "check the host name, and that this machine can resolve it in DNS"
+            }
+            Problem::NoPassword => {
+                "put the password into REDLOCK_PASSWORD, or into a file for --password-file"
+            }
+            Problem::NoUser => {
+                "write the user before the members (USER@), and put the password into \
+                 REDLOCK_PASSWORD"
+            }
+            Problem::WrongPassword if kind == CauseKind::Rejected => self.suspicion.unwrap_or(
+                "check user and password. A server or sentinel without a password also refuses a \
+                 login with one",
             ),
             Problem::UnknownRead => "if this is a sentinel, write redis+sentinel://HOST:PORT/NAME",
             Problem::Refused => remedy(cause),
             Problem::Reset => "if that happens each time, `redlock check` looks for the cause",
-            Problem::Other if cause.kind() == CauseKind::Quarantined => "a server that has just started grants no lease until --restart-guard is over",
-            _ if matches!(cause.kind(), CauseKind::NotReplicated | CauseKind::UnexpectedReply) => remedy(cause),
+            Problem::Other if kind == CauseKind::Quarantined => {
+                "a server that has just started grants no lease until --restart-guard is over"
+            }
+            _ if matches!(kind, CauseKind::NotReplicated | CauseKind::UnexpectedReply) => {
+                remedy(cause)
+            }
             _ => return cause.advice(),
-        })
+        };
+        Some(text)
     }
 }

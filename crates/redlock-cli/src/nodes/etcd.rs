@@ -16,24 +16,29 @@ pub(super) fn node(
 ) -> Result<EtcdNode, Failure> {
     let [url] = urls else {
         return Err(Failure::usage(
-            "name all members of etcd in one URL, and no other node: etcd://HOST:PORT,HOST:PORT,...",
+            "name all members of etcd in one URL, and no other node: \
+             etcd://HOST:PORT,HOST:PORT,...",
         ));
     };
+
     let scheme = if urls::has_tls(url) { "https" } else { "http" };
     let members = urls::host(url).trim_end_matches('/');
     if members.contains(['/', '?']) {
         note(
-            "warning: a path or an option in an etcd URL has no effect: put a key prefix into --resource",
+            "warning: a path or an option in an etcd URL has no effect: put a key prefix into \
+             --resource",
         );
     }
-    let mut node = EtcdNode::new(
-        members
-            .split(',')
-            .map(|member| format!("{scheme}://{member}")),
-    );
+
+    let endpoints = members
+        .split(',')
+        .map(|member| format!("{scheme}://{member}"));
+    let mut node = EtcdNode::new(endpoints);
+
     if let Some((user, own)) = urls::credentials(url) {
         let common = password.map(|password| password.initial.as_str());
-        node = node.user(user, own.or(common).ok_or_else(password::missing)?);
+        let password = own.or(common).ok_or_else(password::missing)?;
+        node = node.user(user, password);
     }
     Ok(certificates.for_etcd(node))
 }

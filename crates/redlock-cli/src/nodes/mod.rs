@@ -26,7 +26,8 @@ pub(crate) struct Target {
 }
 
 pub(crate) enum Servers {
-    /// One node, or several independent ones. A node is a server, a primary that sentinels name, or a cluster.
+    /// One node, or several independent ones. A node is a server, a primary that sentinels name, or
+    /// a cluster.
     Redis(Vec<Address>),
     #[cfg(feature = "etcd")]
     Etcd(redlock_etcd::EtcdNode),
@@ -39,6 +40,7 @@ impl Target {
         let password = Password::from_args(args)?;
         let certificates = Certificates::from_args(args, &urls)?;
         let advice = Advice::new(&urls, password.as_ref());
+
         let servers = if urls.iter().any(|url| urls::is_etcd(url)) {
             #[cfg(not(feature = "etcd"))]
             return Err(Failure::usage(
@@ -47,28 +49,10 @@ impl Target {
             #[cfg(feature = "etcd")]
             Servers::Etcd(etcd::node(&urls, password.as_ref(), &certificates)?)
         } else {
-            let address = |(index, url): (usize, &String)| {
-                address(url, password.as_ref(), &certificates).map_err(|mut failure| {
-                    if urls.len() > 1 {
-                        // The message may withhold the address.
-                        failure.message = format!(
-                            "address {} of {}: {}",
-                            index + 1,
-                            urls.len(),
-                            failure.message
-                        );
-                    }
-                    failure
-                })
-            };
-            Servers::Redis(
-                urls.iter()
-                    .enumerate()
-                    .map(address)
-                    .collect::<Result<_, _>>()?,
-            )
+            Servers::Redis(addresses(&urls, password.as_ref(), &certificates)?)
         };
         let target = Self { servers, advice };
+
         // Rejects a wrong number of nodes, and a node given twice.
         target.manager(Config::default())?;
         Ok(target)
@@ -103,6 +87,33 @@ pub(crate) fn remove_passwords(command: &mut Command) {
     }
 }
 
+/// Returns the addresses of all Redis nodes, or the error for the first one that is wrong.
+fn addresses(
+    urls: &[String],
+    password: Option<&Password>,
+    certificates: &Certificates,
+) -> Result<Vec<Address>, Failure> {
+    let mut addresses = Vec::new();
+    for (index, url) in urls.iter().enumerate() {
+        match address(url, password, certificates) {
+            Ok(address) => addresses.push(address),
+            Err(mut failure) => {
+                if urls.len() > 1 {
+                    // The message may withhold the address.
+                    failure.message = format!(
+                        "address {} of {}: {}",
+                        index + 1,
+                        urls.len(),
+                        failure.message
+                    );
+                }
+                return Err(failure);
+            }
+        }
+    }
+    Ok(addresses)
+}
+
 /// Returns the address of one Redis node. `password` applies only if the URL has none.
 fn address(
     url: &str,
@@ -121,9 +132,12 @@ fn address(
             None => {}
         }
     }
+
     if urls::has_tls(url) {
         address = certificates.for_redis(address);
     }
+
+    // This checks the address, and does not connect.
     address.clone().into_node(&Tokio::default())?;
     Ok(address)
 }

@@ -44,15 +44,18 @@ impl Password {
         })
     }
 
+    /// Reads the password from a file, and keeps the path so that a new password is noticed.
     fn from_file(path: &Path) -> Result<Self, Failure> {
         let failure =
             |problem: &str| Failure::usage(format!("--password-file {}{problem}", path.display()));
+
         let bytes = fs::read(path)
             .map_err(|error| failure(&format!(": {error}; give the path of a readable file")))?;
         let text = str::from_utf8(&bytes)
             .map_err(|_| failure(" is not UTF-8: save it in that encoding"))?;
         let password = Self::from_text(text)
             .ok_or_else(|| failure(" is empty: write the password into it"))?;
+
         // A pipe, such as `<(...)` of a shell or `/dev/stdin`, can be read only once.
         Ok(Self {
             file: path.is_file().then(|| path.into()),
@@ -70,10 +73,12 @@ impl Password {
         })
     }
 
+    /// Returns the password for a new connection. Reads its file again, if it has one.
     async fn current(self) -> RedisResult<String> {
         let Some(path) = self.file else {
             return Ok(self.initial);
         };
+
         // On a thread of its own, because a file system that hangs would block renewals.
         let text = on_thread(move || fs::read_to_string(path)).await?;
         match Self::from_text(&text) {
@@ -87,11 +92,12 @@ impl Password {
     }
 }
 
-/// Creates the error for a user without a password. It does not name the user: `redis-cli` takes a password there.
+/// Creates the error for a user without a password. It does not name the user: `redis-cli` takes a
+/// password there.
 pub(super) fn missing() -> Failure {
     Failure::usage(format!(
-        "the URL has a user before its @, but no password is given: put it into {PASSWORD}, or into a file for \
-         --password-file"
+        "the URL has a user before its @, but no password is given: put it into {PASSWORD}, or \
+         into a file for --password-file"
     ))
 }
 
@@ -107,7 +113,8 @@ pub(super) fn suspicion(password: &str) -> Option<&'static str> {
         Some("the password looks like a variable that was not replaced")
     } else if password.trim() != password {
         Some(
-            "the password begins or ends with a space: leave it out, unless it belongs to the password",
+            "the password begins or ends with a space: leave it out, unless it belongs to the \
+             password",
         )
     } else if password.contains("PASSWORD=") || password.starts_with("requirepass ") {
         Some("the password begins with the name of a setting: leave out all but the password")

@@ -22,19 +22,28 @@ use crate::exit::Failure;
 pub(super) struct Certificates {
     authority: Option<Vec<u8>>,
     identity: Option<redis::ClientTlsConfig>,
-    /// The files of the authority, the certificate and the key, if they can be read again.
-    files: [Option<PathBuf>; 3],
+    files: Files,
+}
+
+/// The paths of those files that can be read again.
+#[derive(Clone, Default, PartialEq, Eq)]
+struct Files {
+    authority: Option<PathBuf>,
+    certificate: Option<PathBuf>,
+    key: Option<PathBuf>,
 }
 
 impl Certificates {
-    /// Reads the files. Their faults would otherwise show only when connecting, and look like those of the network.
+    /// Reads the files. Their faults would otherwise show only when connecting, and look like those
+    /// of the network.
     pub(super) fn from_args(args: &NodeArgs, urls: &[String]) -> Result<Self, Failure> {
         if args.has_tls_files() && !urls.iter().all(|url| urls::has_tls(url)) {
             return Err(Failure::usage(
-                "--tls-ca, --tls-cert and --tls-key need URLs with TLS: write rediss://, rediss+sentinel://, \
-                 rediss+cluster:// or etcds://",
+                "--tls-ca, --tls-cert and --tls-key need URLs with TLS: write rediss://, \
+                 rediss+sentinel://, rediss+cluster:// or etcds://",
             ));
         }
+
         let Some(url) = urls.iter().find(|url| urls::has_tls(url)) else {
             return Ok(Self::default());
         };
@@ -45,30 +54,43 @@ impl Certificates {
                 "etcds:// needs --tls-ca, with the CA of the members' certificates",
             ));
         }
-        // If another crate enables a second provider, rustls must be told which one to use. A second call has no effect.
+
+        // If another crate enables a second provider, rustls must be told which one to use. A
+        // second call has no effect.
         let _ = crypto_provider().install_default();
-        let identity = args.tls_cert.as_deref().zip(args.tls_key.as_deref());
+
+        let authority = args.tls_ca.as_deref().map(read_authority).transpose()?;
+        let identity = match (&args.tls_cert, &args.tls_key) {
+            (Some(certificate), Some(key)) => Some(read_identity(certificate, key)?),
+            _ => None,
+        };
+
+        // A pipe, such as `<(...)` of a shell, can be read only once.
+        let regular_file = |path: &Option<PathBuf>| path.clone().filter(|path| path.is_file());
+        let files = Files {
+            authority: regular_file(&args.tls_ca),
+            certificate: regular_file(&args.tls_cert),
+            key: regular_file(&args.tls_key),
+        };
         Ok(Self {
-            authority: args.tls_ca.as_deref().map(read_authority).transpose()?,
-            identity: identity
-                .map(|(certificate, key)| read_identity(certificate, key))
-                .transpose()?,
-            // A pipe, such as `<(...)` of a shell, can be read only once.
-            files: [&args.tls_ca, &args.tls_cert, &args.tls_key]
-                .map(|path| path.clone().filter(|path| path.is_file())),
+            authority,
+            identity,
+            files,
         })
     }
 
     /// Returns an address for which the files are read again for each connection.
     pub(super) fn for_redis(&self, address: Address) -> Address {
-        let (root_cert, client_tls) = (self.authority.clone(), self.identity.clone());
         let address = address.set_certificates(redis::TlsCertificates {
-            client_tls,
-            root_cert,
+            client_tls: self.identity.clone(),
+            root_cert: self.authority.clone(),
         });
-        if self.files.iter().all(Option::is_none) {
+
+        let has_files = self.files != Files::default();
+        if !has_files {
             return address;
         }
+
         let initial = self.clone();
         address.set_certificates_provider(move || {
             let initial = initial.clone();
@@ -77,12 +99,15 @@ impl Certificates {
         })
     }
 
-    /// Returns the current contents. The library checks them, and keeps the previous ones until they are usable.
+    /// Returns the current contents. The library checks them, and keeps the previous ones until
+    /// they are usable.
     fn read_again(self) -> io::Result<redis::TlsCertificates> {
-        let [authority, certificate, key] = self
-            .files
-            .map(|path| path.as_deref().map(read_pem).transpose());
-        let (certificate, key) = (certificate?, key?);
+        let read = |path: Option<PathBuf>| path.as_deref().map(read_pem).transpose();
+        let authority = read(self.files.authority);
+        let certificate = read(self.files.certificate)?;
+        let key = read(self.files.key)?;
+
+        // What has come from a pipe keeps its first contents.
         let client_tls = self.identity.map(|initial| redis::ClientTlsConfig {
             client_cert: certificate.unwrap_or(initial.client_cert),
             client_key: key.unwrap_or(initial.client_key),
@@ -105,7 +130,8 @@ impl Certificates {
     }
 }
 
-/// Checks the variables that replace the system's authorities. The `redis` crate reads them also if it is given others.
+/// Checks the variables that replace the system's authorities. The `redis` crate reads them also if
+/// it is given others.
 fn check_system_authorities() -> Result<(), Failure> {
     let file = env::var_os("SSL_CERT_FILE").map(|path| ("SSL_CERT_FILE", path.into()));
     let folders = env::var_os("SSL_CERT_DIR").unwrap_or_default();
@@ -119,12 +145,14 @@ fn check_system_authorities() -> Result<(), Failure> {
 
 fn read_authority(path: &Path) -> Result<Vec<u8>, Failure> {
     let (pem, certificates) = read_certificates("--tls-ca", path)?;
-    match RootCertStore::empty().add_parsable_certificates(certificates) {
-        (_, 0) => Ok(pem),
-        _ => Err(unusable("--tls-ca", path, "a certificate in it is damaged")),
+    let (_, damaged) = RootCertStore::empty().add_parsable_certificates(certificates);
+    if damaged > 0 {
+        return Err(unusable("--tls-ca", path, "a certificate in it is damaged"));
     }
+    Ok(pem)
 }
 
+/// Reads the client certificate and its key, and checks that they belong together.
 fn read_identity(certificate: &Path, key: &Path) -> Result<redis::ClientTlsConfig, Failure> {
     let (client_cert, chain) = read_certificates("--tls-cert", certificate)?;
     let client_key = read("--tls-key", key)?;
@@ -135,6 +163,7 @@ fn read_identity(certificate: &Path, key: &Path) -> Result<redis::ClientTlsConfi
             "it must have a private key in PEM format, without a passphrase",
         )
     })?;
+
     match CertifiedKey::from_der(chain, parsed, &crypto_provider()) {
         Ok(_) => Ok(redis::ClientTlsConfig {
             client_cert,
@@ -154,6 +183,7 @@ fn read_identity(certificate: &Path, key: &Path) -> Result<redis::ClientTlsConfi
     }
 }
 
+/// Returns the text of a PEM file and its certificates. Fails if it has none.
 fn read_certificates(
     option: &str,
     path: &Path,

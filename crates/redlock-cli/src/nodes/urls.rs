@@ -1,4 +1,5 @@
-//! Reads the URLs of the nodes, and names the usual mistakes in them. No message repeats a URL, which may have a password.
+//! Reads the URLs of the nodes, and names the usual mistakes in them. No message repeats a URL,
+//! which may have a password.
 
 use std::env;
 
@@ -16,7 +17,8 @@ pub(super) fn from_args(args: &NodeArgs) -> Result<Vec<String>, Failure> {
     urls(&args.urls, env::var(NODES)).map_err(Failure::usage)
 }
 
-/// Returns whether `REDLOCK_NODES` may contain passwords. Where it is malformed, that cannot be ruled out.
+/// Returns whether `REDLOCK_NODES` may contain passwords. Where it is malformed, that cannot be
+/// ruled out.
 pub(super) fn environment_has_passwords() -> bool {
     env::var(NODES).is_ok_and(|list| {
         let urls = split_list(&list);
@@ -37,11 +39,18 @@ pub(super) fn has_tls(url: &str) -> bool {
 
 /// Returns the user and the password that stand before the host, as they are written.
 pub(super) fn credentials(url: &str) -> Option<(&str, Option<&str>)> {
-    let (both, _) = url.split_once("://")?.1.rsplit_once('@')?;
-    Some(
-        both.split_once(':')
-            .map_or((both, None), |(user, password)| (user, Some(password))),
-    )
+    let (_, address) = url.split_once("://")?;
+    let (login, _) = address.rsplit_once('@')?;
+    match login.split_once(':') {
+        Some((user, password)) => Some((user, Some(password))),
+        None => Some((login, None)),
+    }
+}
+
+/// Returns the password that stands before the host, as it is written.
+pub(super) fn password(url: &str) -> Option<&str> {
+    let (_, password) = credentials(url)?;
+    password
 }
 
 /// Returns the part of a URL that begins with the host.
@@ -57,44 +66,28 @@ fn scheme(url: &str) -> String {
 }
 
 fn has_secret(url: &str) -> bool {
-    credentials(url)
-        .and_then(|(_, password)| password)
-        .is_some_and(|password| !password.is_empty())
-        || Address::from(url).has_secret()
+    let has_password = password(url).is_some_and(|password| !password.is_empty());
+    has_password || Address::from(url).has_secret()
 }
 
+/// Returns the URLs of the `--node` options, or without any, those of `REDLOCK_NODES`.
 fn urls(
     options: &[String],
     variable: Result<String, env::VarError>,
 ) -> Result<Vec<String>, String> {
     let mut all = Vec::new();
     for (index, option) in options.iter().enumerate() {
-        let place = format!("--node number {}", index + 1);
-        // The path of a socket may have commas and spaces.
-        let is_socket = scheme(option).ends_with("unix") && option.matches(":/").count() == 1;
-        let urls = if is_socket {
-            vec![option.trim().to_owned()]
-        } else {
-            split(&place, option)?
-        };
-        if urls.is_empty() {
-            return Err(format!("{place} is empty: write redis://HOST:PORT"));
-        }
-        // All users of a machine can read its process list.
-        if urls.iter().any(|url| has_secret(url)) {
-            return Err(format!(
-                "the password in {place} is visible in the process list: leave it out of the URL, and put it into \
-                 {PASSWORD} or into a file for --password-file; or put the whole URL into {NODES}"
-            ));
-        }
-        all.extend(urls);
+        all.extend(urls_of_option(index, option)?);
     }
-    match variable {
-        _ if !options.is_empty() => {}
-        Ok(list) => all = split(NODES, &list)?,
-        Err(env::VarError::NotPresent) => {}
-        Err(env::VarError::NotUnicode(_)) => return Err(format!("{NODES} is not UTF-8")),
+
+    if options.is_empty() {
+        match variable {
+            Ok(list) => all = split(NODES, &list)?,
+            Err(env::VarError::NotPresent) => {}
+            Err(env::VarError::NotUnicode(_)) => return Err(format!("{NODES} is not UTF-8")),
+        }
     }
+
     if all.is_empty() {
         return Err(format!(
             "no Redis node is given: write --node redis://HOST:PORT, once for each node, or set \
@@ -104,55 +97,93 @@ fn urls(
     Ok(all)
 }
 
+/// Returns the URLs of the `--node` option with this index. Refuses a password in them.
+fn urls_of_option(index: usize, option: &str) -> Result<Vec<String>, String> {
+    let place = format!("--node number {}", index + 1);
+
+    // The path of a socket may have commas and spaces.
+    let is_socket = scheme(option).ends_with("unix") && option.matches(":/").count() == 1;
+    let urls = if is_socket {
+        vec![option.trim().to_owned()]
+    } else {
+        split(&place, option)?
+    };
+    if urls.is_empty() {
+        return Err(format!("{place} is empty: write redis://HOST:PORT"));
+    }
+
+    // All users of a machine can read its process list.
+    if urls.iter().any(|url| has_secret(url)) {
+        return Err(format!(
+            "the password in {place} is visible in the process list: leave it out of the URL, \
+             and put it into {PASSWORD} or into a file for --password-file; or put the whole URL \
+             into {NODES}"
+        ));
+    }
+    Ok(urls)
+}
+
 /// Splits a list into URLs. `place` is where it stands, for messages.
 fn split(place: &str, list: &str) -> Result<Vec<String>, String> {
     let trimmed = pasted::trim_stored(list);
-    let urls = whole_etcd_url(trimmed).map_or_else(|| split_list(trimmed), |url| vec![url]);
+    let urls = match whole_etcd_url(trimmed) {
+        Some(url) => vec![url],
+        None => split_list(trimmed),
+    };
+
     match mistake(list, &urls) {
         Some(mistake) => Err(format!("{place} {mistake}")),
         None => Ok(urls),
     }
 }
 
-/// Returns the list as one URL of etcd, if it is one. Its password may have commas, and its members `http://`.
+/// Returns the list as one URL of etcd, if it is one. Its password may have commas, and its members
+/// `http://`.
 fn whole_etcd_url(list: &str) -> Option<String> {
-    let (list, members) = (list.trim(), host(list.trim()));
+    let list = list.trim();
+    let members = host(list);
+    if !is_etcd(list) || members.contains(char::is_whitespace) {
+        return None;
+    }
+
     let members_alone = if has_tls(list) {
         members.replace("https://", "")
     } else {
         members.replace("http://", "")
     };
-    let url = format!(
-        "{}{}",
-        list.strip_suffix(members)?,
-        members_alone.trim_end_matches(',')
-    );
-    (is_etcd(list) && url.matches(":/").count() == 1 && !members.contains(char::is_whitespace))
-        .then_some(url)
+    let scheme_and_login = list.strip_suffix(members)?;
+    let url = format!("{scheme_and_login}{}", members_alone.trim_end_matches(','));
+
+    let has_one_scheme = url.matches(":/").count() == 1;
+    has_one_scheme.then_some(url)
 }
 
-/// Splits a list at commas and white space, but not between the hosts of sentinels, a cluster or etcd.
+/// Splits a list at commas and white space, but not between the hosts of sentinels, a cluster or
+/// etcd.
 fn split_list(list: &str) -> Vec<String> {
-    let has_several_hosts = |url: &str| {
-        is_etcd(url)
-            || ["sentinel", "cluster"]
-                .iter()
-                .any(|kind| scheme(url).ends_with(kind))
-    };
-    let mut urls: Vec<String> = Vec::new();
-    for part in list
+    let parts = list
         .split(|letter: char| letter == ',' || letter.is_whitespace())
-        .filter(|part| !part.is_empty())
-    {
+        .filter(|part| !part.is_empty());
+
+    let mut urls: Vec<String> = Vec::new();
+    for part in parts {
         let is_host = scheme(part).is_empty() && !part.contains(['@', '#']);
         match urls.last_mut() {
-            Some(url) if is_host && has_several_hosts(url) && !host(url).contains(['/', '?']) => {
+            Some(url) if is_host && takes_further_host(url) => {
                 url.extend([",", part]);
             }
             _ => urls.push(part.to_owned()),
         }
     }
     urls
+}
+
+/// Returns whether a URL may list several hosts, and has no path or query after them yet.
+fn takes_further_host(url: &str) -> bool {
+    let scheme = scheme(url);
+    let has_several_hosts =
+        is_etcd(url) || scheme.ends_with("sentinel") || scheme.ends_with("cluster");
+    has_several_hosts && !host(url).contains(['/', '?'])
 }
 
 /// Describes what is wrong with a list, where the error for one of its parts would mislead.
@@ -165,49 +196,47 @@ fn mistake(list: &str, urls: &[String]) -> Option<&'static str> {
             .skip_while(|url| scheme(url).is_empty())
             .filter(|url| scheme(url).is_empty())
     };
+    let is_dotnet_string = [",password=", ",ssl=", ",abortconnect="]
+        .iter()
+        .any(|option| list.contains(option));
+    let is_command_line = list.starts_with("redis-cli ") || list.starts_with("valkey-cli ");
+
     Some(if list.starts_with('[') && list.ends_with(']') {
-        "has brackets around its addresses: write them without brackets and quotation marks, separated by commas"
+        "has brackets around its addresses: write them without brackets and quotation marks, \
+         separated by commas"
     } else if any(pasted::is_quoted) {
         // They are not removed: a password that was stored in the same way may have them too.
-        "has quotation marks around its address: leave them out. Only a shell removes them; in a file for docker run \
-         --env-file they become a part of the address"
-    } else if [",password=", ",ssl=", ",abortconnect="]
-        .iter()
-        .any(|option| list.contains(option))
-    {
-        "is a connection string for .NET, as Azure shows it: write only rediss://HOST:PORT (redis:// for ssl=False), \
-         and put the password into REDLOCK_PASSWORD"
-    } else if ["redis-cli ", "valkey-cli "]
-        .iter()
-        .any(|program| list.starts_with(program))
-    {
+        "has quotation marks around its address: leave them out. Only a shell removes them; in a \
+         file for docker run --env-file they become a part of the address"
+    } else if is_dotnet_string {
+        "is a connection string for .NET, as Azure shows it: write only rediss://HOST:PORT \
+         (redis:// for ssl=False), and put the password into REDLOCK_PASSWORD"
+    } else if is_command_line {
         "is a command line: write only redis://HOST:PORT (rediss:// for --tls)"
     } else if any(|url| scheme(url).contains('=')) {
         "has the name of a variable before its address: write only what follows the ="
     } else if rests().any(|rest| rest.contains('@')) {
-        "has a comma or a space in a password: write %2C for a comma and %20 for a space, or put the password into \
-         REDLOCK_PASSWORD"
+        "has a comma or a space in a password: write %2C for a comma and %20 for a space, or put \
+         the password into REDLOCK_PASSWORD"
     } else if any(|url| pasted::is_placeholder(before_query(url))) {
         "has a variable that was not replaced: write the address itself, or let a shell set it"
-    } else if any(|url| {
-        before_query(url).contains(';') || (url.contains(';') && url.matches("://").count() > 1)
-    }) {
+    } else if any(has_separating_semicolon) {
         "has a semicolon: separate addresses by commas"
     } else if any(|url| scheme(url).starts_with("http") || scheme(host(url)).starts_with("http")) {
-        "has an HTTP URL: for etcd write etcd://HOST:PORT,HOST:PORT (etcds:// for TLS), for Redis redis://HOST:PORT"
-    } else if any(|url| {
-        ["sentinel", "cluster"]
-            .iter()
-            .any(|kind| scheme(url).starts_with(kind))
-    }) {
-        "has an unknown scheme: write redis+sentinel://HOST:PORT,HOST:PORT/NAME or redis+cluster://HOST:PORT,HOST:PORT"
+        "has an HTTP URL: for etcd write etcd://HOST:PORT,HOST:PORT (etcds:// for TLS), for \
+         Redis redis://HOST:PORT"
+    } else if any(|url| scheme(url).starts_with("sentinel") || scheme(url).starts_with("cluster")) {
+        "has an unknown scheme: write redis+sentinel://HOST:PORT,HOST:PORT/NAME or \
+         redis+cluster://HOST:PORT,HOST:PORT"
     } else if any(has_bare_ipv6) {
         "has an IPv6 address without brackets: write it as in redis://[::1]:6379"
     } else if any(|url| url.starts_with('#')) {
-        "has a comment: leave it out. In a crontab or a file of variables it needs a line of its own"
+        "has a comment: leave it out. In a crontab or a file of variables it needs a line of its \
+         own"
     } else if rests().next().is_some() {
-        "has an address without a scheme: each independent node must begin with redis:// or rediss://. For a cluster \
-         write redis+cluster://HOST:PORT,HOST:PORT, for sentinels redis+sentinel://HOST:PORT,HOST:PORT/NAME"
+        "has an address without a scheme: each independent node must begin with redis:// or \
+         rediss://. For a cluster write redis+cluster://HOST:PORT,HOST:PORT, for sentinels \
+         redis+sentinel://HOST:PORT,HOST:PORT/NAME"
     } else {
         return None;
     })
@@ -216,6 +245,12 @@ fn mistake(list: &str, urls: &[String]) -> Option<&'static str> {
 /// Returns the hosts and the path of a URL.
 fn before_query(url: &str) -> &str {
     host(url).split('?').next().unwrap_or_default()
+}
+
+/// Returns whether a semicolon stands between addresses. One in a password does not count.
+fn has_separating_semicolon(url: &str) -> bool {
+    let has_several_schemes = url.matches("://").count() > 1;
+    before_query(url).contains(';') || (has_several_schemes && url.contains(';'))
 }
 
 fn has_bare_ipv6(url: &str) -> bool {
@@ -361,10 +396,8 @@ mod tests {
             "redis+sentinel://a:1,b:2/x?sentinel_password=hunter2",
         ] {
             let message = parse(&["redis://b", url], None).unwrap_err();
-            assert!(
-                message.contains("REDLOCK_PASSWORD") && message.contains("number 2"),
-                "{message}"
-            );
+            assert!(message.contains("REDLOCK_PASSWORD"), "{message}");
+            assert!(message.contains("number 2"), "{message}");
             assert!(!message.contains("hunter2"), "{message}");
         }
     }

@@ -7,35 +7,34 @@ use redlock_tokio::{Holder, printable};
 use crate::store::{Expiry, Key, Value};
 use crate::ticket;
 
-/// Describes who has a key and for how long: `3f2a9c1b…, process 4711 on web-3 (acquired 5 min ago, for 28 s more)`.
+/// Describes who has a key and for how long:
+/// `3f2a9c1b…, process 4711 on web-3 (acquired 5 min ago, for 28 s more)`.
 pub(crate) fn describe(key: &Key) -> String {
     format!("{} ({})", name(&key.value, false), times(key))
 }
 
-/// Names a holder by its [`id`], and by process, host and label if the value has them. A ticket has no process.
+/// Names a holder by its [`id`], and by process, host and label if the value has them. A ticket has
+/// no process.
 pub(crate) fn name(value: &Value, full: bool) -> String {
-    if ticket::is_marked(value) {
-        let holder = details(value);
-        let host = holder
-            .as_ref()
-            .and_then(Holder::host)
-            .map(|host| format!(" from {}", printable(host)));
-        let label = holder
-            .as_ref()
-            .and_then(Holder::label)
-            .filter(|label| !label.is_empty());
-        let label = label.map(|label| format!(" ({})", printable(label)));
-        return format!(
-            "{}, a ticket{}{}",
-            id(value, full),
-            host.unwrap_or_default(),
-            label.unwrap_or_default()
-        );
+    let id = id(value, full);
+    let holder = details(value);
+    if !ticket::is_marked(value) {
+        return match holder {
+            Some(holder) => format!("{id}, {holder}"),
+            None => id,
+        };
     }
-    match details(value) {
-        Some(holder) => format!("{}, {holder}", id(value, full)),
-        None => id(value, full),
+
+    let mut name = format!("{id}, a ticket");
+    if let Some(host) = holder.as_ref().and_then(Holder::host) {
+        name += &format!(" from {}", printable(host));
     }
+    if let Some(label) = holder.as_ref().and_then(Holder::label)
+        && !label.is_empty()
+    {
+        name += &format!(" ({})", printable(label));
+    }
+    name
 }
 
 /// Returns the holder if the lease has a label.
@@ -43,13 +42,17 @@ pub(crate) fn details(value: &Value) -> Option<Holder> {
     value.holder().filter(|holder| holder.pid().is_some())
 }
 
-/// Returns the token of a lease, or any other value as text. Unless `full`, it is [shortened](shorten).
+/// Returns the token of a lease, or any other value as text. Unless `full`, it is
+/// [shortened](shorten).
 pub(crate) fn id(value: &Value, full: bool) -> String {
     let Some(bytes) = value.token().map(str::as_bytes).or_else(|| value.bytes()) else {
         return "something that is not a lock of redlock".to_owned();
     };
-    let text =
-        str::from_utf8(bytes).map_or_else(|_| bytes.escape_ascii().to_string().into(), printable);
+    let text = match str::from_utf8(bytes) {
+        Ok(text) => printable(text),
+        Err(_) => bytes.escape_ascii().to_string().into(),
+    };
+
     if full {
         text.into_owned()
     } else {
@@ -57,8 +60,8 @@ pub(crate) fn id(value: &Value, full: bool) -> String {
     }
 }
 
-/// Shortens a token to [`SHORT_TOKEN_LEN`] characters. That is enough to recognise a holder, and too little to release
-/// its lease.
+/// Shortens a token to [`SHORT_TOKEN_LEN`] characters. That is enough to recognise a holder, and
+/// too little to release its lease.
 pub(crate) fn shorten(token: &str) -> String {
     match token.char_indices().nth(SHORT_TOKEN_LEN) {
         Some((end, _)) => format!("{}…", &token[..end]),

@@ -1,4 +1,5 @@
-//! Prints what the library logs about its connections, for `--verbose`. Nothing else depends on the log.
+//! Prints what the library logs about its connections, for `--verbose`. Nothing else depends on the
+//! log.
 
 use std::fmt;
 
@@ -10,34 +11,36 @@ use tracing::{Event, Level, Metadata, Subscriber, subscriber};
 use super::stderr::Reporter;
 
 pub(super) fn print_if_verbose(reporter: &Reporter) {
-    // Fails only if there is a subscriber already. This is the only place that sets one.
-    _ = reporter
-        .is_verbose()
-        .then(|| subscriber::set_global_default(LogPrinter(reporter.clone())));
+    if reporter.is_verbose() {
+        // Fails only if there is a subscriber already. This is the only place that sets one.
+        let _ = subscriber::set_global_default(LogPrinter(reporter.clone()));
+    }
 }
 
 struct LogPrinter(Reporter);
 
 impl Subscriber for LogPrinter {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        let (target, is_wanted) = (
-            metadata.target(),
-            metadata.is_event() && *metadata.level() <= Level::DEBUG,
-        );
+        let target = metadata.target();
+        let is_wanted = metadata.is_event() && *metadata.level() <= Level::DEBUG;
         is_wanted && target.starts_with("redlock_driver") && !TYPED_LOG_TARGETS.contains(&target)
     }
 
+    /// Prints an event as `node: message: cause`, in whichever order its fields come.
     fn event(&self, event: &Event<'_>) {
-        let mut parts = [const { String::new() }; 3];
+        let mut node = String::new();
+        let mut message = String::new();
+        let mut cause = String::new();
         event.record(
             &mut |field: &Field, value: &dyn fmt::Debug| match field.name() {
-                "node" => parts[0] = format!("{value:?}: "),
-                "message" => parts[1] = format!("{value:?}"),
-                "cause" | "error" => parts[2] = format!(": {value:?}"),
+                "node" => node = format!("{value:?}: "),
+                "message" => message = format!("{value:?}"),
+                "cause" | "error" => cause = format!(": {value:?}"),
                 _ => {}
             },
         );
-        self.0.print(parts.concat());
+
+        self.0.print(format!("{node}{message}{cause}"));
     }
 
     fn new_span(&self, _: &Attributes<'_>) -> Id {

@@ -13,8 +13,9 @@ use super::stderr::Reporter;
 
 /// Listens to a manager and prints its events.
 ///
-/// It also keeps the errors of the last attempt and the last renewal. The library reports the first only when the wait
-/// ends. When a lease is lost, it reports the reason, but not what the nodes replied before.
+/// It also keeps the errors of the last attempt and the last renewal. The library reports the first
+/// only when the wait ends. When a lease is lost, it reports the reason, but not what the nodes
+/// replied before.
 #[derive(Default)]
 pub(crate) struct EventPrinter {
     state: Mutex<State>,
@@ -29,7 +30,8 @@ struct State {
     attempt_error: Option<String>,
     /// Why the last renewal failed. `None` if it succeeded.
     renewal_error: Option<String>,
-    /// Whether the lease is held. Before that, the code that waits for the lease reports unreachable nodes.
+    /// Whether the lease is held. Before that, the code that waits for the lease reports
+    /// unreachable nodes.
     is_held: bool,
     /// The warnings that were printed and still apply, each with the index of its node.
     warned: BTreeSet<(usize, Warning)>,
@@ -45,11 +47,15 @@ enum Warning {
 }
 
 impl EventPrinter {
-    /// Creates a printer and makes it the listener of the manager. With `--verbose`, the library's log is printed too.
+    /// Creates a printer and makes it the listener of the manager. With `--verbose`, the library's
+    /// log is printed too.
     pub(crate) fn install(manager: &Manager, reporter: &Reporter) -> Arc<Self> {
         library_log::print_if_verbose(reporter);
         let printer = Arc::new(Self::default());
-        let (this, watched, reporter) = (Arc::clone(&printer), manager.clone(), reporter.clone());
+
+        let this = Arc::clone(&printer);
+        let watched = manager.clone();
+        let reporter = reporter.clone();
         manager.set_listener(move |_, event| {
             this.on_event(watched.now(), event, &reporter);
             this.warn(&watched, &reporter);
@@ -62,7 +68,8 @@ impl EventPrinter {
         self.state().attempt_error.clone()
     }
 
-    /// Waits until a lease has been renewed since the last call. Dropping the future loses no renewal.
+    /// Waits until a lease has been renewed since the last call. Dropping the future loses no
+    /// renewal.
     pub(crate) async fn renewed(&self) {
         self.renewed.notified().await;
     }
@@ -72,14 +79,18 @@ impl EventPrinter {
         self.state().renewal_error.clone()
     }
 
+    /// Remembers the result of an attempt or a renewal, and prints it with `--verbose`.
     fn on_event(&self, now: Instant, event: &Event, reporter: &Reporter) {
         let mut state = self.state();
         match event {
             Event::Acquired { .. } => state.is_held = true,
             Event::AttemptFailed { cause, .. } => {
                 state.attempt_error = cause.is_unreachable().then(|| cause.to_string());
-                // While another client holds the resource, every attempt fails for the same reason. Print it once.
-                if state.reason.replace(cause.reason) != Some(cause.reason) {
+
+                // While another client holds the resource, every attempt fails for the same reason.
+                // Print it once.
+                let previous = state.reason.replace(cause.reason);
+                if previous != Some(cause.reason) {
                     reporter.print_verbose(|| format!("attempt failed: {cause}"));
                 }
             }
@@ -97,60 +108,47 @@ impl EventPrinter {
         }
     }
 
-    /// Prints new trouble of the nodes in every mode, if an operator can still correct it before it costs the lease.
+    /// Prints new trouble of the nodes in every mode, if an operator can still correct it before it
+    /// costs the lease.
     fn warn(&self, manager: &Manager, reporter: &Reporter) {
-        let (
-            health,
-            State {
-                warned, is_held, ..
-            },
-        ) = (manager.health(), &mut *self.state());
+        let health = manager.health();
+        let mut state = self.state();
+        let is_held = state.is_held;
+
         for (index, node) in health.nodes().iter().enumerate() {
-            let mut update = |warning, text: Option<String>| match text {
-                Some(text) => {
-                    _ = warned
-                        .insert((index, warning))
-                        .then(|| reporter.print(text));
-                }
-                None => _ = warned.remove(&(index, warning)),
-            };
             let name = node.name();
+            let mut update = |warning, text| state.update_warning(index, warning, text, reporter);
+
             match node.state() {
-                NodeState::Down { cause, .. } if *is_held && needs_operator(cause) => {
-                    update(
-                        Warning::Down,
-                        Some(format!("Redis at {name}: {cause}; redlock goes on trying")),
-                    );
+                NodeState::Down { cause, .. } if is_held && needs_operator(cause) => {
+                    let text = format!("Redis at {name}: {cause}; redlock goes on trying");
+                    update(Warning::Down, Some(text));
                 }
                 NodeState::Down { .. } => {}
                 _ => update(Warning::Down, None),
             }
-            // The replicas stand in for a missing sentinel, unless the user may not ask them.
-            let missing = node
+
+            let text = node
                 .missing_sentinels()
-                .and_then(|cause| match cause.problem() {
-                    Problem::Other => reporter
-                        .is_verbose()
-                        .then(|| format!("{name}: {MISSING}: {cause}")),
-                    _ => Some(format!(
-                        "{name}: {MISSING}, so a planned failover can give two holders: {cause}"
-                    )),
-                });
-            update(Warning::Sentinels, missing);
-            update(
-                Warning::Password,
-                manager.credentials_failure(index).map(|why| {
-                    format!(
-                        "{name}: using the previous password until its file can be read: {}",
-                        why.brief()
-                    )
-                }),
-            );
+                .and_then(|cause| sentinel_warning(name, cause, reporter));
+            update(Warning::Sentinels, text);
+
+            let text = manager.credentials_failure(index).map(|why| {
+                format!(
+                    "{name}: using the previous password until its file can be read: {}",
+                    why.brief()
+                )
+            });
+            update(Warning::Password, text);
+
             #[cfg(feature = "tls")]
             update(
                 Warning::Certificates,
                 manager.certificates_failure(index).map(|why| {
-                    format!("{name}: using the previous certificates until the new ones are usable: {why}")
+                    format!(
+                        "{name}: using the previous certificates until the new ones are usable: \
+                         {why}"
+                    )
                 }),
             );
         }
@@ -158,6 +156,39 @@ impl EventPrinter {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    /// Prints a warning about a node when it begins to apply. Without a text, it has ended.
+    fn update_warning(
+        &mut self,
+        node: usize,
+        warning: Warning,
+        text: Option<String>,
+        reporter: &Reporter,
+    ) {
+        let Some(text) = text else {
+            self.warned.remove(&(node, warning));
+            return;
+        };
+
+        let is_new = self.warned.insert((node, warning));
+        if is_new {
+            reporter.print(text);
+        }
+    }
+}
+
+/// Returns the warning for a sentinel that cannot be asked, if one is to be printed.
+fn sentinel_warning(name: &str, cause: &Cause, reporter: &Reporter) -> Option<String> {
+    // The replicas stand in for a missing sentinel, unless the user may not ask them.
+    match cause.problem() {
+        Problem::Other if reporter.is_verbose() => Some(format!("{name}: {MISSING}: {cause}")),
+        Problem::Other => None,
+        _ => Some(format!(
+            "{name}: {MISSING}, so a planned failover can give two holders: {cause}"
+        )),
     }
 }
 

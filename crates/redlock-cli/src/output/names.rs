@@ -4,16 +4,8 @@
 pub(crate) fn join<T: AsRef<str>>(resources: &[T]) -> String {
     let names: Vec<_> = resources.iter().map(AsRef::as_ref).collect();
     match &names[..] {
-        [others @ .., before, last] => {
-            others
-                .iter()
-                .map(|name| format!("{name}, "))
-                .collect::<String>()
-                + before
-                + " and "
-                + last
-        }
-        names => names.concat(),
+        [] | [_] => names.concat(),
+        [others @ .., last] => format!("{} and {last}", others.join(", ")),
     }
 }
 

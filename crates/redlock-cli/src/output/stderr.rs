@@ -15,9 +15,9 @@ pub(crate) fn note(line: &str) {
 
 /// Writes messages to standard error from a thread of its own.
 ///
-/// A direct write blocks while the reader is stalled, for example a log collector. That would delay renewals, and the
-/// end of a command whose lease is lost. When [`QUEUE_LEN`] messages wait, further ones are dropped. Clones share the
-/// thread.
+/// A direct write blocks while the reader is stalled, for example a log collector. That would delay
+/// renewals, and the end of a command whose lease is lost. When [`QUEUE_LEN`] messages wait,
+/// further ones are dropped. Clones share the thread.
 #[derive(Clone)]
 pub(crate) struct Reporter {
     messages: SyncSender<Message>,
@@ -111,20 +111,17 @@ impl Reporter {
 /// Writes the start of a line if standard error has room for it.
 fn note_unless_stalled(line: &str) {
     let stderr = io::stderr();
-    if poll(
-        &mut [PollFd::new(&stderr, PollFlags::OUT)],
-        Some(&Timespec::default()),
-    ) == Ok(1)
-    {
-        note(
-            &printable(line)
-                .chars()
-                .take(MAX_DIRECT_CHARS)
-                .collect::<String>(),
-        );
+    let mut sources = [PollFd::new(&stderr, PollFlags::OUT)];
+    let no_wait = Timespec::default();
+    let has_room = poll(&mut sources, Some(&no_wait)) == Ok(1);
+
+    if has_room {
+        let start: String = printable(line).chars().take(MAX_DIRECT_CHARS).collect();
+        note(&start);
     }
 }
 
+/// Writes messages until all reporters are dropped. Each one erases the progress line before it.
 fn write_messages(messages: &Receiver<Message>) {
     let mut has_progress_line = false;
     for message in messages {
@@ -133,16 +130,14 @@ fn write_messages(messages: &Receiver<Message>) {
             text.push_str(ERASE_LINE);
             has_progress_line = false;
         }
+
         match message {
             Message::Line(line) => text.push_str(&format!("redlock: {}\n", printable(&line))),
             Message::Progress(line) if line.is_empty() => {}
             Message::Progress(line) => {
                 has_progress_line = true;
-                text.extend(
-                    format!("redlock: {}", printable(&line))
-                        .chars()
-                        .take(progress_width()),
-                );
+                let line = format!("redlock: {}", printable(&line));
+                text.extend(line.chars().take(progress_width()));
             }
             Message::Flush(sender) => {
                 write(&text);

@@ -17,8 +17,8 @@ pub(crate) fn write(text: &str) -> io::Result<()> {
         .and_then(|()| stdout.flush())
 }
 
-/// Replaces control characters in JSON by `\uXXXX`, so that they cannot change a terminal. They occur in strings only,
-/// so the parsed value stays the same.
+/// Replaces control characters in JSON by `\uXXXX`, so that they cannot change a terminal. They
+/// occur in strings only, so the parsed value stays the same.
 pub(crate) fn escape_json(text: &str) -> String {
     let escape = |letter: char| match printable(letter.encode_utf8(&mut [0; 4])) {
         Cow::Owned(_) if letter != '\n' => format!("\\u{:04x}", u32::from(letter)),

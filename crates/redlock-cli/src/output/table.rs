@@ -9,6 +9,7 @@ pub(crate) fn table<const N: usize>(rows: &[[String; N]]) -> String {
             .max()
             .unwrap_or(0)
     });
+
     let line = |row: &[String; N]| {
         let cells: Vec<_> = row
             .iter()
