@@ -16,7 +16,8 @@ use crate::nodes::{Advice, Target};
 use crate::output::stdout::{escape_json, print};
 use crate::runtime::block_on;
 
-/// Takes a test lease at every node, queries the server's settings, and prints what is wrong or risky.
+/// Takes a test lease at every node, queries the server's settings, and prints what is wrong or
+/// risky.
 pub(crate) fn run(args: &CheckArgs) -> Result<Code, Failure> {
     let target = Target::from_args(&args.nodes)?;
     // `run` renews its leases, so the test lease has the same settings.
@@ -26,17 +27,21 @@ pub(crate) fn run(args: &CheckArgs) -> Result<Code, Failure> {
         .auto_renew(Renewal::ThirdOfTtl)
         .build()?;
     let manager = target.manager(config)?;
+
     // A step that is slow gets the time to end, so that its time can be told.
     let timeout = args.nodes.timeout.unwrap_or(Duration::from_secs(10));
     let trial = Trial::default()
         .key_prefix(args.key_prefix.as_str())
         .fencing(args.fencing);
     let report = block_on(async { Ok(manager.verify_with(timeout, &trial).await?) })?;
-    print(&if args.json {
+
+    let text = if args.json {
         escape_json(&format!("{:#}\n", to_json(&report, target.advice)))
     } else {
         to_text(&report, target.advice, use_colour())
-    });
+    };
+    print(&text);
+
     Ok(match worst(&report) {
         None => Code::OK,
         Some(Severity::Warning) => Code::WARNINGS,
@@ -46,34 +51,40 @@ pub(crate) fn run(args: &CheckArgs) -> Result<Code, Failure> {
 
 /// Returns the worst severity, or `None` if the nodes are sound.
 ///
-/// A recent start alone is no fault: a server that may forget locks at a restart has a warning for that too.
+/// A recent start alone is no fault: a server that may forget locks at a restart has a warning for
+/// that too.
 fn worst(report: &TopologyReport) -> Option<Severity> {
     let is_fault = |finding: &Finding| !matches!(finding.kind, FindingKind::Young { .. });
-    report
-        .worst()
-        .filter(|_| report.findings.iter().any(is_fault))
+    if report.findings.iter().any(is_fault) {
+        report.worst()
+    } else {
+        None
+    }
 }
 
 /// Formats one finding per line. The report has the worst first.
 fn to_text(report: &TopologyReport, advice: Advice, colour: bool) -> String {
     if worst(report).is_none() {
-        let verdict = match report.nodes.len() {
+        let mut text = match report.nodes.len() {
             1 => "the node is sound\n".to_owned(),
             count => format!("all {count} nodes are sound\n"),
         };
-        return report
-            .findings
-            .iter()
-            .fold(verdict, |text, finding| format!("{text}note: {finding}\n"));
+        for finding in &report.findings {
+            text += &format!("note: {finding}\n");
+        }
+        return text;
     }
+
     let line = |finding: &Finding| {
         let name = severity_name(finding.severity);
+        // The remedy of the library names its settings, and not the options of this program.
         let text = finding
             .to_string()
             .replace(&finding.kind.remedy(), &remedy(finding, advice));
         if !colour {
             return format!("{name}: {text}\n");
         }
+
         let start = match finding.severity {
             Severity::Error => "\x1b[1;31m",
             Severity::Warning => "\x1b[1;33m",
@@ -90,6 +101,7 @@ fn to_json(report: &TopologyReport, advice: Advice) -> Value {
         Some(Severity::Warning) => "warnings",
         Some(Severity::Error) => "errors",
     };
+
     let nodes =
         |names: &[std::sync::Arc<str>]| names.iter().map(ToString::to_string).collect::<Vec<_>>();
     let findings: Vec<Value> = report
@@ -105,6 +117,7 @@ fn to_json(report: &TopologyReport, advice: Advice) -> Value {
             })
         })
         .collect();
+
     json!({
         "verdict": verdict,
         "findings": findings,
@@ -126,6 +139,7 @@ fn remedy(finding: &Finding, advice: Advice) -> String {
     }
 }
 
+/// Formats what one server has said about itself, or why it could not be asked.
 fn node_facts(node: &NodeFacts) -> Value {
     match &node.server {
         Ok(Some(server)) => json!({

@@ -8,6 +8,7 @@ use redis::{Cmd, Script, Value};
 use redlock_core::script::COMPARE_AND_DELETE;
 use redlock_driver::AnyConnection;
 
+use super::samples::Cycle;
 use crate::exit::{Code, Failure};
 use crate::store::Store;
 
@@ -26,15 +27,19 @@ impl Baseline {
         key: &str,
         ttl: Duration,
     ) -> Result<Self, Failure> {
-        let (limit, required) = (store.timeout, store.majority());
+        let limit = store.timeout;
+        let required = store.majority();
+
         let mut load = redis::cmd("SCRIPT");
         load.arg("LOAD").arg(COMPARE_AND_DELETE);
         let replies = store
             .each(async |node| node.redis()?.call::<()>(key, &load, limit).await)
             .await;
+
         let nodes: Vec<_> = replies
             .iter()
-            .filter_map(|node| Some(node.reply.clone().ok()?.1))
+            .filter_map(|node| node.reply.as_ref().ok())
+            .map(|((), connection)| connection.clone())
             .collect();
         if nodes.len() < required {
             let outcome = match replies.len() {
@@ -46,6 +51,7 @@ impl Baseline {
             };
             return Err(store.failure(&outcome, &replies));
         }
+
         let mut acquire = redis::cmd("SET");
         acquire
             .arg(key)
@@ -53,12 +59,14 @@ impl Baseline {
             .arg("NX")
             .arg("PX")
             .arg(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
+
         let mut release = redis::cmd("EVALSHA");
         release
             .arg(Script::new(COMPARE_AND_DELETE).get_hash())
             .arg(1)
             .arg(key)
             .arg(TOKEN);
+
         Ok(Self {
             nodes,
             required,
@@ -67,27 +75,27 @@ impl Baseline {
         })
     }
 
-    /// Acquires and releases once, and returns how long each took. The key is deleted at every node when this returns.
-    pub(super) async fn cycle(
-        &self,
-        clock: impl Fn() -> Duration,
-    ) -> Result<[Duration; 2], Failure> {
+    /// Acquires and releases once, and returns how long each took. The key is deleted at every node
+    /// when this returns.
+    pub(super) async fn cycle(&self, clock: impl Fn() -> Duration) -> Result<Cycle, Failure> {
         let started = clock();
         let pending_acquires = self.until_quorum(&self.acquire, &Value::Okay).await?;
         let acquired = clock();
         let pending_releases = self.until_quorum(&self.release, &Value::Int(1)).await?;
         let released = clock();
-        // Replies after the quorum are not measured. Await them here, so that they do not slow the next cycle down.
+
+        // Replies after the quorum are not measured. Await them here, so that they do not slow the
+        // next cycle down.
         pending_acquires.collect::<Vec<_>>().await;
         pending_releases.collect::<Vec<_>>().await;
-        Ok([
-            acquired.saturating_sub(started),
-            released.saturating_sub(acquired),
-        ])
+        Ok(Cycle {
+            acquire: acquired.saturating_sub(started),
+            release: released.saturating_sub(acquired),
+        })
     }
 
-    /// Sends the command to all nodes, waits until a quorum has replied with `expected`, and returns the replies that
-    /// are still pending.
+    /// Sends the command to all nodes, waits until a quorum has replied with `expected`, and
+    /// returns the replies that are still pending.
     async fn until_quorum<'a>(
         &self,
         command: &'a Cmd,
@@ -102,17 +110,20 @@ impl Baseline {
                 async move { connection.query::<Value>(command).await }
             })
             .collect();
+
         let mut agreed = 0;
         let mut reason = String::new();
         while let Some(reply) = replies.next().await {
-            if let Err(error) = &reply {
-                reason = format!(": {error}");
+            match reply {
+                Ok(reply) if reply == *expected => agreed += 1,
+                Ok(_) => {}
+                Err(error) => reason = format!(": {error}"),
             }
-            agreed += usize::from(reply.is_ok_and(|reply| reply == *expected));
             if agreed == self.required {
                 return Ok(replies);
             }
         }
+
         Err(Failure::new(
             Code::UNREACHABLE,
             format!("the bare commands did not reach a quorum{reason}"),

@@ -11,7 +11,7 @@ use redlock_tokio::Lock;
 use tokio::time::Instant;
 
 use baseline::Baseline;
-use samples::Samples;
+use samples::{Cycle, Cycles, Samples};
 
 use crate::args::BenchArgs;
 use crate::exit::{Code, Failure};
@@ -28,13 +28,13 @@ pub(crate) fn run(args: &BenchArgs) -> Result<Code, Failure> {
             "bench compares leases with bare commands of Redis, so it cannot use etcd",
         ));
     }
-    let manager = target.manager(
-        args.durability
-            .config(args.ttl, args.nodes.timeout)
-            .build()?,
-    )?;
+
+    let config = args.durability.config(args.ttl, args.nodes.timeout);
+    let manager = target.manager(config.build()?)?;
     let mut store = Store::new(&target, manager.config().operation_timeout())?;
-    // Random, so that benchmarks that run at the same time use different keys. The braces keep them on one shard.
+
+    // Random, so that benchmarks that run at the same time use different keys. The braces keep them
+    // on one shard.
     let prefix = format!(
         "redlock-bench:{{{}-{:08x}}}",
         process::id(),
@@ -48,6 +48,7 @@ pub(crate) fn run(args: &BenchArgs) -> Result<Code, Failure> {
         manager.close().await;
         measured
     })?;
+
     let count = store.nodes.len();
     let plural = if count == 1 { "" } else { "s" };
     print(&format!(
@@ -61,14 +62,16 @@ pub(crate) fn run(args: &BenchArgs) -> Result<Code, Failure> {
 /// Durations of acquire and release, for leases and for the bare commands.
 #[derive(Default)]
 struct Measured {
-    lease: [Samples; 2],
-    baseline: [Samples; 2],
+    lease: Cycles,
+    baseline: Cycles,
 }
 
+/// Times this many cycles of a lease and of the bare commands, after a warm-up.
 async fn measure(lock: &Lock, baseline: &Baseline, cycles: u32) -> Result<Measured, Failure> {
     let mut measured = Measured::default();
     let started = Instant::now();
     let clock = || started.elapsed();
+
     for cycle in 0..WARM_UP + cycles {
         // The first of the two may be slower or faster than the second, so the order alternates.
         let (lease_times, baseline_times) = if cycle % 2 == 0 {
@@ -78,56 +81,53 @@ async fn measure(lock: &Lock, baseline: &Baseline, cycles: u32) -> Result<Measur
             let baseline_times = baseline.cycle(clock).await?;
             (lease_cycle(lock, clock).await?, baseline_times)
         };
+
         if cycle >= WARM_UP {
-            for index in 0..2 {
-                measured.lease[index].add(lease_times[index]);
-                measured.baseline[index].add(baseline_times[index]);
-            }
+            measured.lease.add(lease_times);
+            measured.baseline.add(baseline_times);
         }
     }
     Ok(measured)
 }
 
 /// Acquires and releases a lease, and returns how long each took.
-async fn lease_cycle(lock: &Lock, clock: impl Fn() -> Duration) -> Result<[Duration; 2], Failure> {
+async fn lease_cycle(lock: &Lock, clock: impl Fn() -> Duration) -> Result<Cycle, Failure> {
     let started = clock();
     let lease = lock.try_acquire().await?;
     let acquired = clock();
     lease.release().await?;
     let released = clock();
-    Ok([
-        acquired.saturating_sub(started),
-        released.saturating_sub(acquired),
-    ])
+
+    Ok(Cycle {
+        acquire: acquired.saturating_sub(started),
+        release: released.saturating_sub(acquired),
+    })
 }
 
 impl Measured {
     fn table(&self) -> String {
         let mut text = format!("{:22}{:>11}{:>11}{:>11}\n", "", "p50", "p90", "p99");
-        for (index, operation) in ["acquire", "release"].into_iter().enumerate() {
-            let [lease, baseline] =
-                [&self.lease, &self.baseline].map(|kind| kind[index].percentiles());
-            text += &row(operation, lease.map(|duration| format!("{duration:.1?}")));
-            text += &row(
-                "  bare commands",
-                baseline.map(|duration| format!("{duration:.1?}")),
-            );
-            let ratio = |rank: usize| lease[rank].as_secs_f64() / baseline[rank].as_secs_f64();
-            text += &row(
-                "  ratio",
-                [0, 1, 2].map(|rank| format!("{:.2}", ratio(rank))),
-            );
-        }
-        let rate = |kind: &[Samples; 2]| {
-            let cycles = f64::from(u32::try_from(kind[0].len()).unwrap_or(u32::MAX));
-            cycles / (kind[0].sum() + kind[1].sum()).as_secs_f64()
-        };
+        text += &compare("acquire", &self.lease.acquire, &self.baseline.acquire);
+        text += &compare("release", &self.lease.release, &self.baseline.release);
         text + &format!(
             "cycles per second: {:.0}, bare commands: {:.0}\n",
-            rate(&self.lease),
-            rate(&self.baseline)
+            self.lease.per_second(),
+            self.baseline.per_second()
         )
     }
+}
+
+/// Formats the percentiles of one operation: for leases, for the bare commands, and their ratio.
+fn compare(operation: &str, lease: &Samples, baseline: &Samples) -> String {
+    let lease = lease.percentiles();
+    let baseline = baseline.percentiles();
+    let ratios = [0, 1, 2].map(|rank| lease[rank].as_secs_f64() / baseline[rank].as_secs_f64());
+
+    let time = |duration: Duration| format!("{duration:.1?}");
+    let mut text = row(operation, lease.map(time));
+    text += &row("  bare commands", baseline.map(time));
+    text += &row("  ratio", ratios.map(|ratio| format!("{ratio:.2}")));
+    text
 }
 
 fn row(name: &str, columns: [String; 3]) -> String {

@@ -2,6 +2,33 @@
 
 use std::time::Duration;
 
+/// How long one acquire and its release took.
+#[derive(Clone, Copy)]
+pub(super) struct Cycle {
+    pub(super) acquire: Duration,
+    pub(super) release: Duration,
+}
+
+/// The measured durations of many cycles.
+#[derive(Default)]
+pub(super) struct Cycles {
+    pub(super) acquire: Samples,
+    pub(super) release: Samples,
+}
+
+impl Cycles {
+    pub(super) fn add(&mut self, cycle: Cycle) {
+        self.acquire.add(cycle.acquire);
+        self.release.add(cycle.release);
+    }
+
+    pub(super) fn per_second(&self) -> f64 {
+        let count = u32::try_from(self.acquire.len()).unwrap_or(u32::MAX);
+        let time = self.acquire.sum() + self.release.sum();
+        f64::from(count) / time.as_secs_f64()
+    }
+}
+
 /// The measured durations of one operation.
 #[derive(Default)]
 pub(super) struct Samples(Vec<Duration>);

@@ -13,7 +13,8 @@ use crate::output::stdout::{escape_json, print};
 use crate::runtime::block_on;
 use crate::store::{Store, count_replies};
 
-/// Prints the counter of each node. With `--raise`, first raises all counters to the largest, or to `--to`.
+/// Prints the counter of each node. With `--raise`, first raises all counters to the largest, or to
+/// `--to`.
 pub(crate) fn run(args: &FenceArgs) -> Result<Code, Failure> {
     let target = Target::from_args(&args.nodes)?;
     if !target.is_redis() {
@@ -22,27 +23,34 @@ pub(crate) fn run(args: &FenceArgs) -> Result<Code, Failure> {
         ));
     }
     key_name::check("--key", &args.key)?;
+
     let mut store = Store::new(&target, args.nodes.query_timeout())?;
     if args.raise && args.to.is_none() && store.nodes.len() == 1 {
         return Err(Failure::usage(
             "--raise needs other nodes to compare with: name all of them, or give --to NUMBER",
         ));
     }
+
     let counters = block_on(async {
         let before = counters::read(&mut store, &args.key).await;
         if !args.raise {
             return Ok(before);
         }
-        let number = args
-            .to
-            .map_or_else(|| largest_of_a_majority(&store, &before), Ok)?;
+
+        let number = match args.to {
+            Some(number) => number,
+            None => largest_of_a_majority(&store, &before)?,
+        };
         Ok(counters::raise_to(&mut store, &args.key, number).await)
     })?;
-    print(&if args.json {
+
+    let text = if args.json {
         escape_json(&format!("{:#}\n", render::json(&args.key, &counters)))
     } else {
         render::text(&counters)
-    });
+    };
+    print(&text);
+
     let needed = if args.raise {
         counters.len()
     } else {
@@ -51,29 +59,39 @@ pub(crate) fn run(args: &FenceArgs) -> Result<Code, Failure> {
     if count_replies(&counters) >= needed {
         return Ok(Code::OK);
     }
-    store.remedy(&counters).into_iter().for_each(note);
+
+    if let Some(remedy) = store.remedy(&counters) {
+        note(remedy);
+    }
     Ok(Code::UNREACHABLE)
 }
 
-/// Returns the largest counter, if a majority of all nodes has one. A smaller number of nodes may not have taken part in
-/// the last acquisition, so none of their counters may be large enough.
+/// Returns the largest counter, if a majority of all nodes has one. A smaller number of nodes may
+/// not have taken part in the last acquisition, so none of their counters may be large enough.
 fn largest_of_a_majority(store: &Store, nodes: &[NodeCounter]) -> Result<u64, Failure> {
-    let counters: Vec<_> = nodes
-        .iter()
-        .filter_map(|node| Some((node.reply.clone().ok()??, &node.node)))
-        .collect();
-    let (found, failed) = (counters.len(), nodes.len() - count_replies(nodes));
-    match counters
-        .into_iter()
-        .max()
-        .filter(|_| found >= store.majority())
-    {
+    let mut counters = Vec::new();
+    for node in nodes {
+        if let Ok(Some(counter)) = node.reply {
+            counters.push((counter, &node.node));
+        }
+    }
+
+    let found = counters.len();
+    let failed = nodes.len() - count_replies(nodes);
+    let largest = if found >= store.majority() {
+        counters.into_iter().max()
+    } else {
+        None
+    };
+
+    match largest {
         Some((largest @ ..=MAX_COUNTER, _)) => Ok(largest),
         Some((largest, node)) => Err(Failure::new(
             Code::UNCHANGED,
             format!(
-                "the counter at {node} is {largest}, above 2^52: on all nodes it could block leases permanently. Nothing \
-                 was changed. If no lease has had such a token, delete it there; otherwise copy it with SET"
+                "the counter at {node} is {largest}, above 2^52: on all nodes it could block \
+                 leases permanently. Nothing was changed. If no lease has had such a token, \
+                 delete it there; otherwise copy it with SET"
             ),
         )),
         None if found + failed >= store.majority() => Err(store.failure(
@@ -83,8 +101,9 @@ fn largest_of_a_majority(store: &Store, nodes: &[NodeCounter]) -> Result<u64, Fa
         None => Err(Failure::new(
             Code::UNREACHABLE,
             format!(
-                "only {found} of {} nodes have this counter: a majority must have it, so that its largest number is \
-                 known. Nothing was changed. If you know the highest token, give it with --to",
+                "only {found} of {} nodes have this counter: a majority must have it, so that \
+                 its largest number is known. Nothing was changed. If you know the highest token, \
+                 give it with --to",
                 nodes.len()
             ),
         )),

@@ -3,7 +3,6 @@
 use std::cmp::Ordering;
 use std::time::Duration;
 
-use futures_util::TryFutureExt as _;
 use redlock_tokio::Fault;
 use redlock_tokio::claims::{Counts, Error};
 use serde_json::json;
@@ -13,31 +12,20 @@ use super::render::{Summary, items, json_line};
 use crate::exit::{Code, Failure};
 
 pub(super) async fn revive(queue: &Queue<'_>, id: &str, json: bool) -> Result<(), Failure> {
-    report(
-        queue,
-        queue.claims.revive(id).await,
-        "failed item",
-        id,
-        "revived",
-        json,
-    )
+    let changed = queue.claims.revive(id).await;
+    report(queue, changed, "failed item", id, "revived", json)
 }
 
 pub(super) async fn remove(queue: &Queue<'_>, id: &str, json: bool) -> Result<(), Failure> {
-    report(
-        queue,
-        queue.claims.remove(id).await,
-        "item",
-        id,
-        "removed",
-        json,
-    )
+    let changed = queue.claims.remove(id).await;
+    report(queue, changed, "item", id, "removed", json)
 }
 
 pub(super) async fn revive_all(queue: &Queue<'_>, json: bool) -> Result<(), Failure> {
     let mut revived = 0;
     let result = queue.claims.revive_all(&mut revived).await;
     result.map_err(|error| unfinished(queue, "revived", revived, error))?;
+
     let text = if json {
         json_line(&json!({ "queue": queue.name, "revived": revived }))
     } else {
@@ -46,73 +34,66 @@ pub(super) async fn revive_all(queue: &Queue<'_>, json: bool) -> Result<(), Fail
     print(&text).map(drop)
 }
 
+/// Deletes all items that no worker has, and prints how many it has deleted and left.
 pub(super) async fn clear(queue: &Queue<'_>, json: bool) -> Result<(), Failure> {
     let mut deleted = 0;
-    let result = queue
-        .claims
-        .clear(&mut deleted)
-        .and_then(|()| queue.claims.counts())
-        .await;
-    let claimed = result
-        .map_err(|error| unfinished(queue, "deleted", deleted, error))?
-        .claimed;
-    let text = match claimed {
-        _ if json => {
-            json_line(&json!({ "queue": queue.name, "deleted": deleted, "claimed": claimed }))
-        }
-        0 => format!("deleted {}\n", items(deleted)),
-        _ => {
-            format!(
-                "deleted {}, and left {} that workers have. {CLAIMED}\n",
-                items(deleted),
-                items(claimed)
-            )
-        }
+    let result = queue.claims.clear(&mut deleted).await;
+    let failure = |error| unfinished(queue, "deleted", deleted, error);
+    result.map_err(failure)?;
+    let claimed = queue.claims.counts().await.map_err(failure)?.claimed;
+
+    let text = if json {
+        json_line(&json!({ "queue": queue.name, "deleted": deleted, "claimed": claimed }))
+    } else if claimed == 0 {
+        format!("deleted {}\n", items(deleted))
+    } else {
+        format!(
+            "deleted {}, and left {} that workers have. {CLAIMED}\n",
+            items(deleted),
+            items(claimed)
+        )
     };
     print(&text).map(drop)
 }
 
+/// Deletes the dead letters of at least this age, and prints how many it has deleted and left.
 pub(super) async fn clear_failed(
     queue: &Queue<'_>,
     age: Duration,
     json: bool,
 ) -> Result<(), Failure> {
     let mut deleted = 0;
-    let result = queue
-        .claims
-        .clear_failed_counting(age, &mut deleted)
-        .and_then(|()| queue.claims.counts())
-        .await;
-    let failed = result
-        .map_err(|error| unfinished(queue, "deleted", deleted, error))?
-        .failed;
-    let text = match failed {
-        _ if json => {
-            json_line(&json!({ "queue": queue.name, "deleted": deleted, "failed": failed }))
-        }
-        0 => format!("deleted {}\n", items(deleted)),
-        _ => format!(
+    let result = queue.claims.clear_failed_counting(age, &mut deleted).await;
+    let failure = |error| unfinished(queue, "deleted", deleted, error);
+    result.map_err(failure)?;
+    let failed = queue.claims.counts().await.map_err(failure)?.failed;
+
+    let text = if json {
+        json_line(&json!({ "queue": queue.name, "deleted": deleted, "failed": failed }))
+    } else if failed == 0 {
+        format!("deleted {}\n", items(deleted))
+    } else {
+        format!(
             "deleted {}, and left {} that failed more recently\n",
             items(deleted),
             items(failed)
-        ),
+        )
     };
     print(&text).map(drop)
 }
 
 /// Returns the error for `--clear` without `--yes`, which says what would be deleted.
 pub(super) async fn preview_clear(queue: &Queue<'_>, summary: &Summary) -> Failure {
-    let (
-        name,
-        Counts {
-            ready,
-            later,
-            claimed,
-            failed,
-            ..
-        },
-    ) = (queue.name, summary.counts);
+    let name = queue.name;
+    let Counts {
+        ready,
+        later,
+        claimed,
+        failed,
+        ..
+    } = summary.counts;
     let mut what = format!("{ready} ready, {later} later and {failed} failed");
+
     // After a key was deleted or evicted, the lengths of the lists are not the number of items.
     if summary.keys != Some(Ordering::Equal) {
         match queue.claims.count_stored().await {
@@ -127,9 +108,10 @@ pub(super) async fn preview_clear(queue: &Queue<'_>, summary: &Summary) -> Failu
             Err(error) => return queue.read_failure(error),
         }
     }
+
     Failure::usage(format!(
-        "--clear deletes the items of the queue {name:?} for good: {what}. Of the {claimed} claimed, it deletes only those \
-         whose claim has run out. {CLAIMED}. {UNCONFIRMED}"
+        "--clear deletes the items of the queue {name:?} for good: {what}. Of the {claimed} \
+         claimed, it deletes only those whose claim has run out. {CLAIMED}. {UNCONFIRMED}"
     ))
 }
 
@@ -159,7 +141,8 @@ fn unfinished(queue: &Queue<'_>, done: &str, count: u64, error: Error) -> Failur
     )
 }
 
-/// Prints that an item is revived or removed, or returns why it is not. `wanted` is the kind of item that it must be.
+/// Prints that an item is revived or removed, or returns why it is not. `wanted` is the kind of
+/// item that it must be.
 fn report(
     queue: &Queue<'_>,
     changed: Result<bool, Error>,
@@ -168,24 +151,26 @@ fn report(
     state: &str,
     json: bool,
 ) -> Result<(), Failure> {
-    match changed {
-        Ok(true) if json => print(&json_line(
-            &json!({ "queue": queue.name, "id": id, "state": state }),
-        )),
-        Ok(true) => print(&format!("{id:?} is {state}\n")),
-        Ok(false) => {
-            let message = format!(
-                "the queue {:?} has no {wanted} {id:?}: nothing was changed",
-                queue.name
-            );
-            Err(Failure::new(Code::UNCHANGED, message))
-        }
-        Err(error @ Error::Server(Fault::NotExecuted(_))) => {
-            Err(queue.failure(&format!("{id:?} is not {state}"), error))
-        }
-        Err(error) => {
-            Err(queue.failure(&format!("it is not known whether {id:?} is {state}"), error))
-        }
+    let is_changed = changed.map_err(|error| {
+        let outcome = match error {
+            Error::Server(Fault::NotExecuted(_)) => format!("{id:?} is not {state}"),
+            _ => format!("it is not known whether {id:?} is {state}"),
+        };
+        queue.failure(&outcome, error)
+    })?;
+
+    if !is_changed {
+        let message = format!(
+            "the queue {:?} has no {wanted} {id:?}: nothing was changed",
+            queue.name
+        );
+        return Err(Failure::new(Code::UNCHANGED, message));
     }
-    .map(drop)
+
+    let text = if json {
+        json_line(&json!({ "queue": queue.name, "id": id, "state": state }))
+    } else {
+        format!("{id:?} is {state}\n")
+    };
+    print(&text).map(drop)
 }

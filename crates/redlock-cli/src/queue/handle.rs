@@ -22,16 +22,20 @@ pub(super) struct Queue<'a> {
 }
 
 impl<'a> Queue<'a> {
+    /// Checks the name and the nodes, and makes the handle. Does not connect.
     pub(super) fn new(name: &'a str, nodes: &NodeArgs) -> Result<Self, Failure> {
-        let (target, timeout) = (Target::from_args(nodes)?, nodes.query_timeout());
+        let target = Target::from_args(nodes)?;
+        let timeout = nodes.query_timeout();
         let manager = target.manager(Config::builder().operation_timeout(timeout).build()?)?;
+
         let claims = Claims::new(&manager, name).map_err(|error| match error {
             Error::NoServer => Failure::usage(
-                "a queue is on one Redis, Sentinel or Cluster, and not on etcd or several nodes: name the node of its \
-                 workers",
+                "a queue is on one Redis, Sentinel or Cluster, and not on etcd or several nodes: \
+                 name the node of its workers",
             ),
             error => Failure::usage(format!("--name: {error}")),
         })?;
+
         Ok(Self {
             name,
             claims,
@@ -39,10 +43,12 @@ impl<'a> Queue<'a> {
         })
     }
 
+    /// Reads the counts of the queue. Fails if there is no such queue.
     pub(super) async fn summary(&self) -> Result<Summary, Failure> {
         let mut summary = summary(&self.claims)
             .await
             .map_err(|error| self.read_failure(error))?;
+
         // All keys but the one with the items may have been deleted.
         if summary.is_none()
             && let Ok(keys @ Ordering::Greater) = self.claims.compare_keys().await
@@ -54,9 +60,11 @@ impl<'a> Queue<'a> {
                 keys: Some(keys),
             });
         }
+
         summary.ok_or_else(|| {
             let message = format!(
-                "there is no queue {:?}: no item was ever added to it. Check --name, and the node and its database",
+                "there is no queue {:?}: no item was ever added to it. Check --name, and the \
+                 node and its database",
                 self.name
             );
             Failure::new(Code::UNCHANGED, message)
@@ -67,15 +75,17 @@ impl<'a> Queue<'a> {
         self.failure(&format!("the queue {:?} cannot be read", self.name), error)
     }
 
+    /// Creates the error for a failed call. `outcome` says what that means for the user.
     pub(super) fn failure(&self, outcome: &str, error: Error) -> Failure {
+        // The usual advice for this error speaks of locks.
+        if is_of_another_type(&error) {
+            let message = format!(
+                "{outcome}: one of its keys holds something else (WRONGTYPE); check --name"
+            );
+            return Failure::new(Code::UNREACHABLE, message);
+        }
+
         match (error, self.store.nodes.first()) {
-            // The usual advice for this error speaks of locks.
-            (error, _) if is_of_another_type(&error) => {
-                let message = format!(
-                    "{outcome}: one of its keys holds something else (WRONGTYPE); check --name"
-                );
-                Failure::new(Code::UNREACHABLE, message)
-            }
             (Error::Server(fault), Some(node)) => {
                 let reply = NodeReply::<()> {
                     node: node.name().to_owned(),
@@ -93,11 +103,13 @@ pub(super) async fn summary(claims: &Claims) -> Result<Option<Summary>, Error> {
     let Some(status) = claims.status().await? else {
         return Ok(None);
     };
+
     let keys = match claims.compare_keys().await {
         // The rights of a worker are enough for all else.
         Err(error) if is_forbidden(&error) => None,
         keys => Some(keys?),
     };
+
     // If the payloads are gone, the search for the first item would go through the whole list.
     let failed = if keys == Some(Ordering::Less) {
         Vec::new()
@@ -105,6 +117,7 @@ pub(super) async fn summary(claims: &Claims) -> Result<Option<Summary>, Error> {
         claims.failed(1).await?
     };
     let failed_at = failed.first().and_then(|item| item.failed_at);
+
     Ok(Some(Summary {
         counts: status.counts,
         oldest_age: status.oldest_age,
@@ -123,7 +136,8 @@ pub(super) fn is_forbidden(error: &Error) -> bool {
     matches!(error, Error::Server(fault) if fault.cause().problem().is_forbidden())
 }
 
-/// Writes to standard output. Returns false if the reader has closed the pipe, as `head` does when it has enough.
+/// Writes to standard output. Returns false if the reader has closed the pipe, as `head` does when
+/// it has enough.
 pub(super) fn print(text: &str) -> Result<bool, Failure> {
     match write(text) {
         Ok(()) => Ok(true),

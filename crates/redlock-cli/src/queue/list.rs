@@ -11,7 +11,10 @@ use crate::exit::Failure;
 use crate::output::stderr::note;
 use crate::output::table::table;
 
-/// Reads the next page only when the last one is written, so a list of any length needs the memory of one page.
+/// Prints all items of a list.
+///
+/// Reads the next page only when the last one is written, so a list of any length needs the memory
+/// of one page.
 pub(super) async fn print(queue: &Queue<'_>, list: List, json: bool) -> Result<(), Failure> {
     let mut page = read(queue, list, None)
         .await
@@ -23,12 +26,19 @@ pub(super) async fn print(queue: &Queue<'_>, list: List, json: bool) -> Result<(
             list.name()
         ));
     }
+
     let mut header = Some(list.header());
-    let (mut listed, hasher) = (BTreeSet::new(), RandomState::new());
+    // Hashes of the printed ids, which take less memory than these.
+    let mut listed = BTreeSet::new();
+    let hasher = RandomState::new();
+
     while let Some(last) = page.last().cloned() {
         let is_full = page.len() >= PAGE as usize;
-        // A claim that is renewed moves to the end of the list, and would be printed again.
-        page.retain(|item| list == List::Failed || listed.insert(hasher.hash_one(&item.id)));
+        if list == List::Claimed {
+            // A claim that is renewed moves to the end of the list, and would be printed again.
+            page.retain(|item| listed.insert(hasher.hash_one(&item.id)));
+        }
+
         for items in page.chunks(items_at_once(&page)) {
             let text = if json {
                 items
@@ -36,18 +46,17 @@ pub(super) async fn print(queue: &Queue<'_>, list: List, json: bool) -> Result<(
                     .map(|item| json_line(&list.json(item)))
                     .collect()
             } else {
-                table(
-                    &header
-                        .take()
-                        .into_iter()
-                        .chain(items.iter().map(|item| list.row(item)))
-                        .collect::<Vec<_>>(),
-                )
+                let mut rows = Vec::from_iter(header.take());
+                rows.extend(items.iter().map(|item| list.row(item)));
+                table(&rows)
             };
-            if !handle::print(&text)? {
+
+            let has_reader = handle::print(&text)?;
+            if !has_reader {
                 return Ok(());
             }
         }
+
         if !is_full {
             break;
         }
@@ -67,7 +76,8 @@ async fn read(queue: &Queue<'_>, list: List, last: Option<&Item>) -> Result<Vec<
     }
 }
 
-/// Returns how many items are turned into text together. Escapes make a large item up to six times as large.
+/// Returns how many items are turned into text together. Escapes make a large item up to six times
+/// as large.
 fn items_at_once(page: &[Item]) -> usize {
     let size: usize = page
         .iter()

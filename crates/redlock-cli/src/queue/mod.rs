@@ -1,4 +1,5 @@
-//! `redlock queue`: lists and shows the queues of `redlock-claims`, and revives or removes their items.
+//! `redlock queue`: lists and shows the queues of `redlock-claims`, and revives or removes their
+//! items.
 
 mod change;
 mod handle;
@@ -7,69 +8,73 @@ mod overview;
 mod render;
 
 use self::handle::{Queue, print};
-use self::render::List;
+use self::render::{List, Summary};
 use crate::args::QueueArgs;
 use crate::exit::{Code, Failure};
 use crate::output::stderr::note;
 use crate::runtime::block_on;
 
+/// Acts on the queue of `--name`, or lists all queues.
 pub(crate) fn run(args: &QueueArgs) -> Result<Code, Failure> {
     block_on(async {
-        let Some(name) = &args.name else {
-            return overview::print(&args.nodes, args.json)
-                .await
-                .map(|()| Code::OK);
-        };
-        let queue = Queue::new(name, &args.nodes)?;
-        // A misspelled name must not look like an empty queue.
-        let summary = queue.summary().await?;
-        let age = args.older_than.unwrap_or_default();
-        match args {
-            QueueArgs {
-                clear: true,
-                failed: true,
-                yes: true,
-                ..
-            } => {
-                change::clear_failed(&queue, age, args.json).await?;
-            }
-            QueueArgs {
-                clear: true,
-                failed: true,
-                ..
-            } => {
-                return Err(change::preview_clear_failed(&queue, age).await);
-            }
-            QueueArgs { failed: true, .. } => list::print(&queue, List::Failed, args.json).await?,
-            QueueArgs { claimed: true, .. } => {
-                list::print(&queue, List::Claimed, args.json).await?;
-            }
-            QueueArgs {
-                revive: Some(id), ..
-            } => change::revive(&queue, id, args.json).await?,
-            QueueArgs {
-                remove: Some(id), ..
-            } => change::remove(&queue, id, args.json).await?,
-            QueueArgs {
-                revive_all: true, ..
-            } => change::revive_all(&queue, args.json).await?,
-            QueueArgs {
-                clear: true,
-                yes: true,
-                ..
-            } => change::clear(&queue, args.json).await?,
-            QueueArgs { clear: true, .. } => {
-                return Err(change::preview_clear(&queue, &summary).await);
-            }
-            _ => {
-                print(&if args.json {
-                    summary.json(name)
-                } else {
-                    summary.text()
-                })?;
-                summary.warning(name).inspect(|warning| note(warning));
-            }
+        match &args.name {
+            Some(name) => run_on_queue(name, args).await?,
+            None => overview::print(&args.nodes, args.json).await?,
         }
         Ok(Code::OK)
     })
+}
+
+/// Does what the options ask for. Without an action, prints the counts of the queue.
+async fn run_on_queue(name: &str, args: &QueueArgs) -> Result<(), Failure> {
+    let queue = Queue::new(name, &args.nodes)?;
+    // A misspelled name must not look like an empty queue.
+    let summary = queue.summary().await?;
+
+    // clap has refused all combinations of actions except `--clear --failed`.
+    if args.clear {
+        clear(&queue, &summary, args).await
+    } else if args.failed {
+        list::print(&queue, List::Failed, args.json).await
+    } else if args.claimed {
+        list::print(&queue, List::Claimed, args.json).await
+    } else if let Some(id) = &args.revive {
+        change::revive(&queue, id, args.json).await
+    } else if let Some(id) = &args.remove {
+        change::remove(&queue, id, args.json).await
+    } else if args.revive_all {
+        change::revive_all(&queue, args.json).await
+    } else {
+        print_summary(name, &summary, args.json)
+    }
+}
+
+/// Deletes all items, or only dead letters. Without `--yes`, fails and says what would be deleted.
+async fn clear(queue: &Queue<'_>, summary: &Summary, args: &QueueArgs) -> Result<(), Failure> {
+    if args.failed {
+        let age = args.older_than.unwrap_or_default();
+        if !args.yes {
+            return Err(change::preview_clear_failed(queue, age).await);
+        }
+        return change::clear_failed(queue, age, args.json).await;
+    }
+
+    if !args.yes {
+        return Err(change::preview_clear(queue, summary).await);
+    }
+    change::clear(queue, args.json).await
+}
+
+fn print_summary(name: &str, summary: &Summary, json: bool) -> Result<(), Failure> {
+    let text = if json {
+        summary.json(name)
+    } else {
+        summary.text()
+    };
+    print(&text)?;
+
+    if let Some(warning) = summary.warning(name) {
+        note(&warning);
+    }
+    Ok(())
 }

@@ -13,94 +13,124 @@ use crate::output::stderr::note;
 use crate::output::table::table;
 use crate::store::NodeReply;
 
+/// The names of queues that the keys on the node suggest.
+struct Scan {
+    names: BTreeSet<String>,
+    /// Why the search is not complete, if so.
+    failure: Option<Failure>,
+}
+
+/// The queues that were read.
+#[derive(Default)]
+struct Overview<'a> {
+    /// Each queue with its name.
+    queues: Vec<(&'a str, Summary)>,
+    /// How many queues the user may not read.
+    forbidden: usize,
+    /// The first reason why queues may be missing.
+    failure: Option<Failure>,
+}
+
+/// Prints the counts of all queues. After a failure, prints those that were read, and then fails.
 pub(super) async fn print(nodes: &NodeArgs, json: bool) -> Result<(), Failure> {
     // It only lends its connections, so its name does not matter.
     let any = Queue::new("any", nodes)?;
-    let (names, mut result) = find_names(&any).await;
-    let read = async |name| {
-        (
-            name,
-            async { summary(&any.claims.with_name(name)?).await }.await,
-        )
-    };
-    let mut summaries = stream::iter(names.iter().map(String::as_str))
-        .map(read)
-        .buffered(AT_ONCE);
-    let (mut found, mut forbidden) = (Vec::new(), 0);
-    while let Some((name, summary)) = summaries.next().await {
-        match summary {
-            Ok(summary) => found.extend(summary.map(|summary| (name, summary))),
-            // A key of the application may have a name like that of a queue.
-            Err(Error::InvalidName { .. }) => {}
-            Err(error) if is_of_another_type(&error) => {}
-            Err(error) if is_forbidden(&error) => forbidden += 1,
-            Err(error) => {
-                result = result.and_then(|()| Err(any.failure(INCOMPLETE, error)));
-                break;
-            }
-        }
-    }
+    let scan = find_names(&any).await;
+    let Overview {
+        queues,
+        forbidden,
+        failure,
+    } = read_queues(&any, &scan).await;
+
     if json {
-        handle::print(
-            &found
-                .iter()
-                .map(|(name, summary)| summary.json(name))
-                .collect::<String>(),
-        )?;
-    } else if !found.is_empty() {
-        let rows = found.iter().map(|(name, summary)| summary.row(name));
-        handle::print(&table(&Vec::from_iter(
-            [Summary::HEADER.map(str::to_owned)].into_iter().chain(rows),
-        )))?;
-    } else if result.is_ok() && forbidden == 0 {
+        let lines = queues.iter().map(|(name, summary)| summary.json(name));
+        handle::print(&lines.collect::<String>())?;
+    } else if !queues.is_empty() {
+        let mut rows = vec![Summary::HEADER.map(str::to_owned)];
+        rows.extend(queues.iter().map(|(name, summary)| summary.row(name)));
+        handle::print(&table(&rows))?;
+    } else if failure.is_none() && forbidden == 0 {
         note("no queue was found");
     }
-    found
-        .iter()
-        .filter_map(|(name, summary)| summary.warning(name))
-        .for_each(|warning| note(&warning));
+
+    for (name, summary) in &queues {
+        if let Some(warning) = summary.warning(name) {
+            note(&warning);
+        }
+    }
     if forbidden > 0 {
         note(&format!(
             "queues that the user may not read are left out: {forbidden}"
         ));
     }
-    result
+
+    match failure {
+        Some(failure) => Err(failure),
+        None => Ok(()),
+    }
 }
 
-/// Returns the names that keys on the node suggest, and whether the search was complete.
-async fn find_names(any: &Queue<'_>) -> (BTreeSet<String>, Result<(), Failure>) {
-    let (mut names, mut replies) = (BTreeSet::new(), Vec::new());
+/// Reads the queues that a scan has found, in the order of their names, until the node fails.
+async fn read_queues<'a>(any: &Queue<'_>, scan: &'a Scan) -> Overview<'a> {
+    let read = async |name: &str| summary(&any.claims.with_name(name)?).await;
+    let mut summaries = stream::iter(&scan.names)
+        .map(async |name| (name, read(name).await))
+        .buffered(AT_ONCE);
+
+    let mut overview = Overview {
+        failure: scan.failure.clone(),
+        ..Overview::default()
+    };
+    while let Some((name, summary)) = summaries.next().await {
+        match summary {
+            Ok(Some(summary)) => overview.queues.push((name, summary)),
+            // A key of the application may have a name like that of a queue.
+            Ok(None) | Err(Error::InvalidName { .. }) => {}
+            Err(error) if is_of_another_type(&error) => {}
+            Err(error) if is_forbidden(&error) => overview.forbidden += 1,
+            Err(error) => {
+                if overview.failure.is_none() {
+                    overview.failure = Some(any.failure(INCOMPLETE, error));
+                }
+                break;
+            }
+        }
+    }
+    overview
+}
+
+/// Scans the node for keys whose names are like those of a queue.
+async fn find_names(any: &Queue<'_>) -> Scan {
+    let mut names = BTreeSet::new();
+    let mut replies = Vec::new();
+
     for node in &any.store.nodes {
-        let scan = async {
-            let found = async |_: &_, keys: &[&str]| {
-                names.extend(
-                    keys.iter()
-                        .filter_map(|key| name_of(key))
-                        .map(str::to_owned),
-                );
-                Ok(true)
-            };
-            node.redis()?
-                .scan_names("", PATTERN, any.store.timeout, found)
-                .await
+        let found = async |_: &_, keys: &[&str]| {
+            let queues = keys.iter().filter_map(|key| name_of(key));
+            names.extend(queues.map(str::to_owned));
+            Ok(true)
+        };
+        let reply = match node.redis() {
+            Ok(redis) => {
+                redis
+                    .scan_names("", PATTERN, any.store.timeout, found)
+                    .await
+            }
+            Err(cause) => Err(cause),
         };
         replies.push(NodeReply {
             node: node.name().to_owned(),
-            reply: scan.await,
+            reply,
         });
     }
-    let is_complete = replies.iter().all(|node| node.reply.is_ok());
-    (
-        names,
-        if is_complete {
-            Ok(())
-        } else {
-            Err(any.store.failure(INCOMPLETE, &replies))
-        },
-    )
+
+    let has_failed = replies.iter().any(|node| node.reply.is_err());
+    let failure = has_failed.then(|| any.store.failure(INCOMPLETE, &replies));
+    Scan { names, failure }
 }
 
-/// Returns the name of the queue that would have this key. Either key of a queue may have been evicted.
+/// Returns the name of the queue that would have this key. Either key of a queue may have been
+/// evicted.
 fn name_of(key: &str) -> Option<&str> {
     let prefix = key
         .strip_suffix(":items")
@@ -108,10 +138,12 @@ fn name_of(key: &str) -> Option<&str> {
     let tag = prefix
         .strip_prefix('{')
         .and_then(|rest| rest.strip_suffix('}'));
-    Some(
-        tag.filter(|tag| !tag.contains(['{', '}']))
-            .unwrap_or(prefix),
-    )
+
+    // A queue puts braces around its name, unless the name has a hash tag of its own.
+    match tag {
+        Some(tag) if !tag.contains(['{', '}']) => Some(tag),
+        _ => Some(prefix),
+    }
 }
 
 /// Matches the keys that have a tag and end with `:items` or `:added`, and few others.

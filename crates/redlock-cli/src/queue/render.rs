@@ -45,44 +45,42 @@ impl List {
         .map(str::to_owned)
     }
 
+    /// Returns the cells of an item, in the order of [`header`](Self::header).
     pub(super) fn row(self, item: &Item) -> [String; 5] {
-        let (id, attempt) = (cell(&item.id), item.attempt.to_string());
+        let id = cell(&item.id);
+        let attempt = item.attempt.to_string();
         let payload = payload_start(&item.payload);
+
         match self {
             Self::Claimed => {
                 let left = item
                     .claimed_until
                     .and_then(|end| end.duration_since(now()).ok());
-                [
-                    id,
-                    attempt,
-                    left.map_or_else(|| "ran out".to_owned(), duration),
-                    payload,
-                    String::new(),
-                ]
+                let left = left.map_or_else(|| "ran out".to_owned(), duration);
+                [id, attempt, left, payload, String::new()]
             }
             Self::Failed => {
                 let failed = item
                     .failed_at
                     .map_or_else(|| "-".to_owned(), |at| duration(age(at)) + " ago");
-                let reason = cell(item.reason.as_deref().unwrap_or("-"))
-                    + if item.is_reason_cut { "…" } else { "" };
+                let mut reason = cell(item.reason.as_deref().unwrap_or("-"));
+                if item.is_reason_cut {
+                    reason.push('…');
+                }
                 [id, attempt, failed, reason, payload]
             }
         }
     }
 
+    /// Formats an item as one object. A payload that is not UTF-8 is given in hexadecimal.
     pub(super) fn json(self, item: &Item) -> Value {
         let text = str::from_utf8(&item.payload).ok();
         let mut object = json!({ "id": item.id, "attempt": item.attempt, "payload": text });
         if text.is_none() {
-            object["payload_hex"] = item
-                .payload
-                .iter()
-                .map(|byte| format!("{byte:02x}"))
-                .collect::<String>()
-                .into();
+            let digits = item.payload.iter().map(|byte| format!("{byte:02x}"));
+            object["payload_hex"] = digits.collect::<String>().into();
         }
+
         match self {
             Self::Claimed => object["claimed_until_ms"] = item.claimed_until.map(since_1970).into(),
             Self::Failed => {
@@ -109,27 +107,17 @@ impl Summary {
         "oldest",
     ];
 
+    /// Returns the cells of a queue, in the order of [`HEADER`](Self::HEADER).
     pub(super) fn row(&self, name: &str) -> [String; 8] {
-        let Counts {
-            due,
-            ready,
-            later,
-            claimed,
-            failed,
-            completed,
-            ..
-        } = self.counts;
-        let [due, ready, later, claimed, failed, completed] =
-            [due, ready, later, claimed, failed, completed].map(|count| count.to_string());
         let oldest = self.oldest_age.map_or_else(|| "-".to_owned(), duration);
         [
             cell(name),
-            due,
-            ready,
-            later,
-            claimed,
-            failed,
-            completed,
+            self.counts.due.to_string(),
+            self.counts.ready.to_string(),
+            self.counts.later.to_string(),
+            self.counts.claimed.to_string(),
+            self.counts.failed.to_string(),
+            self.counts.completed.to_string(),
             oldest,
         ]
     }
@@ -154,17 +142,20 @@ impl Summary {
         let finding = match self.keys? {
             Ordering::Equal => return None,
             Ordering::Greater => {
-                "it has items that are in no list, and that no worker gets. Add them again, or delete all items with --clear"
+                "it has items that are in no list, and that no worker gets. Add them again, or \
+                 delete all items with --clear"
             }
             Ordering::Less => {
                 "its lists name items whose payload is gone. Workers skip these, so add them again"
             }
         };
         Some(format!(
-            "the keys of the queue {name:?} disagree, as after a key was deleted or evicted: {finding}"
+            "the keys of the queue {name:?} disagree, as after a key was deleted or evicted: \
+             {finding}"
         ))
     }
 
+    /// Formats the counts as a table, and the ages of the oldest items as sentences.
     pub(super) fn text(&self) -> String {
         let counts = self.counts;
         let rows = [
@@ -181,6 +172,7 @@ impl Summary {
         let mut text = table(&rows.map(|(state, count, meaning)| {
             [state.to_owned(), count.to_string(), meaning.to_owned()]
         }));
+
         if counts.due > 0 {
             text += &format!("{} can be claimed now; ", items(counts.due));
         }
@@ -195,6 +187,7 @@ impl Summary {
             }
             None => "no item waits for a worker\n".to_owned(),
         };
+
         if let Some(at) = self.failed_at {
             text += &format!(
                 "the oldest failed item was set aside {} ago\n",
@@ -221,44 +214,38 @@ pub(super) fn json_line(value: &Value) -> String {
     (if is_plain { text } else { escape_json(&text) }) + "\n"
 }
 
-/// Escapes a text for a table, so that two texts never look the same: also its backslashes, and a space at either end.
+/// Escapes a text for a table, so that two texts never look the same: also its backslashes, and a
+/// space at either end.
 pub(super) fn cell(text: &str) -> String {
     let last = text.char_indices().last().map(|(at, _)| at);
     let mut escaped = String::with_capacity(text.len());
+
     for (at, character) in text.char_indices() {
-        match character {
-            '\\' => escaped.push_str(r"\\"),
-            _ if character.is_whitespace()
-                && !character.is_control()
-                && (at == 0 || Some(at) == last) =>
-            {
-                escaped.extend(character.escape_unicode());
-            }
-            _ => escaped.push(character),
+        let is_space = character.is_whitespace() && !character.is_control();
+        let is_at_either_end = at == 0 || Some(at) == last;
+        if character == '\\' {
+            escaped.push_str(r"\\");
+        } else if is_space && is_at_either_end {
+            escaped.extend(character.escape_unicode());
+        } else {
+            escaped.push(character);
         }
     }
+
     printable(&escaped).into_owned()
 }
 
 /// Returns the first characters of a payload as text.
 fn payload_start(payload: &[u8]) -> String {
-    let (start, is_cut) = match str::from_utf8(payload) {
-        Ok("") => ("-".to_owned(), false),
-        Ok(text) => {
-            let end = text
-                .char_indices()
-                .nth(SHOWN)
-                .map_or(text.len(), |(end, _)| end);
-            (cell(&text[..end]), end < text.len())
-        }
-        Err(_) => (
-            payload[..payload.len().min(SHOWN)]
-                .escape_ascii()
-                .to_string(),
-            payload.len() > SHOWN,
-        ),
-    };
-    if is_cut { start + "…" } else { start }
+    match str::from_utf8(payload) {
+        Ok("") => "-".to_owned(),
+        Ok(text) => match text.char_indices().nth(SHOWN) {
+            Some((end, _)) => cell(&text[..end]) + "…",
+            None => cell(text),
+        },
+        Err(_) if payload.len() > SHOWN => payload[..SHOWN].escape_ascii().to_string() + "…",
+        Err(_) => payload.escape_ascii().to_string(),
+    }
 }
 
 /// Returns zero if the clock of the server is ahead of ours.

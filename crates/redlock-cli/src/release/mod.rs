@@ -1,4 +1,5 @@
-//! `redlock release`: ends the lease of a ticket, or with `--force` takes a lease away from its holder.
+//! `redlock release`: ends the lease of a ticket, or with `--force` takes a lease away from its
+//! holder.
 
 mod retry;
 
@@ -15,7 +16,7 @@ use crate::output::stderr::note;
 use crate::output::stdout::print;
 use crate::runtime::block_on;
 use crate::status::Report;
-use crate::store::{Status, Store, Value, Verdict, count_replies};
+use crate::store::{Key, Status, Store, Value, Verdict, count_replies};
 use crate::ticket;
 
 /// Reads the key, and deletes it where it still has the value that was read.
@@ -27,6 +28,7 @@ pub(crate) fn run(args: &ReleaseArgs) -> Result<Code, Failure> {
     };
     let mut store = Store::new(&Target::from_args(&args.nodes)?, args.nodes.query_timeout())?;
     key_name::check("--resource", &args.resource)?;
+
     block_on(async {
         let retry = &mut Retry::new(args.wait, args.retry_delay);
         match ticket {
@@ -43,8 +45,8 @@ pub(crate) fn run(args: &ReleaseArgs) -> Result<Code, Failure> {
 fn require_ticket(args: &ReleaseArgs) -> Result<Ticket, Failure> {
     ticket::read(args.ticket.as_deref())?.ok_or_else(|| {
         Failure::usage(format!(
-            "give the ticket of redlock acquire with --ticket or in {}, or --force to take the lease away from any \
-             holder",
+            "give the ticket of redlock acquire with --ticket or in {}, or --force to take the \
+             lease away from any holder",
             ticket::VARIABLE
         ))
     })
@@ -59,17 +61,24 @@ pub(crate) async fn with_ticket(
 ) -> Result<(), Failure> {
     let status = read(store, retry, resource).await;
     if let Err(failure) = require_majority(store, &status) {
-        // A user without scripts needs no `GET` to acquire. Without a label, the value of its key is the token.
-        let token = Value::Bytes(ticket.token().to_hex().as_bytes().into());
-        let is_released = status.nodes.iter().any(retry::is_denied)
-            && matches!(delete(store, retry, &status, &token).await, Ok(Some(_)));
-        return if is_released { Ok(()) } else { Err(failure) };
+        // A user without scripts needs no `GET` to acquire. Without a label, the value of its key
+        // is the token.
+        if status.nodes.iter().any(retry::is_denied) {
+            let token = Value::Bytes(ticket.token().to_hex().as_bytes().into());
+            if let Ok(Some(_)) = delete(store, retry, &status, &token).await {
+                return Ok(());
+            }
+        }
+        return Err(failure);
     }
-    if let Some(key) = status.keys().find(|key| ticket::owns(ticket, &key.value))
-        && delete(store, retry, &status, &key.value).await?.is_some()
-    {
-        return Ok(());
+
+    if let Some(key) = status.keys().find(|key| ticket::owns(ticket, &key.value)) {
+        let deleted = delete(store, retry, &status, &key.value).await?;
+        if deleted.is_some() {
+            return Ok(());
+        }
     }
+
     let state = sentence(&store.status(resource).await);
     Err(Failure::new(
         Code::LOST,
@@ -77,46 +86,41 @@ pub(crate) async fn with_ticket(
     ))
 }
 
+/// Takes the lease away from its present holder, after a question on a terminal. The lease of a
+/// later holder is left alone.
 async fn by_force(
     store: &mut Store,
     retry: &mut Retry,
     args: &ReleaseArgs,
 ) -> Result<Code, Failure> {
-    let (status, resource) = (
-        read(store, retry, &args.resource).await,
-        printable(&args.resource),
-    );
+    let resource = printable(&args.resource);
+    let status = read(store, retry, &args.resource).await;
     require_majority(store, &status)?;
     let Some(key) = status.likely_holder() else {
         return without_release(store, &status);
     };
-    let refusal = match key.value {
-        Value::OtherType => Some(
-            "is not a lock of redlock, and not a string: if it is a lock, delete the key yourself",
-        ),
-        _ if key.is_lease() || args.foreign => None,
-        _ => Some(
-            "is not a lock of redlock, and may be data of an application: look at it with redlock status --full, and if \
-             it is a lock of another library, add --foreign",
-        ),
-    };
-    if let Some(refusal) = refusal {
+
+    if let Some(refusal) = refusal(&key, args) {
         print(&format!("{resource} {refusal}\n"));
         return Ok(Code::UNCHANGED);
     }
+
     if io::stdin().is_terminal() && !confirm(&sentence(&status)) {
         print("nothing was changed\n");
         return Ok(Code::UNCHANGED);
     }
+
     let deleted = delete(store, retry, &status, &key.value).await?;
     let after = read(store, retry, &args.resource).await;
     // A holder that repairs its keys can have set them again.
     let is_back = after
         .likely_holder()
         .is_some_and(|holder| holder.value == key.value);
-    let Some(deleted) = deleted.filter(|_| !is_back) else {
-        return without_release(store, &after);
+    let deleted = match deleted {
+        Some(deleted) if !is_back => deleted,
+        _ => return without_release(store, &after),
     };
+
     let of = store.nodes.len();
     let place = if of == 1 {
         String::new()
@@ -133,13 +137,27 @@ async fn by_force(
     Ok(Code::OK)
 }
 
+/// Returns why `--force` does not delete this key, if it may be something other than a lock.
+fn refusal(key: &Key, args: &ReleaseArgs) -> Option<&'static str> {
+    match key.value {
+        Value::OtherType => Some(
+            "is not a lock of redlock, and not a string: if it is a lock, delete the key yourself",
+        ),
+        _ if key.is_lease() || args.foreign => None,
+        _ => Some(
+            "is not a lock of redlock, and may be data of an application: look at it with \
+             redlock status --full, and if it is a lock of another library, add --foreign",
+        ),
+    }
+}
+
 /// Reports the state of a resource from which no lease was taken.
 fn without_release(store: &Store, status: &Status) -> Result<Code, Failure> {
     let (code, rest) = match status.verdict() {
         Verdict::Free => {
-            key_name::no_pattern(&status.resource)
-                .into_iter()
-                .for_each(note);
+            if let Some(hint) = key_name::no_pattern(&status.resource) {
+                note(hint);
+            }
             (Code::OK, "")
         }
         Verdict::Split => (
@@ -157,6 +175,7 @@ fn without_release(store: &Store, status: &Status) -> Result<Code, Failure> {
             ));
         }
     };
+
     print(&format!("{}{rest}\n", sentence(status)));
     Ok(code)
 }
@@ -182,33 +201,45 @@ async fn read(store: &mut Store, retry: &mut Retry, resource: &str) -> Status {
     }
 }
 
-/// Deletes the key of `status` where it has this value, and returns at how many nodes. Returns `None` if the replies show that
-/// no majority had it. Fails unless a majority is free of it.
+/// Deletes the key of `status` where it has this value, and returns at how many nodes. Returns
+/// `None` if the replies show that no majority had it. Fails unless a majority is free of it.
 async fn delete(
     store: &mut Store,
     retry: &mut Retry,
     status: &Status,
     value: &Value,
 ) -> Result<Option<usize>, Failure> {
-    let (Some(bytes), resource) = (value.bytes(), &status.resource) else {
+    let resource = &status.resource;
+    let Some(bytes) = value.bytes() else {
         return Ok(None);
     };
+
     let mut replies = store.delete(resource, bytes).await;
     while retry.pause(store, resource, &replies).await {
         let again = store.delete(resource, bytes).await;
-        for ((node, again), read) in replies.iter_mut().zip(again).zip(&status.nodes) {
-            // A delete without a reply may have been executed. So "not there" is no loss at a node that had the key.
-            let had_it = matches!(&read.reply, Ok(Some(key)) if key.value == *value);
-            if node.reply.is_err() {
-                node.reply = again.reply.map(|deleted| deleted || had_it);
+        for (index, again) in again.into_iter().enumerate() {
+            if replies[index].reply.is_ok() {
+                continue;
             }
+
+            // A delete without a reply may have been executed. So "not there" is no loss at a node
+            // that had the key.
+            let before = &status.nodes[index].reply;
+            let had_it = matches!(before, Ok(Some(key)) if key.value == *value);
+            replies[index].reply = again.reply.map(|deleted| deleted || had_it);
         }
     }
+
     if count_replies(&replies) < store.majority() {
         return Err(store.failure(&format!("{resource} is not known to be released"), &replies));
     }
-    let count = |had: bool| replies.iter().filter(|node| node.reply == Ok(had)).count();
-    Ok((count(false) < store.majority()).then(|| count(true)))
+
+    let deleted = replies.iter().filter(|node| node.reply == Ok(true)).count();
+    let absent = count_replies(&replies) - deleted;
+    if absent >= store.majority() {
+        return Ok(None);
+    }
+    Ok(Some(deleted))
 }
 
 fn sentence(status: &Status) -> String {
@@ -222,14 +253,15 @@ fn sentence(status: &Status) -> String {
 /// Asks whether to go on. Returns false if there is no answer.
 fn confirm(state: &str) -> bool {
     let question = format!(
-        "{state}.\nIf the holder still runs, it goes on until its next renewal, while another client may begin.\n\
-         Release it? [y/N] "
+        "{state}.\nIf the holder still runs, it goes on until its next renewal, while another \
+         client may begin.\nRelease it? [y/N] "
     );
     if io::stdout().is_terminal() {
         print(&question);
     } else {
         eprint!("{question}");
     }
+
     let mut answer = String::new();
     let read = io::stdin().lock().read_line(&mut answer);
     read.is_ok() && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")

@@ -1,6 +1,5 @@
 //! Decides whether `release --wait` asks the nodes again.
 
-use std::mem;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -27,12 +26,13 @@ impl Retry {
         Self {
             started: Instant::now(),
             limit,
-            delay: delay.max(SHORTEST_DELAY),
+            delay: delay.max(MIN_DELAY),
             has_reported: false,
         }
     }
 
-    /// Pauses and returns true if too few nodes have replied, and there is time for another attempt.
+    /// Pauses and returns true if too few nodes have replied, and there is time for another
+    /// attempt.
     pub(super) async fn pause<T>(
         &mut self,
         store: &Store,
@@ -40,21 +40,23 @@ impl Retry {
         replies: &[NodeReply<T>],
     ) -> bool {
         let left = self.limit.saturating_sub(self.started.elapsed());
-        // A right that is missing does not come by waiting.
-        let possible = replies.iter().filter(|node| !is_denied(node)).count();
-        if count_replies(replies) >= store.majority()
-            || possible < store.majority()
-            || left.is_zero()
-        {
+        let has_majority = count_replies(replies) >= store.majority();
+        if has_majority || left.is_zero() {
             return false;
         }
-        if !mem::replace(&mut self.has_reported, true) {
-            note(
-                &store
-                    .failure(&format!("waiting to release {resource}"), replies)
-                    .message,
-            );
+
+        // A missing permission does not come by waiting.
+        let possible = replies.iter().filter(|node| !is_denied(node)).count();
+        if possible < store.majority() {
+            return false;
         }
+
+        if !self.has_reported {
+            self.has_reported = true;
+            let failure = store.failure(&format!("waiting to release {resource}"), replies);
+            note(&failure.message);
+        }
+
         sleep(self.delay.min(left)).await;
         true
     }
@@ -67,4 +69,4 @@ pub(super) fn is_denied<T>(node: &NodeReply<T>) -> bool {
 }
 
 /// The same as for `retry_delay` of the library.
-const SHORTEST_DELAY: Duration = Duration::from_millis(1);
+const MIN_DELAY: Duration = Duration::from_millis(1);

@@ -18,36 +18,16 @@ use crate::runtime::block_on;
 use crate::store::{Key, NodeReply, Status, Store, Verdict, count_replies};
 use crate::ticket;
 
-/// Scans a majority of the nodes, because each held lease is at one of these, and prints what it finds.
+/// Scans a majority of the nodes, because each held lease is at one of these, and prints what it
+/// finds.
 pub(crate) fn run(args: &ListArgs) -> Result<Code, Failure> {
     let store = Store::new(&Target::from_args(&args.nodes)?, args.nodes.query_timeout())?;
-    let (nodes, majority, limit) = (store.nodes.clone(), store.majority(), store.timeout);
+    let majority = store.majority();
     let mut listing = Listing::new(store, args.json);
-    let scans = block_on(async {
-        let mut scans = Vec::new();
-        for node in &nodes {
-            let reply = node
-                .scan(&args.prefix, limit, async |leases| {
-                    listing.add(node.name(), leases).await
-                })
-                .await;
-            listing.failed.extend(
-                reply
-                    .clone()
-                    .err()
-                    .map(|cause| (node.name().to_owned(), cause)),
-            );
-            scans.push(NodeReply {
-                node: node.name().to_owned(),
-                reply,
-            });
-            if count_replies(&scans) == majority {
-                break;
-            }
-        }
-        Ok(scans)
-    })?;
+
+    let scans = block_on(async { Ok(listing.scan_majority(&args.prefix).await) })?;
     listing.flush();
+
     // A reader such as `head` closes the pipe when it has enough.
     if let Err(error) = &listing.written
         && error.kind() != io::ErrorKind::BrokenPipe
@@ -57,17 +37,16 @@ pub(crate) fn run(args: &ListArgs) -> Result<Code, Failure> {
             format!("the list cannot be written: {error}"),
         ));
     }
+
     if count_replies(&scans) < majority {
         let mut failure = listing.store.failure("the list is not complete", &scans);
-        if listing
-            .failed
-            .values()
-            .any(|cause| cause.code() == Some("NOPERM"))
-        {
+        let mut causes = listing.failed.values();
+        if causes.any(|cause| cause.code() == Some("NOPERM")) {
             failure.message += " (SCAN, PTTL, GETRANGE, GET), and name its keys with --prefix";
         }
         return Err(failure);
     }
+
     if listing.listed.is_empty() && !args.json {
         note(&match args.prefix.as_str() {
             "" => "no lock of redlock was found".to_owned(),
@@ -93,7 +72,9 @@ struct Listing {
     hasher: RandomState,
     /// What is not yet printed.
     pending: Vec<Status>,
+    /// `None` once it is printed.
     header: Option<[&'static str; 8]>,
+    /// The result of the last write. Nothing is written after an error.
     written: io::Result<()>,
 }
 
@@ -113,114 +94,156 @@ impl Listing {
         }
     }
 
-    /// Asks the other nodes about the leases that the node `scanned` has. Returns false if the output has failed.
+    /// Scans one node after the other until a majority has succeeded. Returns the result of each.
+    async fn scan_majority(&mut self, prefix: &str) -> Vec<NodeReply<()>> {
+        let limit = self.store.timeout;
+        let mut scans = Vec::new();
+
+        for node in self.store.nodes.clone() {
+            let found = async |leases| self.add(node.name(), leases).await;
+            let reply = node.scan(prefix, limit, found).await;
+            if let Err(cause) = &reply {
+                self.failed.insert(node.name().to_owned(), cause.clone());
+            }
+
+            scans.push(NodeReply {
+                node: node.name().to_owned(),
+                reply,
+            });
+            if count_replies(&scans) == self.store.majority() {
+                break;
+            }
+        }
+        scans
+    }
+
+    /// Asks the other nodes about the leases that the node `scanned` has. Returns false if the
+    /// output has failed.
     async fn add(&mut self, scanned: &str, mut leases: Vec<(String, Key)>) -> bool {
         leases.retain(|(name, _)| {
             !name.contains(WAITING_LINE) && !self.listed.contains(&self.hasher.hash_one(name))
         });
-        let names: Vec<_> = leases.iter().map(|(name, _)| name.as_str()).collect();
-        let limit = self.store.timeout;
-        let replies = self
-            .store
-            .each(async |node| match self.failed.get(node.name()) {
-                _ if node.name() == scanned => {
-                    Ok(leases.iter().map(|(_, key)| Some(key.clone())).collect())
-                }
-                Some(cause) => Err(cause.clone()),
-                None => node.read(&names, limit).await,
-            });
-        let replies = replies.await;
+
+        let replies = self.read_at_all_nodes(scanned, &leases).await;
         for (index, (resource, _)) in leases.into_iter().enumerate() {
             let nodes = replies.iter().map(|NodeReply { node, reply }| NodeReply {
                 node: node.clone(),
-                reply: reply
-                    .as_ref()
-                    .map(|keys| keys[index].clone())
-                    .map_err(Cause::clone),
+                reply: match reply {
+                    Ok(keys) => Ok(keys[index].clone()),
+                    Err(cause) => Err(cause.clone()),
+                },
             });
             let status = Status {
                 resource,
                 nodes: nodes.collect(),
             };
-            if status.verdict() != Verdict::Free
-                && self.listed.insert(self.hasher.hash_one(&status.resource))
-            {
+            if status.verdict() == Verdict::Free {
+                continue;
+            }
+
+            // One batch of a scan can have a name twice.
+            let is_new = self.listed.insert(self.hasher.hash_one(&status.resource));
+            if is_new {
                 self.pending.push(status);
             }
         }
-        self.failed.extend(
-            replies
-                .into_iter()
-                .filter_map(|node| Some((node.node, node.reply.err()?))),
-        );
+
+        for NodeReply { node, reply } in replies {
+            if let Err(cause) = reply {
+                self.failed.insert(node, cause);
+            }
+        }
+
         if self.pending.len() > SORTED_ROWS {
             self.flush();
         }
         self.written.is_ok()
     }
 
+    /// Returns the keys of these leases at each node, in the same order. Does not ask the node
+    /// `scanned`, which has just sent them, or a node that has failed.
+    async fn read_at_all_nodes(
+        &mut self,
+        scanned: &str,
+        leases: &[(String, Key)],
+    ) -> Vec<NodeReply<Vec<Option<Key>>>> {
+        let names: Vec<_> = leases.iter().map(|(name, _)| name.as_str()).collect();
+        let limit = self.store.timeout;
+
+        let replies = self.store.each(async |node| {
+            if node.name() == scanned {
+                return Ok(leases.iter().map(|(_, key)| Some(key.clone())).collect());
+            }
+            match self.failed.get(node.name()) {
+                Some(cause) => Err(cause.clone()),
+                None => node.read(&names, limit).await,
+            }
+        });
+        replies.await
+    }
+
+    /// Prints the pending leases, sorted by name.
     fn flush(&mut self) {
         let mut statuses = mem::take(&mut self.pending);
         if statuses.is_empty() || self.written.is_err() {
             return;
         }
         statuses.sort_unstable_by(|a, b| a.resource.cmp(&b.resource));
-        self.written = write(&if self.json {
-            let line = |status| {
-                escape_json(&format!(
-                    "{}\n",
-                    Report {
-                        status,
-                        full_tokens: false
-                    }
-                    .json()
-                ))
-            };
-            statuses.iter().map(line).collect()
+
+        let text = if self.json {
+            statuses.iter().map(json_line).collect()
         } else {
             let header = self.header.take().map(|header| header.map(str::to_owned));
-            table(
-                &header
-                    .into_iter()
-                    .chain(statuses.iter().map(row))
-                    .collect::<Vec<_>>(),
-            )
-        });
+            let mut rows = Vec::from_iter(header);
+            rows.extend(statuses.iter().map(row));
+            table(&rows)
+        };
+        self.written = write(&text);
     }
 }
 
+fn json_line(status: &Status) -> String {
+    let report = Report {
+        status,
+        full_tokens: false,
+    };
+    escape_json(&format!("{}\n", report.json()))
+}
+
+/// Returns the cells of one lease, in the order of the header. What is not known is a dash.
 fn row(status: &Status) -> [String; 8] {
     let key = status.likely_holder();
-    let details = key.as_ref().and_then(|key| holder::details(&key.value));
-    let (key, details) = (key.as_ref(), details.as_ref());
+    let key = key.as_ref();
+    let details = key.and_then(|key| holder::details(&key.value));
+    let details = details.as_ref();
     let is_ticket = key.is_some_and(|key| ticket::is_marked(&key.value));
     let has_ended = details.is_some_and(Holder::is_released);
+
     let state = match status.verdict() {
         Verdict::Held { .. } if is_ticket => "ticket",
         Verdict::Held { .. } if has_ended => "ended",
         verdict => verdict.name(),
     };
+    // The number of a process that has ended may belong to another one.
+    let pid = if is_ticket || has_ended {
+        None
+    } else {
+        details.and_then(Holder::pid)
+    };
+
     let cells = [
         Some(status.resource.clone()),
         Some(state.to_owned()),
         key.map(|key| holder::id(&key.value, false)),
         details.and_then(Holder::host).map(str::to_owned),
-        // The number of a process that has ended may belong to another one.
-        details
-            .and_then(Holder::pid)
-            .filter(|_| !is_ticket && !has_ended)
-            .map(|pid| pid.to_string()),
+        pid.map(|pid| pid.to_string()),
         details.and_then(holder::age).map(holder::duration),
         key.and_then(|key| key.expiry.left()).map(holder::duration),
         details.and_then(Holder::label).map(str::to_owned),
     ];
-    cells.map(|cell| {
-        printable(
-            cell.as_deref()
-                .filter(|text| !text.is_empty())
-                .unwrap_or("-"),
-        )
-        .into_owned()
+    cells.map(|cell| match cell.as_deref() {
+        None | Some("") => "-".to_owned(),
+        Some(text) => printable(text).into_owned(),
     })
 }
 

@@ -17,63 +17,80 @@ use crate::output::stdout::{escape_json, print};
 use crate::runtime::block_on;
 use crate::store::{Status, Store, Verdict};
 
-/// Prints the status of each resource once. With `--watch`, repeats that until the reader of the output has gone.
+/// Prints the status of each resource once. With `--watch`, repeats that until the reader of the
+/// output has gone.
 pub(crate) fn run(args: &StatusArgs) -> Result<Code, Failure> {
     let mut store = Store::new(&Target::from_args(&args.nodes)?, args.nodes.query_timeout())?;
-    args.resources
-        .iter()
-        .try_for_each(|resource| key_name::check("--resource", resource))?;
+    for resource in &args.resources {
+        key_name::check("--resource", resource)?;
+    }
+
     if let Some(ticket) = &args.ticket {
         return ticket::run(&mut store, args, ticket.as_deref());
     }
+
     block_on(async move {
         loop {
             let mut statuses = Vec::new();
             for resource in &args.resources {
                 statuses.push(store.status(resource).await);
             }
-            if print(&format(args, &statuses)) && args.watch {
-                tokio::time::sleep(args.interval.max(MIN_INTERVAL)).await;
-                continue;
+
+            let is_printed = print(&format(args, &statuses));
+            if !is_printed || !args.watch {
+                return Ok(conclude(&store, &statuses));
             }
-            let with = |verdict: Verdict| {
-                statuses
-                    .iter()
-                    .filter(move |status| status.verdict() == verdict)
-            };
-            with(Verdict::Free)
-                .find_map(|status| key_name::no_pattern(&status.resource))
-                .inspect(|it| note(it));
-            let Some(unknown) = with(Verdict::Unknown).next() else {
-                return Ok(Code::OK);
-            };
-            store.remedy(&unknown.nodes).into_iter().for_each(note);
-            return Ok(Code::UNREACHABLE);
+            tokio::time::sleep(args.interval.max(MIN_INTERVAL)).await;
         }
     })
 }
 
+/// Prints advice for the last result, and returns the exit code for it.
+fn conclude(store: &Store, statuses: &[Status]) -> Code {
+    let mut free = statuses.iter().filter(|it| it.verdict() == Verdict::Free);
+    if let Some(hint) = free.find_map(|status| key_name::no_pattern(&status.resource)) {
+        note(hint);
+    }
+
+    let Some(unknown) = statuses.iter().find(|it| it.verdict() == Verdict::Unknown) else {
+        return Code::OK;
+    };
+    if let Some(remedy) = store.remedy(&unknown.nodes) {
+        note(remedy);
+    }
+    Code::UNREACHABLE
+}
+
+/// Formats one round of results. With `--watch`, text replaces the last round on a terminal, and is
+/// followed by an empty line elsewhere.
 fn format(args: &StatusArgs, statuses: &[Status]) -> String {
+    let has_several_objects = args.watch || statuses.len() > 1;
     let one = |status| {
         let report = Report {
             status,
             full_tokens: args.full,
         };
-        match (args.json, args.watch || statuses.len() > 1) {
-            (true, true) => escape_json(&format!("{}\n", report.json())),
-            (true, false) => escape_json(&format!("{:#}\n", report.json())),
-            (false, _) => report.text(),
+        if !args.json {
+            report.text()
+        } else if has_several_objects {
+            escape_json(&format!("{}\n", report.json()))
+        } else {
+            escape_json(&format!("{:#}\n", report.json()))
         }
     };
     let text: String = statuses.iter().map(one).collect();
-    match args.watch && !args.json {
-        true if io::stdout().is_terminal() => overwrite_screen(&text),
-        true => text + "\n",
-        false => text,
+
+    if args.json || !args.watch {
+        text
+    } else if io::stdout().is_terminal() {
+        overwrite_screen(&text)
+    } else {
+        text + "\n"
     }
 }
 
-/// Returns a text that is drawn from the upper left corner of the terminal and erases the previous one.
+/// Returns a text that is drawn from the upper left corner of the terminal and erases the previous
+/// one.
 fn overwrite_screen(text: &str) -> String {
     format!("\x1b[H{}\x1b[J", text.replace('\n', "\x1b[K\n"))
 }

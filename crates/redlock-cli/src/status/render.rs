@@ -36,12 +36,12 @@ impl Report<'_> {
             Ok(None) => json!({ "node": node, "holder": null }),
             Err(cause) => json!({ "node": node, "error": reason(cause) }),
         };
-        let (nodes, verdict) = (
-            self.status.nodes.iter().map(node).collect::<Value>(),
-            self.status.verdict(),
-        );
+        let nodes: Value = self.status.nodes.iter().map(node).collect();
+
+        let verdict = self.status.verdict();
         let mut object =
             json!({ "resource": self.status.resource, "verdict": verdict.name(), "nodes": nodes });
+
         let Verdict::Held { key, nodes } = verdict else {
             return object;
         };
@@ -49,23 +49,27 @@ impl Report<'_> {
         self.with_key(object, &key)
     }
 
+    /// Adds the fields that describe the holder of `key` to an object.
     fn with_key(&self, mut object: Value, key: &Key) -> Value {
         object["holder"] = json!(holder::id(&key.value, self.full_tokens));
         object["left_ms"] = json!(key.expiry.left().map(millis));
+
         let is_ticket = ticket::is_marked(&key.value);
         if is_ticket {
             object["ticket"] = json!(true);
         }
+
         if let Some(holder) = holder::details(&key.value) {
+            // The process that has acquired a ticket has ended.
+            let pid = if is_ticket { None } else { holder.pid() };
+            let since = holder
+                .since()
+                .and_then(|since| since.duration_since(UNIX_EPOCH).ok());
+
             object["host"] = json!(holder.host());
-            object["pid"] = json!(holder.pid().filter(|_| !is_ticket));
+            object["pid"] = json!(pid);
             object["label"] = json!(holder.label());
-            object["since_ms"] = json!(
-                holder
-                    .since()
-                    .and_then(|since| since.duration_since(UNIX_EPOCH).ok())
-                    .map(millis)
-            );
+            object["since_ms"] = json!(since.map(millis));
             object["age_ms"] = json!(holder::age(&holder).map(millis));
             object["ended"] = json!(holder.is_released());
         }
@@ -84,8 +88,11 @@ impl Report<'_> {
         [node.node.clone(), holder, expiry]
     }
 
+    /// Says in one sentence who holds the resource, or why that is not known.
     pub(crate) fn sentence(&self) -> String {
-        let (resource, of) = (printable(&self.status.resource), self.status.nodes.len());
+        let resource = printable(&self.status.resource);
+        let of = self.status.nodes.len();
+
         match self.status.verdict() {
             Verdict::Held { key, nodes } => {
                 let name = holder::name(&key.value, self.full_tokens);
@@ -103,28 +110,29 @@ impl Report<'_> {
             Verdict::Split => {
                 format!("{resource} is split: no client holds a majority of the {of} nodes")
             }
-            Verdict::Unknown => match (&self.status.nodes[..], self.status.likely_holder()) {
-                (
-                    [
-                        NodeReply {
-                            node,
-                            reply: Err(cause),
-                        },
-                    ],
-                    _,
-                ) => {
-                    format!(
-                        "{} does not tell who has {resource}: {}",
-                        server_at(node),
-                        reason(cause)
-                    )
-                }
-                (_, Some(key)) => format!(
-                    "{resource}: too few of the {of} nodes answer to tell; it may be locked by {}",
-                    holder::describe(&key)
-                ),
-                (_, None) => format!("{resource}: too few of the {of} nodes answer to tell"),
-            },
+            Verdict::Unknown => self.why_unknown(&resource),
+        }
+    }
+
+    /// Names the failure of a single node. Of several nodes, names the likely holder.
+    fn why_unknown(&self, resource: &str) -> String {
+        if let [only] = &self.status.nodes[..]
+            && let Err(cause) = &only.reply
+        {
+            return format!(
+                "{} does not tell who has {resource}: {}",
+                server_at(&only.node),
+                reason(cause)
+            );
+        }
+
+        let of = self.status.nodes.len();
+        match self.status.likely_holder() {
+            Some(key) => format!(
+                "{resource}: too few of the {of} nodes answer to tell; it may be locked by {}",
+                holder::describe(&key)
+            ),
+            None => format!("{resource}: too few of the {of} nodes answer to tell"),
         }
     }
 }

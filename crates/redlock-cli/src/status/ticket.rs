@@ -15,6 +15,8 @@ use crate::runtime::block_on;
 use crate::store::{Status, Store, count_replies};
 use crate::ticket;
 
+/// Prints whether the lease of the ticket holds, and returns the exit code for that. `option` is
+/// the value of `--ticket`.
 pub(super) fn run(
     store: &mut Store,
     args: &StatusArgs,
@@ -32,17 +34,13 @@ pub(super) fn run(
         ))
     };
     let ticket = ticket::read(option)?.ok_or_else(missing)?;
+
     let (status, taken) = block_on(async {
         let started = Instant::now();
         Ok((store.status(resource).await, started.elapsed()))
     })?;
-    let (holds, report) = (
-        holds(&ticket, &status, taken),
-        Report {
-            status: &status,
-            full_tokens: args.full,
-        },
-    );
+
+    let holds = holds(&ticket, &status, taken);
     let (code, answer) = match holds {
         Some(true) => (Code::OK, "the lease of this ticket holds"),
         Some(false) => (
@@ -54,6 +52,11 @@ pub(super) fn run(
             "it is not known whether the lease of this ticket holds",
         ),
     };
+
+    let report = Report {
+        status: &status,
+        full_tokens: args.full,
+    };
     if args.json {
         let mut object = report.json();
         object["ticket_holds"] = json!(holds);
@@ -61,17 +64,20 @@ pub(super) fn run(
     } else {
         print(&format!("{}{answer}\n", report.text()));
     }
-    store
-        .remedy(&status.nodes)
-        .filter(|_| holds.is_none())
-        .into_iter()
-        .for_each(note);
+
+    if holds.is_none()
+        && let Some(remedy) = store.remedy(&status.nodes)
+    {
+        note(remedy);
+    }
     Ok(code)
 }
 
-/// Returns whether a majority has the key of the ticket, or `None` if that depends on the nodes that have failed.
+/// Returns whether a majority has the key of the ticket, or `None` if that depends on the nodes
+/// that have failed.
 ///
-/// The query has `taken` this long, so a key with less time left may have expired while it waited for a slower node.
+/// The query has `taken` this long, so a key with less time left may have expired while it waited
+/// for a slower node.
 fn holds(ticket: &Ticket, status: &Status, taken: Duration) -> Option<bool> {
     let lasting = status
         .keys()
@@ -79,11 +85,16 @@ fn holds(ticket: &Ticket, status: &Status, taken: Duration) -> Option<bool> {
     let copies = lasting
         .filter(|key| ticket::owns(ticket, &key.value))
         .count();
-    let (failed, half) = (
-        status.nodes.len() - count_replies(&status.nodes),
-        status.nodes.len() / 2,
-    );
-    (copies > half || copies + failed <= half).then_some(copies > half)
+    let failed = status.nodes.len() - count_replies(&status.nodes);
+    let half = status.nodes.len() / 2;
+
+    if copies > half {
+        Some(true)
+    } else if copies + failed > half {
+        None
+    } else {
+        Some(false)
+    }
 }
 
 #[cfg(test)]
@@ -93,7 +104,8 @@ mod tests {
     use super::*;
     use crate::store::{Expiry, Key, NodeReply, Value};
 
-    /// `a` is the key of the ticket, `e` the same near its end, `b` another, `-` no key, `!` no reply.
+    /// `a` is the key of the ticket, `e` the same near its end, `b` another, `-` no key, `!` no
+    /// reply.
     #[test]
     fn a_lease_holds_only_with_a_majority_that_outlasts_the_query() {
         let key = |digit: u8, seconds| {

@@ -26,17 +26,17 @@ impl EtcdStore {
         })
     }
 
+    /// Reads the key of each resource, all at the same time.
     pub(super) async fn read(
         &self,
         resources: &[&str],
         limit: Duration,
     ) -> Result<Vec<Option<Key>>, Cause> {
-        let keys = try_join_all(
-            resources
-                .iter()
-                .map(|resource| self.reader.read(resource, limit)),
-        )
-        .await?;
+        let reads = resources
+            .iter()
+            .map(|resource| self.reader.read(resource, limit));
+        let keys = try_join_all(reads).await?;
+
         let convert = |key: HeldKey| Key {
             value: Value::Bytes(key.value),
             expiry: key.expires_in.map_or(Expiry::Never, Expiry::In),
@@ -56,6 +56,8 @@ impl EtcdStore {
             .map_err(|fault| fault.cause().clone())
     }
 
+    /// Finds the leases whose names begin with `prefix`, and passes them to `found` in batches,
+    /// until that returns false.
     pub(super) async fn scan(
         &self,
         prefix: &str,
@@ -70,14 +72,22 @@ impl EtcdStore {
                 .iter()
                 .filter_map(|name| str::from_utf8(name).ok())
                 .collect();
+
             for names in names.chunks(READS_AT_ONCE) {
-                let keys = names.iter().zip(self.read(names, limit).await?);
-                let leases = keys
-                    .filter_map(|(&name, key)| Some((name.to_owned(), key.filter(Key::is_lease)?)));
-                if !found(leases.collect()).await {
+                let keys = self.read(names, limit).await?;
+                let mut leases = Vec::new();
+                for (&name, key) in names.iter().zip(keys) {
+                    if let Some(key) = key.filter(Key::is_lease) {
+                        leases.push((name.to_owned(), key));
+                    }
+                }
+
+                let wants_more = found(leases).await;
+                if !wants_more {
                     return Ok(());
                 }
             }
+
             from = page.next;
             if from.is_none() {
                 return Ok(());

@@ -58,11 +58,13 @@ impl Store {
         }
     }
 
-    /// Does the same on the connections that `manager` has to the same Redis nodes, so that a standby needs no further one.
+    /// Reads the key of a resource on the connections of `manager`, so that a standby needs no
+    /// further one. For etcd, this is [`status`](Self::status).
     pub(crate) async fn status_through(&mut self, manager: &Manager, resource: &str) -> Status {
         if self.nodes.iter().any(|node| node.redis().is_err()) {
             return self.status(resource).await;
         }
+
         let replies = self.nodes.iter().zip(manager.read_key(resource).await);
         let nodes = replies.map(|(node, (value, ttl))| NodeReply {
             node: node.name().to_owned(),
@@ -106,20 +108,17 @@ impl Store {
         causes.find_map(|cause| self.advice.remedy(cause))
     }
 
-    /// Creates the error for too few replies: the `outcome`, the nodes that have failed, and what to do.
+    /// Creates the error for too few replies: the `outcome`, the nodes that have failed, and what
+    /// to do.
     pub(crate) fn failure<T>(&self, outcome: &str, replies: &[NodeReply<T>]) -> Failure {
-        let describe = |node: &NodeReply<T>| {
-            Some(format!(
-                "{}: {}",
-                server_at(&node.node),
-                reason(node.reply.as_ref().err()?)
-            ))
-        };
-        let parts: Vec<_> = replies
-            .iter()
-            .filter_map(describe)
-            .chain(self.remedy(replies).map(str::to_owned))
-            .collect();
+        let mut parts = Vec::new();
+        for node in replies {
+            if let Err(cause) = &node.reply {
+                parts.push(format!("{}: {}", server_at(&node.node), reason(cause)));
+            }
+        }
+        parts.extend(self.remedy(replies).map(str::to_owned));
+
         Failure::new(
             Code::UNREACHABLE,
             format!("{outcome}: {}", parts.join("; ")),

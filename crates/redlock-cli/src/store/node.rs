@@ -77,8 +77,8 @@ impl NodeStore {
         }
     }
 
-    /// Finds the leases whose names begin with `prefix`, and passes them to `found` in batches, until that returns false.
-    /// A lease may be found more than once.
+    /// Finds the leases whose names begin with `prefix`, and passes them to `found` in batches,
+    /// until that returns false. A lease may be found more than once.
     pub(crate) async fn scan(
         &self,
         prefix: &str,

@@ -33,7 +33,8 @@ impl RedisStore {
         self.node.name()
     }
 
-    /// Sends a command on a new connection to the server that has `key`. Returns the reply and the connection.
+    /// Sends a command on a new connection to the server that has `key`. Returns the reply and the
+    /// connection.
     pub(crate) async fn call<T: FromRedisValue>(
         &self,
         key: &str,
@@ -46,10 +47,12 @@ impl RedisStore {
         self.on_connection(key, limit, None, call).await
     }
 
-    /// Does something on `kept`, or if that fails, on a new connection to the server that has `key`.
+    /// Does something on `kept`, or if that fails, on a new connection to the server that has
+    /// `key`.
     ///
-    /// Gives each attempt `limit`, and makes further ones for five seconds while sentinels replace the primary. The node opens no
-    /// connection meanwhile, because a delete at the old primary would be lost.
+    /// Gives each attempt `limit`, and makes further ones for five seconds while sentinels replace
+    /// the primary. The node opens no connection meanwhile, because a delete at the old primary
+    /// would be lost.
     async fn on_connection<T>(
         &self,
         key: &str,
@@ -57,35 +60,52 @@ impl RedisStore {
         mut kept: Option<AnyConnection>,
         action: impl AsyncFn(AnyConnection) -> Result<T, Cause>,
     ) -> Result<T, Cause> {
-        let mut pauses = 0..50;
+        let mut retries = 0;
         loop {
-            let mut missing = "answer";
-            let attempt = async {
-                // The server may have closed the `kept` connection since its last use.
-                if let Some(kept) = kept.take()
-                    && let Ok(done) = action(kept).await
-                {
-                    return Ok(done);
-                }
-                missing = "connection";
-                let connection = self.node.connect_for(key).await?;
-                missing = "answer";
-                action(connection).await
-            };
-            let result = timeout(limit, attempt).await;
-            match result.unwrap_or_else(|_| {
-                Err(self
-                    .node
-                    .explain_query_timeout(Some(key), late(missing, limit)))
-            }) {
-                Err(cause) if cause.problem() == Problem::Failover && pauses.next().is_some() => {
-                    sleep(Duration::from_millis(100)).await;
-                }
-                result => return result,
+            let result = self.attempt(key, limit, kept.take(), &action).await;
+
+            let is_failover = matches!(&result, Err(cause) if cause.problem() == Problem::Failover);
+            if !is_failover || retries == MAX_FAILOVER_RETRIES {
+                return result;
             }
+
+            retries += 1;
+            sleep(RETRY_INTERVAL).await;
         }
     }
 
+    /// Makes one attempt for [`on_connection`](Self::on_connection), which ends within `limit`.
+    async fn attempt<T>(
+        &self,
+        key: &str,
+        limit: Duration,
+        kept: Option<AnyConnection>,
+        action: &impl AsyncFn(AnyConnection) -> Result<T, Cause>,
+    ) -> Result<T, Cause> {
+        // What the attempt is waiting for, for the message of a timeout.
+        let mut missing = "answer";
+        let attempt = async {
+            // The server may have closed the `kept` connection since its last use.
+            if let Some(kept) = kept
+                && let Ok(done) = action(kept).await
+            {
+                return Ok(done);
+            }
+
+            missing = "connection";
+            let connection = self.node.connect_for(key).await?;
+            missing = "answer";
+            action(connection).await
+        };
+
+        let result = timeout(limit, attempt).await;
+        result.unwrap_or_else(|_| {
+            let cause = late(missing, limit);
+            Err(self.node.explain_query_timeout(Some(key), cause))
+        })
+    }
+
+    /// Reads the key of each resource, in batches.
     pub(super) async fn read(
         &mut self,
         resources: &[&str],
@@ -97,6 +117,7 @@ impl RedisStore {
         } else {
             SCAN_COUNT
         };
+
         let mut keys = Vec::new();
         for resources in resources.chunks(at_once) {
             keys.extend(self.read_at_once(resources, limit).await?);
@@ -104,6 +125,7 @@ impl RedisStore {
         Ok(keys)
     }
 
+    /// Reads one batch of keys, and keeps the connection for the next one.
     async fn read_at_once(
         &mut self,
         resources: &[&str],
@@ -112,10 +134,12 @@ impl RedisStore {
         let Some(first) = resources.first() else {
             return Ok(Vec::new());
         };
+
         let read_all = async |connection: AnyConnection| {
             let keys = read_keys(&connection, resources).await;
             keys.map(|keys| (keys, connection)).map_err(cause)
         };
+
         let kept = self.connection.take();
         let (keys, connection) = self.on_connection(first, limit, kept, read_all).await?;
         self.connection = Some(connection);
@@ -132,12 +156,14 @@ impl RedisStore {
         writes::raise_counter(&self.node, key, number, limit).await
     }
 
+    /// Deletes the key if it has this value, and returns whether it had.
     pub(super) async fn delete(
         &self,
         resource: &str,
         value: &[u8],
         limit: Duration,
     ) -> Result<bool, Cause> {
+        // A planned failover could lose a plain delete, so this one is confirmed.
         if self.node.has_sentinels() {
             match writes::delete(&self.node, resource, value, limit).await {
                 // If the server refuses scripts, it may have a command for this.
@@ -162,8 +188,9 @@ impl RedisStore {
         self.scan_names(prefix, "*", limit, read).await
     }
 
-    /// Finds the keys whose names are `prefix` and then match the pattern `rest`, and passes them to `found` in batches, until that
-    /// returns false. A primary that fails does not keep the keys of the others from being found.
+    /// Finds the keys whose names are `prefix` and then match the pattern `rest`, and passes them
+    /// to `found` in batches, until that returns false. A primary that fails does not keep the keys
+    /// of the others from being found.
     pub(crate) async fn scan_names(
         &self,
         prefix: &str,
@@ -171,23 +198,31 @@ impl RedisStore {
         limit: Duration,
         mut found: impl AsyncFnMut(&AnyConnection, &[&str]) -> Result<bool, Cause>,
     ) -> Result<(), Cause> {
-        let mut result = Ok(());
         let explain = |cause| self.node.explain_query_timeout(None, cause);
-        let primaries = timeout(limit, self.node.connect_to_primaries()).await;
-        for (name, connection) in primaries.map_err(|_| explain(late("connection", limit)))?? {
-            match async {
-                self.scan_primary(&connection?, prefix, rest, limit, &mut found)
-                    .await
-            }
-            .await
-            {
+        let Ok(primaries) = timeout(limit, self.node.connect_to_primaries()).await else {
+            return Err(explain(late("connection", limit)));
+        };
+
+        let mut result = Ok(());
+        for (name, connection) in primaries? {
+            let scanned = match connection {
+                Ok(connection) => {
+                    self.scan_primary(&connection, prefix, rest, limit, &mut found)
+                        .await
+                }
+                Err(cause) => Err(cause),
+            };
+
+            match scanned {
+                Ok(()) => {}
                 Err(cause) if self.node.is_cluster() => result = Err(cause.at(Party::Shard, &name)),
-                scanned => scanned.map_err(explain)?,
+                Err(cause) => return Err(explain(cause)),
             }
         }
         result
     }
 
+    /// Runs `SCAN` on one server until its cursor ends, or `found` returns false.
     async fn scan_primary(
         &self,
         connection: &AnyConnection,
@@ -199,7 +234,9 @@ impl RedisStore {
         if !self.node.is_cluster() {
             within(limit, check_has_all_keys(connection, prefix)).await?;
         }
-        let (pattern, mut cursor) = (pattern(prefix) + rest, "0".to_owned());
+
+        let pattern = pattern(prefix) + rest;
+        let mut cursor = "0".to_owned();
         loop {
             let mut scan = cmd("SCAN");
             scan.arg(&cursor)
@@ -209,12 +246,14 @@ impl RedisStore {
                 .arg(SCAN_COUNT);
             let (next, names): (String, Vec<Vec<u8>>) =
                 within(limit, connection.query(&scan).map_err(cause)).await?;
+
             // The name of a resource is text.
             let names: Vec<_> = names
                 .iter()
                 .filter_map(|name| str::from_utf8(name).ok())
                 .collect();
-            if !found(connection, &names).await? || next == "0" {
+            let wants_more = found(connection, &names).await?;
+            if !wants_more || next == "0" {
                 return Ok(());
             }
             cursor = next;
@@ -222,8 +261,8 @@ impl RedisStore {
     }
 }
 
-/// Deletes the key if it has this value, and returns whether it had. If the server refuses the script, tries the commands
-/// that Valkey 9.0 and Redis 8.4 have for that, as the library does.
+/// Deletes the key if it has this value, and returns whether it had. If the server refuses the
+/// script, tries the commands that Valkey 9.0 and Redis 8.4 have for that, as the library does.
 async fn compare_and_delete(
     connection: &AnyConnection,
     key: &str,
@@ -233,18 +272,14 @@ async fn compare_and_delete(
         Err(cause) if cause.code() == Some("WRONGTYPE") => Ok(false),
         reply => reply,
     };
-    let refusal = match send(
-        cmd("EVAL")
-            .arg(COMPARE_AND_DELETE)
-            .arg(1)
-            .arg(key)
-            .arg(value),
-    )
-    .await
-    {
+
+    let mut script = cmd("EVAL");
+    script.arg(COMPARE_AND_DELETE).arg(1).arg(key).arg(value);
+    let refusal = match send(&script).await {
         Err(cause) if cause.kind() == CauseKind::Server => cause,
         reply => return reply,
     };
+
     for command in [
         cmd("DELIFEQ").arg(key).arg(value),
         cmd("DELEX").arg(key).arg("IFEQ").arg(value),
@@ -265,10 +300,13 @@ fn is_not_executed(cause: &Cause) -> bool {
         || matches!(cause.problem(), Problem::NoEval | Problem::UnknownCommand)
 }
 
+/// Reads the value and the expiry of each key. One that expires between the two counts as absent.
 async fn read_keys(connection: &AnyConnection, names: &[&str]) -> RedisResult<Vec<Option<Key>>> {
-    // One after the other: if the server has refused the connection, a second write would fail before its reason is read.
+    // One after the other: if the server has refused the connection, a second write would fail
+    // before its reason is read.
     let values = connection.query_each("GET", names, &[]).await?;
     let ttls = connection.query_each("PTTL", names, &[]).await?;
+
     let key = |(reply, ttl): (_, RedisResult<i64>)| {
         let Some(value) = value(reply)? else {
             return Ok(None);
@@ -284,38 +322,40 @@ async fn read_keys(connection: &AnyConnection, names: &[&str]) -> RedisResult<Ve
     values.into_iter().zip(ttls).map(key).collect()
 }
 
-/// Returns the leases among these keys. Reads only values that expire, and only their start: one can have 512 MiB.
+/// Returns the leases among these keys. Reads only values that expire, and only their start: one
+/// can have 512 MiB.
 async fn read_leases(
     connection: &AnyConnection,
     names: &[&str],
     limit: Duration,
 ) -> Result<Vec<(String, Key)>, Cause> {
-    let ttls = within(
-        limit,
-        connection.query_each("PTTL", names, &[]).map_err(cause),
-    )
-    .await?;
+    let query = connection.query_each("PTTL", names, &[]);
+    let ttls = within(limit, query.map_err(cause)).await?;
     let ttls: Vec<i64> = ttls.into_iter().collect::<Result<_, _>>().map_err(cause)?;
+
+    // `PTTL` is negative for a key that is gone or never expires.
     let (names, ttls): (Vec<_>, Vec<_>) = names
         .iter()
         .copied()
         .zip(ttls)
         .filter(|(_, ttl)| *ttl >= 0)
         .unzip();
-    let values = within(
-        limit,
-        connection
-            .query_each("GETRANGE", &names, &LEASE_RANGE)
-            .map_err(cause),
-    )
-    .await?;
+    let query = connection.query_each("GETRANGE", &names, &LEASE_RANGE);
+    let values = within(limit, query.map_err(cause)).await?;
+
     let mut leases = Vec::new();
     for ((name, ttl), reply) in names.into_iter().zip(ttls).zip(values) {
-        let key = value(reply)
-            .map_err(cause)?
-            .zip(Expiry::from_pttl(ttl))
-            .map(|(value, expiry)| Key { value, expiry });
-        leases.extend(key.filter(Key::is_lease).map(|key| (name.to_owned(), key)));
+        let Some(value) = value(reply).map_err(cause)? else {
+            continue;
+        };
+        let Some(expiry) = Expiry::from_pttl(ttl) else {
+            continue;
+        };
+
+        let key = Key { value, expiry };
+        if key.is_lease() {
+            leases.push((name.to_owned(), key));
+        }
     }
     Ok(leases)
 }
@@ -328,31 +368,35 @@ fn value(reply: RedisResult<Option<Vec<u8>>>) -> RedisResult<Option<Value>> {
     }
 }
 
-/// Fails if the server is a sentinel, or one of several shards, whose `SCAN` would find only a part of the leases. Asks
-/// for keys in different slots, which needs no further right.
+/// Fails if the server is a sentinel, or one of several shards, whose `SCAN` would find only a part
+/// of the leases. Asks for keys in different slots, which needs no further right.
 async fn check_has_all_keys(connection: &AnyConnection, prefix: &str) -> Result<(), Cause> {
     let names: [String; 16] = std::array::from_fn(|number| format!("{prefix}{number}"));
     let replies = connection
         .query_each::<i64>("PTTL", &names.each_ref().map(String::as_str), &[])
         .await
         .map_err(cause)?;
+
     let refusal = replies
         .into_iter()
         .filter_map(Result::err)
         .find(|error| error.code() != Some("NOPERM"));
-    refusal.map_or(Ok(()), |error| Err(cause(error)))
+    match refusal {
+        Some(error) => Err(cause(error)),
+        None => Ok(()),
+    }
 }
 
 /// Returns the pattern that matches only `prefix`.
 fn pattern(prefix: &str) -> String {
-    let escaped = prefix.chars().flat_map(|letter| {
-        "*?[]\\"
-            .contains(letter)
-            .then_some('\\')
-            .into_iter()
-            .chain([letter])
-    });
-    escaped.collect()
+    let mut escaped = String::new();
+    for letter in prefix.chars() {
+        if "*?[]\\".contains(letter) {
+            escaped.push('\\');
+        }
+        escaped.push(letter);
+    }
+    escaped
 }
 
 async fn within<T>(
@@ -367,6 +411,11 @@ async fn within<T>(
 fn late(missing: &str, limit: Duration) -> Cause {
     Cause::described(CauseKind::Timeout, format!("no {missing} in {limit:?}"))
 }
+
+/// How often a command is repeated while sentinels replace the primary.
+const MAX_FAILOVER_RETRIES: u32 = 50;
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How many keys the server looks at for one `SCAN`.
 const SCAN_COUNT: usize = 1_000;

@@ -16,6 +16,7 @@ pub(super) fn key(
         Reply::Error(error) if error.code() == "WRONGTYPE" => Value::OtherType,
         other => return Err(cause(other)),
     };
+
     let expiry = match ttl? {
         Reply::Int(millis) => Expiry::from_pttl(millis),
         Reply::Error(error) if error.code() == "NOPERM" => Some(Expiry::Unknown),

@@ -32,6 +32,7 @@ impl Status {
             .filter_map(|node| node.reply.as_ref().ok()?.as_ref())
     }
 
+    /// Returns who holds the resource, by the library's rule for a majority.
     pub(crate) fn verdict(&self) -> Verdict {
         let readings = self.nodes.iter().map(|node| match &node.reply {
             Ok(Some(key)) => KeyReading::Held {
@@ -41,12 +42,14 @@ impl Status {
             Ok(None) => KeyReading::Free,
             Err(_) => KeyReading::Unknown,
         });
+
         match redlock_core::Verdict::of(&readings.collect::<Vec<_>>()) {
             redlock_core::Verdict::Held {
                 value: &value,
                 nodes,
                 expires_in,
             } => {
+                // The library takes a key without a known expiry for one that never expires.
                 let is_known = self
                     .keys()
                     .all(|key| key.value != *value || key.expiry != Expiry::Unknown);
@@ -55,6 +58,7 @@ impl Status {
                 } else {
                     Expiry::Unknown
                 };
+
                 Verdict::Held {
                     key: Key {
                         value: value.clone(),
@@ -69,21 +73,22 @@ impl Status {
         }
     }
 
-    /// Returns the key of the holder. If failed nodes leave the verdict open, returns the only one among the keys found
-    /// that may have a majority with them.
+    /// Returns the key of the holder. If failed nodes leave the verdict open, returns the only one
+    /// among the keys found that may have a majority with them.
     pub(crate) fn likely_holder(&self) -> Option<Key> {
         if let Verdict::Held { key, .. } = self.verdict() {
             return Some(key);
         }
+
         let failed = self.nodes.iter().filter(|node| node.reply.is_err()).count();
         let copies = |key: &Key| self.keys().filter(|other| other.value == key.value).count();
         let mut possible = self
             .keys()
             .filter(|key| copies(key) + failed > self.nodes.len() / 2);
+
         let first = possible.next()?;
-        possible
-            .all(|key| key.value == first.value)
-            .then(|| first.clone())
+        let is_only_one = possible.all(|key| key.value == first.value);
+        is_only_one.then(|| first.clone())
     }
 }
 

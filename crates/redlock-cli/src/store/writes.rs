@@ -40,6 +40,7 @@ pub(super) async fn delete(
     };
 
     match retry_in_failover(node, key, delete).await? {
+        // An earlier attempt whose reply was lost may have deleted the key.
         Reply::Int(0) => Ok(may_have_deleted),
         Reply::Int(1) => Ok(true),
         Reply::Error(error) if error.code() == "WRONGTYPE" => Ok(false),
