@@ -9,14 +9,16 @@ use crate::background::{BackgroundThread, wait};
 use crate::close_on_drop::CloseOnDrop;
 use crate::lease::Lease;
 
-/// Acquires a lease on one of several resources, whichever is free. [`Lease::resource`] says which. Cheap to clone.
+/// Acquires a lease on one of several resources, whichever is free. [`Lease::resource`] says which.
+/// Cheap to clone.
 ///
-/// Use it to limit how many threads or processes do something at the same time: with three resources, three of them. A
-/// [`Lock`](crate::Lock) on one of the resources excludes it.
+/// Use it to limit how many threads or processes do something at the same time: with three
+/// resources, three of them. A [`Lock`](crate::Lock) on one of the resources excludes it.
 ///
 /// ```no_run
 /// # fn example(manager: redlock_blocking::Manager) -> Result<(), redlock_blocking::Error> {
-/// let lease = manager.lock_any(["gpu:0", "gpu:1", "gpu:2"]).acquire_within(std::time::Duration::from_secs(60))?;
+/// let gpus = manager.lock_any(["gpu:0", "gpu:1", "gpu:2"]);
+/// let lease = gpus.acquire_within(std::time::Duration::from_secs(60))?;
 /// println!("training on {}", lease.resource());
 /// # Ok(())
 /// # }
@@ -54,7 +56,8 @@ impl AnyLock {
         }
     }
 
-    /// Keeps the resource that the caller gets locked for this long, also if the lease is released or dropped before.
+    /// Keeps the resource that the caller gets locked for this long, also if the lease is released
+    /// or dropped before.
     #[must_use]
     pub fn hold_at_least(self, span: Duration) -> Self {
         Self {
@@ -72,8 +75,9 @@ impl AnyLock {
         }
     }
 
-    /// Takes a fencing token from a counter that several resources share. Acquires of the others cannot make this one
-    /// fail. On several nodes, leases on different resources may get equal tokens.
+    /// Takes a fencing token from a counter that several resources share. Acquires of the others
+    /// cannot make this one fail. On several nodes, leases on different resources may get equal
+    /// tokens.
     #[must_use]
     pub fn shared_fencing(self, key: impl Into<Arc<str>>) -> Self {
         Self {
@@ -82,7 +86,8 @@ impl AnyLock {
         }
     }
 
-    /// Stores this text, the host, the process id and the time with each lease. See [`redlock_driver::Lock::label`].
+    /// Stores this text, the host, the process id and the time with each lease. See
+    /// [`redlock_driver::Lock::label`].
     #[must_use]
     pub fn label(self, label: impl Into<Arc<str>>) -> Self {
         Self {
@@ -136,8 +141,8 @@ impl AnyLock {
         self.acquire()?.run_and_release(work)
     }
 
-    /// Does what [`run`](Self::run) does, but waits for a lease as [`acquire_within`](Self::acquire_within) does.
-    /// `patience` does not limit the work.
+    /// Does what [`run`](Self::run) does, but waits for a lease as
+    /// [`acquire_within`](Self::acquire_within) does. `patience` does not limit the work.
     ///
     /// # Errors
     /// As for [`run`](Self::run).

@@ -13,7 +13,8 @@ pub(crate) struct CloseOnDrop {
 }
 
 impl CloseOnDrop {
-    /// Does nothing in a forked child: the connections are the parent's too, and every call fails there anyway.
+    /// Does nothing in a forked child: the connections are the parent's too, and every call fails
+    /// there anyway.
     pub(crate) fn close(&self) {
         if background::is_forked() {
             return;

@@ -11,7 +11,8 @@ use redlock_driver::{Error, Holder};
 use crate::background::{block_on, is_forked};
 use crate::close_on_drop::CloseOnDrop;
 
-/// An iterator over the holders of a resource, which blocks until the next change. It keeps its manager open.
+/// An iterator over the holders of a resource, which blocks until the next change. It keeps its
+/// manager open.
 ///
 /// See [`redlock_driver::HolderWatch`] for what it reports.
 #[derive(Debug)]
@@ -30,15 +31,15 @@ impl HolderWatch {
         }
     }
 
-    /// Does what `next` does, but also returns `None` if nothing has changed within `limit`. The watch then goes on.
+    /// Does what `next` does, but also returns `None` if nothing has changed within `limit`. The
+    /// watch then goes on.
     pub fn next_within(&mut self, limit: Duration) -> Option<Result<Option<Holder>, Error>> {
         if is_forked() {
             return self.watch.take().map(|_| Err(Error::NoRuntime));
         }
-        match block_on(select(
-            pin!(self.watch.as_mut()?.next()),
-            Timer::after(limit),
-        )) {
+
+        let next = pin!(self.watch.as_mut()?.next());
+        match block_on(select(next, Timer::after(limit))) {
             Either::Left((state, _)) => state,
             Either::Right(_) => None,
         }

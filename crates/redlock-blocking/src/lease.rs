@@ -9,15 +9,17 @@ use crate::background::{BackgroundThread, wait};
 use crate::close_on_drop::CloseOnDrop;
 use crate::lost::Lost;
 
-/// A lease that was acquired. It ends when it is released or dropped, when a quorum of nodes reports that it is gone,
-/// or when the local clock reaches the end of its validity.
+/// A lease that was acquired. It ends when it is released or dropped, when a quorum of nodes
+/// reports that it is gone, or when the local clock reaches the end of its validity.
 ///
-/// A dropped lease is released in the background. [`release`](Self::release) waits for that, and returns the result.
+/// A dropped lease is released in the background. [`release`](Self::release) waits for that, and
+/// returns the result.
 #[must_use = "a dropped lease is released"]
 #[derive(Debug)]
 pub struct Lease {
     pub(crate) lease: redlock_driver::Lease<BackgroundThread>,
-    /// Dropped after the lease, because the last handle of a manager waits until all keys are deleted.
+    /// Dropped after the lease, because the last handle of a manager waits until all keys are
+    /// deleted.
     _manager: Arc<CloseOnDrop>,
 }
 
@@ -38,14 +40,15 @@ impl Lease {
         self.lease.is_valid()
     }
 
-    /// How long the lease is still held if it is not renewed; zero if it is lost. Reads the clock and needs no network.
+    /// How long the lease is still held if it is not renewed; zero if it is lost. Reads the clock
+    /// and needs no network.
     #[must_use]
     pub fn valid_for(&self) -> Duration {
         self.lease.valid_for()
     }
 
-    /// Fails if the lease is lost. Call `lease.check()?` between the steps of your work. Reads the clock and needs no
-    /// network.
+    /// Fails if the lease is lost. Call `lease.check()?` between the steps of your work. Reads the
+    /// clock and needs no network.
     ///
     /// # Errors
     /// [`LockLost`], with the reason.
@@ -80,7 +83,8 @@ impl Lease {
         self.lease.resources()
     }
 
-    /// The value of the key in Redis, or with a label the start of it. Another program can use it to release the lease.
+    /// The value of the key in Redis, or with a label the start of it. Another program can use it
+    /// to release the lease.
     #[must_use]
     pub fn token(&self) -> Token {
         self.lease.token()
@@ -94,11 +98,11 @@ impl Lease {
     /// Sets the ttl of the lease, starting now, and that of later automatic renewals.
     ///
     /// # Errors
-    /// - [`Error::NotExtended`] if too few nodes replied. The lease is still held until its old end, or until the new
-    ///   one if that is earlier.
+    /// - [`Error::NotExtended`] if too few nodes replied. The lease is still held until its old
+    ///   end, or until the new one if that is earlier.
     /// - [`Error::LockLost`] if the lease is lost.
-    /// - [`Error::Config`] if the ttl is out of bounds, and [`Error::ExtensionPending`] while another thread extends
-    ///   the lease. Nothing is sent then.
+    /// - [`Error::Config`] if the ttl is out of bounds, and [`Error::ExtensionPending`] while
+    ///   another thread extends the lease. Nothing is sent then.
     /// - [`Error::NoRuntime`] in a forked child.
     pub fn extend(&self, ttl: Duration) -> Result<(), Error> {
         wait(|| self.lease.extend(ttl))
@@ -107,19 +111,21 @@ impl Lease {
     /// Releases the lease, and returns as soon as the result is certain.
     ///
     /// # Errors
-    /// - [`Error::LockLost`] if the lease had ended before. Another client may have held it meanwhile.
-    /// - [`Error::NotReleased`] if too few nodes have confirmed it. The key expires there with its ttl.
+    /// - [`Error::LockLost`] if the lease had ended before. Another client may have held it
+    ///   meanwhile.
+    /// - [`Error::NotReleased`] if too few nodes have confirmed it. The key expires there with its
+    ///   ttl.
     /// - [`Error::NoRuntime`] in a forked child. The parent still holds the lease.
     pub fn release(self) -> Result<(), Error> {
         wait(|| self.lease.release())
     }
 
-    /// Ends the lease here, and keeps the resource locked for `span`, starting now. Within that time another process can
-    /// [take it over](crate::Lock::take_over) with the ticket.
+    /// Ends the lease here, and keeps the resource locked for `span`, starting now. Within that
+    /// time another process can [take it over](crate::Lock::take_over) with the ticket.
     ///
     /// # Errors
-    /// Those of [`extend`](Self::extend), and [`Error::Config`] for a lease on several resources, or with
-    /// `hold_at_least`. After any error the lease is released.
+    /// Those of [`extend`](Self::extend), and [`Error::Config`] for a lease on several resources,
+    /// or with `hold_at_least`. After any error the lease is released.
     pub fn hand_over(self, span: Duration) -> Result<Ticket, Error> {
         wait(|| self.lease.hand_over(span))
     }

@@ -1,7 +1,7 @@
 //! Redis-backed distributed leases for programs with threads.
 //!
-//! The API of `redlock-tokio` without `async`. Calls block their thread. One background thread runs the connections and
-//! renews leases while your threads work. Most programs need three types:
+//! The API of `redlock-tokio` without `async`. Calls block their thread. One background thread runs
+//! the connections and renews leases while your threads work. Most programs need three types:
 //!
 //! | type | what it is | begin with |
 //! | --- | --- | --- |
@@ -45,15 +45,16 @@
 //!
 //! # What is guaranteed, and what is not
 //!
-//! Until [`Lease::valid_for`] is over, no other client of the same nodes holds the lease, if the nodes keep their data
-//! and all clocks run equally fast to within the drift factor. A process that was paused does not know that. If two
-//! holders would do harm, let the protected resource check [`Lease::fencing_token`].
+//! Until [`Lease::valid_for`] is over, no other client of the same nodes holds the lease, if the
+//! nodes keep their data and all clocks run equally fast to within the drift factor. A process that
+//! was paused does not know that. If two holders would do harm, let the protected resource check
+//! [`Lease::fencing_token`].
 //!
 //! # In async programs
 //!
-//! A task of tokio, smol or async-std may call this crate. The calls do not panic, but they block the runtime's thread.
-//! Use `spawn_blocking`, or the crate for that runtime. A node with TLS is connected by a task on smol's global executor, so
-//! do not call this crate from a task there.
+//! A task of tokio, smol or async-std may call this crate. The calls do not panic, but they block
+//! the runtime's thread. Use `spawn_blocking`, or the crate for that runtime. A node with TLS is
+//! connected by a task on smol's global executor, so do not call this crate from a task there.
 //!
 //! # After a fork
 //!

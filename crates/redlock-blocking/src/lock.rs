@@ -12,7 +12,8 @@ use crate::lease::Lease;
 /// Acquires leases on a resource, or on several at once, any number of times and from any thread.
 /// Cheap to clone.
 ///
-/// The settings start as those of the manager. Invalid settings are reported by the acquire, before anything is sent.
+/// The settings start as those of the manager. Invalid settings are reported by the acquire, before
+/// anything is sent.
 #[derive(Clone, Debug)]
 pub struct Lock {
     pub(crate) lock: redlock_driver::Lock<BackgroundThread>,
@@ -37,8 +38,8 @@ impl Lock {
         }
     }
 
-    /// Renews the lease in the background while it is held, also while its thread is busy. A duration is the interval;
-    /// [`Renewal`] has other choices.
+    /// Renews the lease in the background while it is held, also while its thread is busy. A
+    /// duration is the interval; [`Renewal`] has other choices.
     #[must_use]
     pub fn auto_renew(self, renewal: impl Into<Renewal>) -> Self {
         Self {
@@ -56,7 +57,8 @@ impl Lock {
         }
     }
 
-    /// Takes a fencing token with each lease: a number that is larger than those of earlier holders.
+    /// Takes a fencing token with each lease: a number that is larger than those of earlier
+    /// holders.
     #[must_use]
     pub fn fencing(self, key: impl Into<Arc<str>>) -> Self {
         Self {
@@ -65,8 +67,9 @@ impl Lock {
         }
     }
 
-    /// Takes a fencing token from a counter that several resources share. Acquires of the others cannot make this one
-    /// fail. On several nodes, leases on different resources may get equal tokens.
+    /// Takes a fencing token from a counter that several resources share. Acquires of the others
+    /// cannot make this one fail. On several nodes, leases on different resources may get equal
+    /// tokens.
     #[must_use]
     pub fn shared_fencing(self, key: impl Into<Arc<str>>) -> Self {
         Self {
@@ -75,7 +78,8 @@ impl Lock {
         }
     }
 
-    /// Stores this text, the host, the process id and the time with each lease. See [`redlock_driver::Lock::label`].
+    /// Stores this text, the host, the process id and the time with each lease. See
+    /// [`redlock_driver::Lock::label`].
     #[must_use]
     pub fn label(self, label: impl Into<Arc<str>>) -> Self {
         Self {
@@ -117,8 +121,8 @@ impl Lock {
         wait(|| self.lock.try_acquire()).map(|lease| self.lease(lease))
     }
 
-    /// Acquires a lease with as many attempts as fit into this time, whatever the failures. With zero it makes one
-    /// attempt.
+    /// Acquires a lease with as many attempts as fit into this time, whatever the failures. With
+    /// zero it makes one attempt.
     ///
     /// # Errors
     /// As for [`acquire`](Self::acquire).
@@ -126,12 +130,15 @@ impl Lock {
         wait(|| self.lock.acquire_within(patience)).map(|lease| self.lease(lease))
     }
 
-    /// Takes over a lease that was [handed over](Lease::hand_over), with one attempt and the settings of this lock. Two
-    /// callers with one ticket never both hold the lease. A free resource is not acquired.
+    /// Takes over a lease that was [handed over](Lease::hand_over), with one attempt and the
+    /// settings of this lock. Two callers with one ticket never both hold the lease. A free
+    /// resource is not acquired.
     ///
     /// # Errors
-    /// - [`Error::LockLost`] if the ticket was used, its span is over, or it is for another resource.
-    /// - [`Error::NotAcquired`] if too few nodes replied, or they refuse scripts. The ticket may be used up.
+    /// - [`Error::LockLost`] if the ticket was used, its span is over, or it is for another
+    ///   resource.
+    /// - [`Error::NotAcquired`] if too few nodes replied, or they refuse scripts. The ticket may be
+    ///   used up.
     /// - [`Error::Config`] for several resources, `hold_at_least`, or a transport of your own.
     /// - The others of [`acquire`](Self::acquire).
     pub fn take_over(&self, ticket: &Ticket) -> Result<Lease, Error> {
@@ -147,13 +154,14 @@ impl Lock {
     ///
     /// # Errors
     /// - [`RunError::Lease`], as for [`acquire`](Self::acquire). The work did not run.
-    /// - [`RunError::LostMeanwhile`], with the result of the work, if the lease was lost before the work had ended.
+    /// - [`RunError::LostMeanwhile`], with the result of the work, if the lease was lost before the
+    ///   work had ended.
     pub fn run<T>(&self, work: impl FnOnce(&Lease) -> T) -> Result<T, RunError<T>> {
         self.acquire()?.run_and_release(work)
     }
 
-    /// Does what [`run`](Self::run) does, but waits for a lease as [`acquire_within`](Self::acquire_within) does.
-    /// `patience` does not limit the work.
+    /// Does what [`run`](Self::run) does, but waits for a lease as
+    /// [`acquire_within`](Self::acquire_within) does. `patience` does not limit the work.
     ///
     /// # Errors
     /// As for [`run`](Self::run).

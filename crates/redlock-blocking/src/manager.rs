@@ -13,11 +13,13 @@ use crate::close_on_drop::CloseOnDrop;
 use crate::holder_watch::HolderWatch;
 use crate::lock::Lock;
 
-/// A set of nodes and the settings for their leases. Cheap to clone; all clones share the connections.
+/// A set of nodes and the settings for their leases. Cheap to clone; all clones share the
+/// connections.
 ///
-/// Making one does no I/O. The manager is closed when its last handle is dropped, those of its locks and leases
-/// included. That drop waits as [`close`](Self::close) does, so a program leaves no locks on nodes
-/// that reply. A manager in a `static` is never dropped: call [`close`](Self::close).
+/// Making one does no I/O. The manager is closed when its last handle is dropped, those of its
+/// locks and leases included. That drop waits as [`close`](Self::close) does, so a program leaves
+/// no locks on nodes that reply. A manager in a `static` is never dropped: call
+/// [`close`](Self::close).
 #[derive(Clone, Debug)]
 pub struct Manager {
     pub(crate) shared: Arc<CloseOnDrop>,
@@ -29,7 +31,8 @@ impl Manager {
     ///
     /// ```
     /// # use redlock_blocking::{Config, Manager};
-    /// let manager = Manager::single("redis+cluster://redis-a:6379,redis-b:6379", Config::default())?;
+    /// let url = "redis+cluster://redis-a:6379,redis-b:6379";
+    /// let manager = Manager::single(url, Config::default())?;
     /// # Ok::<(), redlock_blocking::ConfigError>(())
     /// ```
     ///
@@ -44,8 +47,8 @@ impl Manager {
         redlock_driver::Manager::single(node, config).map(Self::new)
     }
 
-    /// Makes a manager for independent primaries, of which a majority must grant each lease (the Redlock algorithm).
-    /// Leases survive the loss of a minority.
+    /// Makes a manager for independent primaries, of which a majority must grant each lease (the
+    /// Redlock algorithm). Leases survive the loss of a minority.
     ///
     /// # Errors
     /// - [`ConfigError::NodeCount`] for fewer than three nodes or an even number.
@@ -64,11 +67,11 @@ impl Manager {
         }
     }
 
-    /// Makes a lock for `resource`, which is the key in Redis. Nothing is sent yet. An invalid name is reported by the
-    /// acquire.
+    /// Makes a lock for `resource`, which is the key in Redis. Nothing is sent yet. An invalid name
+    /// is reported by the acquire.
     ///
-    /// A name is a `&str`, a `String` or an `Arc<str>`. For a `&String`, write `name.as_str()`. The same holds for
-    /// fencing keys and labels.
+    /// A name is a `&str`, a `String` or an `Arc<str>`. For a `&String`, write `name.as_str()`. The
+    /// same holds for fencing keys and labels.
     ///
     /// ```
     /// # fn example(manager: redlock_blocking::Manager, name: String, id: u32) {
@@ -80,8 +83,8 @@ impl Manager {
         Lock::new(Arc::clone(&self.shared), self.shared.manager.lock(resource))
     }
 
-    /// Makes a lock for all of these resources together: one lease, which excludes all others that have one of them. Nothing
-    /// is sent yet. See [`redlock_driver::Manager::lock_all`].
+    /// Makes a lock for all of these resources together: one lease, which excludes all others that
+    /// have one of them. Nothing is sent yet. See [`redlock_driver::Manager::lock_all`].
     ///
     /// It takes 128 resources at most. For more, or for resources of several managers or slots, use
     /// [`Locks`](crate::Locks).
@@ -100,7 +103,8 @@ impl Manager {
         )
     }
 
-    /// Reads who holds `resource`. The result is old when it arrives: use it for messages and routing only.
+    /// Reads who holds `resource`. The result is old when it arrives: use it for messages and
+    /// routing only.
     ///
     /// # Errors
     /// As for [`redlock_driver::Manager::holder`].
@@ -108,7 +112,8 @@ impl Manager {
         wait(|| self.shared.manager.holder(resource))
     }
 
-    /// Reports what [`holder`](Self::holder) returns: first the present state, and then each change. Nothing is sent yet.
+    /// Reports what [`holder`](Self::holder) returns: first the present state, and then each
+    /// change. Nothing is sent yet.
     pub fn watch_holder(&self, resource: impl Into<Arc<str>>) -> HolderWatch {
         HolderWatch::new(
             Arc::clone(&self.shared),
@@ -122,15 +127,15 @@ impl Manager {
         self.shared.manager.config()
     }
 
-    /// Returns the state of each node, as the last requests have shown it. Does no I/O. A health check calls
-    /// [`probe`](Self::probe) instead, because the manager may be idle.
+    /// Returns the state of each node, as the last requests have shown it. Does no I/O. A health
+    /// check calls [`probe`](Self::probe) instead, because the manager may be idle.
     #[must_use]
     pub fn health(&self) -> Health {
         self.shared.manager.health()
     }
 
-    /// Asks each node whether it would grant a lease, and then returns [`health`](Self::health). `resource` is any name that
-    /// the user may lock, and is not locked.
+    /// Asks each node whether it would grant a lease, and then returns [`health`](Self::health).
+    /// `resource` is any name that the user may lock, and is not locked.
     ///
     /// # Errors
     /// As for [`redlock_driver::Manager::probe`].
@@ -144,9 +149,9 @@ impl Manager {
         self.shared.manager.stats()
     }
 
-    /// Calls `listener` with each event of this manager's leases: see [`redlock_driver::Manager::set_listener`]. It must not
-    /// call a method that waits. Returns false, and does nothing, if the manager has a listener
-    /// already.
+    /// Calls `listener` with each event of this manager's leases: see
+    /// [`redlock_driver::Manager::set_listener`]. It must not call a method that waits. Returns
+    /// false, and does nothing, if the manager has a listener already.
     ///
     /// Dropping the last handle of a manager waits for the listener. So keep the `Manager` while
     /// you drop leases under a mutex that the listener needs.
@@ -154,7 +159,8 @@ impl Manager {
         self.shared.manager.set_listener(listener)
     }
 
-    /// Checks whether the nodes are suitable for leases, and returns the problems and risks. Takes at most `limit`.
+    /// Checks whether the nodes are suitable for leases, and returns the problems and risks. Takes
+    /// at most `limit`.
     ///
     /// # Errors
     /// [`Error::NoRuntime`] in a forked child, or if the background thread cannot be started.
@@ -162,11 +168,12 @@ impl Manager {
         wait(|| self.shared.manager.verify(limit))
     }
 
-    /// Does the same as [`verify`](Self::verify) with other settings for the trial lease: for Redis users who may use
-    /// only some keys, and for leases with fencing tokens.
+    /// Does the same as [`verify`](Self::verify) with other settings for the trial lease: for Redis
+    /// users who may use only some keys, and for leases with fencing tokens.
     ///
     /// # Errors
-    /// - [`Error::FencingUnsupported`] for fencing on several nodes, if a transport does not support it.
+    /// - [`Error::FencingUnsupported`] for fencing on several nodes, if a transport does not
+    ///   support it.
     /// - Those of [`verify`](Self::verify).
     pub fn verify_with(&self, limit: Duration, trial: &Trial) -> Result<TopologyReport, Error> {
         wait(|| self.shared.manager.verify_with(limit, trial))
@@ -176,7 +183,8 @@ impl Manager {
     /// [`redlock_driver::Manager::close`] says how long it waits. Keys that are not deleted by then
     /// expire with their ttl.
     ///
-    /// All clones are closed too. Callers on other threads who wait for a lease get an error at once.
+    /// All clones are closed too. Callers on other threads who wait for a lease get an error at
+    /// once.
     pub fn close(&self) {
         self.shared.close();
     }

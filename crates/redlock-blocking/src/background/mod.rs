@@ -29,8 +29,8 @@ pub struct BackgroundThread {
     clock: SuspendAwareClock,
 }
 
-/// The process in which the thread runs, or [`NOT_STARTED`]. This is no mutex, because one that is locked during a fork
-/// stays locked in the child.
+/// The process in which the thread runs, or [`NOT_STARTED`]. This is no mutex, because one that is
+/// locked during a fork stays locked in the child.
 static PROCESS: AtomicU32 = AtomicU32::new(NOT_STARTED);
 
 /// The thread has its reactor, and runs tasks.
@@ -39,8 +39,8 @@ static IS_RUNNING: AtomicBool = AtomicBool::new(false);
 /// No process has this id.
 const NOT_STARTED: u32 = 0;
 
-/// Whether this process was forked from the one that runs the thread. The thread does not exist here, and the
-/// connections are the parent's too.
+/// Whether this process was forked from the one that runs the thread. The thread does not exist
+/// here, and the connections are the parent's too.
 pub(crate) fn is_forked() -> bool {
     let process = PROCESS.load(Ordering::Relaxed);
     process != NOT_STARTED && process != process::id()
@@ -59,24 +59,29 @@ where
     if is_forked() {
         return Err(Error::NoRuntime.into());
     }
+
     let mut future: Pin<&mut dyn Future<Output = _>> = pin!(start());
-    // Before the start the process may still fork, and must not share the reader's sockets with its child.
+    // Before the start the process may still fork, and must not share the reader's sockets with its
+    // child.
     #[cfg(unix)]
     if PROCESS.load(Ordering::Relaxed) != NOT_STARTED
         && let Some(output) = reader::read_replies(future.as_mut())
     {
         return output;
     }
+
     block_on(future.as_mut())
 }
 
 /// Blocks until the future is ready.
 ///
-/// `async_io::block_on` would wake the thread of the reactor with each call. And it needs a thread-local variable, which
-/// may be gone when the destructor of another one drops a lease.
+/// `async_io::block_on` would wake the thread of the reactor with each call. And it needs a
+/// thread-local variable, which may be gone when the destructor of another one drops a lease.
 pub(crate) fn block_on<F: Future>(future: F) -> F::Output {
     let (parker, unparker) = parking::pair();
-    let (mut future, waker) = (pin!(future), Waker::from(unparker));
+    let waker = Waker::from(unparker);
+    let mut future = pin!(future);
+
     loop {
         match future.as_mut().poll(&mut Context::from_waker(&waker)) {
             Poll::Ready(output) => return output,
@@ -88,18 +93,23 @@ pub(crate) fn block_on<F: Future>(future: F) -> F::Output {
 /// Starts the thread if it does not run yet. After a failure, the next call tries again.
 fn start() -> Result<(), NotRunning> {
     let id = process::id();
+
+    // The one caller that stores its process id leaves this loop, and starts the thread.
     while let Err(process) =
         PROCESS.compare_exchange(NOT_STARTED, id, Ordering::Relaxed, Ordering::Relaxed)
     {
         if process != id {
+            // This is a forked child, and the thread runs in its parent.
             return Err(NotRunning);
         }
         if IS_RUNNING.load(Ordering::Relaxed) {
             return Ok(());
         }
-        // Another caller is starting the thread. If that failed, a task that is spawned now would never run.
+        // Another caller is starting the thread. If that failed, a task that is spawned now would
+        // never run.
         thread::sleep(Duration::from_micros(100));
     }
+
     if spawn_thread().is_err() {
         PROCESS.store(NOT_STARTED, Ordering::Relaxed);
         return Err(NotRunning);
@@ -112,6 +122,7 @@ fn start() -> Result<(), NotRunning> {
 fn spawn_thread() -> io::Result<()> {
     // `async-io` panics if it lacks the three file descriptors of its reactor.
     drop([io::pipe()?, io::pipe()?]);
+
     let (has_reactor, started) = mpsc::sync_channel(1);
     thread::Builder::new()
         .name("redlock".to_owned())
@@ -119,9 +130,11 @@ fn spawn_thread() -> io::Result<()> {
             // A timer starts the reactor when it is polled. If that panics, the sender is dropped.
             _ = pin!(async_io::Timer::after(Duration::from_secs(60)))
                 .poll(&mut Context::from_waker(Waker::noop()));
+
             _ = has_reactor.send(());
             async_io::block_on(tasks::run_all());
         })?;
+
     started.recv().map_err(io::Error::other)
 }
 

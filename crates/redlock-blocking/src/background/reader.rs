@@ -1,11 +1,12 @@
 //! Lets a caller read the replies to the commands that it has written.
 //!
-//! Otherwise a reply wakes the background thread, and that wakes the caller. One caller at a time is the *reader*: a socket
-//! that it finds empty is not given to the reactor. The reader waits for the socket itself, and then runs the task that
-//! reads from it. When the reader stops, the reactor gets the sockets that are left.
+//! Otherwise a reply wakes the background thread, and that wakes the caller. One caller at a time
+//! is the *reader*: a socket that it finds empty is not given to the reactor. The reader waits for
+//! the socket itself, and then runs the task that reads from it. When the reader stops, the reactor
+//! gets the sockets that are left.
 //!
-//! If [`read_replies`] returns `None` at once, a lone acquire takes 1.4 times as long. From four threads on it gains
-//! nothing.
+//! If [`read_replies`] returns `None` at once, a lone acquire takes 1.4 times as long. From four
+//! threads on it gains nothing.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -25,40 +26,54 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::tasks;
 
-/// How long the reader waits for a reply. After that the gain is too small to keep other callers from reading.
+/// How long the reader waits for a reply. After that the gain is too small to keep other callers
+/// from reading.
 const REPLY_TIMEOUT: Timespec = Timespec {
     tv_sec: 0,
     tv_nsec: 20_000_000,
 };
 
-/// How often the reader waits at most. A caller that waits for a taken resource must not go on serving other callers.
-const MOST_WAITS: usize = 8;
+/// How often the reader waits at most. A caller that waits for a taken resource must not go on
+/// serving other callers.
+const MAX_WAITS: usize = 8;
 
 static HAS_READER: AtomicBool = AtomicBool::new(false);
 
-/// Empty until the process has file descriptors for it. Meanwhile the background thread reads all replies.
+/// Empty until the process has file descriptors for it. Meanwhile the background thread reads all
+/// replies.
 static WAKER: OnceLock<Arc<ReaderWaker>> = OnceLock::new();
 
 thread_local! {
     /// On the reader's thread: the sockets that were empty, each with the task that waits for it.
-    static AWAITED: RefCell<Option<Vec<(Socket, Waker)>>> = const { RefCell::new(None) };
+    static AWAITED: RefCell<Option<Vec<Awaited>>> = const { RefCell::new(None) };
 }
 
-/// Polls the future, and reads replies while it waits for them. Returns `None` if the future waits for something else, or
-/// for long, or if another caller is the reader. The caller must then poll it again.
+/// A socket that was empty, and the task that waits for its bytes.
+struct Awaited {
+    socket: Socket,
+    task: Waker,
+}
+
+/// Polls the future, and reads replies while it waits for them. Returns `None` if the future waits
+/// for something else, or for long, or if another caller is the reader. The caller must then poll
+/// it again.
 pub(super) fn read_replies<T>(mut future: Pin<&mut dyn Future<Output = T>>) -> Option<T> {
     let reader = Reader::try_new()?;
     let waker = Waker::from(Arc::clone(reader.0));
-    for _ in 0..MOST_WAITS {
-        if reader.0.state.swap(AWAKE, Ordering::AcqRel) == WOKEN
+
+    for _ in 0..MAX_WAITS {
+        let previous = reader.0.state.swap(AWAKE, Ordering::AcqRel);
+        if previous == WOKEN
             && let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker))
         {
             return Some(output);
         }
-        AWAITED
-            .with_borrow_mut(|awaited| reader.wait(awaited.as_mut()?))?
-            .into_iter()
-            .for_each(tasks::wake_here);
+
+        // The tasks run after the borrow has ended, because they add their sockets again.
+        let readable = AWAITED.with_borrow_mut(|awaited| reader.wait(awaited.as_mut()?))?;
+        for task in readable {
+            tasks::wake_here(task);
+        }
     }
     None
 }
@@ -87,29 +102,39 @@ impl Socket {
         }
     }
 
-    /// Adds the socket to those that this thread waits for. Returns false if this thread is not the reader.
+    /// Adds the socket to those that this thread waits for. Returns false if this thread is not the
+    /// reader.
     fn await_here(&self, waker: &Waker) -> bool {
-        let add = |awaited: &mut Vec<_>| awaited.push((self.clone(), waker.clone()));
-        matches!(
-            AWAITED.try_with(|awaited| awaited.borrow_mut().as_mut().map(add)),
-            Ok(Some(()))
-        )
+        let is_added = AWAITED.try_with(|awaited| match &mut *awaited.borrow_mut() {
+            Some(awaited) => {
+                awaited.push(Awaited {
+                    socket: self.clone(),
+                    task: waker.clone(),
+                });
+                true
+            }
+            None => false,
+        });
+        is_added.unwrap_or(false)
     }
 
     /// Lets the reactor wake the task when the socket has bytes, also if they have arrived already.
     fn await_in_reactor(&self, waker: &Waker) {
-        // `Ready` reports an earlier event, and registers nothing.
-        let registers = || {
-            self.poll_readable(&mut Context::from_waker(waker))
-                .is_pending()
-        };
-        if !registers() && !registers() {
-            waker.wake_by_ref();
+        let mut context = Context::from_waker(waker);
+
+        // `Ready` reports an earlier event, and registers nothing. So it takes a second poll.
+        for _ in 0..2 {
+            if self.poll_readable(&mut context).is_pending() {
+                return;
+            }
         }
+        waker.wake_by_ref();
     }
 }
 
 impl AsyncRead for Socket {
+    /// Reads from the socket. If it is empty, the reader waits for it if this is the reader's
+    /// thread, and the reactor otherwise.
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -120,12 +145,11 @@ impl AsyncRead for Socket {
                 Self::Tcp(stream) => stream.get_ref().read(buffer),
                 Self::Unix(stream) => stream.get_ref().read(buffer),
             };
-            if !read
-                .as_ref()
-                .is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
-            {
+            let is_empty = matches!(&read, Err(error) if error.kind() == io::ErrorKind::WouldBlock);
+            if !is_empty {
                 return Poll::Ready(read);
             }
+
             if self.await_here(cx.waker()) {
                 return Poll::Pending;
             }
@@ -147,70 +171,80 @@ impl AsFd for Socket {
 struct Reader(&'static Arc<ReaderWaker>);
 
 impl Reader {
+    /// Makes this thread the reader. Returns `None` if another one is, or the waker cannot be made.
     fn try_new() -> Option<Self> {
         // The variable is gone if the destructor of another thread-local variable releases a lease.
         AWAITED.try_with(|_| ()).ok()?;
-        let waker = WAKER.get().or_else(|| {
-            ReaderWaker::new()
-                .ok()
-                .map(|new| WAKER.get_or_init(|| Arc::new(new)))
-        })?;
+
+        let waker = match WAKER.get() {
+            Some(waker) => waker,
+            None => {
+                let new = ReaderWaker::new().ok()?;
+                WAKER.get_or_init(|| Arc::new(new))
+            }
+        };
+
         HAS_READER
             .compare_exchange(false, true, Ordering::Acquire, Ordering::Relaxed)
             .ok()?;
         AWAITED.set(Some(Vec::new()));
+        // The future gets its first poll without a wake-up.
         waker.state.store(WOKEN, Ordering::Release);
         Some(Self(waker))
     }
 
-    /// Waits until the future is woken or sockets have bytes. Takes these sockets out, and returns their tasks. Returns
-    /// `None` if there is no socket, at the timeout, and after a signal.
-    fn wait(&self, awaited: &mut Vec<(Socket, Waker)>) -> Option<Vec<Waker>> {
+    /// Waits until the future is woken or sockets have bytes. Takes these sockets out, and returns
+    /// their tasks. Returns `None` if there is no socket, at the timeout, and after a signal.
+    fn wait(&self, awaited: &mut Vec<Awaited>) -> Option<Vec<Waker>> {
         let ReaderWaker {
             state, receiver, ..
         } = &**self.0;
         if awaited.is_empty() {
             return None;
         }
-        if state
-            .compare_exchange(AWAKE, ASLEEP, Ordering::AcqRel, Ordering::Acquire)
-            .is_err()
-        {
+
+        let asleep = state.compare_exchange(AWAKE, ASLEEP, Ordering::AcqRel, Ordering::Acquire);
+        if asleep.is_err() {
+            // The future was woken since its last poll.
             return Some(Vec::new());
         }
+
+        // The socket of the waker comes last.
         let sockets = awaited
             .iter()
-            .map(|(socket, _)| socket.as_fd())
+            .map(|awaited| awaited.socket.as_fd())
             .chain([receiver.as_fd()]);
         let mut polled: Vec<_> = sockets
             .map(|socket| PollFd::from_borrowed_fd(socket, PollFlags::IN))
             .collect();
+
         let count = poll(&mut polled, Some(&REPLY_TIMEOUT));
         // Fails if the future was woken.
         let _ = state.compare_exchange(ASLEEP, AWAKE, Ordering::AcqRel, Ordering::Acquire);
-        count.ok().filter(|count| *count > 0)?;
+        if matches!(count, Ok(0) | Err(_)) {
+            return None;
+        }
+
         let mut ready: Vec<bool> = polled
             .iter()
             .map(|socket| !socket.revents().is_empty())
             .collect();
-        if ready.pop()? {
+        let is_woken = ready.pop()?;
+        if is_woken {
             // A byte that stays only ends the next wait early.
             let _ = (&*receiver).read(&mut [0; 64]);
         }
+
         let mut ready = ready.into_iter();
-        Some(
-            awaited
-                .extract_if(.., |_| ready.next() == Some(true))
-                .map(|(_, task)| task)
-                .collect(),
-        )
+        let readable = awaited.extract_if(.., |_| ready.next() == Some(true));
+        Some(readable.map(|awaited| awaited.task).collect())
     }
 }
 
 impl Drop for Reader {
     fn drop(&mut self) {
         HAS_READER.store(false, Ordering::Release);
-        for (socket, task) in AWAITED.take().unwrap_or_default() {
+        for Awaited { socket, task } in AWAITED.take().unwrap_or_default() {
             socket.await_in_reactor(&task);
         }
     }
@@ -223,8 +257,11 @@ struct ReaderWaker {
     receiver: UnixStream,
 }
 
+/// The reader runs, and its future has not been woken since its last poll.
 const AWAKE: u8 = 0;
+/// The reader waits for sockets.
 const ASLEEP: u8 = 1;
+/// The future must be polled.
 const WOKEN: u8 = 2;
 
 impl ReaderWaker {

@@ -19,7 +19,8 @@ struct Node {
     socket: Socket,
     server: UnixStream,
     task: Waker,
-    /// The thread on which the task was polled after it was woken, and whether it took that for a caller's.
+    /// The thread on which the task was polled after it was woken, and whether it took that for a
+    /// caller's.
     threads: Receiver<(ThreadId, bool)>,
     /// There is one reader in a process.
     _alone: MutexGuard<'static, ()>,

@@ -1,4 +1,5 @@
-//! The queue of tasks. They run on the background thread, except for one that a caller wakes to run it itself.
+//! The queue of tasks. They run on the background thread, except for one that a caller wakes to run
+//! it itself.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -15,7 +16,7 @@ static WOKEN: Mutex<VecDeque<Runnable>> = Mutex::new(VecDeque::new());
 static BACKGROUND: AtomicWaker = AtomicWaker::new();
 
 /// The most tasks that run before the background thread looks at sockets and timers again.
-const MOST_IN_A_ROW: usize = 128;
+const MAX_TASKS_PER_POLL: usize = 128;
 
 thread_local! {
     /// This is the background thread.
@@ -37,21 +38,26 @@ pub(super) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
 pub(super) fn run_all() -> impl Future<Output = ()> {
     IS_BACKGROUND.set(true);
     poll_fn(|cx| {
-        for _ in 0..MOST_IN_A_ROW {
+        for _ in 0..MAX_TASKS_PER_POLL {
             let mut woken = WOKEN.lock().unwrap_or_else(PoisonError::into_inner);
             let Some(runnable) = woken.pop_front() else {
                 BACKGROUND.register(cx.waker());
                 return Poll::Pending;
             };
+
+            // A task may wake others, which takes this lock.
             drop(woken);
             runnable.run();
         }
+
+        // Yield to the reactor, and go on afterwards.
         cx.waker().wake_by_ref();
         Poll::Pending
     })
 }
 
-/// Wakes a task, and polls it once on this thread unless it is woken or running already. The caller holds no lock.
+/// Wakes a task, and polls it once on this thread unless it is woken or running already. The caller
+/// holds no lock.
 #[cfg(unix)]
 pub(super) fn wake_here(waker: std::task::Waker) {
     TAKES_TASK.set(true);
@@ -69,6 +75,7 @@ pub(crate) fn is_current_thread() -> bool {
     IS_BACKGROUND.get()
 }
 
+/// Runs a woken task at once if this thread has asked for it, and queues it otherwise.
 fn schedule(runnable: Runnable) {
     if TAKES_TASK.replace(false) {
         RUNS_TASK.set(true);

@@ -18,7 +18,8 @@ use crate::lost::Lost;
 #[derive(Debug)]
 pub struct Claim {
     claim: redlock_claims::Claim<BackgroundThread>,
-    /// Dropped after the claim, because the last handle of a manager waits until all items are given back.
+    /// Dropped after the claim, because the last handle of a manager waits until all items are
+    /// given back.
     _manager: Arc<CloseOnDrop>,
 }
 
@@ -65,7 +66,8 @@ impl Claim {
         self.claim.fencing_token()
     }
 
-    /// How long the item is still this worker's if the claim is not renewed; zero if it is lost. Needs no network.
+    /// How long the item is still this worker's if the claim is not renewed; zero if it is lost.
+    /// Needs no network.
     #[must_use]
     pub fn valid_for(&self) -> Duration {
         self.claim.valid_for()
@@ -77,7 +79,8 @@ impl Claim {
         self.claim.is_valid()
     }
 
-    /// Fails if the claim is lost. Call `claim.check()?` between the steps of your work. Needs no network.
+    /// Fails if the claim is lost. Call `claim.check()?` between the steps of your work. Needs no
+    /// network.
     ///
     /// # Errors
     /// [`LockLost`], with the reason.
@@ -108,7 +111,8 @@ impl Claim {
         wait(|| self.claim.complete())
     }
 
-    /// Gives the item back because its work has failed. It is handed out again after `delay`, if attempts are left.
+    /// Gives the item back because its work has failed. It is handed out again after `delay`, if
+    /// attempts are left.
     ///
     /// # Errors
     /// As for [`redlock_claims::Claim::retry_in`].

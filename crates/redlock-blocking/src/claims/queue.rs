@@ -11,7 +11,8 @@ use crate::background::{BackgroundThread, block_on, is_forked, wait};
 use crate::close_on_drop::CloseOnDrop;
 use crate::manager::Manager;
 
-/// A queue whose items are claimed by one worker at a time. Cheap to clone. It is a handle of its [`Manager`].
+/// A queue whose items are claimed by one worker at a time. Cheap to clone. It is a handle of its
+/// [`Manager`].
 #[derive(Clone, Debug)]
 pub struct Claims {
     /// Dropped first, because the last handle of a manager closes only the queues that still exist.
@@ -32,7 +33,8 @@ impl Claims {
         })
     }
 
-    /// Changes the settings of the claims. `attempts` is how often an item is handed out before it is set aside.
+    /// Changes the settings of the claims. `attempts` is how often an item is handed out before it
+    /// is set aside.
     ///
     /// # Errors
     /// As for [`redlock_claims::Claims::configure`].
@@ -54,7 +56,8 @@ impl Claims {
         wait(|| self.claims.add(id, payload))
     }
 
-    /// Does the same as [`add`](Self::add), for an item that is handed out after `delay` at the earliest.
+    /// Does the same as [`add`](Self::add), for an item that is handed out after `delay` at the
+    /// earliest.
     ///
     /// # Errors
     /// As for [`redlock_claims::Claims::add_in`].
@@ -67,8 +70,9 @@ impl Claims {
         wait(|| self.claims.add_in(delay, id, payload))
     }
 
-    /// Does the same as [`add`](Self::add) for each pair of an id and a payload, and returns a result for each, in the same
-    /// order. The items are sent in batches, so any number of them does not block the server.
+    /// Does the same as [`add`](Self::add) for each pair of an id and a payload, and returns a
+    /// result for each, in the same order. The items are sent in batches, so any number of them
+    /// does not block the server.
     ///
     /// # Errors
     /// As for [`redlock_claims::Claims::add_many`].
@@ -81,7 +85,8 @@ impl Claims {
             .unwrap_or_else(|error| vec![Err(error); items.len()])
     }
 
-    /// Adds an item, or gives it this payload. If a worker has the item, it is handed out again afterwards.
+    /// Adds an item, or gives it this payload. If a worker has the item, it is handed out again
+    /// afterwards.
     ///
     /// # Errors
     /// As for [`redlock_claims::Claims::add_or_update`].
@@ -98,7 +103,8 @@ impl Claims {
             .map(|claim| Claim::new(Arc::clone(&self.manager), claim)))
     }
 
-    /// Claims the next item, and waits for one for at most `patience`. Returns `None` if there was none.
+    /// Claims the next item, and waits for one for at most `patience`. Returns `None` if there was
+    /// none.
     ///
     /// # Errors
     /// As for [`redlock_claims::Claims::claim_within`].
@@ -115,7 +121,8 @@ impl Claims {
         wait(|| self.claims.counts())
     }
 
-    /// Counts the items, and finds the age of the oldest. Returns `None` if the queue has never had an item.
+    /// Counts the items, and finds the age of the oldest. Returns `None` if the queue has never had
+    /// an item.
     ///
     /// # Errors
     /// As for [`redlock_claims::Claims::status`].
@@ -155,7 +162,8 @@ impl Claims {
         wait(|| self.claims.failed_after(last, most))
     }
 
-    /// Puts an item that was set aside at the end of the queue. Returns false if there is none with this id.
+    /// Puts an item that was set aside at the end of the queue. Returns false if there is none with
+    /// this id.
     ///
     /// # Errors
     /// As for [`redlock_claims::Claims::revive`].
@@ -171,8 +179,8 @@ impl Claims {
         wait(|| self.claims.remove(id))
     }
 
-    /// Deletes the dead letters that were set aside at least `older_than` ago, and returns their number. An item that is revived
-    /// or updated meanwhile stays.
+    /// Deletes the dead letters that were set aside at least `older_than` ago, and returns their
+    /// number. An item that is revived or updated meanwhile stays.
     ///
     /// # Errors
     /// As for [`redlock_claims::Claims::clear_failed`].

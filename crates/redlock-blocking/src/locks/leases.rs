@@ -13,13 +13,15 @@ use crate::lost::Lost;
 
 /// The leases of several locks, held together. They count as held while each of them is.
 ///
-/// `leases[0]` is the lease of the first lock. Iterate over `&leases` to look at each of them, or over `leases` to keep
-/// or release them one by one. Dropping it releases all leases in the background.
+/// `leases[0]` is the lease of the first lock. Iterate over `&leases` to look at each of them, or
+/// over `leases` to keep or release them one by one. Dropping it releases all leases in the
+/// background.
 #[must_use = "leases that are dropped are released at once"]
 #[derive(Debug)]
 pub struct Leases {
     parts: Vec<Lease>,
-    /// Dropped after all leases. Otherwise a release would wait while the manager of an earlier lease closes.
+    /// Dropped after all leases. Otherwise a release would wait while the manager of an earlier
+    /// lease closes.
     _managers: Arc<[Arc<CloseOnDrop>]>,
 }
 
@@ -37,15 +39,15 @@ impl Leases {
         self.valid_for() > Duration::ZERO
     }
 
-    /// How long all leases are still held if none is renewed; zero if one is lost. Reads the clock and needs no
-    /// network.
+    /// How long all leases are still held if none is renewed; zero if one is lost. Reads the clock
+    /// and needs no network.
     #[must_use]
     pub fn valid_for(&self) -> Duration {
         parts::valid_for(self.inner())
     }
 
-    /// Fails if one of the leases is lost. Call `leases.check()?` between the steps of your work. Reads the clock and
-    /// needs no network.
+    /// Fails if one of the leases is lost. Call `leases.check()?` between the steps of your work.
+    /// Reads the clock and needs no network.
     ///
     /// # Errors
     /// A [`PartError`] with [`LockLost`](crate::Error::LockLost), for the first lease that is lost.
@@ -53,8 +55,8 @@ impl Leases {
         parts::check(self.inner())
     }
 
-    /// Returns a handle that waits until one of the leases is lost or all are released, on any thread.
-    /// [`check`](Self::check) says which one is lost. The others stay held.
+    /// Returns a handle that waits until one of the leases is lost or all are released, on any
+    /// thread. [`check`](Self::check) says which one is lost. The others stay held.
     pub fn lost(&self) -> Lost {
         Lost::new(self.inner().map(redlock_driver::Lease::lost))
     }
@@ -62,8 +64,9 @@ impl Leases {
     /// Sets the ttl of all leases, starting now, and that of later automatic renewals.
     ///
     /// # Errors
-    /// The worst error of [`Lease::extend`] and its part: a loss before all others. The other leases are extended all
-    /// the same. Nothing is sent if the ttl is out of bounds for one of the leases.
+    /// The worst error of [`Lease::extend`] and its part: a loss before all others. The other
+    /// leases are extended all the same. Nothing is sent if the ttl is out of bounds for one of the
+    /// leases.
     pub fn extend(&self, ttl: Duration) -> Result<(), PartError> {
         wait_for_parts(parts::extend(self.inner().collect(), ttl))
     }
@@ -71,8 +74,8 @@ impl Leases {
     /// Releases all leases, and returns when the result of each is certain.
     ///
     /// # Errors
-    /// The worst error of [`Lease::release`] and its part: a loss before all others. The other leases are released all
-    /// the same.
+    /// The worst error of [`Lease::release`] and its part: a loss before all others. The other
+    /// leases are released all the same.
     pub fn release(self) -> Result<(), PartError> {
         wait_for_parts(parts::release(
             self.parts.into_iter().map(|part| part.lease).collect(),

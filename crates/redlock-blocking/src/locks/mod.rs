@@ -16,14 +16,17 @@ use crate::lock::Lock;
 
 /// Acquires the leases of several locks: all of them, or none. Cheap to clone.
 ///
-/// The locks may belong to different managers, and each keeps its own settings. Callers may name them in any order
-/// without a deadlock. See [`redlock_driver::Locks`].
+/// The locks may belong to different managers, and each keeps its own settings. Callers may name
+/// them in any order without a deadlock. See [`redlock_driver::Locks`].
 ///
 /// ```
 /// # use std::time::Duration;
 /// # use redlock_blocking::{Error, Locks, Manager};
 /// # fn example(payments: Manager, warehouse: Manager) -> Result<(), Error> {
-/// let both = Locks::new([payments.lock("order:7"), warehouse.lock("order:7").shared_fencing("orders:fence")]);
+/// let both = Locks::new([
+///     payments.lock("order:7"),
+///     warehouse.lock("order:7").shared_fencing("orders:fence"),
+/// ]);
 /// let leases = both.acquire_within(Duration::from_secs(5))?;
 /// let fencing_token = leases[1].fencing_token();
 /// leases.check()?; // between the steps of the work
@@ -39,7 +42,8 @@ pub struct Locks {
 }
 
 impl Locks {
-    /// Combines these locks. Nothing is sent yet. Locks that cannot be combined are reported by the acquire.
+    /// Combines these locks. Nothing is sent yet. Locks that cannot be combined are reported by the
+    /// acquire.
     pub fn new(locks: impl IntoIterator<Item = Lock>) -> Self {
         let (locks, managers): (Vec<_>, Vec<_>) = locks
             .into_iter()
@@ -51,8 +55,8 @@ impl Locks {
         }
     }
 
-    /// Acquires all leases. It waits for about as long as the most patient lock would alone, with its configured
-    /// attempts.
+    /// Acquires all leases. It waits for about as long as the most patient lock would alone, with
+    /// its configured attempts.
     ///
     /// # Errors
     /// As for [`redlock_driver::Locks::acquire`]. No lease is held then.
@@ -60,7 +64,8 @@ impl Locks {
         wait_for_parts(self.locks.acquire()).map(|leases| self.leases(leases))
     }
 
-    /// Acquires all leases with one attempt for each. Callers that ask at the same moment may all fail.
+    /// Acquires all leases with one attempt for each. Callers that ask at the same moment may all
+    /// fail.
     ///
     /// # Errors
     /// As for [`acquire`](Self::acquire).
@@ -83,13 +88,14 @@ impl Locks {
     ///
     /// # Errors
     /// - [`LocksRunError::Lease`], as for [`acquire`](Self::acquire). The work did not run.
-    /// - [`LocksRunError::LostMeanwhile`], with the result of the work, if a lease was lost before the work had ended.
+    /// - [`LocksRunError::LostMeanwhile`], with the result of the work, if a lease was lost before
+    ///   the work had ended.
     pub fn run<T>(&self, work: impl FnOnce(&Leases) -> T) -> Result<T, LocksRunError<T>> {
         self.acquire()?.run_and_release(work)
     }
 
-    /// Does what [`run`](Self::run) does, but waits for the leases as [`acquire_within`](Self::acquire_within) does.
-    /// `patience` does not limit the work.
+    /// Does what [`run`](Self::run) does, but waits for the leases as
+    /// [`acquire_within`](Self::acquire_within) does. `patience` does not limit the work.
     ///
     /// # Errors
     /// As for [`run`](Self::run).
@@ -103,11 +109,7 @@ impl Locks {
 
     fn leases(&self, leases: redlock_driver::Leases<BackgroundThread>) -> Leases {
         let parts = self.managers.iter().zip(leases);
-        Leases::new(
-            parts
-                .map(|(manager, lease)| Lease::new(Arc::clone(manager), lease))
-                .collect(),
-            Arc::clone(&self.managers),
-        )
+        let parts = parts.map(|(manager, lease)| Lease::new(Arc::clone(manager), lease));
+        Leases::new(parts.collect(), Arc::clone(&self.managers))
     }
 }
