@@ -1,12 +1,13 @@
 //! Redis-backed distributed leases on async-std.
 //!
-//! **async-std is discontinued** (RUSTSEC-2025-0052), and the `redis` crate does not support it from 1.0 on. This crate
-//! is for programs that still use it. It opens the sockets itself, on the reactor that async-std shares with smol, and
-//! needs no tokio runtime. New programs should use `redlock-smol`, which has the same API.
+//! **async-std is discontinued** (RUSTSEC-2025-0052), and the `redis` crate does not support it
+//! from 1.0 on. This crate is for programs that still use it. It opens the sockets itself, on the
+//! reactor that async-std shares with smol, and needs no tokio runtime. New programs should use
+//! `redlock-smol`, which has the same API.
 //!
-//! A distributed lock is a lease: it is held for a limited time, and its holder must stop when that time is over. It is
-//! kept on one logical Redis, or on a majority of independent primaries (the Redlock algorithm). Most programs need three
-//! types:
+//! A distributed lock is a lease: it is held for a limited time, and its holder must stop when that
+//! time is over. It is kept on one logical Redis, or on a majority of independent primaries (the
+//! Redlock algorithm). Most programs need three types:
 //!
 //! | type | what it is | begin with |
 //! | --- | --- | --- |
@@ -47,10 +48,11 @@
 //!
 //! # What is guaranteed, and what is not
 //!
-//! A lease is held if a quorum has granted it and its validity is not over. The validity counts from before the first
-//! command was sent. Until its end, no other client of the same nodes holds the lease, if the nodes keep their data and
-//! all clocks run equally fast to within the drift factor. A process that was paused does not know that. If two holders
-//! would do harm, let the protected resource check [`Lease::fencing_token`](redlock_driver::Lease::fencing_token).
+//! A lease is held if a quorum has granted it and its validity is not over. The validity counts
+//! from before the first command was sent. Until its end, no other client of the same nodes holds
+//! the lease, if the nodes keep their data and all clocks run equally fast to within the drift
+//! factor. A process that was paused does not know that. If two holders would do harm, let the
+//! protected resource check [`Lease::fencing_token`](redlock_driver::Lease::fencing_token).
 
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
@@ -65,12 +67,13 @@ mod runtime;
 pub use redlock_driver::shared_api::*;
 pub use runtime::AsyncStd;
 
-/// A set of nodes and the settings for their leases, on async-std. This is [`redlock_driver::Manager`], with these
-/// methods:
+/// A set of nodes and the settings for their leases, on async-std. This is
+/// [`redlock_driver::Manager`], with these methods:
 #[doc = redlock_driver::manager_methods!()]
 pub type Manager = redlock_driver::Manager<AsyncStd>;
 
-/// The resource and the settings of a lease, on async-std. This is [`redlock_driver::Lock`], with these methods:
+/// The resource and the settings of a lease, on async-std. This is [`redlock_driver::Lock`], with
+/// these methods:
 #[doc = redlock_driver::lock_methods!()]
 pub type Lock = redlock_driver::Lock<AsyncStd>;
 
@@ -81,15 +84,18 @@ pub type Lease = redlock_driver::Lease<AsyncStd>;
 /// A future that resolves when its lease is lost, on async-std. See [`redlock_driver::Lost`].
 pub type Lost = redlock_driver::Lost<AsyncStd>;
 
-/// Several locks, of which all are acquired or none, on async-std. This is [`redlock_driver::Locks`], with these methods:
+/// Several locks, of which all are acquired or none, on async-std. This is
+/// [`redlock_driver::Locks`], with these methods:
 #[doc = redlock_driver::locks_methods!()]
 pub type Locks = redlock_driver::Locks<AsyncStd>;
 
-/// The leases of several locks, held together, on async-std. This is [`redlock_driver::Leases`], with these methods:
+/// The leases of several locks, held together, on async-std. This is [`redlock_driver::Leases`],
+/// with these methods:
 #[doc = redlock_driver::leases_methods!()]
 pub type Leases = redlock_driver::Leases<AsyncStd>;
 
-/// A lock for one of several resources, on async-std. This is [`redlock_driver::AnyLock`], with these methods:
+/// A lock for one of several resources, on async-std. This is [`redlock_driver::AnyLock`], with
+/// these methods:
 #[doc = redlock_driver::any_lock_methods!()]
 pub type AnyLock = redlock_driver::AnyLock<AsyncStd>;
 

@@ -27,7 +27,8 @@ impl Runtime for Smol {
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> Result<(), NotRunning> {
-        // smol starts its threads with the first task. If it cannot, it panics, and tries again with the next task.
+        // smol starts its threads with the first task. If it cannot, it panics, and tries again
+        // with the next task.
         catch_unwind(AssertUnwindSafe(|| smol::spawn(catch_panic(task)).detach()))
             .map_err(|_| NotRunning)
     }

@@ -1,8 +1,8 @@
 //! Redis-backed distributed leases on tokio.
 //!
-//! A distributed lock is a lease: it is held for a limited time, and its holder must stop when that time is over. It is
-//! kept on one logical Redis, or on a majority of independent primaries (the Redlock algorithm). Most programs need three
-//! types:
+//! A distributed lock is a lease: it is held for a limited time, and its holder must stop when that
+//! time is over. It is kept on one logical Redis, or on a majority of independent primaries (the
+//! Redlock algorithm). Most programs need three types:
 //!
 //! | type | what it is | begin with |
 //! | --- | --- | --- |
@@ -43,10 +43,11 @@
 //!
 //! # What is guaranteed, and what is not
 //!
-//! A lease is held if a quorum has granted it and its validity is not over. The validity counts from before the first
-//! command was sent. Until its end, no other client of the same nodes holds the lease, if the nodes keep their data and
-//! all clocks run equally fast to within the drift factor. A process that was paused does not know that. If two holders
-//! would do harm, let the protected resource check [`Lease::fencing_token`](redlock_driver::Lease::fencing_token).
+//! A lease is held if a quorum has granted it and its validity is not over. The validity counts
+//! from before the first command was sent. Until its end, no other client of the same nodes holds
+//! the lease, if the nodes keep their data and all clocks run equally fast to within the drift
+//! factor. A process that was paused does not know that. If two holders would do harm, let the
+//! protected resource check [`Lease::fencing_token`](redlock_driver::Lease::fencing_token).
 
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
@@ -61,11 +62,13 @@ mod runtime;
 pub use redlock_driver::shared_api::*;
 pub use runtime::Tokio;
 
-/// A set of nodes and the settings for their leases, on tokio. This is [`redlock_driver::Manager`], with these methods:
+/// A set of nodes and the settings for their leases, on tokio. This is [`redlock_driver::Manager`],
+/// with these methods:
 #[doc = redlock_driver::manager_methods!()]
 pub type Manager = redlock_driver::Manager<Tokio>;
 
-/// The resource and the settings of a lease, on tokio. This is [`redlock_driver::Lock`], with these methods:
+/// The resource and the settings of a lease, on tokio. This is [`redlock_driver::Lock`], with these
+/// methods:
 #[doc = redlock_driver::lock_methods!()]
 pub type Lock = redlock_driver::Lock<Tokio>;
 
@@ -76,14 +79,17 @@ pub type Lease = redlock_driver::Lease<Tokio>;
 /// A future that resolves when its lease is lost, on tokio. See [`redlock_driver::Lost`].
 pub type Lost = redlock_driver::Lost<Tokio>;
 
-/// Several locks, of which all are acquired or none, on tokio. This is [`redlock_driver::Locks`], with these methods:
+/// Several locks, of which all are acquired or none, on tokio. This is [`redlock_driver::Locks`],
+/// with these methods:
 #[doc = redlock_driver::locks_methods!()]
 pub type Locks = redlock_driver::Locks<Tokio>;
 
-/// The leases of several locks, held together, on tokio. This is [`redlock_driver::Leases`], with these methods:
+/// The leases of several locks, held together, on tokio. This is [`redlock_driver::Leases`], with
+/// these methods:
 #[doc = redlock_driver::leases_methods!()]
 pub type Leases = redlock_driver::Leases<Tokio>;
 
-/// A lock for one of several resources, on tokio. This is [`redlock_driver::AnyLock`], with these methods:
+/// A lock for one of several resources, on tokio. This is [`redlock_driver::AnyLock`], with these
+/// methods:
 #[doc = redlock_driver::any_lock_methods!()]
 pub type AnyLock = redlock_driver::AnyLock<Tokio>;

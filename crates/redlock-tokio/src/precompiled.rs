@@ -1,8 +1,8 @@
 //! Compiles the driver's generic code for this runtime, in debug builds.
 //!
-//! Without optimization, rustc uses the copy of a generic function that a dependency has compiled. So a program does not
-//! compile the driver again: the example `quickstart` of `redlock-tokio` takes 1 s instead of 5 s. The adapters for
-//! tokio, smol and async-std have the same file.
+//! Without optimization, rustc uses the copy of a generic function that a dependency has compiled.
+//! So a program does not compile the driver again: the example `quickstart` of `redlock-tokio`
+//! takes 1 s instead of 5 s. The adapters for tokio, smol and async-std have the same file.
 
 #![allow(
     dead_code,

@@ -15,8 +15,8 @@ use tokio::runtime::Handle;
 
 /// The tokio runtime that is current where a lease is acquired.
 ///
-/// Its clock is tokio's, so a test with paused time can run hours of renewals in milliseconds. In addition it counts
-/// the time for which the machine was suspended, as a Redis server does.
+/// Its clock is tokio's, so a test with paused time can run hours of renewals in milliseconds. In
+/// addition it counts the time for which the machine was suspended, as a Redis server does.
 #[derive(Clone, Debug)]
 pub struct Tokio {
     epoch: tokio::time::Instant,
@@ -101,7 +101,8 @@ impl Connect for Tokio {
 }
 
 impl Tokio {
-    /// Opens a connection to the server of `client`, or with its settings to `via`.
+    /// Opens a connection to the server of `client`, or with its settings to `via`. With `pushes`,
+    /// the connection passes the server's push messages on.
     async fn open(
         self,
         client: Client,
@@ -123,27 +124,29 @@ impl Tokio {
                         .into(),
                 })
             }
+            // Any other kind of address is left to the `redis` crate.
             _ => {
-                let config = pushes
-                    .into_iter()
-                    .fold(dial_settings(), |it, pushes| it.set_push_sender(pushes));
+                let mut config = dial_settings();
+                if let Some(pushes) = pushes {
+                    config = config.set_push_sender(pushes);
+                }
                 Ok(dial(&client, &config).await?.into())
             }
         }
     }
 
+    /// Connects to the first address of the route that accepts, and logs in.
     async fn open_route(self, client: Client, route: Route) -> RedisResult<AdapterConnection> {
         let info = client.get_connection_info();
         if matches!(info.addr(), ConnectionAddr::TcpTls { .. }) {
             // The client does the TLS handshake.
             return Ok(dial_route(&client, &route).await?.into());
         }
-        let stream = happy_eyeballs(
-            &self,
-            route.addresses.clone().into_iter().map(TcpStream::connect),
-        )
-        .await?;
+
+        let attempts = route.addresses.clone().into_iter().map(TcpStream::connect);
+        let stream = happy_eyeballs(&self, attempts).await?;
         set_tcp_options(&stream, info.tcp_settings())?;
+
         route.reach(ConnectStep::Login);
         Ok(match route.pushes {
             Some(pushes) => listen(&self, &client, stream, pushes).await?.into(),
